@@ -28,6 +28,7 @@ from node.consensus.leader_loop import LeaderLoop
 from node.host.address_guard import AddressGuard
 from node.host.address_tracker import AddressTracker
 from node.host.agent import Agent
+from node.host.alerts import AlertPost, Alerts
 from node.host.api_certificate import OwnFiles, SignedByCluster
 from node.host.audit_writer import AuditWriter
 from node.host.authority import CaRotator
@@ -126,6 +127,8 @@ class Node:
         self._catalogs = self._make_catalogs(identity, folder)
         self._providers = ProviderCalls(self._catalogs.secrets)
         self._machines = CloudMachines(self.me, self.consensus, self._catalogs.secrets, adapters.now_ms, adapters.rng)
+        self._post = AlertPost(self._catalogs.secrets, adapters.now_ms)
+        self._alerts = self._make_alerts(folder)
         self.parts: Parts = Parts(self._list_parts(identity), adapters.supervisor)
         self.consensus.listen(self._on_state)
         self.consensus.listen(self._feed.note)
@@ -179,7 +182,7 @@ class Node:
             *(each.part for each in (self._backups, self._restored, self._lookups, self._join_secrets, self._comparer)),
             self._catalogs.part,
             Confirmations(self.me, self.consensus, self._providers, self._adapters.now_ms).part,
-            *(each.part for each in (self._machines, self._api_certificate, self._feed, self.upgrader)),
+            *(each.part for each in (self._machines, self._alerts, self._api_certificate, self._feed, self.upgrader)),
             *self._list_metadata(context),
             # Last, so that a node whose API answers is usable.
             api_part(
@@ -546,6 +549,10 @@ class Node:
         store, rng = ArchiveStore(folder.path / "catalogs", self.link, self._adapters.offload), self._adapters.rng
         return Catalogs(self.me, self.consensus, store, ClusterSecrets(identity.seal_private, self.consensus, rng), rng)
 
+    def _make_alerts(self, folder: DataFolder) -> Alerts:
+        outside = self._post.send, self.link, folder.path / "alerts.json", self._adapters.offload
+        return Alerts(self.consensus, self.problems.current, *outside, lambda: bool(self._removal_alarms()))
+
     def _make_container_path(self) -> ContainerPath | None:
         adapters = self._adapters
         if adapters.stand_in is None:
@@ -610,6 +617,7 @@ class Node:
             repositories=self._repositories,
             catalogs=self._catalogs,
             cluster_secrets=self._catalogs.secrets,
+            alerts=self._post,
             clouds=self._machines,
             orchestrator=self._orchestrator,
             has_own_certificate=isinstance(self._api_certificate, OwnFiles),

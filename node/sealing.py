@@ -74,6 +74,11 @@ def git_purpose(url: str) -> str:
     return f"password of git repository {url}"
 
 
+def receiver_purpose(uuid: str) -> str:
+    """Return the purpose of the URL and the login of a receiver of alerts."""
+    return f"destination of receiver {uuid}"
+
+
 def totp_purpose(account_id: int) -> str:
     """Return the purpose of the key that an account shares with its authenticator app."""
     return f"TOTP key of account {account_id}"

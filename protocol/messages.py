@@ -90,6 +90,8 @@ class Kind(IntEnum):
     """Also from strangers: no payload, and the reply is the address that the request came from: node.joining.nat."""
     ORCHESTRATOR = 78
     """Ask the keeper of Kubernetes or Swarm on a host: node.host.orchestrator."""
+    OUTAGE_ALERTS = 82
+    """Ask a host whom it has told that there is no leader: node.host.outage_alerts."""
 
 
 SINCE: Mapping[Kind, int] = {
@@ -111,6 +113,7 @@ SINCE: Mapping[Kind, int] = {
     Kind.IMAGES: 4,
     Kind.SEEN_FROM: 4,
     Kind.ORCHESTRATOR: 4,
+    Kind.OUTAGE_ALERTS: 4,
 }
 """The feature level that a new kind needs; all hosts know the others."""
 OPEN_TO_STRANGERS = frozenset({Kind.PREFLIGHT, Kind.JOIN, Kind.READMIT, Kind.SEEN_FROM})

@@ -29,6 +29,7 @@ ENTRIES = {
     "status": _entry("status", "Show this node, its cluster and the cluster's members."),
     "cluster": _entry("clusters", "Show leader and voters, transfer leadership, choose voters, rotate keys."),
     "doctor": _entry("doctor", "Check this node and its connections to the other hosts."),
+    "alert": _entry("alerts", "Send problems to webhooks and mailboxes, and silence them."),
     "token": _entry("tokens", "Create, list and rotate join tokens."),
     "env": _entry("envs", "List, create, choose and remove environments, and manage their members."),
     "host": _entry("hosts", "List, label, drain, deactivate and remove hosts."),

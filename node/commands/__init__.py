@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Union
 import msgspec
 
 from node.commands.accounts import *
+from node.commands.alerts import *
 from node.commands.audit import *
 from node.commands.authority import *
 from node.commands.backups import *

@@ -14,7 +14,7 @@ from node.model.features import Since
 SecretTable = Literal[
     "registry_credentials", "certificates", "tokens", "secrets", "domain_issuers", "domain_certificates",
     "backup_repositories", "catalog_sources", "second_factors", "login_providers", "external_accounts", "machines",
-    "control_planes",
+    "control_planes", "alert_receivers",
 ]  # fmt: skip
 
 

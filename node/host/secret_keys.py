@@ -14,6 +14,7 @@ from node.commands import AddEnvironmentKey, Resealed, ResealSecrets, ShareEnvir
 from node.commands.secrets import SecretTable
 from node.consensus.driver import Consensus
 from node.model import (
+    AlertReceiver,
     BackupRepository,
     CatalogSource,
     Certificate,
@@ -52,6 +53,7 @@ from node.sealing import (
     password_purpose,
     person_purpose,
     provider_purpose,
+    receiver_purpose,
     repository_purpose,
     seal_secret,
     token_purpose,
@@ -197,6 +199,7 @@ _TABLES: Mapping[type[SecretRow], SecretTable] = {
     CatalogSource: "catalog_sources",
     SecondFactor: "second_factors",
     ControlPlane: "control_planes",
+    AlertReceiver: "alert_receivers",
 }
 
 
@@ -208,6 +211,7 @@ def purpose_of(state: State, row: SecretRow) -> str:
 
 
 _PURPOSES: Mapping[type[SecretRow], Callable[[Any], str]] = {
+    AlertReceiver: lambda row: receiver_purpose(row.uuid),
     BackupRepository: lambda row: repository_purpose(row.location),
     CatalogSource: lambda row: git_purpose(row.url),
     Certificate: lambda row: certificate_purpose(row.uuid),

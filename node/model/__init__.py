@@ -1,6 +1,7 @@
 """The environment state that every host holds, as rows; `node.model.state` has the state itself."""
 
 from node.model.accounts import *
+from node.model.alerts import *
 from node.model.audit import *
 from node.model.authority import *
 from node.model.backups import *

@@ -11,6 +11,7 @@ from typing import Annotated, Any, Literal, TypeVar, get_args, get_origin, get_t
 import msgspec
 
 from node.model.accounts import Account, EndedSession, Password
+from node.model.alerts import AlertReceiver, AlertSilence
 from node.model.audit import AuditRow
 from node.model.catalogs import CatalogSource
 from node.model.cluster import Cluster
@@ -72,6 +73,8 @@ class State(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_
     catalog_sources: Annotated[dict[int, CatalogSource], Since(4)] = {}
     second_factors: Annotated[dict[int, SecondFactor], Since(4)] = {}
     control_planes: Annotated[dict[int, ControlPlane], Since(4)] = {}
+    alert_receivers: Annotated[dict[int, AlertReceiver], Since(4)] = {}
+    alert_silences: Annotated[dict[int, AlertSilence], Since(4)] = {}
     settings: dict[str, str] = {}
     """Settings that were changed, by name; the API has the defaults."""
     ended_sessions: dict[str, EndedSession] = {}
@@ -126,6 +129,8 @@ Table = Literal[
     "catalog_sources",
     "second_factors",
     "control_planes",
+    "alert_receivers",
+    "alert_silences",
 ]
 
 

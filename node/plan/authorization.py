@@ -117,6 +117,7 @@ HOST_CHECKS: Mapping[type[c.Command], HostCheck] = {
     c.ReportHealth: _of_itself,
     c.ReportHostUpgrade: _of_itself,
     c.ConfirmKeyStep: _of_itself,
+    c.ReportOutageAlert: _of_itself,
     c.ReportPull: _of_its_pulls,
     c.ReportVolumeTask: _of_itself,
     c.ReportVolumeMove: _of_itself,

@@ -23,6 +23,7 @@ from node.state.protection import newly_confined
 from node.state.rules.bounds import BOUNDS_SINCE, check_bounds
 from node.state.tables import (  # Each registers its handlers.
     accounts as accounts,
+    alerts as alerts,
     audit as audit,
     authority as authority,
     backup_repositories as backup_repositories,

@@ -9,6 +9,9 @@ from collections.abc import Iterator
 import msgspec
 
 from node.model import (
+    CLUSTER_WIDE,
+    AlertReceiver,
+    AlertSilence,
     BackupRepository,
     CatalogSource,
     Certificate,
@@ -37,7 +40,7 @@ MAX_VALUE_BYTES = 500 * 1024
 MAX_SEALED_VALUE_BYTES = MAX_VALUE_BYTES + 1024
 SecretRow = (
     RegistryCredential | Certificate | JoinToken | Secret | DomainIssuer | DomainCertificate | BackupRepository
-    | CatalogSource | CloudMachine | SecondFactor | LoginProvider | ExternalAccount | ControlPlane
+    | CatalogSource | CloudMachine | SecondFactor | LoginProvider | ExternalAccount | ControlPlane | AlertReceiver
 )  # fmt: skip
 
 
@@ -57,6 +60,7 @@ def secret_rows(tables: Txn | State) -> tuple[SecretRow, ...]:
         *tables.table(CatalogSource).values(),
         *tables.table(SecondFactor).values(),
         *tables.table(ControlPlane).values(),
+        *tables.table(AlertReceiver).values(),
     )
 
 
@@ -114,7 +118,7 @@ def drop_lost(txn: Txn) -> None:
 
 
 def remove_secrets(txn: Txn, environment_id: int) -> None:
-    """Remove all registries, logins, certificates, secrets, join tokens and keys of an environment that is removed."""
+    """Remove the registries, logins, certificates, secrets, join tokens, keys and alerts of a removed environment."""
     for registry in list(txn.table(Registry).values()):
         if registry.environment_id == environment_id and registry.removed is None:
             txn.put(msgspec.structs.replace(registry, state="removed", removed=txn.at))
@@ -127,3 +131,7 @@ def remove_secrets(txn: Txn, environment_id: int) -> None:
             txn.put(msgspec.structs.replace(row, state="removed", removed=txn.at, secret=None))
     for key in keys_of(txn, environment_id):
         txn.drop(EnvironmentKey, key.id)
+    for kind in (AlertReceiver, AlertSilence):
+        for number in [row.id for row in txn.table(kind).values() if row.scope == environment_id]:
+            txn.drop(kind, number)
+    drop_unused_keys(txn, CLUSTER_WIDE)

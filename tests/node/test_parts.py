@@ -42,6 +42,7 @@ from node.consensus.leader_loop import LeaderLoop
 from node.consensus.quota_watch import QuotaWatch
 from node.engine.memory import MemoryEngine
 from node.host.agent import Agent
+from node.host.alerts import Alerts
 from node.host.api_certificate import OwnFiles
 from node.host.audit_writer import AuditWriter
 from node.host.authority import CaRotator
@@ -68,11 +69,12 @@ from node.host.volume_mover import VolumeMover
 from node.host.volumes import Volumes
 from node.joining.host_io import OtherCaError
 from node.joining.probes import ProbeService
-from node.model import DEFAULT_ENVIRONMENT_ID, ExternalIdentity, HealthCheck, NextCa
+from node.model import DEFAULT_ENVIRONMENT_ID, AlertMessage, AlertReceiver, ExternalIdentity, HealthCheck, NextCa
 from node.peers.datagrams import UdpDatagrams
 from node.peers.link import LinkDownError, PeerCaller
 from node.peers.streams import Streams
 from node.plan.leader.quotas.usage import PIECE_ROWS
+from node.plan.problems.problem import Problem as AnyProblem
 from node.ports import DiskSpace, EngineError, EngineVolume
 from node.state.secrets import keys_of
 from node.state.tables.health import container_health
@@ -115,6 +117,7 @@ from tests.node.host import (
     test_secret_keys,
     test_upgrader,
 )
+from tests.node.host.alert_site import Lead, add_receiver, problem
 from tests.node.host.test_agent import SharedEngine, until
 from tests.node.host.test_audit_writer import entry, rows
 from tests.node.host.test_backups import BackingUp
@@ -783,6 +786,23 @@ async def account_is_confirmed(folder: Path) -> None:
         await until(lambda: not any(row.confirmed_until for row in site.state.external_accounts.values()), seconds=4000)
 
 
+async def alert_is_sent(folder: Path) -> None:
+    fault, site, sent = Fault(), Lead(), list[str]()
+    add_receiver(site, "chat")
+
+    async def problems() -> list[AnyProblem]:
+        return [problem("disk")]
+
+    async def send(row: AlertReceiver, message: AlertMessage) -> None:
+        sent.append(message.status)
+
+    link = cast("Any", Silent())
+    alerts = Alerts(fault.within(site, "submit"), problems, send, link, folder / "alerts", run_here, lambda: False)
+    async with supervised("alerts", alerts.run):
+        await strike(fault)
+        await until(lambda: sent == ["firing"], seconds=4000)
+
+
 async def machine_is_created(folder: Path) -> None:
     fault, site = Fault(), CloudSite()
     await site.wish()
@@ -806,6 +826,7 @@ async def idle(*, task_status: trio.TaskStatus[None]) -> None:
 
 SCENES: dict[str, Callable[[Path], Awaitable[None]]] = {
     "orchestrator": orchestrator_is_kept,
+    "alerts": alert_is_sent,
     "catalogs": catalog_is_refreshed,
     "confirmations": account_is_confirmed,
     "machines": machine_is_created,

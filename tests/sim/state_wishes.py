@@ -120,7 +120,7 @@ PLANNED = (*OTHERS_SAY, c.AddEnvironmentKey, c.ShareEnvironmentKey, c.ResealSecr
 """Made by the planners and agents of the scene, and by a confused leader: people do not ask for them."""
 _ELSEWHERE = (
     *("authority", "backups", "catalogs", "cluster_upgrades", "control_plane", "domain_certificates"),
-    *("key_rotations", "swarm"),
+    *("alerts", "key_rotations", "swarm"),
     *("login_providers", "machines", "redeploys", "second_factors", "volume_backups", "volume_moves"),
 )
 ELSEWHERE = tuple(kind for kind in get_args(SingleCommand) if kind.__module__.rpartition(".")[2] in _ELSEWHERE)

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 import msgspec
 import trio
 
+from node.alerts.destination import Destination
 from node.api.calls.access import Access
 from node.api.derived.index import Index
 from node.api.derived.logs import Frame, LogQuery
@@ -20,6 +21,7 @@ from node.clouds.cloud import Cloud, CloudSettings
 from node.commands import ReportCatalogRefresh
 from node.config import PlainHttp
 from node.model import (
+    AlertReceiver,
     AuditEntry,
     CatalogCopy,
     CatalogSource,
@@ -194,6 +196,14 @@ class KeepsWheels(Protocol):
     async def complete(self, digest: str) -> Wheel: ...
 
 
+class SendsAlerts(Protocol):
+    """node.host.alerts; both methods raise DeliveryError."""
+
+    async def check(self, to: Destination, *, is_by_admin: bool) -> None: ...
+
+    async def test(self, row: AlertReceiver) -> None: ...
+
+
 class MakesBackups(Protocol):
     """Backups of the state: node.host.backups."""
 
@@ -263,6 +273,7 @@ class NodeContext(msgspec.Struct, frozen=True, kw_only=True):
     repositories: ReadsRepositories | None = None
     catalogs: KeepsCatalogs | None = None
     cluster_secrets: SealsForCluster | None = None
+    alerts: SendsAlerts | None = None
     clouds: CallsClouds | None = None
     orchestrator: AsksKeepers | None = None
     backups: MakesBackups | None = None

@@ -1,7 +1,7 @@
 """Derives the rights of each role on a type from its definition (docs/api.md, "Roles").
 
-Definitions name the rights of `admin` and `project`, and those of `user` if they are more than reading.  The rights of
-all other roles follow from these.
+Definitions name the rights of `admin` and `project`, those of `user` if they are more than reading, and those of
+`owner` if they are more than a member's.  The rights of all other roles follow from these.
 """
 
 from collections.abc import Iterable
@@ -40,7 +40,7 @@ def letters_of(definition: Definition, role: Role) -> str | None:
         case "admin" | "superadmin":
             return acl.get("admin")
         case "project" | "owner" | "member":
-            return acl.get("project")
+            return acl.get(role, acl.get("project"))
         case "user":
             return acl["user"] if "user" in acl else _only_read(acl.get("project"))
         case "restricted" | "readonly":

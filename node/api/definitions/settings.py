@@ -15,7 +15,7 @@ from node.certificates import BadCertificate, describe
 from node.commands import SetSetting
 from node.installation.container import IMAGE
 from node.model.images import find_fault
-from node.plan import docker_access
+from node.plan import alerts, docker_access
 from node.plan.host import backups
 from node.plan.leader import move_delay
 from node.plan.leader.quotas import limits as quotas
@@ -37,6 +37,7 @@ DEFAULTS = {
     CA_SETTING: "",
     DIRECTORY_SETTING: LETS_ENCRYPT,
     EMAIL_SETTING: "",
+    alerts.SETTING: str(alerts.DEFAULT),
     "api.host": "",
     "api.ui.index": "",
     **backups.DEFAULTS,
@@ -124,6 +125,8 @@ def _set(name: str, value: str | None) -> SetSetting:
         raise ApiError("InvalidFormat", f"{name} is a whole number of MiB, such as {quotas.DEFAULT_MIB}", field="value")
     if value and name == move_delay.SETTING and move_delay.read_seconds(value) is None:
         raise ApiError("InvalidFormat", f"{name} is a whole number from 0 to {move_delay.MOST}", field="value")
+    if value and name == alerts.SETTING and alerts.read_delay(value) is None:
+        raise ApiError("InvalidFormat", f"{name} is a whole number from 1 to {alerts.MOST}", field="value")
     if value and name == password_rule.SETTING and password_rule.read_length(value) is None:
         raise ApiError("InvalidFormat", f"{name} is a whole number from 1 to {password_rule.MOST}", field="value")
     if value and name == "api.host" and read_api_host(value) is None:

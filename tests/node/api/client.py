@@ -23,6 +23,7 @@ from node.host.machines import CloudMachines
 from node.model import AuditEntry
 from node.ports import Offload
 from protocol.seal import Keyring
+from tests.fakes.alerts import SendsNothing
 from tests.fakes.catalogs import EmptyCatalogs
 from tests.fakes.directory import AnyProvider
 from tests.fakes.lookups import FakeLookups
@@ -138,6 +139,7 @@ class Client:
             repositories=EmptyRepository(),
             catalogs=EmptyCatalogs(),
             cluster_secrets=ClusterSecrets(PRIVATE, replica, replica.rng),
+            alerts=SendsNothing(),
             lookups=FakeLookups(),
             join_secrets=join_secrets,
             logs=logs or NoLogs(),

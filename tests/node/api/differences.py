@@ -31,6 +31,7 @@ DIFFERENCES = (
         r"\w*(github|ldap)config field \w+\.(default|maxLength|minLength|nullable|options|required|type).*",
         "a setting with a default may be left out; the secret is a password; GitHub's site access starts restricted",
     ),
+    (r"type alert(Receiver|Silence)|\w+ links extra alert(Receivers|Silences)", "Rancher 1.0 told nobody of problems"),
     (r"type userPreference", "where Rancher 1.0's UI keeps its settings; the captured documents lack it"),
     (r"type swarmRecovery|project actions extra (planswarmrecovery|recoverswarm)", "Rancher 1.0's Swarm had no quorum"),
     (r"type problem|\w+ links extra problems", "all that is wrong now, as one list"),

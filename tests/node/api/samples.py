@@ -22,6 +22,7 @@ PASSWORD = "correct horse battery"
 """Of everybody."""
 SAMPLES: dict[str, Any] = {
     "account.kind": "user",
+    "alertReceiver.url": "https://hooks.example/canary",
     "backupRepository.location": "/mnt/backups",
     "catalogSource.url": "https://git.example/shop.git",
     "cert": PAIR.cert,

@@ -70,7 +70,9 @@ async def test_change_to_a_bad_value_of_any_field_is_refused_by_its_name(definit
 async def test_change_to_a_good_value_of_any_field_is_made_and_shows_it(definition: Definition, world: World) -> None:
     tried = trial(world, definition)
     # These settings take no plain word.
-    row = next(each for each in await rows_of(world, definition) if not each["id"].startswith("1s!acme."))
+    row = next(
+        each for each in await rows_of(world, definition) if not each["id"].startswith(("1s!acme.", "1s!alert."))
+    )
     if definition.id == "project":  # Only an empty one changes its orchestration.
         row = (await tried.caller.client.ask("POST", "/v1/projects", {"name": "empty"}, tried.caller.headers)).body
         tried = trial(world, definition)

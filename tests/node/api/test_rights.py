@@ -129,9 +129,12 @@ def test_restricted_member_does_what_members_do_but_for_hosts_volumes_backups_an
     }
 
 
-def test_owner_does_what_members_do_and_has_the_project_and_its_hosts_docker() -> None:
+def test_owner_does_what_members_do_and_has_the_project_its_alerts_and_its_hosts_docker() -> None:
     assert changes("member") < changes("owner")
-    more = changes("owner") - changes("member")
+    alerts = {(type_, name) for type_ in ("alertReceiver", "alertSilence") for name in ("create", "delete")}
+    alerts.add(("alertReceiver", "?test"))
+    assert alerts <= changes("owner") - changes("member")
+    more = changes("owner") - changes("member") - alerts
     assert {name for type_, name in more if type_ != "project"} == {"?dockersocket"}
     assert {type_ for type_, _ in more} == {"host", "project"}
 

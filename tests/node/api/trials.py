@@ -34,6 +34,8 @@ WRONG: Mapping[str, tuple[tuple[Any, str], ...]] = {
 
 UNSEEN = {
     **{f"machine.{driver}Config": "needs its keys, which are never shown" for driver in DRIVERS},
+    **{f"alertReceiver.{name}": "it is sealed, and never shown" for name in ("authority", "from", "to")},
+    "alertReceiver.username": "it needs a password, and is never shown",
     "certificate.key": "it is never shown, not even once",
     "container.name": "a container keeps its name for life: changing it is refused",
     "dnsService.launchConfig": "only its labels are kept",

@@ -24,7 +24,7 @@ from tests.node.api.samples import Maker, Schema
 OWN, FOREIGN = "1a5", "1a7"
 """The environment that callers have something to do with, and the one that they have not."""
 MEMBERS: tuple[MemberRole, ...] = ("owner", "member", "restricted", "readonly")
-FOR_HOSTS = ("registrationToken",)
+INSIDE = ("registrationToken", "alertReceiver", "alertSilence")
 """What administrators make for an environment."""
 LAUNCH = {
     "ports": ["80"],
@@ -165,7 +165,7 @@ class World:
     async def _make_all(self, scope: str) -> None:
         """One of everything that is made inside of an environment, as soon as what it refers to is there."""
         maker = self.maker(scope, f"in-{scope}")
-        inside = [one for one in DEFINITIONS if ("project" in one.acl and not one.is_admins) or one.id in FOR_HOSTS]
+        inside = [one for one in DEFINITIONS if ("project" in one.acl and not one.is_admins) or one.id in INSIDE]
         waiting = [one for one in inside if one.create is not None and one.fetch is None]  # Those need a swarm.
         while waiting:
             await self._learn(scope)

@@ -414,6 +414,7 @@ ESTIMATES: dict[type[Any], Estimate] = {
     **dict.fromkeys((c.InstallKeys, c.ConfirmKeyStep), _reserved(_whole)),
     **dict.fromkeys((c.RotateCa, c.AnnounceCa, c.ReportCaStep, c.FinishCaStep, c.ReadmitHost), _reserved(_whole)),
     **dict.fromkeys((c.MoveVolume, c.CancelVolumeMove, c.ReportVolumeMove), _reserved(_volume_move)),
+    **dict.fromkeys((c.QueueAlerts, c.RecordAlertDelivery, c.ReportOutageAlert), _reserved(_whole)),
     c.CreateRegistryCredential: _login,
     c.ClaimMachine: _reserved(_new("tokens")),
     c.ReportMachine: _reserved(_changed("machines")),

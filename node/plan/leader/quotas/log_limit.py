@@ -31,6 +31,8 @@ GOES_ON = frozenset(
         c.EndSession,
         c.ForgetVolume,
         c.MoveContainer,
+        c.RemoveAlertReceiver,
+        c.RemoveAlertSilence,
         c.RemoveEnvironment,
         c.RemoveHost,
         c.RemoveMachine,

@@ -63,6 +63,56 @@ export interface Agent extends Resource {
   readonly uuid: string | null;
 }
 
+export interface AlertReceiver extends Resource {
+  readonly accountId: string | null;
+  readonly authority: string | null;
+  readonly created: string | null;
+  readonly createdTS: number | null;
+  readonly criticalOnly: boolean;
+  readonly delivered: string | null;
+  readonly deliveredTS: number | null;
+  readonly description: string | null;
+  readonly error: string | null;
+  readonly format: "json" | "slack" | "ntfy" | "mail";
+  readonly from: string | null;
+  readonly kind: string | null;
+  readonly name: string;
+  readonly password: string | null;
+  readonly removed: string | null;
+  readonly removedTS: number | null;
+  readonly state: "active" | "removed";
+  readonly target: string;
+  readonly to: readonly string[] | null;
+  readonly transitioning: "yes" | "no" | "error";
+  readonly transitioningMessage: string | null;
+  readonly transitioningProgress: number | null;
+  readonly url: string | null;
+  readonly username: string | null;
+  readonly uuid: string | null;
+  readonly waiting: number;
+}
+
+export interface AlertSilence extends Resource {
+  readonly accountId: string | null;
+  readonly byAdmin: boolean;
+  readonly created: string | null;
+  readonly createdTS: number | null;
+  readonly description: string | null;
+  readonly kind: string | null;
+  readonly name: string | null;
+  readonly problem: string | null;
+  readonly removed: string | null;
+  readonly removedTS: number | null;
+  readonly seconds: number;
+  readonly state: "active" | "expired" | "removed";
+  readonly transitioning: "yes" | "no" | "error";
+  readonly transitioningMessage: string | null;
+  readonly transitioningProgress: number | null;
+  readonly until: string | null;
+  readonly untilTS: number | null;
+  readonly uuid: string | null;
+}
+
 export interface Amazonec2Config extends Resource {
   readonly accessKey: string | null;
   readonly ami: string | null;

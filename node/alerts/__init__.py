@@ -1,0 +1,1 @@
+"""How a message about problems gets to a webhook or a mailbox; node.plan.alerts decides what is sent."""

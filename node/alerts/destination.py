@@ -1,0 +1,86 @@
+"""Where a receiver is, with its login, and at which addresses only administrators may have one.
+
+No error repeats the URL: for most services it is the password.
+"""
+
+import re
+from ipaddress import IPv4Address, IPv4Network, ip_address
+from urllib.parse import urlsplit
+
+import msgspec
+
+from node.model import AlertFormat, RefusedError, State
+
+PORTS = {"http": 80, "https": 443, "smtp": 587, "smtps": 465, "smtp+plain": 25}
+_URL = re.compile(r"[a-z+]{4,10}://(?:[A-Za-z0-9_.-]{1,253}|\[[0-9A-Fa-f:.]{2,45}\])(?::[0-9]{1,5})?(?:[/?][!-~]*)?")
+_MAILBOX = re.compile(r"[A-Za-z0-9_.+=-]{1,64}@[A-Za-z0-9.-]{1,190}")
+_CLOSED = ("0.0.0.0/8", "127.0.0.0/8", "169.254.0.0/16", "224.0.0.0/3")
+_METADATA = ("100.100.100.200", "168.63.129.16", "192.0.0.192")
+"""Of clouds that do not have it at a link-local address."""
+
+
+class DeliveryError(Exception):
+    """A message was not taken; the text may be shown to every member of the receiver's environment."""
+
+
+class Destination(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The secret of a receiver."""
+
+    url: str
+    username: str = ""
+    password: str = ""
+    sender: str = ""
+    recipients: tuple[str, ...] = ()
+    authority: str = ""
+    """In PEM; empty: those that the host trusts."""
+
+    def __repr__(self) -> str:
+        return f"<destination at {self.host}>"
+
+    @property
+    def scheme(self) -> str:
+        return self.url.partition(":")[0]
+
+    @property
+    def host(self) -> str:
+        return urlsplit(self.url).hostname or ""
+
+    @property
+    def port(self) -> int:
+        return urlsplit(self.url).port or PORTS[self.scheme]
+
+    def check(self, form: AlertFormat) -> None:
+        """Raise RefusedError unless messages of this format can go there."""
+        is_mail = form == "mail"
+        try:
+            is_valid = _URL.fullmatch(self.url) and self.scheme in PORTS and self.host.encode("idna") and self.port
+        except ValueError:
+            is_valid = False
+        if not is_valid or self.scheme.startswith("smtp") != is_mail:
+            kinds = "smtp://HOST[:PORT], smtps://… or smtp+plain://…" if is_mail else "https://… or http://…"
+            raise RefusedError("InvalidFormat", f"expected {kinds}; give a login apart from the URL", "url")
+        for field, text in (("username", self.username), ("password", self.password)):
+            if not (text.isascii() and text.isprintable()):
+                raise RefusedError("InvalidFormat", "expected one line of ASCII characters", field)
+        for field, boxes in (("to", self.recipients), ("from", (self.sender,) if self.sender else ())):
+            if bool(boxes) != is_mail or not all(map(_MAILBOX.fullmatch, boxes)):
+                why = f"a mail needs `{field}`, such as ops@example.org" if is_mail else f"only mail has `{field}`"
+                raise RefusedError("InvalidFormat", why, field)
+        if (self.username and not self.password) or (is_mail and self.password and not self.username):
+            raise RefusedError("MissingRequired", "a login has a user name and a password", "password")
+        if self.password and self.scheme == "smtp+plain":
+            raise RefusedError("InvalidOption", "a password is sent only with TLS: use smtp:// or smtps://", "url")
+
+
+def closed_networks(state: State) -> list[str]:
+    """Return the networks and addresses at which only administrators may have a receiver."""
+    hosts = (row for row in state.hosts.values() if row.removed is None)
+    addresses = (each for row in hosts for each in (row.address, *row.facts.addresses))
+    return [*_CLOSED, *_METADATA, state.cluster.overlay_network, *addresses]
+
+
+def is_closed(address: str, closed: list[str]) -> bool:
+    """All of IPv6 is: the hosts' addresses in it are unknown, and it has many ways to write one of IPv4."""
+    found = ip_address(address)
+    networks = (IPv4Network(each, strict=False) for each in closed if "/" in each)
+    return not isinstance(found, IPv4Address) or str(found) in closed or any(found in each for each in networks)

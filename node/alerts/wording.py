@@ -1,0 +1,61 @@
+"""A message in the shapes that receivers take.  Pure."""
+
+import base64
+from datetime import UTC, datetime
+
+import msgspec
+
+from node.model import AlertFormat, AlertItem, AlertMessage
+
+
+def _time(at: int) -> str:
+    return f"{datetime.fromtimestamp(at // 1000, UTC):%Y-%m-%dT%H:%M:%SZ}"
+
+
+def _severity(message: AlertMessage) -> str:
+    return "critical" if any(each.severity == "critical" for each in message.items) else "warning"
+
+
+def title_of(message: AlertMessage) -> str:
+    """Return one line that names the first problem."""
+    word = _severity(message) if message.status == "firing" else message.status
+    others = len(message.items) - 1 + message.more
+    return f"[{word.upper()}] {message.items[0].what[:150]}{f' (and {others} more)' if others else ''}"
+
+
+def text_of(message: AlertMessage, cluster: str) -> str:
+    """Return the problems for people to read."""
+    lines = []
+    for each in message.items:
+        lines.append(f"{'  - ' if each.cause else ''}{'Ended: ' if message.status == 'resolved' else ''}{each.what}")
+        if not each.cause:
+            facts = {"Environment": each.environment, "Since": _time(each.since), "Affects": ", ".join(each.affects)}
+            lines += (f"  {name}: {value}" for name, value in {**facts, "Try": each.advice}.items() if value)
+    lines += [f"And {message.more} more: see `node problems`."] if message.more else []
+    return "\n".join([*lines, "", f"Corral, cluster {cluster[:8]}, {_time(message.at)}, message {message.id}"])
+
+
+def _problem(item: AlertItem) -> dict[str, object]:
+    fields = {name: value if value != "" else None for name, value in msgspec.structs.asdict(item).items()}
+    return {"id": fields.pop("key"), **fields, "since": _time(item.since)}
+
+
+def request_of(form: AlertFormat, message: AlertMessage, cluster: str) -> tuple[dict[str, str], bytes]:
+    """Return the headers and the body of a POST."""
+    title, text = title_of(message), text_of(message, cluster)
+    headers = {"Content-Type": "application/json", "Idempotency-Key": message.id, "User-Agent": "Corral"}
+    if form == "ntfy":
+        is_urgent = message.status == "firing" and _severity(message) == "critical"
+        headers |= {
+            "Content-Type": "text/plain; charset=utf-8",
+            "Title": title if title.isascii() else f"=?UTF-8?B?{base64.b64encode(title.encode()).decode()}?=",
+            "Priority": "high" if is_urgent else "default",
+            "Tags": "warning" if message.status == "firing" else "white_check_mark",
+        }
+        return headers, text.encode()[:4000].decode(errors="ignore").encode()  # More would become an attachment.
+    if form == "slack":  # Names come from users, and `<!channel>` would call everybody.
+        escaped = f"*{title}*\n{text}".replace("&", "&amp;").replace("<", "&lt;").replace(">", "&gt;")
+        return headers, msgspec.json.encode({"text": escaped})
+    about = {"id": message.id, "status": message.status, "severity": _severity(message), "time": _time(message.at)}
+    problems = {"problems": [_problem(each) for each in message.items], "more": message.more}
+    return headers, msgspec.json.encode({**about, "cluster": cluster, "title": title, "text": text, **problems})

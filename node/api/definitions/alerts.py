@@ -1,0 +1,162 @@
+"""`alertReceiver` and `alertSilence`, types of Corral's own.  A receiver's URL and login are never returned.
+
+Outside of all environments they are the cluster's, and for administrators.  An environment's are changed by its owners.
+"""
+
+from typing import Any, get_args
+
+import msgspec
+
+from node.alerts.destination import DeliveryError, Destination
+from node.api.calls.access import Access
+from node.api.calls.call import Call, SendsAlerts
+from node.api.calls.ids import format_id
+from node.api.definitions.common import common_fields, common_values, find_in, rows_of
+from node.api.definitions.definition import Action, Creation, Definition, Input, Values, define
+from node.api.http_server.errors import ApiError
+from node.commands import AddAlertReceiver, AddAlertSilence, AnyCommand, RemoveAlertReceiver, RemoveAlertSilence
+from node.model import CLUSTER_WIDE, AlertFormat, AlertReceiver, AlertSilence
+from node.sealing import receiver_purpose
+from node.state.tables.alerts import MAX_SILENCE_SECONDS, MAX_TEXT
+
+_ACTIVE = frozenset({"active"})
+_ASK = "alerts are set up by the environment's owners and by administrators"
+_SECRETS = ("url", "username", "password", "from", "to", "authority")
+
+
+def _scope_for_new(call: Call) -> int:
+    """Every user may make environments, but not give them hosts: so strangers cannot make the hosts send anything."""
+    hosts = (row for row in call.state.hosts.values() if row.environment_id == call.scope and row.removed is None)
+    if call.caller.kind != "admin" and not any(hosts):
+        raise ApiError("Conflict", "this environment has no host: add one first")
+    return call.scope or CLUSTER_WIDE
+
+
+def _sender(call: Call) -> SendsAlerts:
+    if call.node.alerts is None or call.state.feature_level < AddAlertReceiver.SINCE:
+        raise ApiError("Conflict", "hosts of earlier releases send no alerts: upgrade all hosts first")
+    return call.node.alerts
+
+
+def _common_values(row: AlertReceiver | AlertSilence, kind: str, state: str, error: str | None = None) -> Values:
+    values = common_values(row, kind=kind, owner=None, state=state, message=error, failed=bool(error))
+    return {**values, "accountId": format_id("project", row.scope or None)}
+
+
+def _receiver_values(call: Call, row: AlertReceiver) -> Values:
+    return {
+        **_common_values(row, "alertReceiver", row.state, row.error or None),
+        **dict.fromkeys(_SECRETS),
+        "format": row.format,
+        "target": row.target,
+        "criticalOnly": row.is_critical_only,
+        "delivered": row.delivered,
+        "waiting": len(row.outbox),
+        "error": row.error or None,
+    }
+
+
+def _add_receiver(call: Call, data: Input) -> Creation:
+    scope, is_admin, form = _scope_for_new(call), call.caller.kind == "admin", data.get("format") or "json"
+    texts = {name: data.get(name) or "" for name in ("url", "username", "password", "authority")}
+    to = Destination(**texts, sender=data.get("from") or "", recipients=tuple(data.get("to") or ()))
+    to.check(form)
+
+    async def check_and_seal(access: Access) -> AnyCommand:
+        try:
+            await _sender(call).check(to, is_by_admin=is_admin)
+        except DeliveryError as error:
+            raise ApiError("InvalidOption", str(error)) from None
+        assert call.node.cluster_secrets is not None
+        uuid = call.draw_uuid()
+        return AddAlertReceiver(
+            uuid=uuid,
+            name=data["name"],
+            scope=scope,
+            format=form,
+            target=(", ".join(to.recipients) or to.host)[:MAX_TEXT],
+            is_critical_only=bool(data.get("criticalOnly")),
+            is_by_admin=is_admin,
+            secret=await call.node.cluster_secrets.seal(msgspec.json.encode(to).decode(), receiver_purpose(uuid)),
+        )
+
+    return Creation(check_and_seal)
+
+
+async def _test(call: Call, row: AlertReceiver, data: Input) -> AlertReceiver:
+    try:
+        await _sender(call).test(row)
+    except DeliveryError as error:
+        raise ApiError("Conflict", f"{row.name} did not get the message: {error}") from None
+    return row
+
+
+def _silence_values(call: Call, row: AlertSilence) -> Values:
+    state = "expired" if row.state == "active" and row.until <= call.now else row.state
+    own = {"problem": row.problem or None, "seconds": (row.until - row.created) // 1000, "until": row.until}
+    return {**_common_values(row, "alertSilence", state), **own, "byAdmin": row.is_by_admin}
+
+
+def _add_silence(call: Call, data: Input) -> Creation:
+    texts: dict[str, Any] = {name: data.get(name) or "" for name in ("problem", "description")}
+    scope, is_admin = _scope_for_new(call), call.caller.kind == "admin"
+    return Creation(
+        AddAlertSilence(uuid=call.draw_uuid(), scope=scope, seconds=data["seconds"], is_by_admin=is_admin, **texts)
+    )
+
+
+ALERT_RECEIVER = Definition(
+    id="alertReceiver",
+    prefix="1ar",
+    plural="alertReceivers",
+    fields={
+        **common_fields(("active", "removed"), writable=""),
+        "name": define("string", "cRU", max_length=63),
+        "format": define("enum", "c", options=get_args(AlertFormat), default="json"),
+        "url": define("password", "cNR", max_length=2048, is_filter=False, description="of the webhook or mail server"),
+        "username": define("password", "cN", max_length=255, is_filter=False),
+        "password": define("password", "cN", max_length=2048, is_filter=False, description="alone: a bearer token"),
+        "from": define("string", "cN", max_length=255, is_filter=False),
+        "to": define("array[string]", "cN", max_items=10),
+        "authority": define("string", "cN", max_length=16384, is_filter=False, description="of the server, in PEM"),
+        "criticalOnly": define("boolean", "c", default=False),
+        "target": define("string", description="the server's name, or the addresses of the mail"),
+        "delivered": define("date", "N", description="when it last took a message"),
+        "waiting": define("int", description="messages that it has not taken yet"),
+        "error": define("string", "N", is_filter=False, description="why the latest attempt has failed"),
+    },
+    actions=(Action("test", _ACTIVE, output="alertReceiver", answer=_test),),
+    acl={"admin": "crd", "owner": "crd", "project": "r"},
+    is_admins=True,
+    whom_to_ask=_ASK,
+    rows=rows_of("alert_receivers"),
+    find=find_in("alert_receivers"),
+    may_see=lambda call, row: call.owns(row.scope),
+    may_change=lambda call, row: call.caller.kind == "admin" or call.role == "owner",
+    values=_receiver_values,
+    create=_add_receiver,
+    delete=lambda call, row: RemoveAlertReceiver(id=row.id),
+)
+ALERT_SILENCE = Definition(
+    id="alertSilence",
+    prefix="1as",
+    plural="alertSilences",
+    fields={
+        **common_fields(("active", "expired", "removed"), writable=""),
+        "description": define("string", "cN", max_length=MAX_TEXT),
+        "problem": define("string", "cN", max_length=MAX_TEXT, description="its id; without it, all"),
+        "seconds": define("int", "cR", min=1, max=MAX_SILENCE_SECONDS),
+        "until": define("date"),
+        "byAdmin": define("boolean", description="only then does it hold for the cluster's receivers too"),
+    },
+    acl={"admin": "crd", "owner": "crd", "project": "r"},
+    is_admins=True,
+    whom_to_ask=_ASK,
+    rows=rows_of("alert_silences"),
+    find=find_in("alert_silences"),
+    may_see=lambda call, row: call.owns(row.scope),
+    values=_silence_values,
+    create=_add_silence,
+    delete=lambda call, row: RemoveAlertSilence(id=row.id),
+)
+ALERTS = (ALERT_RECEIVER, ALERT_SILENCE)
