@@ -24,6 +24,8 @@ const words = speak(
     "host.move.delay.seconds": "Failover delay, in seconds",
     "host.move.delay.secondsSays":
       "Then its containers start on other hosts. A service that has lost half or more of its containers does not wait.",
+    "alert.delay.seconds": "Alert delay, in seconds",
+    "alert.delay.secondsSays": "A problem is sent when it has lasted so long, and its end when it is gone as long.",
     "password.min.length": "Minimum password length",
     "password.min.lengthSays": "For new passwords. Below 8, a password may also be the login.",
     "quota.environment.mib": "Environment quota, in MiB",
