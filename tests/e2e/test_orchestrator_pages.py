@@ -87,6 +87,7 @@ def logged_in(cluster: Cluster, folder: Path) -> Iterator[tuple[Page, Page]]:
             page.get_by_label("Username", exact=True).fill(login)
             page.get_by_label("Password").fill(f"pw of {login}")
             page.keyboard.press("Enter")
+            page.get_by_role("link", name=re.compile(r"^Open (Swarm|Kubernetes)$")).click()
             expect(page.get_by_text("Hosts ready: 1 of 1")).to_be_visible(timeout=START_MS)
         yield pages
     assert not faults

@@ -114,7 +114,7 @@ def test_wrong_passwords_have_to_wait(page: Page, node: LightNode) -> None:
     first, *_, last = page.evaluate("shown")
     assert (first, last) == ([f"Wait {answer.value.headers['retry-after']} s", True], ["Log in", False])
     log_in(page)
-    expect(page.get_by_role("heading", name="Stacks", exact=True)).to_be_visible()
+    expect(page.get_by_role("heading", name="Overview", exact=True)).to_be_visible()
 
 
 def test_form_survives_that_the_session_ends(page: Page, admin: Admin) -> None:
@@ -139,7 +139,7 @@ def test_form_survives_that_the_session_ends(page: Page, admin: Admin) -> None:
 
 def test_nothing_is_left_after_the_logout(page: Page, admin: Admin) -> None:
     admin.ask("POST", f"{PROJECT}/environments", {"name": "payroll"})
-    page.goto(address_of(admin.node))
+    page.goto(address_of(admin.node, "/env/1a5/apps/stacks"))
     log_in(page)
     expect(page.get_by_role("link", name="payroll")).to_be_visible()
     page.get_by_role("button", name="Account").click()
@@ -187,7 +187,7 @@ def test_member_who_may_only_read_is_offered_no_changes(page: Page, admin: Admin
     page.goto(address_of(admin.node))
     log_in(page, "carol")
     expect(switcher).to_contain_text("test")
-    expect(page.get_by_text("No stacks yet")).to_be_visible()
+    expect(page.get_by_text("First steps")).to_be_visible()
     expect_no_changes_offered(page)
     page.get_by_role("link", name="API").click()
     expect(page.get_by_text("No keys yet")).to_be_visible()
@@ -200,7 +200,7 @@ def test_new_role_counts_at_once(page: Page, admin: Admin) -> None:
     project = admin.ask("POST", "/v1/projects", {"name": "roles", "members": [owner, member]})["id"]
     page.goto(address_of(admin.node))
     log_in(page, "dave")
-    expect(page.get_by_text("No stacks yet")).to_be_visible()
+    expect(page.get_by_text("First steps")).to_be_visible()
     expect_no_changes_offered(page)
     admin.ask("POST", f"/v1/projects/{project}/?action=setmembers", {"members": [owner, {**member, "role": "owner"}]})
     expect(page.get_by_role("link", name="Add service")).to_be_visible()
@@ -214,6 +214,7 @@ def test_restricted_member_can_only_read_balancers(page: Page, admin: Admin) -> 
     admin.ask("POST", f"{project}/loadbalancerservices", {"name": "lb", "environmentId": stack})
     page.goto(address_of(admin.node))
     log_in(page, "rita")
+    page.get_by_role("link", name="Applications").click()
     page.get_by_role("button", name="Add another kind of service").click()
     expect(page.get_by_role("menuitem")).to_have_text(["Add alias", "Add external service"])
     page.keyboard.press("Escape")
@@ -303,7 +304,7 @@ def test_first_login_of_a_new_cluster_is_made_with_the_key_that_its_start_printe
         expect(form.get_by_role("alert")).to_contain_text("not the key of an administrator")
         form.get_by_label("Secret key").fill(cluster.secret_key)
         form.get_by_role("button").click()
-        expect(page.get_by_role("heading", name="Stacks", exact=True)).to_be_visible()
+        expect(page.get_by_role("heading", name="Overview", exact=True)).to_be_visible()
         assert cluster.secret_key not in page.content()
         expect(other.get_by_role("form", name="Log in")).to_be_visible()
     assert not faults

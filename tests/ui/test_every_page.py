@@ -75,7 +75,7 @@ class Tab:
     def __init__(self, page: Page, node: LightNode) -> None:
         self.page = page
         page.add_init_script(COUNT_REQUESTS)
-        page.goto(address_of(node))
+        page.goto(address_of(node, "/env/1a5/apps/stacks"))
         expect(page.get_by_role("link", name=LONG).first).to_be_visible()
 
     def show(self, path: str) -> None:

@@ -19,19 +19,21 @@ def test_new_environment_opens_on_its_orchestrator_and_can_choose_again(page: Pa
     page.get_by_role("button", name="Create").click()
     expect(page.get_by_role("heading", name="No hosts yet")).to_be_visible()
     menu = page.get_by_role("navigation", name="Main menu")
-    expect(menu.get_by_role("link").first).to_have_text("Kubernetes")
+    expect(menu.get_by_role("link").nth(1)).to_have_text("Kubernetes")
     assert not findings_of(page)
 
     home = page.url
     for beginning in (address_of(node), home.removesuffix("/kubernetes")):
         page.goto(beginning)
+        expect(page.get_by_role("link", name="Add a host")).to_be_visible()
+        page.get_by_role("link", name="Open Kubernetes").click()
         expect(page).to_have_url(home)
 
     page.goto(address_of(node, "/settings/env"))
     page.get_by_role("row").filter(has_text="Kubernetes").get_by_role("link", name="pods").click()
     page.get_by_role("radio", name="Swarm").check()
     page.get_by_role("button", name="Save", exact=True).click()
-    expect(menu.get_by_role("link").first).to_have_text("Swarm")
+    expect(menu.get_by_role("link").nth(1)).to_have_text("Swarm")
     page.goto(home)
     expect(page.get_by_text("This environment does not run on Kubernetes.")).to_be_visible()
 
@@ -42,7 +44,7 @@ def test_start_shows_what_a_host_lacks(page: Page, tmp_path: Path) -> None:
         page.goto(address_of(node, "/settings/env/1a5"))
         page.get_by_role("radio", name="Swarm").check()
         page.get_by_role("button", name="Save", exact=True).click()
-        page.get_by_role("link", name="Swarm").click()
+        page.get_by_role("link", name="Swarm", exact=True).click()
         host = page.get_by_role("region", name="Hosts ready: 0 of 1").get_by_role("listitem")
         expect(host).to_contain_text(re.compile(r"h1.*needs attention.*memory"))
         expect(page.get_by_role("tablist")).to_have_count(0)

@@ -8,13 +8,6 @@ from scripts.lightlib.cluster import LightCluster
 from tests.ui.conftest import address_of, findings_of, wait_state
 
 
-def test_first_visit_leads_to_the_stacks_of_the_first_environment(page: Page, cluster: LightCluster) -> None:
-    page.goto(address_of(cluster.nodes[0]))
-    expect(page.get_by_role("heading", name="Stacks", exact=True)).to_be_visible()
-    expect(page).to_have_url(re.compile("/env/1a5/apps/stacks$"))
-    expect(page.get_by_text("No stacks yet")).to_be_visible()
-
-
 def test_stack_made_elsewhere_appears_and_goes_without_a_reload(page: Page, cluster: LightCluster) -> None:
     first, second = cluster.nodes
     page.goto(address_of(first, "/env/1a5/apps/stacks"))
@@ -130,15 +123,14 @@ def test_environment_leads_to_its_first_host_and_says_when_it_is_deleted(page: P
     node = cluster.nodes[0]
     made = node.ask("POST", "/v1/projects", {"name": "test"}).body
     page.goto(address_of(node, f"/env/{made['id']}"))
-    expect(page.get_by_text("This environment has no hosts yet")).to_be_visible()
-    page.get_by_role("link", name="Add host").click()
+    page.get_by_role("link", name="Add a host").click()
     expect(page.get_by_text("Run this command on the new host")).to_be_visible()
     node.ask("DELETE", f"/v1/projects/{made['id']}")
     expect(page.get_by_role("heading", name="This environment cannot be opened")).to_be_visible()
     expect(page.get_by_text("has not answered")).to_have_count(0)
     page.get_by_role("link", name="Go to another one").click()
-    expect(page).to_have_url(re.compile("/env/1a5/apps/stacks"))
-    expect(page.get_by_role("link", name="Add stack")).to_be_visible()
+    expect(page).to_have_url(re.compile("/env/1a5/overview"))
+    expect(page.get_by_role("link", name="Add service")).to_be_visible()
 
 
 def test_several_stacks_are_deleted_at_once(page: Page, cluster: LightCluster) -> None:

@@ -123,6 +123,9 @@ export const mayCreate = (type: string): boolean =>
 export const mayUse = (type: string, action: string): boolean =>
   action in (schemas.value?.get(type)?.resourceActions ?? {});
 
+/** Whether the caller is an administrator. */
+export const isAdmin = (): boolean => schemas.value?.has("localAuthConfig") ?? false;
+
 /** The id of the open environment, for addresses. */
 export const projectId = computed(() => store.value?.projectId ?? "");
 
@@ -143,8 +146,7 @@ export const orchestration = computed(
 );
 
 /** Return the address of the page that an environment opens on. */
-export const homeOf = ({ id, orchestration }: Project): string =>
-  `/env/${id}/${orchestration === "cattle" ? "apps/stacks" : orchestration}`;
+export const homeOf = ({ id }: Project): string => `/env/${id}/overview`;
 
 /** Return the address of a page in the open environment: `inEnvironment("infra/hosts")`. */
 export const inEnvironment = (path: string): string => `/env/${projectId.value}/${path}`;

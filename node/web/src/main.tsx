@@ -28,7 +28,7 @@ interface Shown {
 const words = speak(
   {
     noPage: "Page not found",
-    home: "Go to the stacks",
+    home: "Go to the overview",
     refused: "This environment cannot be opened",
     refusedWhy: "It is deleted or deactivated, or you are not a member.",
     another: "Go to another one",
@@ -37,7 +37,7 @@ const words = speak(
   },
   {
     noPage: "此地址没有页面",
-    home: "前往应用栈",
+    home: "前往概览",
     refused: "无法打开此环境",
     refusedWhy: "它已被删除或停用，或者你不是它的成员。",
     another: "前往其他环境",
@@ -68,10 +68,7 @@ async function show(path: string): Promise<void> {
   }
   problem.value = null;
   const rest = Object.entries(FIRST_PAGES).find(([beginning]) => matchPath(beginning, path))?.[1];
-  const named = matchPath("/env/:projectId", path)?.["projectId"];
-  const project = named && (projects.peek() ?? (await readProjects())).find((each) => each.id === named);
-  if (project) go(homeOf(project), true);
-  else if (rest) go(`${path.replace(/\/$/, "")}/${rest}`, true);
+  if (rest) go(`${path.replace(/\/$/, "")}/${rest}`, true);
   else if (path === "/" || path === "/login") await showFirst();
   else put(path, { page: NotFound, params: {} });
 }

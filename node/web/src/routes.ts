@@ -3,6 +3,7 @@ import type { Route } from "./router.ts";
 import { speak } from "./words/index.ts";
 
 export const routes: readonly Route[] = [
+  { path: "/env/:projectId/overview", load: () => import("./pages/overview/overview.tsx") },
   { path: "/env/:projectId/apps/stacks", load: () => import("./pages/stacks/stacks.tsx") },
   { path: "/env/:projectId/infra/containers", load: () => import("./pages/containers/containers.tsx") },
   { path: "/env/:projectId/apps/add-service", load: () => import("./pages/services/add-service.tsx") },
@@ -67,7 +68,7 @@ export const routes: readonly Route[] = [
 
 /** Beginnings of addresses, and what is added to them to make a page. */
 export const FIRST_PAGES: Readonly<Record<string, string>> = {
-  "/env/:projectId": "apps/stacks",
+  "/env/:projectId": "overview",
   "/env/:projectId/apps": "stacks",
   "/env/:projectId/infra": "hosts",
   "/admin": "access",
@@ -90,6 +91,7 @@ const words = speak(
     hosts: "Hosts",
     infrastructure: "Infrastructure",
     kubernetes: "Kubernetes",
+    overview: "Overview",
     processes: "Processes",
     registries: "Registries",
     secrets: "Secrets",
@@ -117,6 +119,7 @@ const words = speak(
     hosts: "主机",
     infrastructure: "基础架构",
     kubernetes: "Kubernetes",
+    overview: "概览",
     processes: "进程",
     registries: "镜像仓库",
     secrets: "密文",
@@ -149,6 +152,7 @@ export interface Section {
 }
 
 export const sections: readonly Section[] = [
+  { label: "overview", entries: [{ label: "overview", path: "overview" }] },
   { label: "kubernetes", isOrchestrator: true, entries: [{ label: "kubernetes", path: "kubernetes" }] },
   { label: "swarm", isOrchestrator: true, entries: [{ label: "swarm", path: "swarm" }] },
   {

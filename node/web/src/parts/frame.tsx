@@ -11,6 +11,7 @@ import { Icon } from "./icon.tsx";
 import { Menu } from "./menu.tsx";
 import { openPalette, Palette } from "./palette.tsx";
 import { ChangePassword } from "./password.tsx";
+import { ProblemStrip } from "./problem-strip.tsx";
 import { OpenWarning, Standing } from "./standing.tsx";
 import { setTheme, theme } from "./theme.ts";
 
@@ -106,6 +107,7 @@ export function Frame({ children }: { children: ComponentChildren }) {
       </header>
       <Standing />
       <OpenWarning />
+      <ProblemStrip />
       <main id="main" tabIndex={-1}>
         {children}
       </main>

@@ -1,4 +1,4 @@
-/** The containers of a service as a fence; those that an upgrade keeps, or that are missing, are only counted. */
+/** The containers of a service in figures and as a fence; those that an upgrade keeps are only counted. */
 import { countUnits, isAlias, isExternal, isGlobal, keptOf, runsContainers } from "../api/services.ts";
 import type { Service } from "../api/types.ts";
 import { store } from "../context.ts";
@@ -11,7 +11,6 @@ const words = speak(
     external: "external",
     selector: "by labels",
     kept: (n: number) => `+ ${n} kept`,
-    missing: (n: number) => `${n} missing`,
     why: "An upgrade keeps them for a rollback",
   },
   {
@@ -19,26 +18,26 @@ const words = speak(
     external: "外部服务",
     selector: "按标签",
     kept: (n: number) => `+ 保留 ${n} 个`,
-    missing: (n: number) => `缺少 ${n} 个`,
     why: "升级保留它们以便回滚",
   },
 );
 
-/** States in which a service wants as many containers as its scale says. */
-const GROWING: ReadonlySet<string> = new Set(["activating", "active", "updating-active"]);
-
-export function ServiceFence({ service }: { service: Service }) {
+export function ServiceFence({ service, hasFigures = true }: { service: Service; hasFigures?: boolean }) {
   if (isAlias(service)) return <span class="soft">{words.alias}</span>;
   if (!runsContainers(service))
     return <span class="soft">{isExternal(service) ? words.external : words.selector}</span>;
   const containers = store.value?.where("containers", "serviceId", service.id) ?? [];
   const kept = keptOf(service, containers);
   const shown = containers.filter((each) => !kept.has(each.id));
-  const missing = GROWING.has(service.state) && !isGlobal(service) ? service.scale - countUnits(service, shown) : 0;
+  const wanted = isGlobal(service) ? countUnits(service, shown) : service.scale;
   return (
     <>
-      <Fence rows={shown} />
-      {missing > 0 && shown.length > 0 && <small class="soft nowrap"> {words.missing(missing)}</small>}
+      {hasFigures && (
+        <span class="figures">
+          {service.currentScale ?? 0}/{wanted}
+        </span>
+      )}
+      {(shown.length > 0 || !hasFigures) && <Fence rows={shown} />}
       {kept.size > 0 && (
         <small class="soft nowrap" title={words.why}>
           {" "}

@@ -68,6 +68,10 @@ export function toneOf(row: Stateful): Tone {
   return OFF.has(row.state) ? "off" : "busy";
 }
 
+/** Return rows with those in trouble first, and otherwise in their order. */
+export const worstFirst = <T,>(rows: readonly T[], stateOf: (row: T) => Stateful): readonly T[] =>
+  rows.toSorted((a, b) => Number(toneOf(stateOf(b)) === "bad") - Number(toneOf(stateOf(a)) === "bad"));
+
 const words = speak(
   {
     activating: "starting",

@@ -4,7 +4,7 @@ import { useEffect, useState } from "preact/hooks";
 import { get, post, put } from "../../api/client.ts";
 import { changedFields, withChanges } from "../../api/edits.ts";
 import type { Identity, Project, ProjectMember } from "../../api/types.ts";
-import { homeOf, me, readProjects } from "../../context.ts";
+import { me, readProjects } from "../../context.ts";
 import { ActionButton, Problem, useAction } from "../../parts/action.tsx";
 import { TextField } from "../../parts/form.tsx";
 import { Finder, keyOf, nameOf } from "../../parts/identities.tsx";
@@ -95,7 +95,8 @@ function New() {
     const made = await post<Project>("/v1/projects", { name: name.trim(), description, orchestration, members: shown });
     const known = await readProjects();
     // Its page says what to do next.
-    go(orchestration !== "cattle" && known.some((each) => each.id === made.id) ? homeOf(made) : "/settings/env");
+    const hasTab = orchestration !== "cattle" && known.some((each) => each.id === made.id);
+    go(hasTab ? `/env/${made.id}/${orchestration}` : "/settings/env");
   });
   const submit = (event: Event) => {
     event.preventDefault();

@@ -182,7 +182,11 @@ function Drain({ host }: { host: Host }) {
 const DrainedLine = ({ container }: { container: DrainedContainer }) => (
   <li>
     <i class={`post is-${TONES[container.progress]}`} aria-hidden="true" />
-    <a href={inEnvironment(`infra/containers/${container.id}`)}>{container.name}</a>
+    {container.id.startsWith("pod:") ? (
+      <span>{container.name}</span>
+    ) : (
+      <a href={inEnvironment(`infra/containers/${container.id}`)}>{container.name}</a>
+    )}
     <span>
       {words[container.progress]}
       {container.why && (

@@ -1,6 +1,6 @@
 /** All hosts of the environment: how they are, what they have, and which containers are where. */
 import { Server } from "lucide";
-import { useMemo, useState } from "preact/hooks";
+import { useState } from "preact/hooks";
 import {
   disksOf,
   dockerOf,
@@ -14,10 +14,10 @@ import {
 } from "../../api/hosts.ts";
 import type { Lists } from "../../api/store.ts";
 import type { Host } from "../../api/types.ts";
-import { clock, inEnvironment, listUrl, mayCreate, store } from "../../context.ts";
+import { inEnvironment, mayCreate, store } from "../../context.ts";
 import { Fence } from "../../parts/fence.tsx";
 import { EndDrain, useHostActions } from "../../parts/host-actions.tsx";
-import { useLoaded } from "../../parts/loaded.ts";
+import { useHostsWithLoad } from "../../parts/host-load.ts";
 import { MachinesWithoutHost } from "../../parts/machines.tsx";
 import { Menu } from "../../parts/menu.tsx";
 import { Message } from "../../parts/message.tsx";
@@ -72,11 +72,10 @@ const PROGRESS = ["waiting", "moving", "staying", "stopped"] as const;
 
 export default function Hosts() {
   const known = store.value;
-  const load = useLoad();
+  const hosts = useHostsWithLoad();
   const [items, dialog] = useHostActions();
   const [isBalancing, setBalancing] = useState(false);
   if (!known) return null;
-  const hosts = known.rows("hosts").map((host) => withLoad(host, load.get(host.id)));
   const columns: readonly Column<Host>[] = [
     { id: "name", head: common.host, by: nameOf, cell: (host) => <Name host={host} />, class: "main" },
     { id: "state", head: common.state, by: (host) => standingOf(host).state, cell: (host) => <Standing host={host} /> },
@@ -129,17 +128,6 @@ export default function Hosts() {
       </ListPage>
     </div>
   );
-}
-
-/** Ask for the load of the hosts now and then: it is no part of the state, so the cluster tells no changes of it. */
-function useLoad(): ReadonlyMap<string, Host["info"]> {
-  const path = store.value ? `${listUrl("hosts")}?limit=-1&fields=info` : undefined;
-  const { value } = useLoaded<{ data: readonly Pick<Host, "id" | "info">[] }>(path, [clock.value]);
-  return useMemo(() => new Map(value?.data.map((each) => [each.id, each.info])), [value]);
-}
-
-function withLoad(host: Host, load: Host["info"] | undefined): Host {
-  return load ? { ...host, info: { ...load, corral: infoOf(host).corral } } : host;
 }
 
 const countOf = (host: Host): number => store.value?.where("containers", "hostId", host.id).length ?? 0;

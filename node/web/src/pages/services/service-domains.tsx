@@ -40,7 +40,7 @@ const words = speak(
   },
 );
 
-const DomainLink = ({ row }: { row: Domain }) => (
+export const DomainLink = ({ row }: { row: Domain }) => (
   <a href={row.url} target="_blank" rel="noopener noreferrer" title={row.url}>
     {row.name}
     {row.path}

@@ -29,6 +29,7 @@ import type { PageProps } from "../../router.ts";
 import { common } from "../../words/common.ts";
 import { speak } from "../../words/index.ts";
 import { Traffic } from "../balancers/balancer-traffic.tsx";
+import { Configuration, configWords } from "./service-config.tsx";
 import { Containers, Selected } from "./service-containers.tsx";
 import { Domains } from "./service-domains.tsx";
 import { Links } from "./service-links.tsx";
@@ -119,6 +120,11 @@ function tabsOf(service: Service): (Tab | false)[] {
       id: "selected",
       label: words.selected,
       show: () => <Selected service={service} />,
+    },
+    runs && {
+      id: "configuration",
+      label: configWords.title,
+      show: () => <Configuration key={service.id} service={service} />,
     },
     runs && { id: "ports", label: common.ports, show: () => <Ports service={service} /> },
     { id: "links", label: words.links, show: () => <Links service={service} /> },
@@ -227,7 +233,7 @@ function ContainerFacts({ service }: { service: Service }) {
       <div>
         <dt>{common.containers}</dt>
         <dd>
-          <ServiceFence service={service} />
+          <ServiceFence service={service} hasFigures={isGlobal(service)} />
         </dd>
       </div>
       <div>

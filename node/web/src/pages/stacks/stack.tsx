@@ -260,7 +260,7 @@ const columns = (): readonly Column<Service>[] => [
   { id: "state", head: common.state, by: wordOf, cell: (row) => <State row={row} says /> },
   {
     id: "containers",
-    head: common.containers,
+    head: common.running,
     class: "nowrap",
     by: (row) => containersOf(row).length,
     cell: (row) => <ServiceFence service={row} />,

@@ -9,12 +9,14 @@ import { inEnvironment, mayCreate, mayUse, store } from "../../context.ts";
 import { ActionButton } from "../../parts/action.tsx";
 import { Fence } from "../../parts/fence.tsx";
 import { Menu } from "../../parts/menu.tsx";
+import { Message } from "../../parts/message.tsx";
 import { Power } from "../../parts/power.tsx";
+import { problems } from "../../parts/problem-feed.ts";
 import { ServiceFence } from "../../parts/service-fence.tsx";
-import { State } from "../../parts/state.tsx";
+import { State, worstFirst } from "../../parts/state.tsx";
 import { queryOf, setQuery } from "../../router.ts";
 import { common } from "../../words/common.ts";
-import { localTimes, speak } from "../../words/index.ts";
+import { speak } from "../../words/index.ts";
 import { catalogWords, UpgradeAvailable, useOrigins } from "../catalog/origin.tsx";
 import { FirstDomain } from "../services/service-domains.tsx";
 import { otherKinds, ServiceMenu, servicePath, serviceWords } from "../services/service-menu.tsx";
@@ -71,7 +73,7 @@ export default function Stacks() {
   if (!known) return null;
   const filter = queryOf("filter").toLowerCase();
   const all = known.rows("environments");
-  const stacks = all.filter((stack) => matches(stack, filter));
+  const stacks = troubledFirst(all.filter((stack) => matches(stack, filter)));
   const picked = all.filter((stack) => chosen.has(stack.id));
   const toggle = (id: string) =>
     setChosen(new Set(chosen.has(id) ? [...chosen].filter((each) => each !== id) : [...chosen, id]));
@@ -166,6 +168,12 @@ function Head() {
   );
 }
 
+/** A stack's own state comes at once; the list of problems also knows of those whose containers all run. */
+function troubledFirst(stacks: readonly Environment[]): readonly Environment[] {
+  const named = new Set(problems.value.map((each) => store.value?.row("services", each.subjectId)?.environmentId));
+  return worstFirst(stacks, (stack) => (named.has(stack.id) ? { state: "error" } : stack));
+}
+
 /** A stack fits if its name does, or that of one of its services. */
 function matches(stack: Environment, filter: string): boolean {
   const services = store.value?.where("services", "environmentId", stack.id) ?? [];
@@ -248,7 +256,7 @@ function StackCard({ stack, origin, isFolded, isChosen, onChoose, onAsk }: CardP
         <h2>
           <a href={inEnvironment(`apps/stacks/${stack.id}`)}>{name}</a>
         </h2>
-        <State row={stack} says />
+        <State row={stack} says={!isShown || !services.some((each) => each.transitioningMessage)} />
         <UpgradeAvailable stack={stack} origin={origin} />
         {!isShown && (
           <span>
@@ -259,6 +267,7 @@ function StackCard({ stack, origin, isFolded, isChosen, onChoose, onAsk }: CardP
         <StackMenu stack={stack} services={services} onAsk={onAsk} />
       </header>
       {isShown && services.length === 0 && <p class="soft">{words.noServices}</p>}
+      {isShown && services.length > 0 && <ColumnHeads />}
       {isShown && (
         <ul>
           {services.map((service) => (
@@ -298,9 +307,17 @@ function StackMenu({ stack, services, onAsk }: { stack: Environment; services: r
   );
 }
 
+const ColumnHeads = () => (
+  <div class="service-line is-heads" aria-hidden="true">
+    {[common.service, common.state, common.running, common.image, common.ports].map((head) => (
+      <span key={head}>{head}</span>
+    ))}
+  </div>
+);
+
 function ServiceLine({ service }: { service: Service }) {
   const ports = new Map((service.publicEndpoints ?? []).map((each) => [each.port, endpointUrl(service, each)]));
-  const message = localTimes(service.transitioningMessage ?? "", Date.now());
+  const message = service.transitioningMessage;
   return (
     <li class="service-line">
       <span class="service-title">
@@ -312,11 +329,6 @@ function ServiceLine({ service }: { service: Service }) {
       <State row={service} />
       <span class="service-posts">
         <ServiceFence service={service} />
-        {message && (
-          <span class="soft clip" title={message}>
-            {message}
-          </span>
-        )}
       </span>
       <code class="soft clip is-end service-image" title={sourceOf(service)}>
         <bdi dir="ltr">{sourceOf(service)}</bdi>
@@ -335,6 +347,11 @@ function ServiceLine({ service }: { service: Service }) {
         )}
         <ServiceMenu service={service} />
       </span>
+      {message && (
+        <p class="service-reason">
+          <Message text={message} />
+        </p>
+      )}
     </li>
   );
 }

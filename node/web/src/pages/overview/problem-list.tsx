@@ -1,0 +1,163 @@
+/** The answer to "is all well?": the problems by their cause, or that there are none, or that nobody knows. */
+import { ChevronRight, CircleCheck, CircleDashed, type IconNode } from "lucide";
+import type { Problem } from "../../api/types.ts";
+import { clock, inEnvironment, isAdmin, orchestration, store } from "../../context.ts";
+import { Icon } from "../../parts/icon.tsx";
+import { Message } from "../../parts/message.tsx";
+import { byCause, certainty, problems } from "../../parts/problem-feed.ts";
+import { problemWords, Severity } from "../../parts/problem-strip.tsx";
+import { count, formatAgo, formatTime, speak } from "../../words/index.ts";
+
+const words = speak(
+  {
+    well: "All is well",
+    wellWhy: "Nothing in this environment needs your attention.",
+    asking: "Checking…",
+    unknown: "Status unknown",
+    unknownWhy: "This host cannot say now what is wrong. The page keeps asking.",
+    old: "This list may be out of date.",
+    began: (ago: string) => `began ${ago}`,
+    affects: "Affects",
+    advice: "Try",
+    effects: (n: number) => `${count(n, "problem")} because of this`,
+    cluster: "Cluster",
+  },
+  {
+    well: "一切正常",
+    wellWhy: "此环境没有需要处理的问题。",
+    asking: "检查中…",
+    unknown: "状态未知",
+    unknownWhy: "此主机目前无法判断是否有问题。页面会继续询问。",
+    old: "此列表可能已过时。",
+    began: (ago: string) => `始于${ago}`,
+    affects: "影响",
+    advice: "建议",
+    effects: (n: number) => `由此引起 ${n} 个问题`,
+    cluster: "集群",
+  },
+);
+
+/** More effects than these are folded. */
+const FEW = 3;
+
+export function ProblemList() {
+  const groups = byCause(problems.value);
+  if (groups.length === 0) {
+    if (certainty.value === "current") return <Verdict icon={CircleCheck} title={words.well} says={words.wellWhy} />;
+    if (certainty.value === "asking") return <Verdict icon={CircleDashed} title={words.asking} says="" />;
+    return <Verdict icon={CircleDashed} title={words.unknown} says={words.unknownWhy} />;
+  }
+  return (
+    <section class="card panel" aria-label={problemWords.title}>
+      <header>
+        <h2>{problemWords.count(groups.length)}</h2>
+        {certainty.value === "failed" && <span class="soft">{words.old}</span>}
+      </header>
+      <ul>
+        {groups.map(([cause, effects]) => (
+          <li key={cause.id} class="problem-group">
+            <Severity of={[cause, ...effects]} />
+            <Cause row={cause} effects={effects} />
+          </li>
+        ))}
+      </ul>
+    </section>
+  );
+}
+
+function Verdict({ icon, title, says }: { icon: IconNode; title: string; says: string }) {
+  return (
+    <div class={`card verdict ${icon === CircleCheck ? "is-well" : ""}`} role="status">
+      <Icon of={icon} />
+      <h2>{title}</h2>
+      <p class="soft">{says}</p>
+    </div>
+  );
+}
+
+function Cause({ row, effects }: { row: Problem; effects: readonly Problem[] }) {
+  return (
+    <>
+      <h3>
+        <Message text={row.what} />
+      </h3>
+      <p class="line soft problem-facts">
+        {row.sinceTS ? <Since at={row.sinceTS} /> : null}
+        <Subject row={row} />
+      </p>
+      <dl>
+        {row.affects.length > 0 && (
+          <>
+            <dt>{words.affects}</dt>
+            <dd>{row.affects.join(", ")}</dd>
+          </>
+        )}
+        {row.advice && (
+          <>
+            <dt>{words.advice}</dt>
+            <dd>
+              <Message text={row.advice} />
+            </dd>
+          </>
+        )}
+      </dl>
+      {effects.length > 0 && <Effects rows={effects} />}
+    </>
+  );
+}
+
+function Effects({ rows }: { rows: readonly Problem[] }) {
+  return (
+    <details open={rows.length <= FEW}>
+      <summary class="soft">{words.effects(rows.length)}</summary>
+      <ul class="problem-effects">
+        {rows.map((row) => (
+          <li key={row.id}>
+            <Severity of={[row]} />
+            <span>
+              <Message text={row.what} />
+            </span>
+            <Subject row={row} />
+          </li>
+        ))}
+      </ul>
+    </details>
+  );
+}
+
+const Since = ({ at }: { at: number }) => (
+  <time dateTime={new Date(at).toISOString()} title={formatTime(at)}>
+    {words.began(formatAgo(at, Math.max(clock.value, at + 1000)))}
+  </time>
+);
+
+function Subject({ row }: { row: Problem }) {
+  const href = pageOf(row);
+  return href ? (
+    <a href={href}>
+      {row.subjectType === "cluster" ? words.cluster : row.subjectName}
+      <Icon of={ChevronRight} />
+    </a>
+  ) : null;
+}
+
+/** Return the address of the page on which a problem can be looked into, if the caller has one. */
+function pageOf({ kind, subjectType, subjectId, subjectName, accountId }: Problem): string | undefined {
+  const known = store.value;
+  if (accountId === null) return isAdmin() ? `/admin/${kind === "open-access" ? "access" : "cluster"}` : undefined;
+  const ofService = (id: string | null | undefined) => {
+    const service = known?.row("services", id);
+    return service && `apps/stacks/${service.environmentId}/services/${service.id}`;
+  };
+  const pages: Record<string, () => string | undefined> = {
+    service: () => ofService(subjectId),
+    domain: () => ofService(known?.rows("domains").find((each) => each.name === subjectName)?.serviceId),
+    host: () => `infra/hosts/${subjectId}`,
+    container: () => `infra/containers/${subjectId}`,
+    certificate: () => "infra/certificates",
+    machine: () => "infra/hosts",
+    project: () => (kind === "orchestrator" ? (orchestration.value ?? undefined) : undefined),
+  };
+  const path = pages[subjectType]?.();
+  return path && inEnvironment(path);
+}
