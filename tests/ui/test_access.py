@@ -260,7 +260,8 @@ def test_tabs_keep_their_environments(page: Page, context: BrowserContext, admin
 
 
 def test_secret_of_a_key_is_shown_once(page: Page, admin: Admin, node: LightNode) -> None:
-    admin.open(page, "/env/1a5/api")
+    admin.open(page, "/env/1a5/infra/hosts")
+    page.get_by_role("link", name="API", exact=True).click()
     page.get_by_role("button", name="Add key").click()
     page.get_by_role("dialog").get_by_label("Name").fill("builder")
     page.get_by_role("dialog").get_by_role("button", name="Create").click()
@@ -270,6 +271,8 @@ def test_secret_of_a_key_is_shown_once(page: Page, admin: Admin, node: LightNode
     window.get_by_role("button", name="Copy the secret key").click()
     for _ in range(2):
         page.keyboard.press("Escape")
+        page.evaluate("new Promise((done) => { addEventListener('popstate', () => done()); history.back() })")
+        assert page.evaluate("location.pathname") == "/env/1a5/api"
     expect(window).to_be_visible()
     window.get_by_label("I have saved the secret").check()
     window.get_by_role("button", name="Done").click()

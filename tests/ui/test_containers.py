@@ -32,6 +32,41 @@ def test_list_tells_power_over_hosts_and_stops_a_container(page: Page, cluster: 
     expect(monitor).to_contain_text("stopped")
 
 
+def test_several_containers_are_changed_at_once_and_failures_stay(page: Page, cluster: LightCluster) -> None:
+    node = cluster.nodes[0]
+    for name in ("job-a", "job-b", "other"):
+        node.ask("POST", CONTAINERS, {"name": name, "imageUuid": "docker:redis:7"})
+    stack = node.ask("POST", "/v1/projects/1a5/environments", {"name": "job"}).body["id"]
+    body = {"name": "c", "environmentId": stack, "startOnCreate": True, "launchConfig": {"imageUuid": "docker:redis:7"}}
+    node.ask("POST", "/v1/projects/1a5/services", body)
+    page.goto(address_of(node, PAGE))
+    running, bar = page.get_by_role("row", name="running"), page.get_by_role("toolbar")
+
+    def do(verb: str) -> None:
+        bar.get_by_role("button", name=verb, exact=True).click()
+        page.get_by_role("dialog").get_by_role("button", name=verb).click()
+
+    expect(running).to_have_count(4)
+    page.get_by_label("Select all").check()
+    page.get_by_label("Filter: Containers").fill("job")
+    do("Stop")
+    expect(page.get_by_role("alert")).to_contain_text(re.compile("1 of 3.*job_c_1: its service would start it again"))
+    expect(bar).to_contain_text("1 selected")
+    page.get_by_label("Filter: Containers").fill("")
+    expect(page.get_by_role("row", name="stopped")).to_have_count(2)
+    expect(running.filter(has_text="other")).to_be_visible()
+    bar.get_by_role("button", name="Clear selection").click()
+    page.get_by_label("Select job-a").check()
+    bar.get_by_role("button", name="Start", exact=True).click()
+    expect(running).to_have_count(3)
+    expect(bar).to_have_count(0)
+    for verb, name in (("Restart", "job-a"), ("Delete", "job-b")):
+        page.get_by_label(f"Select {name}").check()
+        do(verb)
+        expect(bar).to_have_count(0)
+    expect(page.get_by_role("row", name="job-b")).to_have_count(0)
+
+
 def test_stand_alone_container_is_added_by_a_form(page: Page, cluster: LightCluster) -> None:
     page.goto(address_of(cluster.nodes[0], PAGE))
     page.get_by_role("link", name="Add container").click()

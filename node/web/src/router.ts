@@ -18,6 +18,9 @@ export const place = signal(read());
 /** Asked before the page is left; returns why not, if something would be lost. */
 export const leaving = signal<(() => string | null) | null>(null);
 
+/** The page shows something that cannot be shown again: nothing leads away from it, not even the Back button. */
+export const isPageHeld = signal(false);
+
 /** Show another address; `replace` for what should not be a step for the Back button. */
 export function go(to: string, replace = false): void {
   if (!replace && !mayLeave()) return;
@@ -29,6 +32,7 @@ export function go(to: string, replace = false): void {
 }
 
 function mayLeave(): boolean {
+  if (isPageHeld.value) return false;
   const why = leaving.value?.();
   if (why && !confirm(why)) return false;
   leaving.value = null;
@@ -36,10 +40,13 @@ function mayLeave(): boolean {
 }
 
 addEventListener("popstate", () => {
-  place.value = read();
+  // The step cannot be refused, only taken back.
+  const { path, query } = place.value;
+  if (isPageHeld.value) history.pushState(null, "", query.size ? `${path}?${query}` : path);
+  else place.value = read();
 });
 addEventListener("beforeunload", (event) => {
-  if (leaving.value?.()) event.preventDefault();
+  if (isPageHeld.value || leaving.value?.()) event.preventDefault();
 });
 // Links are plain links: they open in new tabs, and can be copied.
 addEventListener("click", (event) => {

@@ -9,6 +9,7 @@ import { inEnvironment, mayUse, schemas, store } from "../context.ts";
 import { common } from "../words/common.ts";
 import { language, speak } from "../words/index.ts";
 import { Problem } from "./action.tsx";
+import { Bulk } from "./bulk.tsx";
 import { Ask } from "./dialog.tsx";
 import { Menu, type MenuItem } from "./menu.tsx";
 import { Power } from "./power.tsx";
@@ -188,6 +189,7 @@ export function ContainerTable({ rows, without = [], name = "", empty, tools, ma
         name={name}
         empty={empty}
         tools={tools}
+        bulk={mayDelete() && { nameOf, bar: (rows, ticked) => <Bulk rows={rows} ticked={ticked} /> }}
       />
       <AskFor question={asked} onClose={() => setAsked(null)} />
     </div>

@@ -2,8 +2,9 @@
 
 import { X } from "lucide";
 import type { ComponentChildren } from "preact";
-import { useEffect, useRef, useState } from "preact/hooks";
+import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { isReadOnly } from "../context.ts";
+import { isPageHeld } from "../router.ts";
 import { common } from "../words/common.ts";
 import { speak } from "../words/index.ts";
 import { actionWords, Problem, useAction } from "./action.tsx";
@@ -15,7 +16,7 @@ interface DialogProps {
   readonly onClose: () => void;
   readonly children: ComponentChildren;
   readonly isWide?: boolean;
-  /** It cannot be closed yet: something in it would be lost for good. */
+  /** It cannot be closed yet, nor the page be left: something in it would be lost for good. */
   readonly isHeld?: boolean;
 }
 
@@ -33,6 +34,13 @@ export function Dialog({ title, onClose, children, isWide = false, isHeld = fals
       dialog?.close();
     };
   }, []);
+  useLayoutEffect(() => {
+    if (!isHeld) return;
+    isPageHeld.value = true;
+    return () => {
+      isPageHeld.value = false;
+    };
+  }, [isHeld]);
   const leave = () => {
     if (isGone.current) return;
     if (!isHeld) onClose();

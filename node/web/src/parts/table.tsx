@@ -2,8 +2,9 @@
  * A list of rows that can be filtered and sorted.  Of long lists, only what can be seen exists in the page.
  * Roles are written out: on narrow screens the rows are cards, and browsers would no longer take them for a table.
  */
+import { type Signal, useSignal } from "@preact/signals";
 import type { ComponentChildren } from "preact";
-import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
+import { useEffect, useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
 import { queryOf, setQuery } from "../router.ts";
 import { common } from "../words/common.ts";
 import { speak } from "../words/index.ts";
@@ -34,7 +35,14 @@ export interface TableProps<T> {
   readonly isLoaded?: boolean;
   /** Begins the names in the address, if a page has several lists. */
   readonly name?: string;
+  /** Gives each row a tick box.  `bar` gets the ticked rows that the filter shows: nothing is done to hidden ones. */
+  readonly bulk?:
+    | { readonly nameOf: (row: T) => string; readonly bar: (rows: readonly T[], ticked: Ticked) => ComponentChildren }
+    | false;
 }
+
+/** The keys of the rows that are ticked. */
+export type Ticked = Signal<ReadonlySet<string>>;
 
 /** Up to here all rows are drawn, and may be of different height. */
 const SHORT = 150;
@@ -43,11 +51,13 @@ const SPARE = 12;
 const words = speak(
   {
     noMatch: (text: string) => `No results for “${text}”.`,
+    select: (name: string) => `Select ${name}`,
     showAll: "Show all",
     sortBy: (name: string) => `Sort by ${name}`,
   },
   {
     noMatch: (text: string) => `没有包含“${text}”的内容。`,
+    select: (name: string) => `选择 ${name}`,
     showAll: "显示全部",
     sortBy: (name: string) => `按${name}排序`,
   },
@@ -78,7 +88,12 @@ function useOrder<T>(rows: readonly T[], columns: readonly Column<T>[], sort: st
 }
 
 export function Table<T>(props: TableProps<T>) {
-  const { columns, keyOf, textOf, name = "" } = props;
+  const { keyOf, textOf, name = "", bulk } = props;
+  const ticked: Ticked = useSignal(new Set<string>());
+  const columns = useMemo(
+    () => (bulk ? [tickColumn(ticked, keyOf, bulk.nameOf), ...props.columns] : props.columns),
+    [props.columns, !bulk],
+  );
   const filter = queryOf(`${name}filter`);
   const first = columns.find((column) => column.by)?.id ?? "";
   const sort = queryOf(`${name}sort`, first);
@@ -86,6 +101,17 @@ export function Table<T>(props: TableProps<T>) {
   const matching =
     wanted && textOf ? props.rows.filter((row) => textOf(row).toLowerCase().includes(wanted)) : props.rows;
   const rows = useOrder(matching, columns, sort);
+
+  const picked = ticked.value.size ? rows.filter((row) => ticked.value.has(keyOf(row))) : [];
+  const tickAll = (
+    <input
+      type="checkbox"
+      aria-label={common.selectAll}
+      checked={picked.length === rows.length}
+      indeterminate={picked.length > 0 && picked.length < rows.length}
+      onChange={() => (ticked.value = new Set(picked.length === rows.length ? [] : rows.map(keyOf)))}
+    />
+  );
 
   if (props.isLoaded === false) return <p class="soft">{common.loading}</p>;
   if (props.rows.length === 0 && !filter) {
@@ -127,6 +153,7 @@ export function Table<T>(props: TableProps<T>) {
                 <Head
                   key={column.id}
                   column={column}
+                  instead={column.id === TICK && tickAll}
                   sort={sort}
                   onSort={(next) => setQuery(`${name}sort`, next, first)}
                 />
@@ -136,8 +163,28 @@ export function Table<T>(props: TableProps<T>) {
           <Body rows={rows} columns={columns} keyOf={keyOf} />
         </table>
       )}
+      {bulk ? bulk.bar(picked, ticked) : null}
     </section>
   );
+}
+
+const TICK = "tick";
+
+function tickColumn<T>(ticked: Ticked, keyOf: (row: T) => string, nameOf: (row: T) => string): Column<T> {
+  const toggle = (key: string) => {
+    const next = new Set(ticked.value);
+    if (!next.delete(key)) next.add(key);
+    ticked.value = next;
+  };
+  const cell = (row: T) => (
+    <input
+      type="checkbox"
+      aria-label={words.select(nameOf(row))}
+      checked={ticked.value.has(keyOf(row))}
+      onChange={() => toggle(keyOf(row))}
+    />
+  );
+  return { id: TICK, head: "", class: "tick", cell };
 }
 
 /** The rows that can be seen.  Scrolling draws only this again: to sort and to filter 10,000 rows takes a while. */
@@ -176,7 +223,14 @@ function Row<T>({ row, columns, index }: { row: T; columns: readonly Column<T>[]
   );
 }
 
-function Head<T>({ column, sort, onSort }: { column: Column<T>; sort: string; onSort: (sort: string) => void }) {
+interface HeadProps<T> {
+  readonly column: Column<T>;
+  readonly instead: ComponentChildren;
+  readonly sort: string;
+  readonly onSort: (sort: string) => void;
+}
+
+function Head<T>({ column, instead, sort, onSort }: HeadProps<T>) {
   const isSorted = sort.replace(/^-/, "") === column.id;
   const isDown = sort.startsWith("-");
   const order = isSorted ? (isDown ? "descending" : "ascending") : undefined;
@@ -197,7 +251,7 @@ function Head<T>({ column, sort, onSort }: { column: Column<T>; sort: string; on
           {column.head}
         </button>
       ) : (
-        column.head || <span class="heard">{common.more}</span>
+        instead || column.head || <span class="heard">{common.more}</span>
       )}
     </th>
   );

@@ -1,10 +1,12 @@
 /** How far Kubernetes or Swarm has come on the hosts, and what each of them lacks. */
+
 import type { ComponentChildren } from "preact";
 import { isAway, nameOf, standingOf } from "../../api/hosts.ts";
 import type { Host } from "../../api/types.ts";
 import { inEnvironment, mayCreate, orchestration, projectId, schemas, store } from "../../context.ts";
 import { Copyable } from "../../parts/form.tsx";
 import { Fold } from "../../parts/inputs.tsx";
+import { Message } from "../../parts/message.tsx";
 import { wordOf } from "../../parts/state.tsx";
 import { useTitle } from "../../parts/title.ts";
 import { common } from "../../words/common.ts";
@@ -143,7 +145,11 @@ function HostLine({ of, host }: { of: Orchestrator; host: Host }) {
       <span class="soft">{control ? words[of] : words.worker}</span>
       <Looks look={{ ...look, why: "" }} />
       <div class="stack">
-        {parts.some(Boolean) && <p>{parts.map((part, at) => (at % 2 ? <code key={at}>{part}</code> : part))}</p>}
+        {parts.some(Boolean) && (
+          <p>
+            <Message text={message} />
+          </p>
+        )}
         {commands.map((command) => (
           <Copyable key={command} text={command} />
         ))}
