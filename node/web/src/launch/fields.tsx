@@ -355,7 +355,7 @@ function Labels({ form, set, error }: Inputs) {
         label={words.logDriver}
         name="driver"
         error={error}
-        placeholder="json-file"
+        placeholder={common.example("json-file")}
         value={logging.driver}
         onChange={(driver) => set("logging", { ...logging, driver })}
       />

@@ -41,9 +41,9 @@ export function Ports({ value, onChange, error }: Props) {
             );
             return (
               <div key={at} class="port">
-                {input("host", words.portPublic, "10086")}
+                {input("host", words.portPublic, common.example("8000"))}
                 <span aria-hidden="true">→</span>
-                {input("container", words.portPrivate, "80")}
+                {input("container", words.portPrivate, common.example("80"))}
                 <select
                   aria-label={`${words.protocol} ${at + 1}`}
                   value={port.protocol || "tcp"}

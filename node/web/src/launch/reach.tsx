@@ -1,9 +1,11 @@
 /** The inputs for how a service is reached and what its name leads to.  All of them change without new containers. */
+
 import { isExternal } from "../api/services.ts";
 import type { Service } from "../api/types.ts";
 import { schemas } from "../context.ts";
 import { TextField } from "../parts/form.tsx";
 import { Flag, Lines } from "../parts/inputs.tsx";
+import { common } from "../words/common.ts";
 import { speak } from "../words/index.ts";
 import { type Config, configOf, formOf, type Health } from "./form.ts";
 
@@ -96,14 +98,29 @@ export function ReachFields({ type, value, change, error }: Props) {
     <>
       {type === "externalService" && <External type={type} value={value} change={change} error={error} />}
       {has("domains") && (
-        <Lines {...input("domains")} label={words.domains} hint={words.domainsHint} placeholder="shop.example.com:80" />
+        <Lines
+          {...input("domains")}
+          label={words.domains}
+          hint={words.domainsHint}
+          placeholder={common.example("shop.example.com:80")}
+        />
       )}
       {has("vip") && <Flag {...input("assignServiceIpAddress")} label={words.stable} hint={words.stableHint} />}
       {has("selectorLink") && (
-        <TextField {...input("selectorLink")} label={words.selectorLink} placeholder="tier=db" isMono />
+        <TextField
+          {...input("selectorLink")}
+          label={words.selectorLink}
+          placeholder={common.example("tier=db")}
+          isMono
+        />
       )}
       {has("selectorContainer") && (
-        <TextField {...input("selectorContainer")} label={words.selectorContainer} placeholder="role=worker" isMono />
+        <TextField
+          {...input("selectorContainer")}
+          label={words.selectorContainer}
+          placeholder={common.example("role=worker")}
+          isMono
+        />
       )}
     </>
   );
@@ -117,7 +134,7 @@ function External({ value: { addresses, health }, change, error }: Props) {
         hint={words.addressesHint}
         name={addresses.length > 1 || /^[\d.]+$/.test(addresses[0] ?? "") ? "externalIpAddresses" : "hostname"}
         error={error}
-        placeholder="db.example.com"
+        placeholder={common.example("db.example.com")}
         value={addresses}
         onChange={(addresses) => change({ addresses })}
       />
@@ -135,7 +152,7 @@ function External({ value: { addresses, health }, change, error }: Props) {
           label={words.healthPath}
           name="requestLine"
           error={error}
-          placeholder="/ping"
+          placeholder={common.example("/ping")}
           value={health.request}
           onChange={(request) => change({ health: { ...health, request } })}
         />

@@ -1,7 +1,9 @@
 /** On which hosts a container may run.  The rules are labels; here users need not know their names. */
+
 import { store } from "../context.ts";
 import { Field } from "../parts/form.tsx";
 import { Choice, Flag, Remove } from "../parts/inputs.tsx";
+import { common } from "../words/common.ts";
 import type { Inputs } from "./fields.tsx";
 import { APART, isSame, type Rule, type RuleKind, type RuleWish } from "./form.ts";
 import { words } from "./words.ts";
@@ -86,7 +88,7 @@ function Rules({ value, onChange }: { value: readonly Rule[]; onChange: (value: 
               <input
                 class="mono"
                 aria-label={`${words.ruleValue} ${at + 1}`}
-                placeholder={rule.kind === "container" ? "shop_db_1" : "ssd=true"}
+                placeholder={common.example(rule.kind === "container" ? "shop_db_1" : "ssd=true")}
                 value={rule.value}
                 onInput={(event) => put(at, [{ ...rule, value: event.currentTarget.value }])}
               />

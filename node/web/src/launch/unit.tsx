@@ -1,7 +1,9 @@
 /** The containers that run together: that of the service, and its sidekicks.  One of them is shown at a time. */
+
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
 import { TextField } from "../parts/form.tsx";
+import { common } from "../words/common.ts";
 import { speak } from "../words/index.ts";
 import { LaunchFields, specOf } from "./fields.tsx";
 import type { Changes, Config } from "./form.ts";
@@ -89,7 +91,7 @@ export function Unit({ parts, onChange, error, isFixed = false, children, groups
         label={launchWords.image}
         name="imageUuid"
         error={error}
-        placeholder="nginx:1.8-alpine"
+        placeholder={common.example("nginx:1.8-alpine")}
         value={image}
         onChange={set}
         isMono

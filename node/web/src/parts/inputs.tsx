@@ -1,5 +1,5 @@
 /** Inputs for more than a line of text: choices, lists, names with values, and groups that fold. */
-import { X } from "lucide";
+import { ChevronDown, ChevronRight, X } from "lucide";
 import type { ComponentChildren } from "preact";
 import { useId, useLayoutEffect, useState } from "preact/hooks";
 import { common } from "../words/common.ts";
@@ -234,6 +234,7 @@ export function Fold({ title, says = "", isOpen = false, children }: FoldProps) 
     <section class="fold" aria-labelledby={id}>
       <h2>
         <button type="button" id={id} aria-expanded={isUnfolded} onClick={() => setUnfolded(!isUnfolded)}>
+          <Icon of={isUnfolded ? ChevronDown : ChevronRight} />
           {title}
           {says && !isUnfolded && <span class="soft"> {says}</span>}
         </button>

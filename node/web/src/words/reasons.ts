@@ -1,6 +1,6 @@
 /**
  * The commonest reasons of the cluster in Chinese.  A message is translated clause by clause; one that is not here stays English.
- * `{}` stands for a name, a number or a command, and `{…}` for the rest of the clause, which is translated in turn.
+ * `{}` stands for a name or a command, `{n}` for a number, and `{…}` for the rest of the clause, which is translated in turn.
  */
 const REASONS: Readonly<Record<string, string>> = {
   "In Progress": "进行中",
@@ -25,15 +25,36 @@ const REASONS: Readonly<Record<string, string>> = {
   "its daemon does not answer since {}": "守护进程自 $1 起无响应",
   "its containers go on": "其容器仍在运行",
   "the last known state is running": "最后已知状态为运行中",
+  "{} is on {}": "$1 位于 $2",
+  "which is down": "该主机已宕机",
+  "it starts elsewhere if the host stays away for {} s": "若主机 $1 秒内未恢复，它将在别处启动",
+  "only if it is lost for good": "仅当它永久丢失时",
+  "{} says what goes with it": "$1 会说明将一并删除的内容",
+  "it has data there in {}": "它在该主机的 $1 中有数据",
+  // Problems.
+  "{} has {} of {} containers ready": "$1 有 $2/$3 个容器就绪",
+  "{} has failed": "$1 已失败",
+  "{} is stuck in its upgrade": "$1 的升级受阻",
+  "{} keeps ending": "$1 反复退出",
+  "and has only just started again": "刚刚再次启动",
+  "{} says more": "详情见 $1",
+  "see whether it runs and has a network": "请检查它是否在运行且网络正常",
+  "{} and {} cannot reach each other": "$1 与 $2 无法互相访问",
+  "no voter is spare": "没有多余的投票主机",
+  "if one more fails": "如果再有一台故障",
+  "the cluster takes no changes": "集群将无法接受更改",
+  "bring {} back": "恢复 $1",
   // Placement.
   "no host fits": "没有合适的主机",
   "the environment has no hosts": "此环境没有主机",
   "{} prints the command that joins one": "$1 会输出添加主机的命令",
-  "{} of {} host|hosts is|are|has|have {…}": "$2 台主机中有 $1 台$3",
-  "{} is|are|has|have {…}": "$1 $2",
-  down: "宕机",
+  "{n} of {n} host|hosts is|are|has|have {…}": "$2 台主机中有 $1 台$3",
+  "{n} is|are|has|have {…}": "$1 台$2",
+  down: "不可用",
+  failed: "失败",
+  degraded: "降级",
   inactive: "已停用",
-  "port {} taken": "端口 $1 已被占用",
+  "port {} taken": "的端口 $1 已被占用",
   "without the label {}": "没有标签 $1",
   "without a working Docker": "Docker 不可用",
   "with a nearly full disk": "磁盘将满",
@@ -60,13 +81,14 @@ const REASONS: Readonly<Record<string, string>> = {
   "removed {}": "删除了 $1",
   "changed {}": "修改了 $1",
   "upgraded {}": "升级了 $1",
+  "placed {} on {}": "将 $1 调度到 $2",
   "{} joined": "$1 已加入",
   "{} was down": "$1 曾宕机",
 };
 
 export const ENGLISH: readonly string[] = Object.keys(REASONS);
 
-const HOLES: Readonly<Record<string, string>> = { "{}": "(`[^`]+`|\\S+)", "{…}": "(.+)" };
+const HOLES: Readonly<Record<string, string>> = { "{n}": "(\\d+)", "{}": "(`[^`]+`|\\S+)", "{…}": "(.+)" };
 const PATTERNS = Object.entries(REASONS).map(([english, chinese]) => {
   const words = english.split(" ").map((word) => HOLES[word] ?? `(?:${word})`);
   return { pattern: new RegExp(`^${words.join(" ")}$`, "i"), chinese, hasRest: english.endsWith("{…}") };
@@ -90,5 +112,5 @@ export function inChinese(text: string): string {
   const pieces = text.split(/(; |: |, | or | \(|\)[:;,] |\)$)/);
   const known = pieces.map((piece, at) => (at % 2 ? null : clause(piece)));
   const joint = (piece: string, at: number) => (known[at - 1] && known[at + 1] ? JOINTS[piece] : null);
-  return clause(text) ?? pieces.map((piece, at) => known[at] ?? joint(piece, at) ?? piece).join("");
+  return pieces.map((piece, at) => known[at] ?? joint(piece, at) ?? piece).join("");
 }

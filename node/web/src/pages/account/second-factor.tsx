@@ -15,7 +15,7 @@ import { speak } from "../../words/index.ts";
 const words = speak(
   {
     title: "Two-factor authentication",
-    onlyLocal: "Only local accounts have one here. If you log in through a provider, set it up there.",
+    onlyLocal: "This is for local accounts. If you log in through a provider, set it up there.",
     isOff: "Off: your password is enough to log in.",
     isOn: (left: number) => `On: logging in needs a code of your authenticator app. Recovery codes left: ${left}.`,
     setUp: "Set up…",

@@ -18,7 +18,7 @@ const words = speak(
     notInUse: "off",
     isOff: "Off: every caller of a host's API is an administrator.",
     isOn: "On: people log in, and programs need an API key.",
-    first: "The first login is that of an administrator. You are logged in with it at once.",
+    first: "Create an admin account. You are logged in with it at once.",
     turnOn: "Turn on access control",
     turnOff: "Turn off…",
     turnOffTitle: "Turn access control off?",

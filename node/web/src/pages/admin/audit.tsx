@@ -80,7 +80,11 @@ export default function Audit() {
 }
 
 /** `api.stack.create` → `stack create`. */
-const whatOf = (row: AuditLog): string => (row.eventType ?? "").replace(/^api\./, "").replaceAll(".", " ");
+const whatOf = (row: AuditLog): string =>
+  (row.eventType ?? "")
+    .replace(/^api\./, "")
+    .replaceAll(".", " ")
+    .replace(/[A-Z]/g, (letter) => ` ${letter.toLowerCase()}`);
 
 const columns = (onShow: (row: AuditLog) => void): readonly Column<AuditLog>[] => [
   { id: "what", head: words.what, class: "main", cell: whatOf },

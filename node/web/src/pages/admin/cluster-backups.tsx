@@ -93,13 +93,15 @@ export function StateBackups({ cluster, reload }: { cluster: Cluster; reload: ()
           <Message text={`${words.tried(ago(latest.createdTS), latest.hostName)} ${latest.problem}`} />
         </p>
       )}
-      <Fold title={words.schedule}>
-        <Schedule reload={reload} />
-      </Fold>
-      <Fold title={words.restore}>
-        <p class="soft">{words.restoreSays}</p>
-        <Copyable text="node backup restore FILE --dry-run" />
-      </Fold>
+      <div class="folds">
+        <Fold title={words.schedule}>
+          <Schedule reload={reload} />
+        </Fold>
+        <Fold title={words.restore}>
+          <p class="soft">{words.restoreSays}</p>
+          <Copyable text="corral backup restore FILE --dry-run" />
+        </Fold>
+      </div>
       {isAsked && <CreateBackup url={url} reload={reload} onClose={() => setAsked(false)} />}
     </section>
   );

@@ -23,7 +23,7 @@ const words = speak(
     false: "not allowed",
     "host.move.delay.seconds": "Failover delay, in seconds",
     "host.move.delay.secondsSays":
-      "Then its containers start on other hosts. A service that has lost half or more of its containers does not wait.",
+      "How long a host may be down before its containers start on others. A service that has lost half or more of its containers does not wait.",
     "alert.delay.seconds": "Alert delay, in seconds",
     "alert.delay.secondsSays": "A problem is sent when it has lasted so long, and its end when it is gone as long.",
     "password.min.length": "Minimum password length",

@@ -132,7 +132,9 @@ function Rule({ rule, targets, onChange }: RuleProps) {
         <TextField {...input("priority")} type="number" />
         <Flag label={words.sendProxy} value={rule.sendProxy} onChange={(sendProxy) => onChange({ sendProxy })} />
       </div>
-      {rule.target === BY_LABELS && <TextField {...input("selector")} placeholder="tier=web" isMono />}
+      {rule.target === BY_LABELS && (
+        <TextField {...input("selector")} placeholder={common.example("tier=web")} isMono />
+      )}
     </div>
   );
 }

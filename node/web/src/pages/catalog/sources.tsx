@@ -188,7 +188,7 @@ function AddSource({ add, onClose }: { add: Add; onClose: () => void }) {
           <TextField
             label="URL"
             {...field("url", error)}
-            placeholder="https://git.example.com/catalog.git"
+            placeholder={common.example("https://git.example.com/catalog.git")}
             isRequired
           />
           <TextField label={words.branch} {...field("branch", error)} hint={words.branchHint} />

@@ -1,4 +1,5 @@
 /** Keys for programs, and the command line that uses them.  A key's secret is shown once. */
+
 import { useRef, useState } from "preact/hooks";
 import { post, remove } from "../../api/client.ts";
 import type { ApiKey, Resource } from "../../api/types.ts";
@@ -8,11 +9,11 @@ import { Ask, Dialog } from "../../parts/dialog.tsx";
 import { Copyable, TextField } from "../../parts/form.tsx";
 import { Flag, Fold } from "../../parts/inputs.tsx";
 import { useLoaded } from "../../parts/loaded.ts";
+import { Page } from "../../parts/page.tsx";
 import { activation, RowMenu } from "../../parts/row-menu.tsx";
 import { State } from "../../parts/state.tsx";
 import { type Column, Table } from "../../parts/table.tsx";
 import { When } from "../../parts/timeline.tsx";
-import { useTitle } from "../../parts/title.ts";
 import { queryOf } from "../../router.ts";
 import { common } from "../../words/common.ts";
 import { speak } from "../../words/index.ts";
@@ -27,7 +28,7 @@ const words = speak(
     ownSay: "They may do what you may, in all your environments.",
     add: "Add key",
     addOwn: "Add account key",
-    none: "No keys yet.",
+    none: "No keys yet",
     access: "Access key",
     secret: "Secret key",
     copyAccess: "Copy the access key",
@@ -88,26 +89,16 @@ type Question =
 export default function ApiKeys() {
   const [asked, setAsked] = useState<Question | null>(null);
   const [made, setMade] = useState<ApiKey | null>(null);
-  useTitle(words.title);
   const known = store.value;
   if (!known) return null;
   const environment = projects.value?.find((project) => project.id === projectId.value);
   const refresh = () => known.refresh("apikeys");
   const list = listUrl("apikeys");
   return (
-    <>
-      <div class="page-head">
-        <h1>{words.title}</h1>
-        {mayCreate("apiKey") && (
-          <button
-            type="button"
-            class="button is-main push"
-            onClick={() => setAsked({ verb: "add", list, after: refresh })}
-          >
-            {words.add}
-          </button>
-        )}
-      </div>
+    <Page
+      title={words.title}
+      add={mayCreate("apiKey") && { label: words.add, to: () => setAsked({ verb: "add", list, after: refresh }) }}
+    >
       <div class="stack api-page">
         <div class="field">
           <span>{words.endpoint}</span>
@@ -149,7 +140,7 @@ export default function ApiKeys() {
         </Ask>
       )}
       {made && <Secret row={made} onClose={() => setMade(null)} />}
-    </>
+    </Page>
   );
 }
 

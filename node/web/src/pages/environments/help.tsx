@@ -1,7 +1,9 @@
 /** The first steps, with what is done already, and the words that the pages use. */
+import { Circle, CircleCheck } from "lucide";
 import type { ComponentChildren } from "preact";
 import type { Cluster } from "../../api/types.ts";
 import { inEnvironment, mayCreate, orchestration, store } from "../../context.ts";
+import { Icon } from "../../parts/icon.tsx";
 import { useLoaded } from "../../parts/loaded.ts";
 import { useTitle } from "../../parts/title.ts";
 import { common } from "../../words/common.ts";
@@ -12,7 +14,8 @@ const words = speak(
     title: "Help",
     steps: "First steps",
     host: "Add a host",
-    hostWhy: "One line to paste on any Linux machine with Docker. Containers start on all hosts, and reach each other.",
+    hostWhy:
+      "One command to run on any Linux machine with Docker. Containers start on all hosts, and reach each other.",
     service: "Add a service",
     serviceWhy: "Say which image to run and how many containers of it. The cluster finds the hosts.",
     catalog: "Or launch a template",
@@ -135,7 +138,9 @@ function About() {
 function Step({ isDone, why, children }: { isDone: boolean; why: string; children: ComponentChildren }) {
   return (
     <li class="card">
-      <i class={`post ${isDone ? "is-good" : "is-off"}`} aria-hidden="true" />
+      <span class={isDone ? "is-good" : "is-off"}>
+        <Icon of={isDone ? CircleCheck : Circle} />
+      </span>
       <h3>{children}</h3>
       <p class="soft">{why}</p>
     </li>

@@ -279,7 +279,7 @@ function Reach({ url, onChange }: { url: string; onChange: () => Promise<void> }
         <input
           class="mono"
           aria-label={words.apiHost}
-          placeholder="http://192.0.2.10:8080"
+          placeholder={common.example("http://192.0.2.10:8080")}
           value={address}
           onInput={(event) => setAddress(event.currentTarget.value)}
         />

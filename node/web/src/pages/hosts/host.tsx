@@ -88,7 +88,7 @@ export default function HostPage({ params }: PageProps) {
         <h1>{nameOf(host)}</h1>
         <State row={standingOf(host)} says />
         <div class="push">
-          <Menu label={`${common.more}: ${nameOf(host)}`} items={items(host)} />
+          <Menu label={`${common.more}: ${nameOf(host)}`} items={items(host)} class="button" />
         </div>
       </div>
       {dialog}

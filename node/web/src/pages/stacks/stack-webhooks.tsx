@@ -87,7 +87,7 @@ export function Webhooks({ stack }: { stack: Environment }) {
               error={error}
               value={name}
               onChange={setName}
-              placeholder="ci"
+              placeholder={common.example("ci")}
               isRequired
             />
           )}
