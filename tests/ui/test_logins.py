@@ -78,7 +78,7 @@ def test_directory_is_turned_on_by_a_login_and_its_group_becomes_a_member(
 
         choose(page, "Log out")
         try_login(page, directories.PASSWORD, "carol")
-        expect(page.get_by_role("alert")).to_contain_text("Forbidden")
+        expect(page.get_by_role("alert")).to_contain_text("site access is restricted")
         try_login(page, directories.PASSWORD, "bob")
         expect_account(page, "bob")
         page.goto(address_of(admin.node, "/env/1a5/apps/stacks"))
@@ -145,7 +145,7 @@ def test_second_factor_is_set_up_asked_for_and_reset(page: Page, admin: Admin) -
     expect(code).to_be_focused()
     code.fill("wrong")
     code.press("Enter")
-    expect(page.get_by_role("alert")).to_contain_text("SecondFactorWrong")
+    expect(page.get_by_role("alert")).to_contain_text("the code is wrong")
     code.fill(totp.code_at(key, step + 1))
     code.press("Enter")
     choose(page, "Change password")

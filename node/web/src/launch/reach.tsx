@@ -1,5 +1,4 @@
 /** The inputs for how a service is reached and what its name leads to.  All of them change without new containers. */
-
 import { isExternal } from "../api/services.ts";
 import type { Service } from "../api/types.ts";
 import { schemas } from "../context.ts";

@@ -1,5 +1,4 @@
 /** On which hosts a container may run.  The rules are labels; here users need not know their names. */
-
 import { store } from "../context.ts";
 import { Field } from "../parts/form.tsx";
 import { Choice, Flag, Remove } from "../parts/inputs.tsx";

@@ -1,5 +1,4 @@
 /** The containers that run together: that of the service, and its sidekicks.  One of them is shown at a time. */
-
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
 import { TextField } from "../parts/form.tsx";

@@ -1,5 +1,4 @@
 /** Keys for programs, and the command line that uses them.  A key's secret is shown once. */
-
 import { useRef, useState } from "preact/hooks";
 import { post, remove } from "../../api/client.ts";
 import type { ApiKey, Resource } from "../../api/types.ts";

@@ -1,5 +1,4 @@
 /** How far Kubernetes or Swarm has come on the hosts, and what each of them lacks. */
-
 import type { ComponentChildren } from "preact";
 import { isAway, nameOf, standingOf } from "../../api/hosts.ts";
 import type { Host } from "../../api/types.ts";
