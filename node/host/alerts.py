@@ -48,7 +48,7 @@ class AlertPost:
     async def _run(self, work: Callable[..., Any], *args: Any, is_by_admin: bool) -> None:
         closed = None if is_by_admin else closed_networks(self.secrets.replica.state)
         limiter = self._threads.setdefault(is_by_admin, trio.CapacityLimiter(THREADS))
-        await trio.to_thread.run_sync(work, *args, closed, limiter=limiter, abandon_on_cancel=True)
+        await trio.to_thread.run_sync(lambda: work(*args, closed), limiter=limiter, abandon_on_cancel=True)
 
     def _check_room(self, *, is_by_admin: bool) -> None:
         if is_by_admin in self._threads and self._threads[is_by_admin].borrowed_tokens >= THREADS // 2:
@@ -166,7 +166,8 @@ class Alerts:
                 await self._send(row, message)
         except DeliveryError as error:
             log.log(logging.DEBUG if row.failures else logging.WARNING, "receiver %s fails: %s", row.name, error)
-            gives_up = self._consensus.time_ms() - message.at > GIVE_UP_MS
+            # The last one stays: only a delivery shows that the receiver works again.
+            gives_up = len(row.outbox) > 1 and self._consensus.time_ms() - message.at > GIVE_UP_MS
             return RecordAlertDelivery(id=row.id, message=message.id, error=str(error), gives_up=gives_up)
         self._taken[row.id] = message.id
         return RecordAlertDelivery(id=row.id, message=message.id)

@@ -79,6 +79,11 @@ class AlertReceiver(Row, ReceiverConfig, frozen=True, kw_only=True, forbid_unkno
     failing_since: int | None = None
     error: str = ""
 
+    @property
+    def problem_key(self) -> str:
+        """Of the problem that it fails."""
+        return f"receiver-{self.id}"
+
 
 class AlertSilence(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """A time in which no problem of an environment, or not one certain problem, is sent."""

@@ -39,11 +39,6 @@ def receivers_of(state: State) -> list[AlertReceiver]:
     return [row for row in state.alert_receivers.values() if row.removed is None]
 
 
-def receiver_key(row: AlertReceiver) -> str:
-    """Return the key of the problem that this receiver fails."""
-    return f"receiver-{row.id}"
-
-
 @dataclass(slots=True)
 class Watch:
     """Since when a leader sees each problem.  A gap shorter than the delay does not count, or flapping would hide."""
@@ -97,7 +92,7 @@ def groups_for(state: State, row: AlertReceiver, problems: Sequence[Problem], no
     }
     groups: dict[str, list[Problem]] = {}
     for each in problems:
-        if each.concerns(row.scope or None, is_admin=row.scope == CLUSTER_WIDE) and each.key != receiver_key(row):
+        if each.concerns(row.scope or None, is_admin=row.scope == CLUSTER_WIDE) and each.key != row.problem_key:
             if each.cause in groups:
                 groups[each.cause].append(each)
             else:

@@ -131,7 +131,8 @@ def remove_secrets(txn: Txn, environment_id: int) -> None:
             txn.put(msgspec.structs.replace(row, state="removed", removed=txn.at, secret=None))
     for key in keys_of(txn, environment_id):
         txn.drop(EnvironmentKey, key.id)
-    for kind in (AlertReceiver, AlertSilence):
-        for number in [row.id for row in txn.table(kind).values() if row.scope == environment_id]:
-            txn.drop(kind, number)
+    alerts: list[AlertReceiver | AlertSilence] = [*txn.table(AlertReceiver).values(), *txn.table(AlertSilence).values()]
+    for each in alerts:
+        if each.scope == environment_id:
+            txn.drop(type(each), each.id)
     drop_unused_keys(txn, CLUSTER_WIDE)

@@ -57,7 +57,8 @@ def _receiver_values(call: Call, row: AlertReceiver) -> Values:
 
 
 def _add_receiver(call: Call, data: Input) -> Creation:
-    scope, is_admin, form = _scope_for_new(call), call.caller.kind == "admin", data.get("format") or "json"
+    scope, is_admin = _scope_for_new(call), call.caller.kind == "admin"
+    form: AlertFormat = data.get("format") or "json"
     texts = {name: data.get(name) or "" for name in ("url", "username", "password", "authority")}
     to = Destination(**texts, sender=data.get("from") or "", recipients=tuple(data.get("to") or ()))
     to.check(form)

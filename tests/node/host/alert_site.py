@@ -22,7 +22,7 @@ class Lead(FakeReplica):
 
 def problem(key: str, **more: Any) -> Problem:
     subject = ProblemSubject("host", 1, "h1")
-    usual = {
+    usual: dict[str, Any] = {
         "kind": "alarm",
         "severity": "critical",
         "environment_id": 5,
