@@ -22,7 +22,7 @@ _KNOWN_HOSTS = {"hooks.slack.com": "slack", "ntfy.sh": "ntfy"}
 
 
 @click.group("alert", cls=CliGroup, examples=("node alert add phone https://ntfy.sh/TOPIC", "node alert silence 2h"))
-def alert() -> None:
+def command() -> None:
     """Send problems to webhooks and mailboxes, once when they last and once when they end.
 
     Administrators act for the whole cluster, unless they give --env.  Owners act for their environment.
@@ -48,7 +48,7 @@ def _whose(session: ApiSession, row: Json) -> str:
     return next((str(each["name"]) for each in session.environments if each["id"] == row["accountId"]), "")
 
 
-@alert.command(
+@command.command(
     "add",
     examples=(
         "node alert add chat https://hooks.slack.com/services/…",
@@ -85,7 +85,7 @@ def add(session: ApiSession, name: str, address: str, /, authority: TextIO | Non
     session.note(f"try it with `node alert test {name}`")
 
 
-@alert.command("ls", examples=("node alert ls", "node alert ls --json"))
+@command.command("ls", examples=("node alert ls", "node alert ls --json"))
 @list_options()
 @reach_options()
 @pass_session
@@ -116,7 +116,7 @@ def _find(session: ApiSession, name: str) -> Json:
     return dict(pick(candidates_of(_active(session, "alertreceivers")), name, "alert").row)
 
 
-@alert.command("test", examples=("node alert test chat", "node alert test 1ar2"))
+@command.command("test", examples=("node alert test chat", "node alert test 1ar2"))
 @click.argument("name")
 @one_options()
 @reach_options()
@@ -127,7 +127,7 @@ def test(session: ApiSession, name: str) -> None:
     session.printer.one(row, clean(f"{row['target']} has taken the message"))
 
 
-@alert.command("rm", examples=("node alert rm chat", "node alert rm 1ar2 --yes"))
+@command.command("rm", examples=("node alert rm chat", "node alert rm 1ar2 --yes"))
 @click.argument("name")
 @click.option("--yes", "-y", is_flag=True, help="Do not ask.")
 @one_options()
@@ -140,7 +140,7 @@ def rm(session: ApiSession, name: str, yes: bool) -> None:
     session.printer.one(session.client.delete(_path(row)), f"removed {row['name']}")
 
 
-@alert.command("silence", examples=("node alert silence 2h", "node alert silence 7d host-3-down --why 'new disk'"))
+@command.command("silence", examples=("node alert silence 2h", "node alert silence 7d host-3-down --why 'new disk'"))
 @click.argument("span", metavar="DURATION")
 @click.argument("problem", required=False)
 @click.option("--why", help="A note for others.")
@@ -156,7 +156,7 @@ def silence(session: ApiSession, span: str, problem: str | None, why: str | None
     session.printer.one(made, clean(f"silenced {problem or 'all problems'} of {_whose(session, made)} for {span}"))
 
 
-@alert.command("unsilence", examples=("node alert unsilence", "node alert unsilence host-3-down"))
+@command.command("unsilence", examples=("node alert unsilence", "node alert unsilence host-3-down"))
 @click.argument("name", metavar="[PROBLEM|ID]", required=False)
 @one_options()
 @reach_options()
