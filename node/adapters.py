@@ -168,7 +168,7 @@ def _make_engine(identity: Identity, folder: DataFolder, options: Options) -> St
     if options.engine == "memory":
         from node.engine.memory import MemoryEngine
 
-        return MemoryEngine(now_ms)
+        return MemoryEngine(now_ms, switches=options.folders.run)
     from node.engine.dockerd import DockerEngine
 
     run = options.folders

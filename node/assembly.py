@@ -60,6 +60,7 @@ from node.host.names import Names
 from node.host.names_check import ask_names
 from node.host.orchestrator import FOLDER, Orchestrator
 from node.host.overlay_loop import OverlayLoop
+from node.host.problem_reporter import ProblemReporter, TargetProbes
 from node.host.readmission import Readmission, Rejoiner
 from node.host.recovery import Recoverer
 from node.host.redeployer import Redeployer
@@ -98,6 +99,7 @@ from node.store.identity import DataFolder, Identity
 from node.store.old_data import keep_old_data
 from protocol.ids import Incarnation, NodeId
 from protocol.join import Finding
+from protocol.pki import Certificate, certificate_from_pem
 from protocol.swim.events import Event
 from protocol.swim.messages import Meta
 
@@ -123,6 +125,7 @@ class Node:
         self._orchestrator = self._make_orchestrator(identity, folder)
         self._make_streams(identity)
         self._make_for_api(identity, folder)
+        self._make_problems()
         self._make_backups(identity, folder)
         self._catalogs = self._make_catalogs(identity, folder)
         self._providers = ProviderCalls(self._catalogs.secrets)
@@ -178,6 +181,7 @@ class Node:
             self._doctor.part,
             self._usages.part,
             self._counters.part,
+            self._reporter.part,
             *self._list_volume_parts(identity),
             *(each.part for each in (self._backups, self._restored, self._lookups, self._join_secrets, self._comparer)),
             self._catalogs.part,
@@ -481,7 +485,6 @@ class Node:
         """Create what the API uses besides the state."""
         me, consensus, link, adapters = self.me, self.consensus, self.link, self._adapters
         self._feed = Feed(adapters.now_ms, lambda: consensus.applied_index)
-        self.problems = ProblemList(consensus, adapters.now_ms, lambda: self._names.lost)
         self._usages = Usages(me, adapters.machine, link, adapters.now_ms)
         self._counters = BalancerCounters(me, self._balancers.status_of, link, adapters.offload)
         self._volumes = Volumes(me, consensus, adapters.engine, link)
@@ -579,6 +582,18 @@ class Node:
             cross=lambda: rotation.cross if (rotation := self.consensus.state.cluster.ca_rotation) else b"",
         )
 
+    def _make_problems(self) -> None:
+        me, consensus, link, adapters = self.me, self.consensus, self.link, self._adapters
+        probes = TargetProbes(self._balancers.targets, adapters.check_health)
+        self._reporter = ProblemReporter(
+            me, consensus, adapters.now_ms, lambda: self.parts.alarms(), link.unconnected, self._certificates, probes
+        )
+        self.problems = ProblemList(consensus, adapters.now_ms, lambda: self._names.lost, self._reporter.view)
+
+    def _certificates(self) -> dict[str, Certificate | None]:
+        own = certificate_from_pem(self.identity.current.certificate_pem.encode())
+        return {"its certificate": own, "the certificate of its API": self._api_certificate.shown.certificate}
+
     def _is_api_renewed(self) -> bool:
         return isinstance(self._api_certificate, OwnFiles) or not self._api_certificate.has_old_ca
 
@@ -606,8 +621,6 @@ class Node:
             audit=self.audit_writer.note,
             offload=self._adapters.offload,
             plain_http=identity.api_tls.plain_http,
-            alarms=lambda: self.parts.alarms(),
-            quota_alarms=lambda: consensus.quotas.alarms,
             problems=self.problems,
             refusals=self._invalid_inputs.counts,
             lost=lambda: self._names.lost,

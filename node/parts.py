@@ -32,7 +32,7 @@ class Part:
     handlers: Mapping[Kind, Handler] = field(default_factory=dict)
     """Answer the requests of other nodes, by the kind of their frames."""
     alarms: Callable[[], Sequence[str]] = tuple
-    """Returns what a person has to know now, each with what to do; `node status` shows it."""
+    """Returns what a person has to know now, each with what to do; each is a problem on every host."""
     problem: Callable[[], Problem | None] = lambda: None
     """Returns what gossip tells the other hosts about this one."""
     is_base: bool = False

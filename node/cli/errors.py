@@ -1,6 +1,6 @@
 """Errors of commands: what happened, why, what to try, and the exit code for scripts.
 
-Exit codes: 0 done, 1 failed, 2 usage, 3 accepted but not complete in time, 130 interrupted.
+Exit codes: 0 done, 1 failed, 2 usage, 3 accepted but not complete in time, 4 problems were listed, 130 interrupted.
 """
 
 import shutil
@@ -16,6 +16,7 @@ DONE = 0
 FAILED = 1
 USAGE = 2
 NOT_CONVERGED = 3
+HAS_PROBLEMS = 4
 INTERRUPTED = 130
 WHERE_TO_LOOK = "see `node host ls` and `node container ls`"
 """What to try after the stream of a container was cut off."""

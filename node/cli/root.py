@@ -28,6 +28,7 @@ ENTRIES = {
     "recover": _entry("recover", "Go on with the hosts that are left after a majority is lost."),
     "status": _entry("status", "Show this node, its cluster and the cluster's members."),
     "cluster": _entry("clusters", "Show leader and voters, transfer leadership, choose voters, rotate keys."),
+    "problems": _entry("problems", "List all that is wrong now, the worst first."),
     "doctor": _entry("doctor", "Check this node and its connections to the other hosts."),
     "alert": _entry("alerts", "Send problems to webhooks and mailboxes, and silence them."),
     "token": _entry("tokens", "Create, list and rotate join tokens."),

@@ -5,6 +5,7 @@ from typing import Annotated, Literal
 from node.commands.command import Command
 from node.model import EngineProblem, HostFacts, OrchestratorStatus
 from node.model.features import Since
+from node.model.hosts import HostAlarm
 from protocol.ids import NodeId
 
 
@@ -57,6 +58,25 @@ class ReportOrchestrator(Command, frozen=True, kw_only=True, forbid_unknown_fiel
 
     node: NodeId
     status: OrchestratorStatus | None = None
+
+
+class ReportAlarms(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
+    """A host reports all its alarms."""
+
+    BY = "host"
+    SINCE = 4
+
+    node: NodeId
+    alarms: tuple[HostAlarm, ...] = ()
+
+
+class NoteOnsets(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
+    """Replace `Cluster.onsets`; a problem that is noted there keeps its time."""
+
+    BY = "leader"
+    SINCE = 4
+
+    onsets: dict[str, int] = {}
 
 
 class ClaimHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):

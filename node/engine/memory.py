@@ -12,6 +12,7 @@ from collections.abc import AsyncIterator, Callable, Collection, Iterator, Mappi
 from contextlib import aclosing, asynccontextmanager
 from dataclasses import dataclass, field, replace
 from functools import partial
+from pathlib import Path
 from typing import Any, NoReturn
 
 import msgspec
@@ -85,6 +86,8 @@ class MemoryEngine:
     builds: dict[str, ImageBuild] = field(default_factory=dict)
     """What was pulled, by each of its names and by its id."""
     space: DiskSpace | None = None
+    switches: Path | None = None
+    """A folder in which the files `engine-down` and `engine-full` bring these faults about."""
     _brought: set[str] = field(default_factory=set)
     """The ids of images that were not here before their pull."""
     _held: dict[str, _Held] = field(default_factory=dict)
@@ -185,7 +188,10 @@ class MemoryEngine:
 
     async def disk_space(self) -> DiskSpace | None:
         await trio.lowlevel.checkpoint()
-        return self.space
+        return DiskSpace(total_bytes=2**30, free_bytes=0) if self._is_switched("full") else self.space
+
+    def _is_switched(self, fault: str) -> bool:
+        return self.switches is not None and (self.switches / f"engine-{fault}").exists()
 
     async def write_secrets(self, uuid: str, secrets: SecretFiles) -> None:
         self.secrets[uuid] = secrets
@@ -473,5 +479,5 @@ class MemoryEngine:
 
     async def _reach(self) -> None:
         await trio.lowlevel.checkpoint()
-        if not self.is_up:
+        if not self.is_up or self._is_switched("down"):
             raise EngineError("unavailable", "the engine does not answer")

@@ -12,6 +12,8 @@ from node.model.key_rotations import KeyRotation
 from protocol.ids import NodeId
 
 OverlayMode = Literal["wireguard", "vxlan"]
+MAX_ONSETS = 500
+MAX_PROBLEM_KEY = 64
 
 
 class ClusterRecovery(
@@ -51,6 +53,8 @@ class Cluster(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknow
     ca_rotation: Annotated[CaRotation | None, Since(4)] = None
     former_ca_holders: Annotated[tuple[NodeId, ...], Since(4)] = ()
     """Hosts whose copy of this CA's key was dropped, and one such node that is no host any more: they may know it."""
+    onsets: Annotated[dict[str, int], Since(4)] = {}
+    """When the present problems began, by their keys, where no row says that: node.plan.problems."""
 
     @property
     def ca_step(self) -> int:

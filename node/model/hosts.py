@@ -66,6 +66,23 @@ class SlotVolume(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unk
     left_at: int
 
 
+MAX_HOST_ALARMS = 16
+MAX_ALARM_TEXT = 600
+
+
+class HostAlarm(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
+    """Something wrong that only one host can see; node.plan.problems makes a problem of it."""
+
+    kind: Literal["alarm", "certificate", "unreachable", "targets-refuse"]
+    text: str = ""
+    """With advice; for the last two kinds the other fields say all."""
+    about: int = 0
+    """The host that it does not reach, or the service whose containers refuse."""
+    port: int = 0
+    """On which they refuse."""
+    since: int = 0
+
+
 class Host(StatefulRow, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """One Docker host with its daemon, a member of exactly one environment."""
 
@@ -119,6 +136,7 @@ class Host(StatefulRow, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """Copies that moves have left here: no container runs with one."""
     orchestrator: Annotated[OrchestratorStatus | None, Since(4)] = None
     """None: neither Kubernetes nor Swarm is set up on it."""
+    alarms: Annotated[tuple[HostAlarm, ...], Since(4)] = ()
 
     @property
     def all_labels(self) -> dict[str, str]:

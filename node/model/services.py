@@ -150,6 +150,10 @@ class Service(StatefulRow, ServiceConfig, frozen=True, kw_only=True, forbid_unkn
     health: ServiceHealth = ""
     is_stuck: bool = False
     """Whether it may wait for ever: no host has room, a dependency has failed, or its rollback fails."""
+    failing_since: Annotated[int | None, Since(4)] = None
+    """When it last began to fail or got stuck; a failure soon after `mended_at` is still the same."""
+    mended_at: Annotated[int | None, Since(4)] = None
+    """When it was ready again after that; None until then."""
     create_index: int = 0
     """How many containers it has ever created."""
     retained: dict[str, str] = {}

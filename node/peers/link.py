@@ -252,6 +252,10 @@ class Link:
         peer = self._peers.get(node)
         return peer is not None and peer.connected
 
+    def unconnected(self) -> list[NodeId]:
+        """Return the nodes to which this one tries to connect."""
+        return [node for node, peer in self._peers.items() if not peer.connected]
+
     def hint_changed(self, node: NodeId) -> None:
         """Connect to `node` now instead of after the back-off, since gossip has news of it.
 

@@ -111,6 +111,7 @@ HOST_CHECKS: Mapping[type[c.Command], HostCheck] = {
     c.RecordBackup: _of_itself,
     c.ReportHost: _of_itself,
     c.ReportOrchestrator: _of_itself,
+    c.ReportAlarms: _of_itself,
     c.ClaimSwarm: _of_itself,
     c.RecordSwarm: _of_itself,
     c.ReportContainers: _of_its_containers,

@@ -31,11 +31,17 @@ def has_working_tunnel(hosts: Iterable[Host]) -> bool:
     return any(host.state == "active" and host.up and answers(host) and not host.is_tunnel_down for host in hosts)
 
 
-def describe_tunnel(host: Host) -> str | None:
+def explain_tunnel(host: Host) -> tuple[str, str] | None:
     """Return what is wrong with the host's tunnel and what to do; None if it works, or if the host is down."""
     if not (host.is_tunnel_down and host.up):
         return None
     return (
-        "its tunnel reaches no other host, so hosts with a working one get its new containers: "
-        f"open UDP {host.overlay_port} between the hosts; `node doctor` there says more"
+        "its tunnel reaches no other host, so hosts with a working one get its new containers",
+        f"open UDP {host.overlay_port} between the hosts; `node doctor` there says more",
     )
+
+
+def describe_tunnel(host: Host) -> str | None:
+    """Return the same as one text."""
+    said = explain_tunnel(host)
+    return None if said is None else ": ".join(said)

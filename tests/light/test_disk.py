@@ -80,7 +80,7 @@ def test_error_of_the_disk_leaves_reads_and_names_and_ends_without_a_restart(lig
         eventually(lambda: answers_names(node), "names are answered")
         assert "make room" in alarms(node)[0]
         shown = run_node("status", "--socket", str(node.run / "api.sock"))
-        assert "!! THE DISK FAILS" in shown.out, shown
+        assert f"{node.name}: THE DISK FAILS" in shown.out, shown
         assert "make room" in node.log()
         answer = node.ask("POST", STACKS, {"name": "not-now"})
         assert (answer.status, node.is_running()) == (503, True)

@@ -59,6 +59,7 @@ from node.host.key_rotator import KeyRotator
 from node.host.local_images import LocalImages
 from node.host.names import Names
 from node.host.overlay_loop import OverlayLoop
+from node.host.problem_reporter import ProblemReporter
 from node.host.readmission import Rejoiner
 from node.host.redeployer import Redeployer
 from node.host.restored import RestoredHosts
@@ -273,6 +274,15 @@ async def cluster_hears_of_an_engine_that_is_down(folder: Path) -> None:
             await strike(fault)
             engine.is_up = False
             await until(lambda: [host.engine_trouble for host in consensus.state.hosts.values()] == ["down"])
+
+
+async def cluster_hears_of_an_alarm(folder: Path) -> None:
+    fault = Fault()
+    async with leading_alone() as consensus:
+        reporter = ProblemReporter(ME, consensus, now_ms, fault.before(lambda: ["it burns"]))
+        async with supervised("problem reporter", reporter.run):
+            await strike(fault)
+            await until(lambda: all(host.alarms for host in consensus.state.hosts.values()), seconds=60)
 
 
 async def cluster_hears_of_a_full_disk(folder: Path) -> None:
@@ -838,6 +848,7 @@ SCENES: dict[str, Callable[[Path], Awaitable[None]]] = {
     "overlay": overlay_is_made_and_removed,
     "agent": agent_does_again_what_was_cut_off,
     "engine health": cluster_hears_of_an_engine_that_is_down,
+    "problem reporter": cluster_hears_of_an_alarm,
     "disk watch": cluster_hears_of_a_full_disk,
     "tunnel health": cluster_hears_of_a_tunnel_that_is_down,
     "health checks": health_of_containers_is_told,

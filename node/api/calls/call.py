@@ -41,7 +41,6 @@ from node.plan.host.balancer_status import BalancerStatus
 from node.plan.host.lookup import Lookup
 from node.plan.host.machine import SeenUsage
 from node.plan.host.snapshots import VolumeSnapshot
-from node.plan.leader.quotas.limits import QuotaAlarm
 from node.ports import ConsensusView, EngineVolume, MemberView, Offload, Replica
 from protocol.ids import NodeId
 from protocol.join import Endpoint
@@ -250,8 +249,6 @@ class NodeContext(msgspec.Struct, frozen=True, kw_only=True):
     """Returns once a read here is linearizable, or raises Unavailable after so many seconds."""
     audit: Callable[[AuditEntry], None] = lambda entry: None
     offload: Offload = trio.to_thread.run_sync
-    alarms: Callable[[], Sequence[str]] = tuple
-    """The current problems of this node."""
     problems: ProblemList | None = None
     refusals: Mapping[str, int] = msgspec.field(default_factory=dict)
     """How often this node refused invalid input, by kind."""
@@ -260,8 +257,6 @@ class NodeContext(msgspec.Struct, frozen=True, kw_only=True):
     """From where this node accepts plain HTTP."""
     has_own_certificate: bool = False
     """Whether the API shows the operator's certificate, and not one of the cluster's CA."""
-    quota_alarms: Callable[[], Sequence[QuotaAlarm]] = tuple
-    """Environments that have nearly reached their quota of the state."""
     lookups: AsksNames | None = None
     join_secrets: OpensJoinSecrets | None = None
     lost: Callable[[], Collection[NodeId]] = frozenset

@@ -11,15 +11,13 @@ from node.api.definitions.backups import BACKUP_ACTIONS, backup_values
 from node.api.definitions.cluster_upgrades import UPGRADE_ACTIONS, upgrade_values
 from node.api.definitions.definition import Action, Definition, Input, Values, define
 from node.api.definitions.key_rotations import KEY_ROTATION_ACTIONS, key_rotation_values
+from node.api.definitions.problems import may_see_problem
 from node.api.definitions.recovery import RECOVER_ACTION
 from node.api.derived.reach import describe_isolation, isolated_since, spare_voters
 from node.model import Cluster, Host
-from node.plan.engine_health import describe_engine, hosts_without_engine
-from node.plan.host.backups import state_backup_alarms
-from node.plan.host.problems import host_problems, orchestrator_problem
-from node.plan.host.volume_backups import backup_alarms
-from node.plan.leader.machines import machine_alarms
-from node.plan.tunnel_health import describe_tunnel
+from node.plan.problems import undated_problems
+from node.plan.problems.cluster import problems_of_cluster
+from node.plan.problems.hosts import problems_of_alarms
 from protocol.ids import NodeId
 
 CLUSTER_ID = "cluster"
@@ -72,28 +70,14 @@ def _members(call: Call) -> list[Values]:
 
 
 def _alarms(call: Call) -> list[str]:
-    """Return problems of the answering node, hosts that report problems, and quotas that are nearly used up.
-
-    Callers other than administrators see only their own hosts and quotas.
-    """
-    is_admin, view = call.caller.kind == "admin", call.consensus
-    hosts = host_problems(call.state, call.members, view.voters, view.node)
-    engines = [host for host in hosts_without_engine(call.state) if is_admin or call.owns(host.environment_id)]
-    tunnels = [host for host in call.state.hosts.values() if describe_tunnel(host)]
-    keepers = [host for host in call.state.hosts.values() if is_admin or call.owns(host.environment_id)]
-    quotas = [each for each in call.node.quota_alarms() if is_admin or call.owns(each.share)]
-    return [
-        *filter(None, (describe_isolation(call),)),
-        *call.node.alarms(),
-        *(state_backup_alarms(call.state, call.now) if is_admin or call.state.cluster.is_paused else ()),
-        *(each.text for each in hosts if is_admin or call.owns(each.host.environment_id)),
-        *(f"{host.name}: {describe_engine(host)}" for host in engines),
-        *(f"{host.name}: {describe_tunnel(host)}" for host in tunnels if is_admin or call.owns(host.environment_id)),
-        *(f"{host.name}: {problem}" for host in keepers if (problem := orchestrator_problem(host))),
-        *(each.text for each in quotas),
-        *(machine_alarms(call.state) if is_admin else ()),
-        *backup_alarms(call.state, call.now, lambda environment_id: is_admin or call.owns(environment_id)),
-    ]
+    """Return the problems that hosts report, and the like, as texts; this looks at no container."""
+    if call.node.problems is None:
+        return []
+    state, view = call.state, call.node.problems.local_view()
+    own = (each for each in problems_of_alarms(state, view) if each.kind == "alarm")
+    found = (*own, *undated_problems(state, view, call.now), *problems_of_cluster(state, view, call.now))
+    texts = [each.text for each in found if each.kind != "no-leader" and may_see_problem(call, each)]
+    return [*filter(None, (describe_isolation(call),)), *texts]
 
 
 def _values(call: Call, row: Cluster) -> Values:
@@ -158,7 +142,7 @@ _ACTIVE = frozenset({"active"})
 _NODES = "array[string]"
 _CLUSTER_FIELDS: dict[str, Any] = {
     "accessControl": define("enum", options=("open", "closed"), description="open: all callers are administrators"),
-    "alarms": define("array[string]", description="problems of this node and of hosts that report some, with advice"),
+    "alarms": define("array[string]", description="some of `problems`, as texts"),
     "appliedIndex": define("int", description="the last log entry that the answering node has applied"),
     "authority": define("clusterAuthority", "N", description="the CA and its rotation; for administrators"),
     "backups": define("array[stateBackup]", "N", description="the latest backups of the state; for administrators"),

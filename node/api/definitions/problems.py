@@ -17,13 +17,20 @@ async def fetch_problems(call: Call) -> Sequence[Problem]:
     return () if call.node.problems is None else await call.node.problems.current()
 
 
+def _cause_of(call: Call, row: Problem) -> str | None:
+    """A problem of the cluster may follow from a host of another environment."""
+    if row.cause is None or row.environment_id is not None or call.scope is None:
+        return row.cause
+    return next((each.key for each in call.fetched if each.key == row.cause and may_see_problem(call, each)), None)
+
+
 def _values(call: Call, row: Problem) -> Values:
     subject = row.subject
     return {
         "accountId": format_id("project", row.environment_id),
         "advice": row.advice or None,
         "affects": list(row.affects),
-        "cause": row.cause,
+        "cause": _cause_of(call, row),
         "kind": row.kind,
         "severity": row.severity,
         "since": row.since,

@@ -5,25 +5,21 @@ a container that runs from one whose host is gone.  Here unknown is not running,
 """
 
 from collections.abc import Collection, Mapping, Sequence
-from typing import Literal, get_args
 
 from node.api.calls.call import Call
 from node.api.definitions.definition import define
-from node.api.derived.container_states import container_state
-from node.api.derived.reach import is_reachable, runs
-from node.model import Container, Host, Service, Stack
+from node.api.derived.reach import runs
+from node.model import Container, Service, Stack
+from node.plan.conditions import (
+    CONDITIONS,
+    TROUBLES as TROUBLES,
+    Condition as Condition,
+    as_reported as as_reported,
+    condition_of,
+)
 from node.plan.engine_health import answers
 from node.state.service_states import STAGES
-from node.state.tables.drains import as_its_host_runs_it
-from node.state.tables.health import container_health
 
-Condition = Literal[
-    "down", "failed", "unknown", "stuck", "unhealthy", "degraded", "changing", "ok", "completed", "stopped"
-]
-CONDITIONS: tuple[Condition, ...] = get_args(Condition)
-"""The worst first: of several conditions the first one counts."""
-TROUBLES = frozenset(CONDITIONS[: CONDITIONS.index("changing")])
-"""Those that need attention."""
 CONDITION = define(
     "enum", options=CONDITIONS, is_filter=False, description="how it really is; those before `changing` need attention"
 )
@@ -36,39 +32,8 @@ def _worst(conditions: Collection[Condition]) -> Condition:
     return min(conditions, key=_RANK.__getitem__, default="ok")
 
 
-def _is_silent(call: Call, host: Host) -> bool:
-    """Whether a host reports nothing; without a leader no one marks it down."""
-    return not host.up or (not is_reachable(call, host) and call.consensus.stale_since is not None)
-
-
 def container_condition(call: Call, row: Container) -> Condition:
-    """Return the condition of a container; one that had ended or stopped is known also without its host."""
-    host = None if row.host_id is None else call.state.hosts.get(row.host_id)
-    if host is None:
-        return as_reported(row)
-    row = as_its_host_runs_it(host, row)
-    if _is_silent(call, host) and container_state(row) not in ("stopped", "removed"):
-        return "unknown"
-    return "unknown" if row.seen.status == "running" and row.removed is None and not answers(host) else as_reported(row)
-
-
-def as_reported(row: Container) -> Condition:
-    """Return the condition of a container by what its host has said last."""
-    seen = row.seen
-    match container_state(row):
-        case "running":
-            health = container_health(row)
-            return "ok" if health in (None, "healthy") else "unhealthy" if health == "unhealthy" else "changing"
-        case "stopped" if row.desired == "running":
-            return "completed" if seen.exit_code == 0 else "failed"
-        case "stopped" | "paused" | "removed":
-            return "stopped"
-        case "error":
-            return "failed"
-        case "starting" if seen.status == "exited" and (seen.step_failed or seen.starts > row.restarts_wanted):
-            return "failed"
-        case _:
-            return "changing"
+    return condition_of(call.state, row, call.node.lost() if call.node.replica.stale_since is not None else ())
 
 
 def _containers_of(call: Call, service: Service) -> Sequence[Container]:

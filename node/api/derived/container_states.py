@@ -4,39 +4,9 @@ from collections.abc import Mapping
 
 from node.api.definitions.common import api_name
 from node.model import Container
-from node.state.jobs import START_ONCE, has_ended
+from node.plan.conditions import container_state as container_state
+from node.state.jobs import START_ONCE
 from node.state.rules.engine import DNS_LABEL, uses_names
-
-_RUNNING = {"none": "creating", "pulling": "creating", "gone": "creating", "created": "starting"}
-
-
-def container_state(row: Container) -> str:
-    """Return the container's state in the API."""
-    seen = row.seen.status
-    if row.removed is not None:
-        return "removed"
-    if row.desired == "removed":
-        return "stopping" if seen == "running" else "removing"
-    if row.host_id is None and row.service_id is None:
-        # It is placed as soon as a host fits, but its owner must hear of it now.
-        return "requested" if row.message is None else "error"
-    if seen == "error":
-        return "error"
-    if row.desired == "stopped":
-        return "stopping" if seen == "running" else "stopped"
-    if seen in ("running", "exited"):
-        return _state_of_started(row)
-    return _RUNNING[seen]
-
-
-def _state_of_started(row: Container) -> str:
-    is_due = row.seen.starts <= row.restarts_wanted
-    if row.seen.status == "running":
-        if is_due:
-            return "restarting"
-        return "paused" if row.seen.paused else "running"
-    # An exited container of a service is restarted unless it runs once; a standalone one has its own restart policy.
-    return "stopped" if has_ended(row) else "starting"
 
 
 def container_message(row: Container, state: str) -> str | None:

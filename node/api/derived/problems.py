@@ -3,13 +3,17 @@
 from collections.abc import Callable, Collection, Iterator, Sequence
 
 import trio
+from msgspec.structs import replace
 
 from node.api.http_server.turns import finish
+from node.certificates import describe
 from node.model import State
 from node.plan.problems import find_problems
 from node.plan.problems.problem import LocalView, Problem
 from node.ports import Replica
+from protocol.errors import ProtocolError
 from protocol.ids import NodeId
+from protocol.pki import certificate_from_der
 
 KEPT_MS = 10_000
 """How long the list holds while nothing changes: some problems begin and end by the clock."""
@@ -18,32 +22,49 @@ KEPT_MS = 10_000
 class ProblemList:
     """The problems of the whole cluster; `Problem.concerns` says who may see one."""
 
-    def __init__(self, replica: Replica, now_ms: Callable[[], int], lost: Callable[[], Collection[NodeId]]) -> None:
-        self._replica, self._now_ms, self._lost = replica, now_ms, lost
+    def __init__(
+        self,
+        replica: Replica,
+        now_ms: Callable[[], int],
+        lost: Callable[[], Collection[NodeId]],
+        view: Callable[[], LocalView],
+    ) -> None:
+        self._replica, self._now_ms, self._lost, self._view = replica, now_ms, lost, view
         self._turn = trio.Lock()
         self._made_of: tuple[State, LocalView, int] | None = None
+        self._ends: dict[str, int] = {}
+        """Of the uploaded certificates, by their PEM."""
         self.latest: Sequence[Problem] = ()
         """What `current` has returned last."""
+
+    def local_view(self) -> LocalView:
+        return replace(self._view(), lost=frozenset(self._lost()))
 
     async def current(self) -> Sequence[Problem]:
         """Return the problems, the worst first, each followed by those that it causes."""
         async with self._turn:
-            state, view, now = self._replica.state, self._view(), self._now_ms()
+            state, view, now = self._replica.state, self.local_view(), self._now_ms()
             old = self._made_of
             if old is None or old[0] is not state or old[1] != view or not 0 <= now - old[2] < KEPT_MS:
                 await finish(self._work_out(state, view, now))
             return self.latest
 
     def _work_out(self, state: State, view: LocalView, now: int) -> Iterator[None]:
-        self.latest = yield from find_problems(state, view, now)
+        rows = [row for row in state.certificates.values() if row.removed is None]
+        for row in rows:
+            if row.cert not in self._ends:
+                self._ends[row.cert] = int(describe(row.cert).ends.timestamp() * 1000)
+                yield
+        self._ends = {row.cert: self._ends[row.cert] for row in rows}
+        ends = {row.id: self._ends[row.cert] for row in rows}
+        self.latest = yield from find_problems(
+            state, replace(view, certificate_ends=ends, ca_ends=_ca_ends(state)), now
+        )
         self._made_of = state, view, now
 
-    def _view(self) -> LocalView:
-        group = self._replica.consensus
-        return LocalView(
-            node=group.node,
-            voters=group.voters,
-            members=dict(self._replica.members),
-            stale_since=group.stale_since,
-            lost=frozenset(self._lost()),
-        )
+
+def _ca_ends(state: State) -> int | None:
+    try:
+        return int(certificate_from_der(state.cluster.ca).not_valid_after_utc.timestamp() * 1000)
+    except ProtocolError:
+        return None

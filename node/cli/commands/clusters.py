@@ -114,7 +114,7 @@ def _heard_of(row: Json) -> str | None:
     return None if row.get("heardAgo") is None else f"{row['heardAgo'] / 1000:.1f} s"
 
 
-def _describe_spare(cluster: Json) -> str:
+def describe_spare(cluster: Json) -> str:
     """Return how many more voters may fail; a node of an earlier release does not tell."""
     spare = cluster.get("spareVoters")
     if spare is None:
@@ -129,7 +129,7 @@ def render_group(cluster: Json, *, colour: bool, width: int | None = None) -> st
         "Leader": _name_of(cluster, cluster.get("leader")) if cluster.get("leader") else "none known",
         "Term": str(cluster.get("term")),
         "Voters": " ".join(sorted(_name_of(cluster, node) for node in cluster.get("voters") or ())),
-        "May fail": _describe_spare(cluster),
+        "May fail": describe_spare(cluster),
         "Learners": " ".join(sorted(_name_of(cluster, node) for node in cluster.get("learners") or ())) or "-",
         "This node": f"{_name_of(cluster, cluster.get('nodeId'))}, {cluster.get('role')}",
         "Applied": f"{cluster.get('appliedIndex')} of {cluster.get('commitIndex')} committed",

@@ -7,6 +7,8 @@ from typing import Any
 import click
 
 from node.cli.commands.authority import follow_ca
+from node.cli.commands.clusters import describe_spare
+from node.cli.commands.problems import list_problems, render_problems
 from node.cli.errors import CliError, NoNode
 from node.cli.lazy import CliCommand
 from node.cli.options import one_options, reach_options
@@ -15,6 +17,7 @@ from node.cli.session import CLUSTER, ApiSession, open_alarms, own_member, pass_
 from node.config import DATA_DIR, sends_keys_in_clear
 
 Json = dict[str, Any]
+MAX_SHOWN = 10
 
 
 @click.command("status", cls=CliCommand, examples=("node status", "node status --url http://h2:8080 --json"))
@@ -33,10 +36,10 @@ def command(session: ApiSession, data_dir: Path) -> None:
     own = own_member(cluster)
     host = session.client.get(f"/v1/hosts/{own['hostId']}") if own.get("hostId") else {}
     environment = session.client.get(f"/v1/projects/{host['accountId']}") if host.get("accountId") else {}
-    shown = {**cluster, "host": host, "environment": environment}
+    shown = {**cluster, "host": host, "environment": environment, "problems": _problems(session)}
     session.printer.one(
         shown,
-        render_status(cluster, own, host, environment, colour=session.printer.colour, width=session.printer.width),
+        render_status(shown, own, host, environment, colour=session.printer.colour, width=session.printer.width),
     )
 
 
@@ -104,6 +107,35 @@ def _releases(hosts: list[Json]) -> str:
     return ", ".join(f"{each['hostName']} ({each.get('version') or 'not heard of'})" for each in hosts)
 
 
+def _problems(session: ApiSession) -> list[Json] | None:
+    """Return None if the node is of an earlier release."""
+    from node.cli.client import ApiFailure
+
+    try:
+        return list_problems(session)
+    except ApiFailure as error:
+        if error.status != 404:
+            raise
+        return None
+
+
+def _render_problems(cluster: Json, *, colour: bool) -> list[str]:
+    """Return the first problems, and what is none but has to be known."""
+    problems = cluster.get("problems")
+    notes = [*open_alarms(cluster), *((cluster.get("authority") or {}).get("advice") or ())]
+    notes += cluster.get("alarms") or () if problems is None else ()
+    lines = [] if problems is None else [f"{'Problems':<12} {len(problems) or 'none'}"]
+    lines += render_problems((problems or [])[:MAX_SHOWN], colour=colour)
+    lines += ["   `node problems` lists the others"] if len(problems or ()) > MAX_SHOWN else []
+    return lines + [paint(clean(text), "alarm") if colour else f"!! {clean(text)}" for text in notes]
+
+
+def _may_fail(cluster: Json) -> str:
+    if len(cluster.get("voters") or ()) == 1:
+        return "not the leader: changes would wait for it; from three hosts on, any one may fail"
+    return describe_spare(cluster)
+
+
 def render_status(
     cluster: Json, own: Json, host: Json, environment: Json, *, colour: bool, width: int | None = None
 ) -> str:
@@ -124,15 +156,11 @@ def render_status(
         "Plain HTTP": _plain_http(str(own.get("address")), cluster),
         "CA": str(cluster.get("caDigest")),
         "Features": _features(cluster),
+        "May fail": _may_fail(cluster),
         **({} if cluster.get("backups") is None else {"Backup": _last_backup(cluster["backups"])}),
     }
     lines = [f"{name:<12} {clean(value)}" for name, value in named.items()]
-    alarms = [str(text) for text in cluster.get("alarms") or ()]
-    alarms += open_alarms(cluster)
-    alarms += (cluster.get("authority") or {}).get("advice") or ()
-    if cluster.get("staleSince") and not cluster.get("isolatedSince"):
-        alarms.append(f"NO LEADER since {cluster['staleSince']}: this is what was known then, and changes must wait")
-    lines += [paint(clean(text), "alarm") if colour else f"!! {clean(text)}" for text in alarms]
+    lines += _render_problems(cluster, colour=colour)
     columns = [
         Column("MEMBER", lambda row: row.get("hostName") or row["nodeId"][:8]),
         Column("HOST", lambda row: row.get("hostId")),

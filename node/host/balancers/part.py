@@ -13,7 +13,7 @@ import trio
 from node.engine.balancer_folder import BalancerFolder, drop_balancers
 from node.model import Container, Service, State, host_of_node
 from node.parts import Part
-from node.plan.host.balancer_status import BalancerStatus, combined
+from node.plan.host.balancer_status import BalancerStatus, TargetStatus, combined
 from node.plan.host.spec import runs_haproxy
 from node.ports import EngineError, HasState, Offload, StreamingEngine
 from node.tasks.wakeup import Wakeup
@@ -87,6 +87,10 @@ class Balancers:
         found = [await own.haproxy.status() for own in list(self._own.values()) if own.row.service_id == service_id]
         status: BalancerStatus = await self.offload(combined, found)
         return status
+
+    async def targets(self) -> list[TargetStatus]:
+        """Return the targets of all balancers on this host."""
+        return [each for own in list(self._own.values()) for each in (await own.haproxy.status()).targets]
 
     async def remove_all(self) -> None:
         """Delete all files, since this host leaves the cluster."""

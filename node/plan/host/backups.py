@@ -84,23 +84,20 @@ def surplus_files(names: Iterable[str], cluster_id: str, keep: int, newest: str)
     return [*complete[keep - 1 :], *(name for name in others if "incomplete" in name)]
 
 
-def state_backup_alarms(state: State, now: int) -> list[str]:
-    """Return what an administrator has to know of backups, and of a restore."""
-    if state.cluster.is_paused:
-        what = "no container is started, stopped or replaced until `node backup resume`"
-        return [f"THE CLUSTER IS PAUSED after a restore: {what}"]
-    if (schedule := read_schedule(state.settings)) is None:
-        return []
+def explain_state_backups(state: State, now: int) -> tuple[str, str] | None:
+    """Return what is wrong with the scheduled backups, and what to try."""
+    if state.cluster.is_paused or (schedule := read_schedule(state.settings)) is None:
+        return None
     if not schedule.recipient:
-        return [f"no backups are made, since {RECIPIENT} is not set: see `node backup keygen --help`"]
+        return f"no backups are made, since {RECIPIENT} is not set", "see `node backup keygen --help`"
     last = next(reversed(_scheduled(state, schedule)), None)
     if last is None:
-        return [f"no backup of the state has been made in {schedule.to} yet: see `node backup ls` in a moment"]
+        return f"no backup of the state has been made in {schedule.to} yet", "see `node backup ls` in a moment"
     if last.problem:
-        return [f"the backup of the state by {last.host} has a problem, and will be tried again: {last.problem}"]
+        return f"the backup of the state by {last.host} has a problem: {last.problem}", "mend that; it is tried again"
     if now - last.at > schedule.every_ms + OVERDUE_MS:
-        return ["the backup of the state is overdue: see `node backup ls`, and make one with `node backup create`"]
-    return []
+        return "the backup of the state is overdue", "see `node backup ls`, and make one with `node backup create`"
+    return None
 
 
 def describe_resuming(state: State, unknown: Mapping[int, Sequence[str]]) -> list[str]:

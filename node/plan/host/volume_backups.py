@@ -20,7 +20,6 @@ must not become the latest snapshot before that."""
 RETRY_MS = 900_000
 LATE_MS = 3_600_000
 """A backup is overdue once a whole one was left out, and this much more has passed."""
-MAX_ALARMS = 10
 
 
 class HostVolume(msgspec.Struct, frozen=True):
@@ -152,15 +151,13 @@ def next_backup(state: State, host: Host, now: int) -> tuple[int, CreateVolumeTa
     return min(found, key=lambda each: each[0], default=None)
 
 
-def backup_alarms(state: State, now: int, may_see: Callable[[int], bool]) -> list[str]:
-    """Return the schedules that have failed or are overdue, in the environments that the caller may see."""
-    found = []
-    for each in _scheduled(state, lambda row: may_see(row.environment_id)):
-        if problem := _problem_of(state, each, now):
-            found.append(f"BACKUP of {each.row.title} on {state.hosts[each.row.host_id or 0].name}: {problem}")
-        if len(found) == MAX_ALARMS:
-            return [*found, "BACKUP: more may be in trouble: see `node volume tasks`"]
-    return found
+def failing_backups(state: State, now: int) -> Iterator[tuple[Container, str, int] | None]:
+    """Yield for each schedule None, or its container, what is wrong, and since when a backup is missing."""
+    for each in _scheduled(state, lambda row: True):
+        due = each.row.created
+        if each.last_good is not None and not isinstance(each.schedule, str):
+            due = each.last_good.created + each.schedule.every_ms
+        yield (each.row, problem, min(due, now)) if (problem := _problem_of(state, each, now)) else None
 
 
 def _problem_of(state: State, each: _Scheduled, now: int) -> str:
@@ -175,4 +172,4 @@ def _problem_of(state: State, each: _Scheduled, now: int) -> str:
         return ""
     if not each.volumes:
         return f"it has the label {BACKUP_LABEL}, but no data on its host: see Volumes in docs/services.md"
-    return f"overdue, there was none for {age // 3_600_000} h: see `node volume tasks` and `node host ls`"
+    return f"overdue, there was none for {age // 3_600_000} h"

@@ -14,7 +14,7 @@ from node.commands import ReportMachine
 from node.config import OVERLAY_PORTS, PEER_PORT
 from node.model import CloudMachine, MachineInstance, State
 from node.plan.host.firewall_advice import SWARM_DATA_PORT, ports_for
-from node.state.tables.machines import host_on, live_machines
+from node.state.tables.machines import host_on
 
 QUIET_MS = 10 * 60_000
 """After a claim: longer than any call of `create`, and than the lag of any list."""
@@ -98,13 +98,3 @@ def after_error(row: CloudMachine, error: CloudError) -> ReportMachine | None:
     if row.state == "error" or row.message[:_SAME_TROUBLE] == str(error)[:_SAME_TROUBLE]:
         return None
     return _report(row, message=str(error))
-
-
-def machine_alarms(state: State) -> list[str]:
-    """Return the machines that may cost money and are of no use."""
-    return [
-        f"machine {row.name} at {row.driver} ({row.state}) may cost money: {row.message}; "
-        f"`node host rm {row.name} --env 1a{row.joins}` destroys it"
-        for row in live_machines(state)
-        if row.message
-    ]

@@ -1,21 +1,90 @@
-"""The problems of hosts.  Pure."""
+"""The problems of hosts: what the leader has found, what their rows and gossip say, and their alarms.  Pure."""
 
 from collections.abc import Iterator
 
-from node.model import State
-from node.plan.problems.problem import Problem, ProblemSubject
+from msgspec.structs import replace
+
+from node.model import Host, State
+from node.model.hosts import HostAlarm
+from node.plan.engine_health import FULL_DISK, WORDS, answers
+from node.plan.host.problems import host_problems, orchestrator_problem
+from node.plan.problems.problem import LocalView, Problem, ProblemKind, ProblemSubject, Severity, key_of_text
+from node.plan.tunnel_health import explain_tunnel
+from protocol.ids import NodeId
 
 
-def problems_of_hosts(state: State) -> Iterator[Problem]:
+def _problem(host: Host, kind: ProblemKind, severity: Severity, what: str, advice: str, since: int) -> Problem:
+    return Problem(
+        key=f"host-{host.id}-{kind.removeprefix('host-')}",
+        kind=kind,
+        severity=severity,
+        environment_id=host.environment_id,
+        subject=ProblemSubject("host", host.id, host.name),
+        what=what,
+        since=since,
+        advice=advice,
+    )
+
+
+def outage_of(state: State, view: LocalView, host: Host, now: int) -> Problem | None:
+    """Return why nothing is known of a host's containers; the restart in an upgrade of Corral is planned."""
+    name, upgrade = host.name, state.cluster.upgrade
+    if host.removed is not None or (upgrade is not None and upgrade.is_moving and upgrade.turn == host.id):
+        return None
+    severity: Severity = "critical" if host.state == "active" else "warning"
+    if not host.up or host.node in view.silent:
+        since = (view.stale_since if host.up else host.since) or host.created
+        if host.node not in view.lost:
+            what = f"the daemon of {name} does not answer; its containers go on"
+            return _problem(host, "host-down", severity, what, "`node start` there starts it", since)
+        advice = f"see whether it runs and has a network; only if it is lost for good, `node host rm {name}`"
+        return _problem(host, "host-down", severity, f"{name} does not answer", advice, since)
+    if answers(host):
+        return None
+    what, advice = WORDS[host.engine_trouble]
+    return _problem(host, "docker-down", severity, f"{name}: {what}", advice, host.engine_silent_since or now)
+
+
+def undated_of_hosts(state: State, view: LocalView, now: int) -> Iterator[Problem]:
     for host in state.hosts.values():
-        if host.removed is None and not host.up:
-            yield Problem(
-                key=f"host-{host.id}-down",
-                kind="host-down",
-                severity="critical",
-                environment_id=host.environment_id,
-                subject=ProblemSubject("host", host.id, host.name),
-                what=f"{host.name} does not answer",
-                since=host.since or host.created,
-                advice=f"see whether it runs; if it is gone for good, `node host rm {host.name}`",
-            )
+        if host.removed is not None or not host.up:
+            continue
+        said: dict[ProblemKind, tuple[str, str] | None] = {
+            "docker-down": WORDS.get(host.engine_trouble) if answers(host) else None,
+            "tunnel-down": explain_tunnel(host),
+            "disk-full": FULL_DISK if host.disk_is_full else None,
+            "orchestrator": (message, "") if (message := orchestrator_problem(host)) else None,
+        }
+        for kind, words in said.items():
+            if words is not None:
+                severity: Severity = "warning" if kind == "disk-full" else "critical"
+                yield _problem(host, kind, severity, f"{host.name}: {words[0]}", words[1], now)
+    for each in host_problems(state, view.members, view.voters, NodeId("")):
+        yield _problem(each.host, "host-fault", "critical", f"{each.host.name} {each.detail}", each.advice, now)
+
+
+def alarms_of_hosts(state: State, view: LocalView) -> Iterator[tuple[Host, HostAlarm]]:
+    """Yield the alarms of hosts that are up; this node knows its own also when it cannot report them."""
+    for host in state.hosts.values():
+        if host.node == view.node:
+            yield from ((host, each) for each in view.alarms)
+        elif host.removed is None and host.up and host.node not in view.silent:
+            yield from ((host, each) for each in host.alarms)
+
+
+def problems_of_alarms(state: State, view: LocalView) -> Iterator[Problem]:
+    """Alarms are for administrators: their texts may name what other environments have."""
+    for host, alarm in alarms_of_hosts(state, view):
+        other = state.hosts.get(alarm.about)
+        if alarm.kind in ("alarm", "certificate"):
+            found = _problem(host, alarm.kind, "warning", f"{host.name}: {alarm.text}", "", alarm.since)
+            key = f"{found.key}-{key_of_text(alarm.text)}"
+            yield replace(found, key=key, environment_id=None, cause=f"host-{host.id}-fault")
+        elif alarm.kind == "unreachable" and other is not None and other.removed is None and other.up:
+            first, second = sorted((host, other), key=lambda each: each.id)
+            what = f"{first.name} and {second.name} cannot reach each other, although both run"
+            ports = " and ".join(map(str, sorted({first.peer_port, second.peer_port})))
+            advice = f"open TCP {ports} between them, in both directions; `node doctor` says more"
+            found = _problem(first, "unreachable", "warning", what, advice, alarm.since)
+            shared = first.environment_id if first.environment_id == second.environment_id else None
+            yield replace(found, key=f"{found.key}-{second.id}", environment_id=shared)

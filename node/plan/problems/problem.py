@@ -1,19 +1,25 @@
 """The record of a problem, and what a node knows besides the state.  Pure."""
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
+from heapq import nsmallest
 from typing import Literal
+from zlib import crc32
 
 import msgspec
 
-from node.ports import MemberView
+from node.model.hosts import HostAlarm
+from node.plan.leader.quotas.limits import QuotaAlarm
+from node.ports import MemberView, Replica
 from protocol.ids import NodeId
+
+MAX_AFFECTED = 10
 
 Severity = Literal["critical", "warning"]
 """`critical`: something does not serve, or takes no changes.  `warning`: it may come to that."""
 ProblemKind = Literal[
     "no-leader", "paused", "host-down", "docker-down", "tunnel-down", "disk-full", "host-fault", "unreachable",
     "orchestrator", "service-down", "service-degraded", "upgrade-stuck", "job-failed", "targets-refuse",
-    "no-spare-voter", "certificate", "backup", "machine", "quota", "open-access", "alarm",
+    "no-spare-voter", "certificate", "backup", "machine", "quota", "alarm",
 ]  # fmt: skip
 """Causes come before their effects."""
 
@@ -71,3 +77,35 @@ class LocalView(msgspec.Struct, frozen=True, kw_only=True):
     """When it has lost the leader."""
     lost: frozenset[NodeId] = frozenset()
     """The members of which not even the kernel answers."""
+    alarms: tuple[HostAlarm, ...] = ()
+    """Its own."""
+    onsets: Mapping[str, int] = {}
+    """When it has first seen the undated problems."""
+    quotas: tuple[QuotaAlarm, ...] = ()
+    certificate_ends: Mapping[int, int] = {}
+    """Of the uploaded ones, by id."""
+    ca_ends: int | None = None
+
+    @classmethod
+    def of(cls, replica: Replica) -> "LocalView":
+        """Return what a replica tells."""
+        group = replica.consensus
+        return cls(node=group.node, voters=group.voters, members=dict(replica.members), stale_since=group.stale_since)
+
+    @property
+    def silent(self) -> frozenset[NodeId]:
+        """The hosts that do not answer while there is no leader to mark them down."""
+        if self.stale_since is None:
+            return frozenset()
+        return self.lost | {node for node, member in self.members.items() if member.status in ("dead", "left")}
+
+
+def key_of_text(text: str) -> str:
+    """Return a key that stays when the figures in a text change, or what follows its first semicolon."""
+    letters = "".join(filter(str.isalpha, text.partition(";")[0].replace(" once", " times")))
+    return f"{crc32(letters.encode()):08x}"
+
+
+def some_of(names: Collection[str]) -> tuple[str, ...]:
+    more = len(names) - MAX_AFFECTED
+    return (*nsmallest(MAX_AFFECTED, names), *([f"and {more} more"] if more > 0 else []))

@@ -21,6 +21,8 @@ from node.state.txn import Txn
 
 OBSERVERS = 3
 """Hosts that check a container."""
+RELAPSE_MS = 30_000
+"""A service that fails again within this time was not mended."""
 MAX_VERDICTS = 256
 """Of one command."""
 MAX_WHY = 120
@@ -115,6 +117,14 @@ def _checked_health(row: Container) -> HealthState | None:
     if row.seen.status == "running" or state == "initializing":
         return state
     return "reinitializing"
+
+
+def fails(row: Container) -> bool:
+    """Whether a container that is to run cannot start, has crashed or is unhealthy."""
+    has_tried = row.seen.starts > row.restarts_wanted or row.seen.step_failed
+    has_crashed = row.seen.status == "exited" and has_tried and not has_ended(row)
+    is_ill = row.seen.status == "running" and container_health(row) == "unhealthy"
+    return row.desired == "running" and (row.seen.status == "error" or has_crashed or is_ill)
 
 
 def complaint(row: Container) -> str:

@@ -10,15 +10,19 @@ from node.commands import (
     ForgetVolume,
     MarkHostDown,
     MarkHostUp,
+    NoteOnsets,
     RaiseFeatureLevel,
     RemoveHost,
     RemoveMachine,
+    ReportAlarms,
     ReportHost,
     ReportOrchestrator,
     SetHostState,
     UpdateHost,
 )
 from node.model import MAX_LEFT_PODS, MAX_STATUS_MESSAGE, SILENT_ENGINE, Container, Done, Host, JoinToken, RefusedError
+from node.model.cluster import MAX_ONSETS, MAX_PROBLEM_KEY
+from node.model.hosts import MAX_ALARM_TEXT, MAX_HOST_ALARMS
 from node.state.handlers import handles
 from node.state.host_removal import LOSE_DATA_SINCE, check_has_no_data
 from node.state.jobs import outlives_host, without_host
@@ -191,6 +195,26 @@ def report_host(txn: Txn, command: ReportHost) -> Done:
     since = (row.engine_silent_since or txn.at) if is_silent else None
     txn.put(msgspec.structs.replace(changed, engine_silent_since=since))
     return Done("host", row.id)
+
+
+@handles(ReportAlarms)
+def report_alarms(txn: Txn, command: ReportAlarms) -> Done:
+    row = host_by_node(txn, command.node)
+    if len(command.alarms) > MAX_HOST_ALARMS or any(len(each.text) > MAX_ALARM_TEXT for each in command.alarms):
+        most = f"{MAX_HOST_ALARMS} alarms of {MAX_ALARM_TEXT} characters"
+        raise RefusedError("MaxLimitExceeded", f"a host has {most} at most", "alarms")
+    alarms = (msgspec.structs.replace(each, since=max(0, min(each.since, txn.at))) for each in command.alarms)
+    txn.put(msgspec.structs.replace(row, alarms=tuple(alarms)))
+    return Done("host", row.id)
+
+
+@handles(NoteOnsets)
+def note_onsets(txn: Txn, command: NoteOnsets) -> Done:
+    if len(command.onsets) > MAX_ONSETS or any(len(key) > MAX_PROBLEM_KEY for key in command.onsets):
+        raise RefusedError("MaxLimitExceeded", f"{MAX_ONSETS} short keys are the most", "onsets")
+    onsets = {key: txn.cluster.onsets.get(key, min(at, txn.at)) for key, at in sorted(command.onsets.items())}
+    txn.set_cluster(msgspec.structs.replace(txn.cluster, onsets=onsets))
+    return Done("cluster", 0)
 
 
 @handles(ReportOrchestrator)

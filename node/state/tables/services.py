@@ -43,6 +43,7 @@ from node.state.rules.health_checks import check_request_line_level
 from node.state.rules.published import check_dns_port, has_address, wanted_ports
 from node.state.service_kinds import KINDS, NO_IMAGE, NO_LAUNCH, has_no_image, labels_only, runs_containers
 from node.state.service_states import IN_WORDS, STAGES, Move, states_before
+from node.state.tables.health import RELAPSE_MS, fails
 from node.state.tables.registries import check_pull_login
 from node.state.tables.secret_files import check_secrets
 from node.state.tables.stack_secrets import drop_unneeded
@@ -308,6 +309,17 @@ def remove_service(txn: Txn, command: RemoveService) -> Done:
     return move_service(txn, live_service(txn, command.id), "remove")
 
 
+def _with_failure_times(txn: Txn, row: Service, command: SetServiceState) -> Service:
+    """A failure lasts until the planner has nothing more to say, so it outlasts containers that are replaced."""
+    if row.failing_since is not None and row.mended_at is None:
+        return row if command.message is not None else msgspec.structs.replace(row, mended_at=txn.at)
+    containers = txn.allocations.by_service.get(row.id, {}).values()
+    if command.message is None or not (command.is_stuck or any(map(fails, containers))):
+        return row
+    is_relapse = row.mended_at is not None and txn.at - row.mended_at < RELAPSE_MS
+    return msgspec.structs.replace(row, failing_since=row.failing_since if is_relapse else txn.at, mended_at=None)
+
+
 @handles(SetServiceState)
 def set_service_state(txn: Txn, command: SetServiceState) -> Done:
     """Apply the planner's decision; refused if the service has changed its state since the planner looked."""
@@ -323,6 +335,7 @@ def set_service_state(txn: Txn, command: SetServiceState) -> Done:
     over |= {} if command.state == "restarting" else {"restart": None}
     told = {"state": command.state, "message": command.message, "health": command.health, "removed": removed}
     skipped = row.skip_dependencies if command.state == row.state else ()
+    row = _with_failure_times(txn, row, command) if txn.feature_level >= 4 else row
     txn.put(msgspec.structs.replace(row, is_stuck=command.is_stuck, skip_dependencies=skipped, **told, **over))
     if row.upgrade is not None and "upgrade" in over:
         drop_unneeded(txn, row.stack_id)

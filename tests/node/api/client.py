@@ -11,6 +11,7 @@ import trio
 
 from node.api.calls.access import Access
 from node.api.calls.call import HostUsages, NodeContext, OpensJoinSecrets, Operations, ReadsLogs
+from node.api.derived.problems import ProblemList
 from node.api.http_server.messages import Request, Response
 from node.api.routes import make_routes
 from node.api.sockets.socket_routes import SocketRoutes
@@ -21,6 +22,7 @@ from node.backups.file import BackupHeader
 from node.host.cluster_secrets import ClusterSecrets
 from node.host.machines import CloudMachines
 from node.model import AuditEntry
+from node.plan.problems.problem import LocalView
 from node.ports import Offload
 from protocol.seal import Keyring
 from tests.fakes.alerts import SendsNothing
@@ -104,6 +106,11 @@ def context_of(replica: FakeReplica, **fields: Any) -> NodeContext:
         "clouds": clouds_of(replica),
         "join_info": lambda: b'{"cluster_id":"x"}',
     }
+
+    def view() -> LocalView:
+        return msgspec.structs.replace(LocalView.of(replica), quotas=tuple(replica.quotas.alarms))
+
+    usual["problems"] = ProblemList(replica, replica.now_ms, fields.get("lost", frozenset), view)
     return NodeContext(replica=replica, **{**usual, **fields})
 
 
@@ -143,7 +150,6 @@ class Client:
             lookups=FakeLookups(),
             join_secrets=join_secrets,
             logs=logs or NoLogs(),
-            quota_alarms=lambda: replica.quotas.alarms,
             audit=self.audited.append,
             offload=offload,
             linearizable_read=linearizable_read,

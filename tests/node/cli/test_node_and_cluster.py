@@ -33,7 +33,7 @@ def test_status_names_cluster_environment_role_and_members(typed: Typed) -> None
 
 def test_status_tells_since_when_there_is_no_leader(typed: Typed, served: Served) -> None:
     served.replica.leaderless_since = served.replica.now
-    assert "!! NO LEADER since 2016-04-12T06:00:00Z" in typed("status").out
+    assert re.search(r"!! there is no leader: .*\n   critical since 2016-04-12", typed("status").out)
 
 
 def test_status_without_a_daemon_says_so_and_how_to_start(away: Typed, tmp_path: Path) -> None:
@@ -77,7 +77,7 @@ def test_nearly_full_host_says_so_in_the_list_also_if_docker_fails(typed: Typed,
     served.replica.apply(ReportHost(node=node_id(2), disk_is_full=True))
     assert "Docker's disk is nearly full: free some space" in typed("host", "ls").out.splitlines()[2]
     served.replica.apply(ReportHost(node=node_id(2), engine_trouble="down"))
-    assert "h2: Docker's disk is nearly full, and Docker does not run: free some space" in typed("status").out
+    assert re.search(r"!! h2: Docker does not run\n(.*\n)+ ! h2: Docker's disk is nearly full", typed("status").out)
 
 
 def test_host_whose_docker_does_not_work_says_so_in_the_list(typed: Typed, served: Served) -> None:
@@ -89,7 +89,7 @@ def test_host_whose_docker_does_not_work_says_so_in_the_list(typed: Typed, serve
     served.replica.apply(ReportHost(node=node_id(2), engine_trouble="down"))
     assert "reconnecting" in typed("host", "ls").out
     assert "Docker on h2 does not answer; the last known state is running" in typed("container", "ls").out
-    assert "h2: Docker does not run: start it there" in typed("status").out
+    assert re.search(r"h2: Docker does not run\n.*\n(.*\n)?   try: start it there", typed("status").out)
     ended = ContainerStatus(status="exited", message="failed to update store")
     served.replica.apply(ReportContainers(node=node_id(2), observations=(Observation(container_id=1, seen=ended),)))
     assert "h2: Docker does not run" in typed("container", "ls").out
@@ -106,8 +106,11 @@ def test_isolated_host_says_since_when_and_that_its_containers_go_on(typed: Type
         served.lost.add(node_id(number))
     told = "isolated since 2016-04-12T06:00:00Z: no answer from h2, h3; containers here go on"
     status, hosts = typed("status").out, typed("host", "ls").out.splitlines()
-    assert f"!! {told}" in status
-    assert "NO LEADER" not in status
+    assert re.findall("!! (there is no leader|h. does not answer)", status) == [
+        "there is no leader",
+        "h2 does not answer",
+        "h3 does not answer",
+    ]
     assert told in hosts[1]
     assert [re.split(r"  +", line)[2] for line in hosts[1:]] == ["active", "reconnecting", "reconnecting"]
     assert typed("cluster", "status", "--json").json["isolatedSince"] == "2016-04-12T06:00:00Z"

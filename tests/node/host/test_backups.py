@@ -18,7 +18,7 @@ from node.host.local_identity import LocalIdentity
 from node.joining.admission import seal_ca_key
 from node.model import Restore
 from node.peers.link import LinkDownError, PeerCaller
-from node.plan.host.backups import state_backup_alarms
+from node.plan.host.backups import explain_state_backups
 from node.sealing import seal_text
 from node.store.identity import DataFolder
 from protocol.errors import DecodeError
@@ -77,7 +77,7 @@ class BackingUp:
 
     @property
     def alarms(self) -> str:
-        return " ".join(state_backup_alarms(self.replica.state, self.now_ms()))
+        return " ".join(explain_state_backups(self.replica.state, self.now_ms()) or ())
 
     @property
     def makers(self) -> list[str]:

@@ -31,6 +31,7 @@ from protocol.admission import proof_of
 from protocol.ids import Index
 from protocol.tokens import parse_token
 from tests.fakes.machines import FakeCloud
+from tests.fakes.problems import problem_texts
 from tests.fakes.sites import DEV, Site, seal_private
 from tests.fakes.states import admit, node_id
 
@@ -105,7 +106,7 @@ async def test_machine_joins_with_its_own_token_and_goes_with_its_host(autojump_
     site.join()
     assert refuse_token(site.state, proof, site.now_ms() / 1000) is not None
     await site.lead(HOUR)
-    assert (site.machine.state, plan.machine_alarms(site.state)) == ("active", [])
+    assert (site.machine.state, problem_texts(site.state)) == ("active", [])
     with pytest.raises(RefusedError, match="node host rm web"):
         site.apply(RemoveMachine(id=1))
     site.apply(RemoveHost(id=4, machine="destroy"))
@@ -173,13 +174,13 @@ async def test_machine_that_never_joins_or_loses_its_host_is_reported_and_not_de
     site = CloudSite()
     await site.wish()
     await site.lead(HOUR)
-    assert "has not joined" in plan.machine_alarms(site.state)[0]
+    assert "has not joined" in problem_texts(site.state)[0]
     site.join()
     await site.lead(20)
-    assert not plan.machine_alarms(site.state)
+    assert not problem_texts(site.state)
     site.apply(RemoveHost(id=4))
     await site.lead(HOUR)
-    assert "its host is gone" in plan.machine_alarms(site.state)[0]
+    assert "its host is gone" in problem_texts(site.state)[0]
     assert not site.cloud.made[0].is_ended
 
 
@@ -210,7 +211,7 @@ async def test_recovered_state_creates_and_destroys_nothing(autojump_clock: Mock
     site.restore(recovered_state(site.state, node_id(1), Index(1 << 40), (), site.now_ms(), site.rng))
     await site.lead(HOUR)
     assert [each.is_ended for each in site.cloud.made] == [False]
-    assert len(plan.machine_alarms(site.state)) == 2
+    assert len(problem_texts(site.state)) == 2
 
 
 async def test_no_call_is_made_during_a_pause_and_no_voter_is_destroyed(autojump_clock: MockClock) -> None:

@@ -385,6 +385,7 @@ ESTIMATES: dict[type[Any], Estimate] = {
     c.ReportHost: _reserved(_host_report),
     c.ClaimHost: _reserved(_host_report),
     c.ReportOrchestrator: _reserved(_whole),
+    **dict.fromkeys((c.ReportAlarms, c.NoteOnsets), _reserved(_whole)),
     **dict.fromkeys((c.ClaimSwarm, c.RecordSwarm, c.RecoverSwarm), _reserved(_whole)),
     c.CreateService: _service,
     c.AddBuiltInBalancer: _reserved(_built_in_balancer),

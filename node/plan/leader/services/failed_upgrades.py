@@ -11,8 +11,7 @@ from node.commands import RollBackFailedUpgrade
 from node.model import Container, Service, Upgrade
 from node.plan.leader.builder import MAX_MESSAGE, PlanBuilder
 from node.plan.leader.services.steps import find_problem, has_settled, is_reachable
-from node.state.jobs import has_ended
-from node.state.tables.health import container_health
+from node.state.tables.health import fails as fails
 
 STUCK_MS = 60_000
 """A rollback may wait for ever for a container that is not ready after this time."""
@@ -88,14 +87,6 @@ def _up_since(plan: PlanBuilder, row: Container) -> int:
 
 def _last_start(begun_at: int, new: Sequence[Container]) -> int:
     return max(begun_at, *(row.since or 0 for row in new), 0)
-
-
-def fails(row: Container) -> bool:
-    """Whether a container that is to run cannot start, has crashed or is unhealthy."""
-    has_tried = row.seen.starts > row.restarts_wanted or row.seen.step_failed
-    has_crashed = row.seen.status == "exited" and has_tried and not has_ended(row)
-    is_ill = row.seen.status == "running" and container_health(row) == "unhealthy"
-    return row.desired == "running" and (row.seen.status == "error" or has_crashed or is_ill)
 
 
 def find_way_out(plan: PlanBuilder, service: Service, old: Sequence[Container] | None = None) -> str | None:

@@ -10,8 +10,9 @@ from msgspec.structs import replace
 
 from node import commands as c
 from node.model import DEFAULT_ENVIRONMENT_ID, RefusedError, TaskVolume
-from node.plan.host.volume_backups import FIRST_MS, LATE_MS, RETRY_MS, backup_alarms, next_backup, volumes_in
+from node.plan.host.volume_backups import FIRST_MS, LATE_MS, RETRY_MS, next_backup, volumes_in
 from node.plan.leader.builder import finish
+from node.plan.problems.cluster import problems_of_volume_backups
 from node.sealing import copy_key, repository_purpose, seal_secret
 from node.state.resources.volumes import data_on_host
 from node.state.rules.backups import read_schedule
@@ -143,14 +144,13 @@ def test_a_schedule_is_kept_tried_again_and_missed() -> None:
         return waited
 
     def alarms(after: int = 0) -> str:
-        return "".join(backup_alarms(replica.state, replica.now + after, lambda environment_id: True))
+        return "".join(each.what for each in problems_of_volume_backups(replica.state, replica.now + after) if each)
 
     assert run_next("done") == FIRST_MS
     assert not alarms(12 * HOUR)
     assert "overdue" in alarms(12 * HOUR + LATE_MS + 1)
     assert run_next("failed") == 6 * HOUR
     assert "shop_db_1 on h1: the last one has failed: no space left" in alarms()
-    assert not backup_alarms(replica.state, replica.now, lambda environment_id: False)
     assert run_next("done") == RETRY_MS
     assert not alarms()
     assert next_backup(replica.state, replica.state.hosts[2], replica.now) is None
@@ -168,7 +168,8 @@ def test_a_wrong_label_is_an_alarm_and_deletes_nothing(name: str, value: str) ->
         read_schedule(labels)
     replica = with_database(**labels)
     assert next_backup(replica.state, replica.state.hosts[1], replica.now) is None
-    assert f"corral.backup{name}" in backup_alarms(replica.state, replica.now, lambda environment_id: True)[0]
+    (found,) = filter(None, problems_of_volume_backups(replica.state, replica.now))
+    assert (f"corral.backup{name}" in found.what, found.environment_id) == (True, 5)
 
 
 def test_restricted_members_have_no_say_in_backups() -> None:

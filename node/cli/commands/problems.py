@@ -1,0 +1,63 @@
+"""`problems`: all that is wrong now, the worst first."""
+
+import time
+from collections.abc import Sequence
+from operator import itemgetter
+from typing import Any
+
+import click
+
+from node.cli.errors import HAS_PROBLEMS, typed
+from node.cli.fields import check_filters, matches
+from node.cli.lazy import CliCommand
+from node.cli.options import list_options, reach_options
+from node.cli.output import Column, clean, paint, render_moment
+from node.cli.session import ApiSession, pass_session
+
+Json = dict[str, Any]
+_EXAMPLES = ("node problems", "node problems --json", "node problems --filter severity=critical")
+_COLUMNS = [Column(name.upper(), itemgetter(name)) for name in ("severity", "kind", "what")]
+
+
+@click.command("problems", cls=CliCommand, examples=_EXAMPLES)
+@list_options()
+@reach_options()
+@pass_session
+def command(session: ApiSession) -> None:
+    """List all that is wrong now, the worst first.
+
+    Exits 0 if all is well, 4 if there are problems, and 1 if it could not ask.
+    """
+    session.client.tells_stale = False  # The list says it.
+    printer = session.printer
+    rows = list_problems(session)
+    check_filters(printer.filters, rows, _COLUMNS)
+    rows = [row for row in rows if matches(row, printer.filters, _COLUMNS)]
+    if printer.json or printer.yaml or printer.quiet or printer.template is not None:
+        printer.rows(_COLUMNS, rows)
+    else:
+        click.echo(typed("\n".join(render_problems(rows, colour=printer.colour) or ["No problems."])), color=True)
+    if rows:
+        raise click.exceptions.Exit(HAS_PROBLEMS)
+
+
+def list_problems(session: ApiSession) -> list[Json]:
+    """Return the problems of the environment that was named, or else all that the caller may see."""
+    return session.client.list(f"{'/v1' if session.target.environment is None else session.scope}/problems")
+
+
+def render_problems(rows: Sequence[Json], *, colour: bool) -> list[str]:
+    """Return lines for a person; a problem that follows from another one has one line below it."""
+    lines, shown = [], {row["id"] for row in rows}
+    for row in rows:
+        what = clean(row["what"])
+        if row["cause"] in shown:
+            lines.append(f"   so: {what}")
+            continue
+        is_critical = row["severity"] == "critical"
+        head = f"{'!!' if is_critical else ' !'} {what}"
+        lines.append(paint(head, "alarm" if is_critical else "moving") if colour else head)
+        lines.append(f"   {row['severity']} since {render_moment(row['sinceTS'] / 1000, time.time())}")
+        lines += [f"   affects: {clean(', '.join(row['affects']))}"] if row["affects"] else []
+        lines += [f"   try: {clean(row['advice'])}"] if row["advice"] else []
+    return lines
