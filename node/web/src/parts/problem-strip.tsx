@@ -14,7 +14,7 @@ export const problemWords = speak(
 );
 
 /** These have lines of their own. */
-const SAID: ReadonlySet<Problem["kind"]> = new Set(["no-leader", "open-access"]);
+const SAID: ReadonlySet<Problem["kind"]> = new Set(["no-leader"]);
 
 /** How bad a problem is, or the worst of some. */
 export function Severity({ of }: { of: readonly Problem[] }) {

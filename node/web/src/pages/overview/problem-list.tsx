@@ -144,7 +144,7 @@ function Subject({ row }: { row: Problem }) {
 /** Return the address of the page on which a problem can be looked into, if the caller has one. */
 function pageOf({ kind, subjectType, subjectId, subjectName, accountId }: Problem): string | undefined {
   const known = store.value;
-  if (accountId === null) return isAdmin() ? `/admin/${kind === "open-access" ? "access" : "cluster"}` : undefined;
+  if (accountId === null) return isAdmin() ? "/admin/cluster" : undefined;
   const ofService = (id: string | null | undefined) => {
     const service = known?.row("services", id);
     return service && `apps/stacks/${service.environmentId}/services/${service.id}`;
