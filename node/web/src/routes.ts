@@ -4,6 +4,7 @@ import { speak } from "./words/index.ts";
 
 export const routes: readonly Route[] = [
   { path: "/env/:projectId/overview", load: () => import("./pages/overview/overview.tsx") },
+  { path: "/env/:projectId/alerts", load: () => import("./pages/overview/alerts.tsx") },
   { path: "/env/:projectId/apps/stacks", load: () => import("./pages/stacks/stacks.tsx") },
   { path: "/env/:projectId/infra/containers", load: () => import("./pages/containers/containers.tsx") },
   { path: "/env/:projectId/apps/add-service", load: () => import("./pages/services/add-service.tsx") },
@@ -80,6 +81,7 @@ const words = speak(
     access: "Access control",
     accounts: "Accounts",
     admin: "Admin",
+    alerts: "Alerts",
     api: "API",
     applications: "Applications",
     audit: "Audit log",
@@ -108,6 +110,7 @@ const words = speak(
     access: "访问控制",
     accounts: "账号",
     admin: "系统管理",
+    alerts: "告警",
     api: "API",
     applications: "应用",
     audit: "审计日志",
@@ -152,7 +155,13 @@ export interface Section {
 }
 
 export const sections: readonly Section[] = [
-  { label: "overview", entries: [{ label: "overview", path: "overview" }] },
+  {
+    label: "overview",
+    entries: [
+      { label: "overview", path: "overview" },
+      { label: "alerts", path: "alerts", type: "alertReceiver" },
+    ],
+  },
   { label: "kubernetes", isOrchestrator: true, entries: [{ label: "kubernetes", path: "kubernetes" }] },
   { label: "swarm", isOrchestrator: true, entries: [{ label: "swarm", path: "swarm" }] },
   {

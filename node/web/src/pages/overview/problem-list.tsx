@@ -1,12 +1,15 @@
 /** The answer to "is all well?": the problems by their cause, or that there are none, or that nobody knows. */
 import { ChevronRight, CircleCheck, CircleDashed, type IconNode } from "lucide";
+import type { ComponentChildren } from "preact";
+import { useState } from "preact/hooks";
 import type { Problem } from "../../api/types.ts";
 import { clock, inEnvironment, isAdmin, orchestration, store } from "../../context.ts";
 import { Icon } from "../../parts/icon.tsx";
 import { Message } from "../../parts/message.tsx";
 import { byCause, certainty, problems } from "../../parts/problem-feed.ts";
 import { problemWords, Severity } from "../../parts/problem-strip.tsx";
-import { count, formatAgo, formatTime, speak } from "../../words/index.ts";
+import { count, formatAgo, formatTime, localTimes, speak } from "../../words/index.ts";
+import { type Alerting, alertWords, Silence, silencedUntil, useAlerting } from "./silences.tsx";
 
 const words = speak(
   {
@@ -21,6 +24,8 @@ const words = speak(
     advice: "Try",
     effects: (n: number) => `${count(n, "problem")} because of this`,
     cluster: "Cluster",
+    setUp: "Set up alerts",
+    silenced: (time: string) => `Silenced until ${time}`,
   },
   {
     well: "一切正常",
@@ -34,6 +39,8 @@ const words = speak(
     advice: "建议",
     effects: (n: number) => `由此引起 ${n} 个问题`,
     cluster: "集群",
+    setUp: "设置告警",
+    silenced: (time: string) => `静默至 ${time}`,
   },
 );
 
@@ -42,8 +49,14 @@ const FEW = 3;
 
 export function ProblemList() {
   const groups = byCause(problems.value);
+  const alerting = useAlerting();
   if (groups.length === 0) {
-    if (certainty.value === "current") return <Verdict icon={CircleCheck} title={words.well} says={words.wellWhy} />;
+    if (certainty.value === "current")
+      return (
+        <Verdict icon={CircleCheck} title={words.well} says={words.wellWhy}>
+          <Untold {...alerting} />
+        </Verdict>
+      );
     if (certainty.value === "asking") return <Verdict icon={CircleDashed} title={words.asking} says="" />;
     return <Verdict icon={CircleDashed} title={words.unknown} says={words.unknownWhy} />;
   }
@@ -52,12 +65,13 @@ export function ProblemList() {
       <header>
         <h2>{problemWords.count(groups.length)}</h2>
         {certainty.value === "failed" && <span class="soft">{words.old}</span>}
+        <Untold {...alerting} />
       </header>
       <ul>
         {groups.map(([cause, effects]) => (
           <li key={cause.id} class="problem-group">
             <Severity of={[cause, ...effects]} />
-            <Cause row={cause} effects={effects} />
+            <Cause row={cause} effects={effects} alerting={alerting} />
           </li>
         ))}
       </ul>
@@ -65,26 +79,67 @@ export function ProblemList() {
   );
 }
 
-function Verdict({ icon, title, says }: { icon: IconNode; title: string; says: string }) {
+function Verdict({
+  icon,
+  title,
+  says,
+  children,
+}: {
+  icon: IconNode;
+  title: string;
+  says: string;
+  children?: ComponentChildren;
+}) {
   return (
     <div class={`card verdict ${icon === CircleCheck ? "is-well" : ""}`} role="status">
       <Icon of={icon} />
       <h2>{title}</h2>
       <p class="soft">{says}</p>
+      {children}
     </div>
   );
 }
 
-function Cause({ row, effects }: { row: Problem; effects: readonly Problem[] }) {
+const Untold = ({ receivers, mayChange }: Alerting) =>
+  mayChange && receivers?.length === 0 ? (
+    <a class="untold" href={inEnvironment("alerts")}>
+      {words.setUp}
+    </a>
+  ) : null;
+
+function Silencing({ row, alerting }: { row: Problem; alerting: Alerting }) {
+  const [isAsking, setAsking] = useState(false);
+  const until = silencedUntil(row, alerting.silences);
+  if (until)
+    return (
+      <a href={inEnvironment("alerts")}>{words.silenced(localTimes(new Date(until).toISOString(), clock.value))}</a>
+    );
+  if (!alerting.mayChange || !alerting.receivers?.length) return null;
+  const close = () => {
+    setAsking(false);
+    alerting.reload();
+  };
+  return (
+    <>
+      <button type="button" class="link" onClick={() => setAsking(true)}>
+        {alertWords.silence}…
+      </button>
+      {isAsking && <Silence problem={row} onClose={close} />}
+    </>
+  );
+}
+
+function Cause({ row, effects, alerting }: { row: Problem; effects: readonly Problem[]; alerting: Alerting }) {
   return (
     <>
       <h3>
         <Message text={row.what} />
       </h3>
-      <p class="line soft problem-facts">
+      <div class="line problem-facts">
         {row.sinceTS ? <Since at={row.sinceTS} /> : null}
+        <Silencing row={row} alerting={alerting} />
         <Subject row={row} />
-      </p>
+      </div>
       <dl>
         {row.affects.length > 0 && (
           <>
@@ -126,7 +181,7 @@ function Effects({ rows }: { rows: readonly Problem[] }) {
 }
 
 const Since = ({ at }: { at: number }) => (
-  <time dateTime={new Date(at).toISOString()} title={formatTime(at)}>
+  <time class="soft" dateTime={new Date(at).toISOString()} title={formatTime(at)}>
     {words.began(formatAgo(at, Math.max(clock.value, at + 1000)))}
   </time>
 );
