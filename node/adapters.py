@@ -111,6 +111,8 @@ class Adapters:
     """Acts as a container on the overlay's bridge."""
     balancers: Path | None = None
     """Where load balancers get their files; None if containers run nothing."""
+    usage: Path | None = None
+    """Where a day of usage is kept; None: nowhere."""
     volume_files: VolumeFiles | None = None
     metadata_network: MetadataNetwork | None = None
     find_dns_server: Callable[[ServerOptions], Awaitable[ZoneServer]] = ensure_server
@@ -127,6 +129,8 @@ class Adapters:
     rng: Random = field(default_factory=SystemRandom)
     """Also draws keys and nonces."""
     offload: Offload = trio.to_thread.run_sync
+    slow_steps: Callable[[], int] = int
+    """Returns the count of node.tasks.watchdog."""
     supervisor: Supervisor = field(default_factory=Supervisor)
     make_link: Callable[[TlsContexts, LinkHooks, InvalidInputLog], Link] = Link
     make_consensus: Callable[..., Consensus] = Consensus
@@ -151,6 +155,7 @@ async def open_adapters(identity: Identity, folder: DataFolder, options: Options
             open_api_listeners=partial(_listen_for_api, options, identity.api_port),
             engine=_make_engine(identity, folder, options),
             balancers=None if options.engine == "memory" else options.folders.balancers,
+            usage=folder.path / "usage",
             limits=replace(DEFAULT_LIMITS, keep_entries=min(DEFAULT_LIMITS.keep_entries, snapshot_every)),
             snapshot_every=snapshot_every,
         )

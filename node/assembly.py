@@ -72,6 +72,7 @@ from node.host.shared_keys import SharedKeys
 from node.host.tunnel_health import TunnelHealth
 from node.host.upgrader import Upgrader
 from node.host.usage import Usages
+from node.host.usage_history import UsageHistory
 from node.host.volume_backups.part import VolumeBackups
 from node.host.volume_backups.quiescing import Quiescer
 from node.host.volume_mover import VolumeMover
@@ -126,6 +127,7 @@ class Node:
         self._make_streams(identity)
         self._make_for_api(identity, folder)
         self._make_problems()
+        self._history = self._make_usage_history()
         self._make_backups(identity, folder)
         self._catalogs = self._make_catalogs(identity, folder)
         self._providers = ProviderCalls(self._catalogs.secrets)
@@ -179,8 +181,7 @@ class Node:
             self.claims.part,
             self._recoverer.part,
             self._doctor.part,
-            self._usages.part,
-            self._counters.part,
+            *(each.part for each in (self._usages, self._history, self._counters)),
             self._reporter.part,
             *self._list_volume_parts(identity),
             *(each.part for each in (self._backups, self._restored, self._lookups, self._join_secrets, self._comparer)),
@@ -540,6 +541,11 @@ class Node:
             stop=self.stop,
         )
 
+    def _make_usage_history(self) -> UsageHistory:
+        adapters = self._adapters
+        outside = (adapters.machine.read_counters, adapters.usage, adapters.now_ms, adapters.offload)
+        return UsageHistory(self.me, self.consensus, adapters.engine, self.link, *outside)
+
     def _make_backups(self, identity: Identity, folder: DataFolder) -> None:
         me, consensus, link, adapters = self.me, self.consensus, self.link, self._adapters
         self._repositories = Repositories(
@@ -624,7 +630,10 @@ class Node:
             problems=self.problems,
             refusals=self._invalid_inputs.counts,
             lost=lambda: self._names.lost,
+            slow_steps=self._adapters.slow_steps,
+            dns_counts=lambda: self._names.counts,
             usages=self._usages,
+            usage_history=self._history,
             volumes=self._volumes,
             images=self._images,
             repositories=self._repositories,

@@ -18,6 +18,7 @@ import resource
 import signal
 import sys
 from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import Path
 
 import trio
@@ -139,7 +140,7 @@ async def run_node(
 ) -> Upgrader:
     """Run a node until a signal, an upgrade, or until it has left the cluster; the result says what follows."""
     async with open_adapters(identity, folder, options) as adapters:
-        node = Node(identity, folder, options, adapters)
+        node = Node(identity, folder, options, replace(adapters, slow_steps=lambda: watchdog.slow_steps))
         # Exclude the modules from garbage collection: scanning them takes 50 ms, every second under load.
         gc.freeze()
         await _run_parts(node, welcome)

@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapp
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, Literal, Protocol
+from typing import Any, Literal, NamedTuple, Protocol
 
 import msgspec
 
@@ -43,6 +43,18 @@ class DiskSpace(msgspec.Struct, frozen=True, kw_only=True):
 
     total_bytes: int
     free_bytes: int
+
+
+class UsageCounters(NamedTuple):
+    """What a host or a container has used since its start, in seconds and bytes."""
+
+    processors: float = 0
+    memory: float = 0
+    """What it has now, without the cache that the kernel can take back."""
+    received: float = 0
+    sent: float = 0
+    read: float = 0
+    written: float = 0
 
 
 class PulledImage(msgspec.Struct, frozen=True, kw_only=True):
@@ -301,6 +313,9 @@ class Engine(Protocol):
 
     async def find_running(self, external_ids: Collection[str]) -> frozenset[str]:
         """Return which of these containers run, without the engine: also while it does not answer."""
+
+    async def measure(self, external_ids: Sequence[str]) -> Mapping[str, UsageCounters]:
+        """Return the counters of those of these containers that run, likewise without the engine."""
 
     async def list_containers(self) -> tuple[EngineContainer, ...]:
         """Return all containers with this cluster's label, in any status."""

@@ -92,6 +92,8 @@ class Kind(IntEnum):
     """Ask the keeper of Kubernetes or Swarm on a host: node.host.orchestrator."""
     OUTAGE_ALERTS = 82
     """Ask a host whom it has told that there is no leader: node.host.outage_alerts."""
+    USAGE_HISTORY = 84
+    """Ask a host for an hour or a day of usage: node.host.usage_history."""
 
 
 SINCE: Mapping[Kind, int] = {
@@ -100,6 +102,7 @@ SINCE: Mapping[Kind, int] = {
     Kind.WHEEL: 4,
     Kind.PROBE_BRIDGE: 4,
     Kind.BALANCER_STATUS: 4,
+    Kind.USAGE_HISTORY: 4,
     Kind.SURVEY: 4,
     Kind.RECOVER: 4,
     Kind.SNAPSHOTS: 4,

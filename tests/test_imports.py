@@ -10,6 +10,7 @@ ROOT = Path(__file__).resolve().parent.parent
 IMPURE = {"trio", "socket", "ssl", "threading", "subprocess", "time", "logging", "os", "asyncio", "select", "signal"}
 OUTSIDE = {
     "acme",
+    "prometheus_client",
     "josepy",
     "ldap3",
     "docker",
@@ -116,6 +117,7 @@ HOMES = {
         "node/orchestrators/kubernetes/pki.py",
     ),
     "acme": ("node/acme/client.py",),
+    "prometheus_client": ("node/api/metrics/exposition.py",),
     "josepy": ("node/acme/client.py",),
     "ldap3": ("node/auth/providers/ldap_connection.py",),
 }

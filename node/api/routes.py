@@ -85,6 +85,16 @@ def _catalog(api: Api) -> Handler:
     return lambda request: api.handle(request, lambda *asked: load()(*asked))
 
 
+def _metrics(api: Api) -> Handler:
+    @cache
+    def load() -> Handler:
+        from node.api.metrics.answers import Metrics
+
+        return Metrics(api.context).handle
+
+    return lambda request: load()(request)
+
+
 def make_routes(api: Api, container_proxy: Tunneller | None = None, orchestrators: Relay | None = None) -> Routes:
     """Return the table with everything that a node serves."""
     return Routes(
@@ -94,6 +104,7 @@ def make_routes(api: Api, container_proxy: Tunneller | None = None, orchestrator
         PathRoute("/r", relay=orchestrators),
         PathRoute("/v1-catalog", _catalog(api)),
         PathRoute(WEBHOOKS, api.webhooks.handle),
+        PathRoute("/metrics", _metrics(api)),
         PathRoute("/static", answer_asset),
         PathRoute(DOWNLOADS, answer_download),
         PathRoute("", pages_or(api.handle)),  # For clients, the list of API versions, or a pointer to the API.

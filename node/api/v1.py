@@ -96,6 +96,7 @@ class Api:
         """The node must have a state."""
         self._node, self._replica, self._sockets = context, context.replica, sockets or {}
         self._index = Index(context.replica.state)
+        self.context = context
         self.webhooks = Webhooks(context)
         self.answer_login = partial(answer_login, context, RateLimit(MAX_STEPS))
         self._compressor = Compressor(context.offload)

@@ -37,6 +37,8 @@ class Credentials:
     """From the query or the cookie; ignored if there is an Authorization header."""
     certificate: bytes | None = None
     """Of the TLS client: node.auth.client_certificates.  Likewise ignored."""
+    is_for_metrics: bool = False
+    """Whether the request reads metrics: only then do keys for metrics count, and `ACCESS:SECRET` as a bearer token."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -112,6 +114,10 @@ def _proven(
     if len(value) > MAX_AUTHORIZATION_CHARS:
         return None
     project, token = None, credentials.token
+    if credentials.is_for_metrics:
+        access, _, secret = value.strip().partition(":")
+        pair = (access, secret) if scheme.lower() == "bearer" else _parse_basic(scheme, value)
+        return pair and _holder(_proven_key(pair, state, reads_metrics=True), state, now_ms)
     if scheme.lower() == "bearer":
         token = value.strip()
     elif credentials.authorization is not None:
@@ -166,12 +172,12 @@ def _container(row: Container | None, state: State) -> Caller | None:
     return Caller("environment", row.environment_id, role="member", container_id=row.id)
 
 
-def _proven_key(pair: tuple[str, str], state: State) -> ApiKey | None:
+def _proven_key(pair: tuple[str, str], state: State, *, reads_metrics: bool = False) -> ApiKey | None:
     access, secret = pair
     key = next((row for row in state.api_keys.values() if row.public == access and row.state == "active"), None)
     stored = _DUMMY_HASH if key is None else key.secret_hash
     is_right = secret_matches(stored, secret)
-    return key if is_right else None
+    return key if key and is_right and (reads_metrics or not key.metrics_only) else None
 
 
 def _parse_basic(scheme: str, token: str) -> tuple[str, str] | None:

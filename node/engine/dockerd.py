@@ -9,7 +9,7 @@ import logging
 import math
 import shutil
 import socket
-from collections.abc import AsyncIterator, Callable, Collection, Mapping
+from collections.abc import AsyncIterator, Callable, Collection, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, closing, suppress
 from pathlib import Path
 from typing import Any, TypeVar
@@ -21,6 +21,7 @@ from docker.constants import DEFAULT_DOCKER_API_VERSION, MINIMUM_DOCKER_API_VERS
 from docker.transport.unixconn import UnixHTTPConnection
 
 from node.engine.anonymous_volumes import AnonymousMount, VolumeContents, anonymous_mounts
+from node.engine.cgroups import Cgroups
 from node.engine.creating import UUID_LABEL, create_container
 from node.engine.errors import engine_error
 from node.engine.image_store import DockerImages
@@ -56,6 +57,7 @@ from node.ports import (
     PulledImage,
     SecretFiles,
     StackClient,
+    UsageCounters,
     VolumeCopier,
 )
 from node.store.files import write_private
@@ -129,6 +131,7 @@ class DockerEngine:
         self._streaming = Streaming(url, self._call, (CLUSTER_LABEL, cluster_id))
         self.local_images = DockerImages(url, self._call)
         self._has_swept = False
+        self._cgroups = Cgroups()
         """Whether files of containers that were removed while no daemon ran are gone."""
         self._kept_mtu: tuple[str, int] | None = None
         """The network's MTU and the wanted one, when they last differed."""
@@ -153,6 +156,9 @@ class DockerEngine:
     async def find_running(self, external_ids: Collection[str]) -> frozenset[str]:
         """Look for the containers' processes on this host."""
         return await trio.to_thread.run_sync(find_containers, frozenset(external_ids))
+
+    async def measure(self, external_ids: Sequence[str]) -> Mapping[str, UsageCounters]:
+        return await trio.to_thread.run_sync(self._cgroups.measure, external_ids)
 
     async def list_containers(self) -> tuple[EngineContainer, ...]:
         """List this cluster's containers."""

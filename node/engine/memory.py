@@ -8,7 +8,7 @@ import hashlib
 import itertools
 import os
 import posixpath
-from collections.abc import AsyncIterator, Callable, Collection, Iterator, Mapping
+from collections.abc import AsyncIterator, Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import aclosing, asynccontextmanager
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -41,6 +41,7 @@ from node.ports import (
     PulledImage,
     SecretFiles,
     StackClient,
+    UsageCounters,
     VolumeCopier,
     describe_holder,
 )
@@ -118,6 +119,12 @@ class MemoryEngine:
         await trio.lowlevel.checkpoint()
         running = (each for each, held in self._held.items() if held.seen.status == "running")
         return frozenset(external_ids).intersection(running)
+
+    async def measure(self, external_ids: Sequence[str]) -> Mapping[str, UsageCounters]:
+        """Make up a steady load."""
+        now, running = self.now_ms(), await self.find_running(external_ids)
+        ages = {each: (now - (held.seen.started or now)) / 1000 for each, held in self._held.items() if each in running}
+        return {each: UsageCounters(age / 5, 12e6, age * 15e4, age * 4e4, 0, age * 5e4) for each, age in ages.items()}
 
     async def list_containers(self) -> tuple[EngineContainer, ...]:
         await self._reach()

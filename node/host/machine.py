@@ -23,6 +23,9 @@ from node.plan.host.machine import (
     read_places,
     read_processor,
 )
+from node.plan.host.stats import host_row
+from node.plan.host.usage_history import counters_of_host
+from node.ports import UsageCounters
 
 SAMPLE_SECONDS = 0.2
 """How long to measure CPU usage, unless there was a measurement shortly before."""
@@ -58,6 +61,11 @@ class Machine:
     async def usage(self) -> Usage:
         """Return the current load."""
         return await trio.to_thread.run_sync(self._read_usage, limiter=self._one_at_a_time, abandon_on_cancel=True)
+
+    def read_counters(self) -> UsageCounters:
+        """Return what the machine has used since its start; blocks."""
+        stat, memory, net, disks = (self._read(name) for name in ("stat", "meminfo", "net/dev", "diskstats"))
+        return counters_of_host(host_row(stat, memory, net, disks, ""))
 
     def _read_hardware(self) -> Hardware:
         if self._processor is None:

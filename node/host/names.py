@@ -142,6 +142,8 @@ class Names:
     """Returns the members that gossip knows, dead or alive."""
     on_lost: Callable[[frozenset[NodeId]], None] = lambda nodes: None
     """Gets the nodes that have entered or left `lost`."""
+    counts: Mapping[str, int] = field(default_factory=dict)
+    """The server's counters of queries, as it has last told them."""
     _unheard: frozenset[NodeId] | None = None
     """The hosts that were in the state at the start, and of which gossip has not heard since."""
     _unheard_at: float = inf
@@ -242,7 +244,8 @@ class Names:
             self._zone = zone
         if trio.current_time() >= self._asked_at + ASK_EVERY:
             # Check that the server still runs and listens.
-            said = (await self._client.status()).problem
+            status = await self._client.status()
+            said, self.counts = status.problem, status.counts
             if said and said != self._problem.server:
                 log.warning("the DNS server does not listen everywhere: %s", said)
             self._problem.server, self._asked_at = said, trio.current_time()

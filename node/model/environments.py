@@ -63,6 +63,8 @@ class ApiKey(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
     state: Literal["active", "inactive", "removed"] = "active"
     role: MemberRole | None = None
     """The member role that the key has in its environment; None: all rights there."""
+    metrics_only: Annotated[bool, Since(4)] = False
+    """Whether it opens only `/metrics`."""
 
 
 class JoinTokenConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):

@@ -40,6 +40,7 @@ TEST_PROGRAMS: Mapping[str, str] = {
     "ufw": "ufw",
     "haproxy": "haproxy",
     "pebble": "pebble",
+    "prometheus": "prometheus",
     "restic": "restic",
     "openssl": "openssl",
     "rsync": "rsync",

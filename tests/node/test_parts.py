@@ -127,6 +127,7 @@ from tests.node.host.test_machines import CloudSite
 from tests.node.host.test_names import METADATA, FakeServer
 from tests.node.host.test_orchestrator import READY, KeptHost
 from tests.node.host.test_tunnel_health import Tunnel
+from tests.node.host.test_usage_history import history_of, samples
 from tests.node.peers.certificates import NOW
 from tests.node.peers.test_gossip import A, B, knows, make_speaker
 from tests.node.plan.host.test_overlay import bare_host
@@ -293,6 +294,16 @@ async def cluster_hears_of_a_full_disk(folder: Path) -> None:
         async with supervised("disk watch", watch.run):
             engine.space = DiskSpace(total_bytes=100, free_bytes=0)
             await until(lambda: [host.disk_is_full for host in consensus.state.hosts.values()] == [True], seconds=60)
+
+
+async def usage_is_kept(folder: Path) -> None:
+    fault = Fault()
+    history = await history_of(folder)
+    history.read_host = fault.before(history.read_host)
+    async with supervised("usage history", history.run):
+        await strike(fault)
+        await trio.sleep(200)
+        assert await samples(history, "host", "hour")
 
 
 async def cluster_hears_of_a_tunnel_that_is_down(folder: Path) -> None:
@@ -882,6 +893,7 @@ SCENES: dict[str, Callable[[Path], Awaitable[None]]] = {
     "CA rotation": step_of_a_ca_rotation_is_planned,
     "rejoining": locked_out_host_says_why,
     "volume backups": backup_gets_its_answer,
+    "usage history": usage_is_kept,
     "claim": start_is_recorded,
 }
 

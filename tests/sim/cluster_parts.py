@@ -3,7 +3,7 @@
 They stand at the ports of the production drivers and outlive any one run of a daemon, as the real things do.
 """
 
-from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from math import inf
@@ -31,6 +31,7 @@ from node.ports import (
     PulledImage,
     SecretFiles,
     Unavailable,
+    UsageCounters,
 )
 from protocol.errors import ProtocolError
 from protocol.ids import Index, NodeId
@@ -118,6 +119,9 @@ class SimEngine:
 
     async def find_running(self, external_ids: Collection[str]) -> frozenset[str]:
         return await self.memory.find_running(external_ids)
+
+    async def measure(self, external_ids: Sequence[str]) -> Mapping[str, UsageCounters]:
+        return await self.memory.measure(external_ids)
 
     async def list_containers(self) -> tuple[EngineContainer, ...]:
         await self._wait()

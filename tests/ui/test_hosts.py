@@ -2,12 +2,16 @@
 
 import re
 import shlex
+import time
 from pathlib import Path
 
 from playwright.sync_api import Page, expect
 
 from node.config import Folders
 from node.installation.container import run_line
+from node.plan.host.usage_history import LENGTHS, STEPS, UsageReading, used_between
+from node.ports import UsageCounters
+from node.store.usage_ring import UsageRing
 from scripts.lightlib.cluster import LightCluster, LightNode
 from tests.ui.conftest import NETWORK, address_of, wait_state
 
@@ -43,6 +47,27 @@ def test_page_of_a_host_shows_what_it_uses_now(page: Page, cluster: LightCluster
     memory = page.get_by_role("figure", name="Memory")
     expect(memory.get_by_text(re.compile(r"^\d.* / \d.* GiB$"))).to_be_visible()
     expect(page.get_by_role("figure", name="Network").get_by_text(re.compile(r"received \d.*/s"))).to_be_visible()
+
+
+def test_charts_of_a_host_open_full(page: Page, cluster: LightCluster) -> None:
+    folder, now = cluster.nodes[1].data / "usage", int(time.time())
+    for period, step in STEPS.items():
+        for ago in (*range(2, 20), 25, *range(30, LENGTHS[period])):
+            used = UsageReading(1000, UsageCounters(ago % 7 / 10, step * 2**20, ago * 1000), ())
+            UsageRing(folder, period).write(
+                (now // step - ago) * step, used_between(UsageReading(0, UsageCounters(), ()), used)
+            )
+    page.goto(address_of(cluster.nodes[0], f"{HOSTS}/1h2"))
+    memory = page.get_by_role("figure", name="Memory")
+    for label, value in (("Hour", "60 MiB"), ("Day", "300 MiB")):
+        if label != "Hour":
+            page.get_by_role("button", name=label).click()
+        expect(memory).not_to_contain_text("measuring")
+        expect(page.get_by_role("button", name=label)).to_have_attribute("aria-pressed", "true")
+        memory.locator(".u-over").hover(position={"x": 40, "y": 40})
+        expect(memory).to_contain_text(value)
+    page.get_by_role("button", name="Live").click()
+    expect(memory.get_by_text(re.compile(r"^\d.* / \d.* GiB$"))).to_be_visible()
 
 
 def test_host_joins_by_the_pasted_line_and_appears(page: Page, tmp_path: Path) -> None:

@@ -41,6 +41,7 @@ from node.plan.host.balancer_status import BalancerStatus
 from node.plan.host.lookup import Lookup
 from node.plan.host.machine import SeenUsage
 from node.plan.host.snapshots import VolumeSnapshot
+from node.plan.host.usage_history import Period, UsageReading, UsageSample
 from node.ports import ConsensusView, EngineVolume, MemberView, Offload, Replica
 from protocol.ids import NodeId
 from protocol.join import Endpoint
@@ -80,8 +81,19 @@ class HostUsages(Protocol):
         """Ask hosts whose load is not known or too old; return soon, even if some do not answer."""
 
 
+class RemembersUsage(Protocol):
+    """What hosts and containers use, now and in the last day: node.host.usage_history."""
+
+    async def measure(self) -> UsageReading: ...
+
+    async def ask(self, hosts: Collection[Host], subject: str, period: Period) -> dict[int, list[UsageSample]]: ...
+
+
 class CountsTraffic(Protocol):
     """The counters of load balancers, which their hosts report on request."""
+
+    @property
+    def own_status(self) -> Callable[[int], Awaitable[BalancerStatus]]: ...
 
     async def status_of(self, service_id: int, hosts: Collection[Host]) -> BalancerStatus:
         """Return soon, even if some hosts do not answer."""
@@ -252,7 +264,10 @@ class NodeContext(msgspec.Struct, frozen=True, kw_only=True):
     problems: ProblemList | None = None
     refusals: Mapping[str, int] = msgspec.field(default_factory=dict)
     """How often this node refused invalid input, by kind."""
+    slow_steps: Callable[[], int] = int
+    dns_counts: Callable[[], Mapping[str, int]] = dict
     usages: HostUsages | None = None
+    usage_history: RemembersUsage | None = None
     plain_http: PlainHttp = "anywhere"
     """From where this node accepts plain HTTP."""
     has_own_certificate: bool = False

@@ -28,6 +28,7 @@ from node.api.definitions.lookups import LOOKUP
 from node.api.definitions.networking import labels_named
 from node.api.definitions.stacks import environment_for_new
 from node.api.definitions.streams import CONTAINER_LINKS, CONTAINER_STREAMS
+from node.api.definitions.usage import USAGE_FILE
 from node.api.derived.conditions import CONDITION, container_condition, describe_silence
 from node.api.derived.container_states import container_message, container_state
 from node.api.derived.exits import EXIT_CAUSES, exit_cause, exit_reason
@@ -260,7 +261,7 @@ CONTAINER = Definition(
         "systemContainer": define("enum", "N", max_length=128, options=("NetworkAgent", "LoadBalancerAgent")),
     },
     links=_LINKS,
-    files=(LOG_FILE,),
+    files=(LOG_FILE, USAGE_FILE),
     actions=(*_ACTIONS, *_CONTAINER_ACTIONS),
     acl={"admin": "crud", "project": "crud"},
     rows=rows_of("containers"),

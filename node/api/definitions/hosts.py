@@ -25,6 +25,7 @@ from node.api.definitions.networking import labels_named, machine_of
 from node.api.definitions.orchestration import status_values
 from node.api.definitions.storage import pool_of
 from node.api.definitions.streams import HOST_LINKS, HOST_STREAMS
+from node.api.definitions.usage import USAGE_FILE
 from node.api.definitions.volume_moves import MOVE_ACTIONS, move_values
 from node.api.derived.drains import drain_values, pods_left
 from node.api.derived.reach import describe_absence, describe_isolation, is_reachable
@@ -199,6 +200,7 @@ HOST = Definition(
         Relationship("storagePools", "storagePool", lambda call, row: [pool_of(row)], many=True),
         *HOST_LINKS,
     ),
+    files=(USAGE_FILE,),
     actions=(
         Action("update", _ACTIVE | _INACTIVE, output="host", command=_update),
         Action(

@@ -45,7 +45,7 @@ _LOOPBACK = ("localhost", "127.", "[::1]")
 
 def _key_values(call: Call, row: ApiKey) -> Values:
     values = common_values(row, kind="apiKey", owner=row.environment_id or row.account_id, state=row.state)
-    return {**values, "publicValue": row.public, "secretValue": None}
+    return {**values, "publicValue": row.public, "secretValue": None, "metricsOnly": row.metrics_only}
 
 
 def _create_key(call: Call, data: Input) -> Creation:
@@ -72,6 +72,7 @@ def _create_key(call: Call, data: Input) -> Creation:
         public=key.access,
         secret_hash=key.stored,
         role="restricted" if call.role == "restricted" else None,
+        metrics_only=bool(data.get("metricsOnly")),
     )
     return Creation(command, {"secretValue": key.secret})
 
@@ -210,6 +211,7 @@ API_KEY = Definition(
     fields={
         **common_fields(CREDENTIAL_STATES),
         "accountId": _ACCOUNT,
+        "metricsOnly": define("boolean", "c", default=False, description="it can read /metrics, and nothing else"),
         "publicValue": define("string", "N", max_length=4096),
         "secretValue": define("password", "N", max_length=4096, is_once=True),
     },

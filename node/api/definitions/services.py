@@ -38,6 +38,7 @@ from node.api.definitions.logs import LOG_FILE, SERVICE_LOG_ACTION
 from node.api.definitions.placements import PLACEMENT_LINK
 from node.api.definitions.streams import SERVICE_LINKS
 from node.api.definitions.upgrades import IMAGE_DIGESTS, UPGRADE_ACTIONS, pace_of, pace_values, upgrade_values
+from node.api.definitions.usage import USAGE_FILE
 from node.api.derived.builds import describe_mixed_builds, digest_values
 from node.api.derived.conditions import CONDITION, TROUBLES, Condition, describe_failure, service_condition
 from node.api.derived.container_states import container_state
@@ -268,7 +269,7 @@ SERVICE = Definition(
         Relationship("serviceExposeMaps", "serviceExposeMap", maps_of_service, many=True),
         *_OF_OWN_CONTAINERS,
     ),
-    files=(LOG_FILE,),
+    files=(LOG_FILE, USAGE_FILE),
     actions=(
         SERVICE_LOG_ACTION,
         Action("update", _KEPT, output="service", command=_update),

@@ -6,6 +6,7 @@ import click
 
 from node.cli.completing import complete_names
 from node.cli.confirming import confirm, yes_option
+from node.cli.errors import CliError
 from node.cli.lazy import CliGroup
 from node.cli.names import NamedRow, pick
 from node.cli.options import list_options, one_options, reach_options, wait_options
@@ -20,16 +21,29 @@ def command() -> None:
     """Create, list and remove API keys."""
 
 
-@command.command("create", examples=("node apikey create ci --env dev", "node apikey create root --admin --json"))
+@command.command(
+    "create",
+    examples=(
+        "node apikey create ci --env dev",
+        "node apikey create root --admin --json",
+        "node apikey create prometheus --metrics --admin",
+    ),
+)
 @click.argument("name")
 @click.option("--admin", is_flag=True, help="Key of your account, with all its rights; not of one environment.")
+@click.option("--metrics", is_flag=True, help="Key that can read /metrics, and nothing else.")
 @click.option("--description", help="Description.")
 @one_options()
 @reach_options()
 @pass_session
-def create(session: ApiSession, name: str, admin: bool, description: str | None) -> None:
+def create(session: ApiSession, name: str, admin: bool, metrics: bool, description: str | None) -> None:
     """Create an API key for the environment; its secret is shown only once."""
-    body = {"name": name} | ({"description": description} if description else {})
+    body: Json = {"name": name} | ({"description": description} if description else {})
+    if metrics:
+        # A host of an earlier release would ignore the field, and make a key with all rights.
+        if "metricsOnly" not in session.client.get("/v1/schemas/apikey")["resourceFields"]:
+            raise CliError("this host makes no keys for metrics", "its release is older", "upgrade it: `node upgrade`")
+        body["metricsOnly"] = True
     made = session.client.post("/v1/apikeys" if admin else session.path("apikey"), body)
     if session.settings.template is None and not session.settings.json:
         session.note("the secret key is shown only once; the cluster keeps only its hash")
@@ -48,6 +62,7 @@ def ls(session: ApiSession, admin: bool) -> None:
         Column("NAME", lambda row: row.get("name")),
         Column("ACCESS KEY", lambda row: row["publicValue"]),
         Column("OWNER", lambda row: row.get("accountId")),
+        Column("READS ONLY", lambda row: "metrics" if row.get("metricsOnly") else None),
         Column("STATE", lambda row: row["state"], is_state=True),
         age_column(),
     ]

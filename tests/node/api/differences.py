@@ -59,6 +59,7 @@ DIFFERENCES = (
     (r"type servicePlacement|service link extra placement", "explains where the containers of a service are"),
     (r"volume field extra (hostId|isPrunable|path|sizeBytes|usedBy)", "where a volume is, its size and its users"),
     (r"type clientConfig|project actions extra clientconfig", "a key in the files of kubectl or Docker's client"),
+    (r"apiKey (field|filter) extra metricsOnly", "a key for Prometheus, which can do nothing else"),
     (r"type hostData|host link extra localData", "the data that is lost with a host"),
     ("type (recoverInput|recoveryPlan)", "a cluster without a central server can lose its majority"),
     (r"\w+Upgrade\w* field extra abandonData", "an upgrade leaves data behind only with a person's word"),

@@ -89,7 +89,11 @@ class EngineContract:
         await engine.start(runs)
         try:
             assert await engine.find_running([runs, waits, "f" * 64]) == {runs}
+            used = await engine.measure([runs, waits, "f" * 64])
+            assert list(used) == [runs]
+            assert used[runs].memory > 0
             await engine.stop(runs, 1)
+            assert await engine.measure([runs]) == {}
             assert await engine.find_running([runs, waits]) == frozenset()
         finally:
             for each in (runs, waits):

@@ -1,4 +1,4 @@
-/** What hosts and containers use, measured once a second while someone looks. */
+/** What hosts and containers use, measured once a second while someone looks, and kept for a day. */
 import { get, localPath } from "./client.ts";
 
 /** A row as the websocket sends it; counters grow since the start. */
@@ -23,6 +23,34 @@ export interface Sample {
   readonly sent: number;
   readonly read: number;
   readonly written: number;
+}
+
+/** What the link `usage` answers; times are in seconds. */
+export interface History {
+  readonly step: number;
+  readonly from: number;
+  readonly to: number;
+  readonly samples: readonly Sample[];
+  readonly silentHostIds: readonly string[];
+}
+
+const RELOAD = 30_000;
+
+/** Load the last hour or day behind a link `usage` again and again, null if that fails; returns how to stop. */
+export function followHistory(link: string, period: "hour" | "day", onLoad: (found: History | null) => void) {
+  let timer = 0;
+  let isStopped = false;
+  const load = async () => {
+    const found = await get<History>(`${localPath(link)}?period=${period}`).catch(() => null);
+    if (isStopped) return;
+    onLoad(found);
+    timer = setTimeout(() => void load(), found ? RELOAD : RETRY);
+  };
+  void load();
+  return () => {
+    isStopped = true;
+    clearTimeout(timer);
+  };
 }
 
 interface Counters {

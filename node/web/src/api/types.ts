@@ -147,6 +147,7 @@ export interface ApiKey extends Resource {
   readonly createdTS: number | null;
   readonly description: string | null;
   readonly kind: string | null;
+  readonly metricsOnly: boolean;
   readonly name: string | null;
   readonly publicValue: string | null;
   readonly removed: string | null;

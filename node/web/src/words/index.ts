@@ -38,11 +38,13 @@ const locale = computed(() => (language.value === "zh" ? "zh-CN" : "en-GB"));
 const numbers = computed(() => new Intl.NumberFormat(locale.value));
 const days = computed(() => new Intl.DateTimeFormat(locale.value, { dateStyle: "medium", timeStyle: "medium" }));
 const hours = computed(() => new Intl.DateTimeFormat(locale.value, { timeStyle: "medium" }));
+const minutes = computed(() => new Intl.DateTimeFormat(locale.value, { timeStyle: "short" }));
 const spans = computed(() => new Intl.RelativeTimeFormat(locale.value, { numeric: "auto", style: "short" }));
 
 export const formatNumber = (number: number): string => numbers.value.format(number);
 export const formatTime = (ms: number): string => days.value.format(ms);
 export const formatHour = (ms: number): string => hours.value.format(ms);
+export const formatMinute = (ms: number): string => minutes.value.format(ms);
 
 const ISO = /\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?Z/g;
 

@@ -245,7 +245,12 @@ function Overview({ container }: { container: Container }) {
       {container.state === "running" && container.condition !== "unknown" && container.links["containerStats"] && (
         <section>
           <h2>{words.usage}</h2>
-          <Usage link={container.links["containerStats"]} id={container.id} memory={memory} />
+          <Usage
+            history={container.links["usage"]}
+            link={container.links["containerStats"]}
+            id={container.id}
+            memory={memory}
+          />
         </section>
       )}
       <Volumes container={container} />

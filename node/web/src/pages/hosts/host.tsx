@@ -98,6 +98,7 @@ export default function HostPage({ params }: PageProps) {
       {!isSilent(host) && (
         <Usage
           key={host.id}
+          history={host.links["usage"]}
           link={host.links["hostStats"] ?? ""}
           id={host.id}
           processors={processorsOf(host).total}

@@ -1,0 +1,102 @@
+"""Answers `/metrics`, the list of hosts for Prometheus' `http_sd`, and the files for Prometheus and Grafana.
+
+The only place where keys for metrics count.  Whatever grows with the number of containers is done in a thread.
+"""
+
+from functools import partial
+from importlib.resources import files
+
+import msgspec
+import trio
+
+from node.api.calls.browser import check_name
+from node.api.calls.call import NodeContext
+from node.api.calls.context import CHALLENGE
+from node.api.http_server.errors import JSON, ApiError
+from node.api.http_server.messages import Request, Response
+from node.api.metrics.series import Scrape, visible_hosts
+from node.auth.access import Credentials, decide
+from node.model import host_of_node
+
+TEXT = "text/plain; version=0.0.4; charset=utf-8"
+FILES = {"prometheus.yml": "application/yaml", "corral.rules.yml": "application/yaml", "dashboard.json": JSON}
+_HOW = "`node apikey create prometheus --metrics` makes one"
+
+
+class Metrics:
+    """The handler of these paths."""
+
+    def __init__(self, node: NodeContext) -> None:
+        self._node = node
+        self._turn = trio.Lock()
+
+    async def handle(self, request: Request) -> Response:
+        """Answer one request."""
+        name = request.path.lower().removeprefix("/metrics").strip("/")
+        try:
+            if request.method not in ("GET", "HEAD"):
+                raise ApiError("Method not allowed", headers=(("Allow", "GET"),))
+            if name in FILES:
+                return _answer(await self._node.offload((files(__package__) / "files" / name).read_bytes), FILES[name])
+            if name not in ("", "hosts"):
+                raise ApiError("Not Found", f"below /metrics there are hosts, {', '.join(FILES)}")
+            scope = self._scope_of(request)
+            return self._list_hosts(scope) if name else await self._scrape(scope)
+        except ApiError as error:
+            return error.response()
+
+    def _scope_of(self, request: Request) -> int | None:
+        """Return the caller's environment, or None for an administrator."""
+        state = self._node.replica.state
+        caller = decide(Credentials(request.header("authorization"), request.is_local, is_for_metrics=True), state)
+        if caller.kind == "anonymous":
+            why = f"this needs an API key, as basic authentication or as the bearer token ACCESS:SECRET; {_HOW}"
+            raise ApiError("Unauthorized", why, headers=(CHALLENGE,))
+        if caller.kind == "user":
+            raise ApiError("Forbidden", f"this needs the key of an environment or of an administrator; {_HOW}")
+        if caller.is_unproven:
+            check_name(request, state)
+        return caller.environment_id
+
+    def _list_hosts(self, scope: int | None) -> Response:
+        hosts = visible_hosts(self._node.replica.state, scope)
+        groups = [{"targets": [f"{row.address}:{row.api_port}"], "labels": {"host": row.name}} for row in hosts]
+        return _answer(msgspec.json.encode(groups), JSON)
+
+    async def _scrape(self, scope: int | None) -> Response:
+        node, replica = self._node, self._node.replica
+        async with self._turn:
+            state, view = replica.state, replica.consensus
+            host = host_of_node(state, view.node)
+            if host is None or scope not in (None, host.environment_id):
+                raise ApiError("Forbidden", "this host is not in the key's environment; /metrics/hosts lists those")
+            services = await node.offload(
+                lambda: [row for row in state.services.values() if row.kind == "loadBalancerService"]
+            )
+            own = (row for row in services if row.environment_id == host.environment_id and row.removed is None)
+            scrape = Scrape(
+                state=state,
+                host=host,
+                scope=scope,
+                view=view,
+                members=dict(replica.members),
+                lost=frozenset(node.lost()),
+                problems=await node.problems.current() if node.problems else (),
+                reading=await node.usage_history.measure() if node.usage_history else None,
+                balancers=[(row, await node.balancers.own_status(row.id)) for row in own] if node.balancers else (),
+                dns_counts=dict(node.dns_counts()),
+                refusals=dict(node.refusals),
+                slow_steps=node.slow_steps(),
+            )
+            return _answer(await node.offload(partial(_render, scrape)), TEXT)
+
+
+def _render(scrape: Scrape) -> bytes:
+    # Imported late, and in the thread: most hosts are never scraped.
+    from node.api.metrics.exposition import render_metrics
+
+    return render_metrics(scrape)
+
+
+def _answer(body: bytes, media_type: str) -> Response:
+    return Response(200, body, (("Content-Type", media_type), ("Cache-Control", "no-store")))

@@ -1,0 +1,41 @@
+"""Writes the series of a scrape in Prometheus' text format, and bounds their number."""
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+from prometheus_client import Metric, ProcessCollector, generate_latest
+
+from node.api.metrics.series import HELP, Scrape, all_series
+
+MAX_SERIES = 2000
+"""Of one metric in one scrape."""
+MAX_LABEL = 200
+DROPPED = "corral_metrics_dropped_series"
+
+
+@dataclass(frozen=True, slots=True)
+class _Collector:
+    scrape: Scrape
+
+    def collect(self) -> Iterator[Metric]:
+        if self.scrape.scope is None:
+            yield from ProcessCollector(registry=None).collect()
+        found: dict[str, dict[tuple[tuple[str, str], ...], float]] = {}
+        dropped = 0
+        for name, labels, value in all_series(self.scrape):
+            # Of two series with the same labels the later one counts: during an upgrade, the new container.
+            same, key = found.setdefault(name, {}), tuple((label, text[:MAX_LABEL]) for label, text in labels.items())
+            if len(same) < MAX_SERIES or key in same:
+                same[key] = value
+            else:
+                dropped += 1
+        for name, same in (found | {DROPPED: {(): dropped}}).items():
+            metric = Metric(name.removesuffix("_total"), HELP[name], "counter" if name.endswith("_total") else "gauge")
+            for key, value in same.items():
+                metric.add_sample(name, dict(key), value)
+            yield metric
+
+
+def render_metrics(scrape: Scrape) -> bytes:
+    """Return the body of `/metrics`; blocks."""
+    return generate_latest(_Collector(scrape))
