@@ -40,9 +40,9 @@ def test_problem_is_shown_for_as_long_as_it_lasts(page: Page, three: LightCluste
     page.goto(address_of(three.nodes[0], OVERVIEW))
     expect(well(page)).to_be_visible()
     with scene.play(three):
-        expect(listed(page).get_by_role("heading", level=3).first).to_contain_text(scene.words)
+        expect(listed(page).get_by_role("listitem").first).to_contain_text(scene.words)
         expect(well(page)).to_have_count(0)
-        expect(listed(page)).not_to_contain_text("`")
+        expect(listed(page)).not_to_contain_text(re.compile(r"`|\bnode [a-z]"))
         # That there is no leader has a line of its own.
         expect(strip).to_contain_text("does not answer" if "no-leader" in scene.kinds else scene.words)
         if scene.name == "host":
@@ -91,7 +91,7 @@ def test_stack_in_trouble_comes_first_with_figures_and_its_whole_reason(page: Pa
     expect(page.get_by_role("heading", level=1)).to_have_text("web")
 
 
-def test_service_shows_its_configuration_and_values_only_when_asked(page: Page, cluster: LightCluster) -> None:
+def test_service_shows_configuration_and_usage_and_values_only_when_asked(page: Page, cluster: LightCluster) -> None:
     shop = Shop(cluster)
     given = {"environment": {"PASSWORD": "hunter2"}, "dataVolumes": ["/srv:/data:ro"], "memory": 2**28}
     page.goto(shop.page_of(shop.add_service("web", cpuQuota=50_000, **given), "configuration"))
@@ -101,6 +101,10 @@ def test_service_shows_its_configuration_and_values_only_when_asked(page: Page, 
     assert not findings_of(page)
     shown.get_by_role("button").click()
     expect(shown).to_contain_text("hunter2")
+    with page.expect_response("**/services/*/usage?period=hour") as asked:
+        page.get_by_role("tab", name="Usage").click()
+    assert asked.value.ok
+    expect(shown.get_by_role("figure")).to_have_count(4)
 
 
 def test_receiver_is_added_and_tested_and_a_problem_is_silenced(page: Page, cluster: LightCluster) -> None:

@@ -1,6 +1,7 @@
 /** The problems of the open environment.  The cluster tells no changes of them, so they are asked for while the tab is seen. */
 import { computed, effect, signal } from "@preact/signals";
 import { accepted, isSignedOut } from "../api/client.ts";
+import { parseAnswer } from "../api/parse.ts";
 import type { Problem } from "../api/types.ts";
 import { isReadOnly, projectId } from "../context.ts";
 
@@ -26,7 +27,7 @@ async function ask(id: string, left: AbortSignal): Promise<Feed> {
   try {
     const signal = AbortSignal.any([left, AbortSignal.timeout(PATIENCE)]);
     const answer = await accepted("GET", `/v1/projects/${id}/problems?limit=-1`, undefined, { signal });
-    const { data } = (await answer.json()) as { data: Problem[] };
+    const { data } = parseAnswer(await answer.text()) as { data: Problem[] };
     // The same rows draw nothing again.
     return { rows: JSON.stringify(data) === JSON.stringify(rows) ? rows : data, state: "current" };
   } catch {
@@ -59,6 +60,12 @@ effect(() => {
     clearTimeout(timer);
   };
 });
+
+/** Return what is wrong in few words, and why: that follows a colon, unless only a name stands before it. */
+export function headlineOf({ what }: Problem): readonly [string, string] {
+  const at = what.indexOf(": ", what.indexOf(" "));
+  return at < 0 ? [what, ""] : [what.slice(0, at), what.slice(at + 2)];
+}
 
 /** Return the problems that have no cause in the list, each with those that follow from it. */
 export function byCause(rows: readonly Problem[]): readonly (readonly [Problem, readonly Problem[]])[] {

@@ -56,6 +56,16 @@ const REASONS: Readonly<Record<string, string>> = {
   "change a host's labels with {}": "用 $1 修改主机标签",
   "no other host fits": "没有其他合适的主机",
   "see {}": "参见 $1",
+  // Problems.
+  "{} has {n} of {n} containers ready": "$1 有 $2/$3 个容器就绪",
+  "{} is stuck in its upgrade": "$1 的升级受阻",
+  "{} has failed": "$1 已失败",
+  "{} says more": "$1 有更多信息",
+  "see whether it runs and has a network": "检查它是否在运行、网络是否正常",
+  "there is no leader": "集群没有 leader",
+  "no voter is spare": "没有多余的投票成员",
+  "if one more fails": "若再有一台宕机",
+  "the cluster takes no changes": "集群将无法接受更改",
   // Refusals.
   "the login or the password is wrong": "用户名或密码错误",
   "too many wrong passwords": "密码错误次数过多",

@@ -10,7 +10,7 @@ import { TextField } from "../../parts/form.tsx";
 import { Choice, Flag } from "../../parts/inputs.tsx";
 import { Message } from "../../parts/message.tsx";
 import { ListPage } from "../../parts/page.tsx";
-import { problems } from "../../parts/problem-feed.ts";
+import { headlineOf, problems } from "../../parts/problem-feed.ts";
 import { RowMenu } from "../../parts/row-menu.tsx";
 import { type Column, Table } from "../../parts/table.tsx";
 import { common } from "../../words/common.ts";
@@ -190,9 +190,10 @@ function Delivery({ row }: { row: AlertReceiver }) {
 }
 
 function Silences({ silences, mayChange, reload }: Alerting) {
-  const what = ({ problem }: AlertSilence) => (
-    <Message text={problem ? (problems.value.find((each) => each.id === problem)?.what ?? problem) : alertWords.all} />
-  );
+  const what = ({ problem }: AlertSilence) => {
+    const lasting = problems.value.find((each) => each.id === problem);
+    return <Message text={lasting ? headlineOf(lasting)[0] : (problem ?? alertWords.all)} />;
+  };
   const end = (row: AlertSilence) =>
     (isAdmin() || (mayChange && !row.byAdmin)) && (
       <ActionButton kind="link" act={() => remove(row.links["self"] ?? "").then(reload)}>

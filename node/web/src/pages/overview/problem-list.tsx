@@ -6,7 +6,7 @@ import type { Problem } from "../../api/types.ts";
 import { clock, inEnvironment, isAdmin, orchestration, store } from "../../context.ts";
 import { Icon } from "../../parts/icon.tsx";
 import { Message } from "../../parts/message.tsx";
-import { byCause, certainty, problems } from "../../parts/problem-feed.ts";
+import { byCause, certainty, headlineOf, problems } from "../../parts/problem-feed.ts";
 import { problemWords, Severity } from "../../parts/problem-strip.tsx";
 import { count, formatAgo, formatTime, localTimes, speak } from "../../words/index.ts";
 import { type Alerting, alertWords, Silence, silencedUntil, useAlerting } from "./silences.tsx";
@@ -22,8 +22,8 @@ const words = speak(
     began: (ago: string) => `began ${ago}`,
     affects: "Affects",
     advice: "Try",
-    effects: (n: number) => `${count(n, "problem")} because of this`,
-    cluster: "Cluster",
+    effects: (n: number) => count(n, "consequence"),
+    why: "Detail",
     setUp: "Set up alerts",
     silenced: (time: string) => `Silenced until ${time}`,
   },
@@ -38,7 +38,7 @@ const words = speak(
     affects: "影响",
     advice: "建议",
     effects: (n: number) => `由此引起 ${n} 个问题`,
-    cluster: "集群",
+    why: "详情",
     setUp: "设置告警",
     silenced: (time: string) => `静默至 ${time}`,
   },
@@ -130,30 +130,31 @@ function Silencing({ row, alerting }: { row: Problem; alerting: Alerting }) {
 }
 
 function Cause({ row, effects, alerting }: { row: Problem; effects: readonly Problem[]; alerting: Alerting }) {
+  const [headline, why] = headlineOf(row);
+  const facts = [
+    [words.why, why],
+    [words.affects, row.affects.join(", ")],
+    [words.advice, row.advice],
+  ];
   return (
     <>
       <h3>
-        <Message text={row.what} />
+        <Linked row={row} text={headline} />
       </h3>
       <div class="line problem-facts">
         {row.sinceTS ? <Since at={row.sinceTS} /> : null}
         <Silencing row={row} alerting={alerting} />
-        <Subject row={row} />
       </div>
       <dl>
-        {row.affects.length > 0 && (
-          <>
-            <dt>{words.affects}</dt>
-            <dd>{row.affects.join(", ")}</dd>
-          </>
-        )}
-        {row.advice && (
-          <>
-            <dt>{words.advice}</dt>
-            <dd>
-              <Message text={row.advice} />
-            </dd>
-          </>
+        {facts.flatMap(([name, text]) =>
+          text
+            ? [
+                <dt key={name}>{name}</dt>,
+                <dd key={`${name}:`}>
+                  <Message text={text} />
+                </dd>,
+              ]
+            : [],
         )}
       </dl>
       {effects.length > 0 && <Effects rows={effects} />}
@@ -170,9 +171,8 @@ function Effects({ rows }: { rows: readonly Problem[] }) {
           <li key={row.id}>
             <Severity of={[row]} />
             <span>
-              <Message text={row.what} />
+              <Linked row={row} text={row.what} />
             </span>
-            <Subject row={row} />
           </li>
         ))}
       </ul>
@@ -186,14 +186,15 @@ const Since = ({ at }: { at: number }) => (
   </time>
 );
 
-function Subject({ row }: { row: Problem }) {
+function Linked({ row, text }: { row: Problem; text: string }) {
   const href = pageOf(row);
-  return href ? (
-    <a href={href}>
-      {row.subjectType === "cluster" ? words.cluster : row.subjectName}
+  if (!href) return <Message text={text} />;
+  return (
+    <a class="problem-link" href={href}>
+      <Message text={text} />
       <Icon of={ChevronRight} />
     </a>
-  ) : null;
+  );
 }
 
 /** Return the address of the page on which a problem can be looked into, if the caller has one. */

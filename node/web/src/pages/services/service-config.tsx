@@ -7,6 +7,7 @@ import { formatBytes, formatNumber, speak } from "../../words/index.ts";
 export const configWords = speak(
   {
     title: "Configuration",
+    usage: "Usage",
     variables: "Environment variables",
     volumes: "Volumes",
     anonymous: "anonymous volume",
@@ -22,6 +23,7 @@ export const configWords = speak(
   },
   {
     title: "配置",
+    usage: "用量",
     variables: "环境变量",
     volumes: "卷",
     anonymous: "匿名卷",

@@ -17,6 +17,7 @@ import type { Service } from "../../api/types.ts";
 import { inEnvironment, mayUse, store } from "../../context.ts";
 import { reachWords } from "../../launch/reach.tsx";
 import { ActionButton } from "../../parts/action.tsx";
+import { Usage } from "../../parts/chart.tsx";
 import { Logs } from "../../parts/logs.tsx";
 import { Power } from "../../parts/power.tsx";
 import { Scale } from "../../parts/scale.tsx";
@@ -126,6 +127,12 @@ function tabsOf(service: Service): (Tab | false)[] {
       label: configWords.title,
       show: () => <Configuration key={service.id} service={service} />,
     },
+    runs &&
+      !!service.links["usage"] && {
+        id: "usage",
+        label: configWords.usage,
+        show: () => <Usage history={service.links["usage"]} />,
+      },
     runs && { id: "ports", label: common.ports, show: () => <Ports service={service} /> },
     { id: "links", label: words.links, show: () => <Links service={service} /> },
     !!service.launchConfig && { id: "labels", label: common.labels, show: () => <Labels service={service} /> },
