@@ -57,8 +57,13 @@ class Webhook(_Server):
         self.may_answer.set()
         self.url = f"{'https://localhost' if tls else 'http://127.0.0.1'}:{self.port}/canary-of-the-url"
 
-    def messages(self, status: str | None = None) -> list[dict[str, Any]]:
-        return [each for post in list(self.posts) if status in (None, (each := json.loads(post.body))["status"])]
+    def messages(self) -> list[dict[str, Any]]:
+        return [json.loads(post.body) for post in list(self.posts)]
+
+    def heard_of(self, key: str) -> list[tuple[str, str]]:
+        """Return status and id of the messages about a problem."""
+        about = (each for each in self.messages() if any(row["id"] == key for row in each["problems"]))
+        return [(each["status"], each["id"]) for each in about]
 
 
 class _Post(BaseHTTPRequestHandler):
@@ -85,7 +90,7 @@ class MailServer(_Server):
     def __init__(self, tls: ssl.SSLContext | None = None, *, is_implicit: bool = False) -> None:
         super().__init__(("127.0.0.1", 0), _Smtp)
         self.tls, self.is_implicit = tls, is_implicit
-        self.mails: list[Message] = []
+        self.mails: list[Any] = []
         self.in_the_clear: list[bytes] = []
 
 

@@ -1,4 +1,4 @@
-"""Each kind of problem is caused, seen on every host and in the command, mended, and seen to end."""
+"""Each kind of problem is caused, seen on every host, in the command and in one alert, mended, and seen to end."""
 
 import json
 from collections.abc import Iterator
@@ -8,6 +8,7 @@ import pytest
 
 from node.cli.errors import FAILED, HAS_PROBLEMS
 from scripts.lightlib.cluster import LightCluster, LightNode, eventually
+from tests.fakes.alerts import Webhook, serving
 from tests.light.problem_scenes import SCENES, ProblemScene, type_at
 from tests.light.test_disk import fill_up_with_stacks, short_files
 
@@ -19,6 +20,16 @@ def three(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LightCluster]:
         yield cluster
 
 
+@pytest.fixture
+def hook(three: LightCluster) -> Iterator[Webhook]:
+    """A new one for each test, to which no problem is one that flaps."""
+    with serving(Webhook()) as server:
+        assert three.nodes[0].ask("PUT", "/v1/settings/alert.delay.seconds", {"value": "2"}).status == 200
+        made = three.nodes[0].ask("POST", "/v1/alertreceivers", {"name": f"at-{server.port}", "url": server.url}).body
+        yield server
+        three.nodes[0].ask("DELETE", f"/v1/alertreceivers/{made['id']}")
+
+
 def problems(node: LightNode) -> list[dict[str, Any]]:
     return list(node.ask("GET", "/v1/problems").body["data"])
 
@@ -28,7 +39,7 @@ def onsets(node: LightNode) -> dict[str, int]:
 
 
 @pytest.mark.parametrize("scene", SCENES, ids=lambda scene: scene.name)
-def test_problem_is_listed_for_as_long_as_it_lasts(three: LightCluster, scene: ProblemScene) -> None:
+def test_problem_is_listed_for_as_long_as_it_lasts(three: LightCluster, scene: ProblemScene, hook: Webhook) -> None:
     first = three.nodes[0]
 
     def is_listed() -> bool:
@@ -43,7 +54,12 @@ def test_problem_is_listed_for_as_long_as_it_lasts(three: LightCluster, scene: P
         eventually(lambda: scene.words in type_at(first, "problems").out, "the command shows it")
         assert type_at(first, "problems").code == HAS_PROBLEMS
         eventually(lambda: scene.words in type_at(first, "status").out, "the status shows it")
+        key, *effects = onsets(first)
+        eventually(lambda: hook.heard_of(key), "it is sent")
+        assert {sent for each in effects for sent in hook.heard_of(each)} <= {*hook.heard_of(key)}
     eventually(lambda: not problems(first), "it has ended")
+    eventually(lambda: len(hook.heard_of(key)) > 1, "its end is sent")
+    assert [status for status, _ in hook.heard_of(key)] == ["firing", "resolved"]
 
 
 def test_exit_code_tells_no_problems_from_no_answer(three: LightCluster) -> None:

@@ -68,7 +68,7 @@ def _whose(session: ApiSession, row: Json) -> str:
 @one_options()
 @reach_options()
 @pass_session
-def add(session: ApiSession, name: str, address: str, /, authority: TextIO | None, **given: Any) -> None:
+def add(session: ApiSession, name: str, address: str, authority: TextIO | None, **given: Any) -> None:
     """Add a receiver. Its URL is never shown again; - reads it from standard input.
 
     A mail server is smtp://HOST (STARTTLS, port 587), smtps://HOST (TLS, 465) or smtp+plain://HOST (25).
@@ -82,7 +82,7 @@ def add(session: ApiSession, name: str, address: str, /, authority: TextIO | Non
     body["authority"] = authority and authority.read()
     made = session.client.post(f"{_root(session)}/alertreceivers", body, timeout=TIMEOUT)
     session.printer.one(made, clean(f"{name} gets the problems of {_whose(session, made)}, as {made['format']}"))
-    session.note(f"try it with `node alert test {name}`")
+    session.note(f"try it with `node alert test {made['id'] if made['accountId'] else name}`")
 
 
 @command.command("ls", examples=("node alert ls", "node alert ls --json"))

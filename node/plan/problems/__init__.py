@@ -37,6 +37,7 @@ def find_problems(state: State, view: LocalView, now: int) -> Generator[None, No
         hosts.problems_of_alarms(state, view),
         services.problems_of_services(state, view, census, outages, now),
         cluster.problems_of_certificates(state, view, now),
+        cluster.problems_of_receivers(state),
         cluster.problems_of_volume_backups(state, now),
     ):
         if each is None:

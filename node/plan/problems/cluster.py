@@ -115,6 +115,16 @@ def problems_of_volume_backups(state: State, now: int) -> Iterator[Problem | Non
             yield _warning(key, "backup", what, "see `node volume tasks`", since, subject, row.environment_id)
 
 
+def problems_of_receivers(state: State) -> Iterator[Problem]:
+    for row in state.alert_receivers.values():
+        if row.failing_since is not None and row.removed is None:
+            owner = state.environments.get(row.scope)
+            subject = _CLUSTER if owner is None else ProblemSubject("project", owner.id, owner.name)
+            what = f"alerts do not reach the receiver {row.name}: {row.error}"
+            advice = f"`node alert test {row.name}{f' --env 1a{row.scope}' if owner else ''}` tries it now"
+            yield _warning(row.problem_key, "receiver", what, advice, row.failing_since, subject, row.scope or None)
+
+
 def undated_of_cluster(state: State, view: LocalView, now: int) -> Iterator[Problem]:
     if (said := explain_state_backups(state, now)) is not None:
         yield _warning("backup", "backup", *said, now)

@@ -53,7 +53,7 @@ def add_receiver(txn: Txn, command: c.AddAlertReceiver) -> Done:
     _check_texts(target=command.target)
     rows = [row for row in txn.table(AlertReceiver).values() if row.removed is None]
     if any((row.scope, row.name) == (command.scope, command.name) for row in rows):
-        raise RefusedError("NotUnique", f"there is a receiver {command.name}: remove it, or take another name", "name")
+        raise RefusedError("NotUnique", f"there is a receiver {command.name} already", "name")
     _check_room(txn, command.scope, [row.scope for row in rows], MAX_RECEIVERS, "receivers")
     check_secret(txn, CLUSTER_WIDE, command.secret)
     for old in [row for row in txn.table(AlertReceiver).values() if row.removed is not None]:
