@@ -71,6 +71,29 @@ def test_balancer_loses_no_request_in_an_upgrade_a_bad_configuration_and_a_reloa
     assert (status["answered"], status["errors"], [each["state"] for each in status["targets"]]) == (1, 0, ["up"] * 3)
 
 
+@pytest.mark.tier(4)
+def test_wrong_port_and_a_closed_peer_port_are_problems_until_they_are_mended(cluster: Cluster) -> None:
+    def lead_to(port: int) -> None:
+        rules = [{**rule, "targetPort": port} for rule in read(cluster, path)["portRules"]]
+        assert cluster.api("h1", "PUT", path, {"portRules": rules}).status == 200
+
+    def listed() -> str:
+        return cluster.node("h1", "problems", check=False)
+
+    path, lab = put_in_front(cluster, "h2"), cluster.lab
+    lead_to(81)
+    drop = f"ip saddr {lab.address('h3')} tcp dport 8090 reject with tcp reset"
+    chain = "chain in { type filter hook input priority -1; " + drop + "; }"
+    lab.exec("h2", ["nft", f"table inet closed {{ {chain}; }}"])
+    try:
+        eventually(lambda: "front/web refuses connections to port 81" in listed(), "the port is a problem")
+        eventually(lambda: "h2 and h3 cannot reach each other" in listed(), "the pair is a problem")
+    finally:
+        lab.exec("h2", ["nft", "delete table inet closed"])
+    lead_to(80)
+    eventually(lambda: "refuses" not in listed() and "cannot reach" not in listed(), "both have ended")
+
+
 def serves(cluster: Cluster, host: str) -> bool:
     ask = f"import urllib.request; urllib.request.urlopen('http://{cluster.lab.address(host)}:{PORT}/', None, 1.5)"
     return cluster.lab.exec("h1", ["python3", "-c", ask], check=False).returncode == 0

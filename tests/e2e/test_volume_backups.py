@@ -111,7 +111,7 @@ def test_the_database_of_a_dead_host_starts_on_another_from_its_scheduled_backup
         cluster.node("h1", "host", "deactivate", "h1")
         flags = ("--create-stack", "--steady", "0", "--volume", "/data", "--label", "corral.backup=1m", *SAVE_FIRST)
         cluster.node("h1", "service", "create", SERVICE, "redis:alpine", *flags, *REDIS)
-        assert "BACKUP of ledger_db_1 on h2: the environment has no repository" in cluster.node("h1", "status")
+        assert "backup of ledger_db_1 on h2: the environment has no repository" in cluster.node("h1", "status")
         keys = ["env", "AWS_ACCESS_KEY_ID=id", "AWS_SECRET_ACCESS_KEY=secret"]
         lab.exec("h1", [*keys, "node", "volume", "repository", "set", location], timeout=90)
         add_keys(cluster, "h2", 1, 1000)

@@ -48,7 +48,10 @@ def problems_of_cluster(state: State, view: LocalView, now: int) -> Iterator[Pro
     cluster = state.cluster
     if view.stale_since is not None:
         what = "there is no leader: containers go on, changes must wait, and what is shown may be old"
-        advice = "bring most voters back; if they are lost for good, run `node recover` on a host that is left"
+        advice = (
+            "bring most voters back; if addresses have changed, `node cluster contact ADDRESS` names a new one; "
+            "if those hosts are lost for good, run `node recover` on one that is left"
+        )
         yield _everyones("no-leader", what, advice, view.stale_since)
     if cluster.restore is not None and cluster.is_paused:
         what = "THE CLUSTER IS PAUSED after a restore: no container is started, stopped or replaced"

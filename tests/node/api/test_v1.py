@@ -8,8 +8,9 @@ import pytest
 import trio
 
 from node.api.http_server.errors import ApiError
-from node.commands import CreateStack, SetSetting, UpdateStack
+from node.commands import CreateStack, ReportAlarms, ReportHost, SetSetting, UpdateStack
 from node.model import Host, RefusedError
+from node.model.hosts import HostAlarm
 from node.plan.leader.quotas.limits import SETTING
 from node.ports import MemberView, Unavailable
 from protocol.ids import NodeId
@@ -371,6 +372,20 @@ async def test_host_in_trouble_is_an_alarm_for_its_members_and_administrators() 
     ]
     assert [len(alarms) for alarms in shown] == [1, 0, 1]
     assert f"{host.name} is READ-ONLY: its disk is full or fails" in shown[0][0]
+
+
+async def test_members_see_their_problems_and_of_the_cluster_only_that_it_has_no_leader() -> None:
+    replica, mine, other = await with_two_projects()
+    admit(replica, 2)
+    (host,) = replica.state.hosts.values()
+    replica.apply(ReportHost(node=host.node, engine_trouble="down"))
+    replica.apply(ReportAlarms(node=host.node, alarms=(HostAlarm(kind="alarm", text="the login provider fails"),)))
+    replica.leaderless_since = replica.now
+    clients = (mine, other, Client(replica, is_local=True))
+    shown = [[row["kind"] for row in (await client.get("/v1/problems")).body["data"]] for client in clients]
+    assert shown == [["no-leader", "docker-down"], ["no-leader"], ["no-leader", "docker-down", "alarm"]]
+    path = f"/v1/problems/host-{host.id}-docker-down"
+    assert [(await client.get(path)).status for client in clients] == [200, 404, 200]
 
 
 async def test_environment_key_sees_only_its_own_hosts_in_the_cluster_and_no_actions() -> None:
