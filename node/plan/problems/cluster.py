@@ -44,15 +44,21 @@ def _everyones(kind: ProblemKind, what: str, advice: str, since: int) -> Problem
     return replace(_warning(kind, kind, what, advice, since), severity="critical", is_public=True)
 
 
+def _advise_on_leader(view: LocalView) -> str:
+    heard = {view.node, *(node for node, member in view.members.items() if member.status in ("alive", "suspect"))}
+    if 2 * len(heard.intersection(view.voters)) > len(view.voters):
+        return "wait a few seconds for the election; if none comes, see `node doctor`"
+    return (
+        "bring most voters back; if addresses have changed, `node cluster contact ADDRESS` names a new one; "
+        "if those hosts are lost for good, run `node recover` on one that is left"
+    )
+
+
 def problems_of_cluster(state: State, view: LocalView, now: int) -> Iterator[Problem]:
     cluster = state.cluster
     if view.stale_since is not None:
         what = "there is no leader: containers go on, changes must wait, and what is shown may be old"
-        advice = (
-            "bring most voters back; if addresses have changed, `node cluster contact ADDRESS` names a new one; "
-            "if those hosts are lost for good, run `node recover` on one that is left"
-        )
-        yield _everyones("no-leader", what, advice, view.stale_since)
+        yield _everyones("no-leader", what, _advise_on_leader(view), view.stale_since)
     if cluster.restore is not None and cluster.is_paused:
         what = "THE CLUSTER IS PAUSED after a restore: no container is started, stopped or replaced"
         yield _everyones("paused", what, "`node backup resume` ends that", cluster.restore.at)

@@ -100,7 +100,7 @@ def test_host_whose_docker_does_not_work_says_so_in_the_list(typed: Typed, serve
 def test_isolated_host_says_since_when_and_that_its_containers_go_on(typed: Typed, served: Served) -> None:
     replica = served.replica
     replica.leaderless_since, replica.voters = START, (served.me, node_id(2), node_id(3))
-    assert "isolated" not in typed("status").out, "it hears the others: they elect a leader at any moment"
+    assert "node recover" not in typed("status").out, "it hears the others: they elect a leader at any moment"
     for number in (2, 3):
         replica.known[node_id(number)] = replace(replica.known[node_id(number)], status="dead")
         served.lost.add(node_id(number))
