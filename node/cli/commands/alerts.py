@@ -68,7 +68,7 @@ def _whose(session: ApiSession, row: Json) -> str:
 @one_options()
 @reach_options()
 @pass_session
-def add(session: ApiSession, name: str, address: str, authority: TextIO | None, **given: Any) -> None:
+def add(session: ApiSession, /, name: str, address: str, authority: TextIO | None, **given: Any) -> None:
     """Add a receiver. Its URL is never shown again; - reads it from standard input.
 
     A mail server is smtp://HOST (STARTTLS, port 587), smtps://HOST (TLS, 465) or smtp+plain://HOST (25).
