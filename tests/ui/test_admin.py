@@ -76,7 +76,7 @@ def test_upgrade_of_the_cluster_is_followed_and_finished(page: Page, cluster: Li
     page.route(re.compile(r"/v1/clusters$"), lambda route: route.fulfill(json={"type": "collection", "data": [shown]}))
     page.goto(address_of(cluster.nodes[0], "/admin/cluster"))
     section = page.get_by_role("region", name="Upgrade to 9.0").first
-    expect(section.get_by_role("row", name="h1")).to_contain_text("restarts")
+    expect(section.get_by_role("row", name="h1")).to_contain_text("restarting")
     expect(section).to_contain_text("h2: use apt install")
     expect(section.get_by_role("button", name="Finish upgrade")).to_have_count(0)
     upgrade["state"] = "upgraded"

@@ -122,7 +122,7 @@ def test_refused_service_leaves_no_stack_and_each_mistake_is_shown_where_it_is(
     page.get_by_label("Image").fill("nginx 1.8")
     for label, wrong, right, said in (
         ("Scale", "", "1", "whole number"),
-        ("Port of the hosts 1", "8080", "", "one port of the container"),
+        ("Host port 1", "8080", "", "needs a container port"),
     ):
         page.get_by_label(label).fill(wrong)
         expect(page.get_by_text(said)).to_be_visible()

@@ -206,7 +206,7 @@ def test_service_that_replaces_another_takes_over_live(page: Page, shop: Shop) -
     assert ran.code == 0, ran.err
     eventually(lambda: page.evaluate("running.at(-1)") == {"old": 1, "new": 1}, "half of them are replaced")
     node.ask("POST", f"{PROJECT}/hosts/1h2?action=activate")
-    expect(rows_of(page, "Services").filter(has_text="old").get_by_text("no containers")).to_be_visible()
+    expect(rows_of(page, "Services").filter(has_text="old").get_by_text("0/0")).to_be_visible()
     seen = page.evaluate("running")
     assert seen[-1] == {"old": 0, "new": 2}
     assert min(each["old"] + each["new"] for each in seen) == 2
@@ -291,7 +291,7 @@ def test_service_is_found_scaled_and_finished_by_keyboard(page: Page, shop: Shop
     for scale in (2, 3):
         expect(more).to_be_enabled()
         page.keyboard.press("Enter")
-        expect(page.get_by_text(f"{scale} of {scale} run")).to_be_visible()
+        expect(page.get_by_text(f"{scale}/{scale} running")).to_be_visible()
     shop.upgrade(service, "nginx:1.9")
     tab_to(page.get_by_role("button", name="Finish"))
     page.keyboard.press("Enter")

@@ -139,7 +139,7 @@ def test_several_stacks_are_deleted_at_once(page: Page, cluster: LightCluster) -
         node.ask("POST", "/v1/projects/1a5/environments", {"name": name})
     page.goto(address_of(node, "/env/1a5/apps/stacks"))
     for name in ("one", "three"):
-        page.get_by_role("checkbox", name=f"Choose {name}").check()
+        page.get_by_role("checkbox", name=f"Select {name}").check()
     page.get_by_role("toolbar", name="2 stacks selected").get_by_role("button", name="Delete").click()
     page.get_by_role("dialog").get_by_role("button", name="Delete").click()
     expect(page.get_by_role("checkbox")).to_have_count(1)
