@@ -180,6 +180,8 @@ def _check_said(command: AdmitHost | ReportHost) -> None:
 def report_host(txn: Txn, command: ReportHost) -> Done:
     row = host_by_node(txn, command.node)
     _check_said(command)
+    if command.address == "" and txn.feature_level >= 4:
+        raise RefusedError("InvalidFormat", "a host cannot give up its address: no other would reach it", "address")
     conditions = ("engine_trouble", "disk_is_full", "is_tunnel_down")
     said = {
         field: value

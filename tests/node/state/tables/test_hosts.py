@@ -8,6 +8,7 @@ from node.commands import (
     ClaimHost,
     CreateEnvironment,
     MarkHostDown,
+    RaiseFeatureLevel,
     RemoveHost,
     ReportHost,
     SealCaKey,
@@ -100,6 +101,11 @@ def test_labels_follow_from_what_a_host_is_and_go_with_it() -> None:
         "io.rancher.host.kvm": "true",
     }
     assert only_host(done(state, ReportHost(node=node_id(1), facts=HostFacts())), 1).all_labels == {"zone": "a"}
+
+
+def test_host_cannot_give_up_its_address() -> None:
+    state = done(grown(1), RaiseFeatureLevel(level=4, hosts=(1,)))
+    assert refusal(state, ReportHost(node=node_id(1), address="")).field == "address"
 
 
 def test_report_of_a_stranger_is_refused() -> None:
