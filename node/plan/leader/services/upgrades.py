@@ -261,9 +261,15 @@ def _next_batch_at(upgrade: Upgrade, slots: Iterable[Slot]) -> int:
 
 def _may_stop(plan: PlanBuilder, upgrade: Upgrade, wanted: Container, other: Container) -> bool:
     """Whether the old container of a slot may stop now."""
-    if wanted.desired == "stopped" or upgrade.start_first or wanted.host_id != other.host_id:
+    starts_first = upgrade.start_first and _ports_of(plan, wanted).isdisjoint(_ports_of(plan, other))
+    if wanted.desired == "stopped" or starts_first or wanted.host_id != other.host_id:
         return _serves(plan, wanted)
     return all(_is_prepared(row) for row in plan.allocations.unit_of(wanted) if row.desired == "running")
+
+
+def _ports_of(plan: PlanBuilder, row: Container) -> set[tuple[int, str, str]]:
+    """Return the ports that a unit has on its host: two units with the same one cannot run at once."""
+    return {(port.public, port.protocol, port.bind) for part in plan.allocations.unit_of(row) for port in part.ports}
 
 
 def _is_prepared(row: Container) -> bool:

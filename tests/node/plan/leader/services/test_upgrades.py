@@ -10,6 +10,7 @@ from hypothesis import given, settings, strategies as st
 
 from node.commands import (
     ActivateService,
+    AddContainer,
     Batch,
     CancelUpgrade,
     ChangeStackUpgrade,
@@ -20,6 +21,7 @@ from node.commands import (
     MarkHostDown,
     MarkHostUp,
     Observation,
+    Placement,
     RemoveService,
     ReportContainers,
     RestartService,
@@ -417,6 +419,20 @@ def test_start_first_needs_another_host_for_a_fixed_port_and_says_so() -> None:
     assert cluster.run() == "upgrading"
     assert cluster.serving == 1
     assert "8088" in (cluster.state.services[1].message or "")
+
+
+def test_start_first_does_not_wait_for_a_container_that_needs_the_port_of_the_old_one() -> None:
+    """A plan from before the upgrade that is committed late puts it there."""
+    cluster = Cluster(hosts=1, scale=1, launch=launch(ports=("8088:80/tcp",)))
+    [old] = cluster.rows
+    cluster.do(UpgradeService(id=1, launch=launch(image_uuid=NEW.image_uuid, ports=("8088:80/tcp",)), start_first=True))
+    beside = Placement(host_id=1, address="10.42.0.99", ports=old.ports)
+    cluster.do(AddContainer(uuid="late", service_id=1, number=1, placement=beside, why="the scale is 1"))
+    fails = ContainerStatus(status="error", external_id="late", message="port is already allocated", step_failed=True)
+    late = msgspec.structs.replace(cluster.rows[-1], seen=fails)
+    cluster.state = msgspec.structs.replace(cluster.state, containers={**cluster.state.containers, late.id: late})
+    cluster.step(acts=False)
+    assert cluster.state.containers[old.id].desired == "stopped"
 
 
 def test_stopped_service_takes_the_new_launch_config_at_once() -> None:
