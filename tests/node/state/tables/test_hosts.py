@@ -8,7 +8,6 @@ from node.commands import (
     ClaimHost,
     CreateEnvironment,
     MarkHostDown,
-    RaiseFeatureLevel,
     RemoveHost,
     ReportHost,
     SealCaKey,
@@ -104,8 +103,7 @@ def test_labels_follow_from_what_a_host_is_and_go_with_it() -> None:
 
 
 def test_host_cannot_give_up_its_address() -> None:
-    state = done(grown(1), RaiseFeatureLevel(level=4, hosts=(1,)))
-    assert refusal(state, ReportHost(node=node_id(1), address="")).field == "address"
+    assert refusal(grown(1), ReportHost(node=node_id(1), address="")).field == "address"
 
 
 def test_report_of_a_stranger_is_refused() -> None:
