@@ -19,6 +19,8 @@ OVERLAY_PORTS = {"wireguard": 51820, "vxlan": 4789}
 
 DATA_DIR = Path("/var/lib/corral")
 RUN_DIR = Path("/run/corral")
+KUBELET_MARK = Path("/var/lib/kubelet/made-by-corral")
+"""Says that this host's pods and their rules are Corral's; it has the path of the keeper's folder."""
 
 ACTIVE_STATUS = "this host is active"
 """What the daemon tells its service manager at the end of a start."""

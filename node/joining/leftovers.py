@@ -1,4 +1,4 @@
-"""What a former membership left on this host: containers, their network, the overlay, the DNS server.
+"""What a former membership left on this host: containers, their network, the overlay, the DNS server, pods.
 
 They remain when the data folder was moved away or lost, also after a reboot.  A new membership must not fail because of
 them: the pre-flight names them, and they are removed once all checks have passed.
@@ -10,8 +10,10 @@ import msgspec
 import trio
 
 from dns.control import ControlError, end_server, lock_of, remove_lock
+from node.config import KUBELET_MARK
 from node.engine.leftovers import EngineLeftovers, find_in_engine, remove_from_engine
 from node.installation.container import on_host
+from node.orchestrators.keeper import OrchestratorError
 from node.overlay.overlay import FAILURES, Overlay
 from node.plan.host.overlay import Traces
 from node.plan.host.spec import CLUSTER_LABEL
@@ -35,6 +37,7 @@ class Leftovers(msgspec.Struct, frozen=True):
     overlay: Traces
     dns_socket: Path | None
     """The control socket of a DNS server that still runs."""
+    has_kubelet: bool = False
 
     @property
     def links(self) -> tuple[str, ...]:
@@ -62,10 +65,14 @@ class Leftovers(msgspec.Struct, frozen=True):
             return None
         try:
             await trio.to_thread.run_sync(remove_from_engine, self.engine)
+            if self.has_kubelet:
+                from node.orchestrators.kubernetes.worker import remove_worker
+
+                await trio.to_thread.run_sync(remove_worker)
             if self.dns_socket is not None:
                 await end_server(self.dns_socket)
                 remove_lock(self.dns_socket)
-        except (EngineError, ControlError) as error:
+        except (EngineError, ControlError, OrchestratorError, *FAILURES) as error:
             raise LeftoversError(str(error)) from error
         if failures := (await Overlay().apply(None)).failures:
             raise LeftoversError("; ".join(failures))
@@ -78,6 +85,7 @@ class Leftovers(msgspec.Struct, frozen=True):
         parts = [f"containers ({', '.join(names[:MAX_NAMES])}{more})"] if names else []
         parts += [f"the Docker network {name}" for name in self.engine.networks]
         parts += ["the overlay's tunnel, routes and rules"] if self.overlay.is_any else []
+        parts += ["Kubernetes' kubelet and pods"] if self.has_kubelet else []
         parts += ["the DNS server"] if self.dns_socket is not None else []
         return ", ".join(parts)
 
@@ -89,4 +97,4 @@ async def find_leftovers(dns_socket: Path) -> Leftovers:
         overlay = await Overlay().find_traces()
     except (EngineError, *FAILURES) as error:
         raise LeftoversError(str(error)) from error
-    return Leftovers(engine, overlay, dns_socket if lock_of(dns_socket).exists() else None)
+    return Leftovers(engine, overlay, dns_socket if lock_of(dns_socket).exists() else None, KUBELET_MARK.exists())

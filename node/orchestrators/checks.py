@@ -5,12 +5,12 @@ from functools import partial
 
 import trio
 
+from node.config import KUBELET_MARK
 from node.engine.dockerd import DEFAULT_URL
 from node.engine.raw import connect_raw
 from node.engine.swarm import DockerSwarm
 from node.joining.preflight import check_port
 from node.orchestrators.kubernetes.checks import check_kubernetes
-from node.orchestrators.kubernetes.layout import MADE_BY_CORRAL
 from node.orchestrators.swarm.keeper import FOREIGN, LIVE_RESTORE
 from node.orchestrators.swarm.model import LocalSwarm
 from node.overlay.firewall import find_firewall
@@ -23,7 +23,7 @@ async def check_for(choice: str, overlay_network: str) -> tuple[Finding, ...]:
     """Return the findings for a choice such as `swarm` or `kubernetes 1.34.3`; changes nothing."""
     name, _, version = choice.partition(" ")
     if name == "kubernetes":
-        check = partial(check_kubernetes, version, overlay_network, is_set_up=MADE_BY_CORRAL.exists())
+        check = partial(check_kubernetes, version, overlay_network, is_set_up=KUBELET_MARK.exists())
         found: Iterable[Finding] = await trio.to_thread.run_sync(check)
     elif name == "swarm":
         try:

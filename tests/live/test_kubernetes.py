@@ -55,6 +55,14 @@ spec:
       ports: [{containerPort: 80, hostPort: 8088}]
       volumeMounts: [{name: kept, mountPath: /kept, subPath: part}]
 """
+SPY = """
+apiVersion: v1
+kind: Pod
+metadata: {name: spy}
+spec:
+  nodeName: host-HOST
+  containers: [{name: spy, image: nginx, securityContext: {capabilities: {add: [NET_ADMIN]}}}]
+"""
 CHART = """
 mkdir -p /run/chart/templates && cd /run/chart
 echo '{apiVersion: v2, name: chart, version: 1.0.0}' >Chart.yaml
@@ -151,6 +159,17 @@ def test_a_pod_reaches_a_service_of_corral_but_not_its_metadata(kube: Kube) -> N
     kube.cluster.node("h1", "service", "create", "old/site", "nginx:1.8-alpine", "--create-stack", "--steady", "0")
     kube.is_served_in_box("site.old")
     assert "403" in kube.run("exec", "box", "--", "wget", "-qO-", METADATA, check=False).stderr
+    site = kube.cluster.find("old_site_1")
+    assert (
+        "old_site_1" in kube.cluster.inside(kube.cluster.host_of(site), "old_site_1", "wget", "-qO-", METADATA).stdout
+    )
+    kube.run("apply", "-f", "-", text=SPY.replace("HOST", site["hostId"]))
+    kube.run("wait", "pod/spy", "--for=condition=Ready", f"--timeout={SLOW}s")
+    address = site["primaryIpAddress"]
+    route = f"169.254.169.250 via {address.rpartition('.')[0]}.1 src {address}"
+    kube.run("exec", "spy", "--", "sh", "-ec", f"ip address add {address}/32 dev eth0; ip route add {route}")
+    assert kube.run("exec", "spy", "--", "timeout", "3", "wget", "-qO-", METADATA, check=False).stdout == ""
+    kube.run("delete", "pod", "spy")
     kube.cluster.node("h1", "stack", "rm", "old", "--yes")
 
 
@@ -228,3 +247,16 @@ def test_a_host_that_leaves_keeps_nothing_but_the_data_of_users(kube: Kube) -> N
     eventually(lambda: "host-1h2" not in kube.run("get", "nodes").stdout, "its Node is gone", timeout=SLOW)
     kube.run("wait", "deployment/web", "--for=jsonpath={.status.readyReplicas}=4", f"--timeout={SLOW}s")
     kube.is_served("http://h3:30080/")
+
+
+def test_a_host_that_has_lost_its_data_folder_is_cleared_when_it_joins_another_environment(kube: Kube) -> None:
+    cluster = kube.cluster
+    cluster.join("h2", "h1", cluster.node("h1", "token", "create", "--env", "Default", "-q").strip())
+    eventually(lambda: "coredns" in kube.sh("h2", OF_KUBERNETES), "it runs a pod", timeout=SLOW)
+    cluster.kill("h2")
+    kube.sh("h2", "rm -r /var/lib/corral/*")
+    cluster.node("h1", "host", "rm", "h2", "--force", "--yes", "-q")
+    cluster.node("h1", "env", "create", "plain")
+    said = cluster.join("h2", "h1", cluster.node("h1", "token", "create", "--env", "plain", "-q").strip())
+    assert "kubelet and pods" in said
+    assert kube.sh("h2", OF_KUBERNETES) == ""

@@ -6,6 +6,7 @@ import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
+from node.config import KUBELET_MARK
 from node.installation.container import IS_IMAGE
 from node.installation.unit import SYSTEMD
 from node.joining.preflight import check_port
@@ -33,7 +34,7 @@ def check_kubernetes(version: str, overlay_network: str, *, is_set_up: bool = Fa
         return (Finding("Kubernetes", "fail", detail, "install Corral on the host itself, with the join script"),)
     ports = (
         ()
-        if is_set_up or layout.MADE_BY_CORRAL.exists()
+        if is_set_up or KUBELET_MARK.exists()
         else (layout.API_PORT, layout.ETCD_PORT, layout.ETCD_PEER_PORT, layout.KUBELET_PORT)
     )
     return (
@@ -81,7 +82,7 @@ def _check_programs() -> Iterator[Finding]:
 
 def _check_alone() -> Finding:
     check = "no other Kubernetes"
-    others = () if layout.MADE_BY_CORRAL.exists() else OTHERS
+    others = () if KUBELET_MARK.exists() else OTHERS
     if other := next((each for each in others if Path(each).is_file() or any(Path(each).glob("*"))), None):
         advice = "take it off this host with its own tool, such as `kubeadm reset`, or use another host"
         return Finding(check, "fail", f"{other} is of a Kubernetes that Corral has not made", advice)

@@ -12,7 +12,7 @@ from node.orchestrators.kubernetes.care import Care
 from node.orchestrators.kubernetes.control import Control, api_hosts
 from node.orchestrators.kubernetes.finder import ApiFinder
 from node.orchestrators.kubernetes.release import release_of
-from node.orchestrators.kubernetes.worker import KubeWorker
+from node.orchestrators.kubernetes.worker import KubeWorker, remove_worker
 from node.overlay import pods
 from node.overlay.overlay import FAILURES
 from node.ports import Connection, EngineError
@@ -58,7 +58,7 @@ class KubernetesKeeper:
             for container in await self._outside.engine.list_containers():
                 if container.given_name.startswith((f"{SYSTEM_STACK}_kube-proxy-1h", f"{SYSTEM_STACK}_etcd-1h")):
                     await self._outside.engine.remove(container.external_id)
-            await self._work(self._worker.remove)
+            await self._work(remove_worker)
 
     async def answer(self, asker: Host, payload: bytes) -> bytes:
         raise OrchestratorError("this host's Kubernetes knows no such question")

@@ -27,8 +27,6 @@ RUNTIME = Path("/run/corral-containerd")
 CONTAINERD_SOCKET = RUNTIME / "containerd.sock"
 KUBELET_ROOT = Path("/var/lib/kubelet")
 """Where storage drivers expect it; and users' volumes are mounted in it, so it must not be in the data folder."""
-MADE_BY_CORRAL = KUBELET_ROOT / "made-by-corral"
-"""There once the host was found free of any other Kubernetes: from then on its pods and rules are Corral's."""
 CNI_FOLDERS = (Path("/opt/cni/bin"), Path("/usr/lib/cni"), Path("/usr/libexec/cni"))
 """The first that has the plugins is used."""
 KUBELET_DROP_INS = Path("/etc/corral/kubelet.conf.d")

@@ -9,6 +9,7 @@ import os
 import shutil
 import signal
 import subprocess
+import tempfile
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
@@ -137,9 +138,16 @@ def call(words: Sequence[str], text: str = "") -> str:
     return ran.stdout
 
 
-def call_unconfined(words: Sequence[str]) -> str:
-    """As `call`, outside the sandbox of Corral's unit."""
-    return call([*_systemd_run(), "--wait", "--pipe", *words] if SYSTEMD.exists() else words)
+def call_unconfined(words: Sequence[str]) -> None:
+    """Run a command outside the sandbox of Corral's unit; `--wait` and `--pipe` would need D-Bus."""
+    if not SYSTEMD.exists():
+        call(words)
+        return
+    with tempfile.NamedTemporaryFile(dir="/run") as errors:
+        try:
+            call([*_systemd_run(), "--service-type=oneshot", f"--property=StandardError=append:{errors.name}", *words])
+        except OrchestratorError as error:
+            raise OrchestratorError(errors.read().decode(errors="replace").strip()[-600:] or str(error)) from None
 
 
 def _systemd_run() -> list[str]:

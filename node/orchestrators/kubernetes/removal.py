@@ -1,4 +1,4 @@
-"""Takes pods and all that they leave off a host: `python -m node.orchestrators.kubernetes.removal FOLDER`.
+"""Takes pods and all that they leave off a host: `python -m node.orchestrators.kubernetes.removal`.
 
 A program of its own, since it must run outside the sandbox of Corral's unit.  It works without containerd and the
 kubelet, and may be repeated.  It deletes nothing while anything is mounted below: that could be a user's data.
@@ -13,6 +13,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 
+from node.config import KUBELET_MARK
 from node.installation.unit import SYSTEMD
 from node.orchestrators.keeper import OrchestratorError
 from node.orchestrators.kubernetes import layout
@@ -39,7 +40,7 @@ def remove_pods(folder: Path) -> None:
     kubelet.stop()
     HostProgram("containerd", folder).stop()
     _end_shims()
-    of_kubelet = [each for each in layout.KUBELET_ROOT.glob("*") if each != layout.MADE_BY_CORRAL]
+    of_kubelet = [each for each in layout.KUBELET_ROOT.glob("*") if each != KUBELET_MARK]
     delete_trees([*of_kubelet, folder / "containerd", layout.RUNTIME, *map(Path, _LOGS)])
     for result in Path("/var/lib/cni/results").glob(f"{NETWORK_NAME}-*-eth0"):
         result.with_name(f"cni-loopback-{result.name.split('-')[1]}-lo").unlink(missing_ok=True)
@@ -48,7 +49,7 @@ def remove_pods(folder: Path) -> None:
     for program in filter(shutil.which, ("iptables", "ip6tables")):
         with suppress(OrchestratorError):  # A kernel may lack IPv6; rules that stay lead to nothing.
             call([f"{program}-restore", "--wait", "--noflush"], undo_rules(call([f"{program}-save"])))
-    layout.MADE_BY_CORRAL.unlink()
+    KUBELET_MARK.unlink()
     with suppress(OSError):  # It may be a disk of its own.
         layout.KUBELET_ROOT.rmdir()
 
@@ -131,6 +132,6 @@ def undo_rules(saved: str) -> str:
 
 if __name__ == "__main__":
     try:
-        remove_pods(Path(sys.argv[1]))
+        remove_pods(Path(KUBELET_MARK.read_text()))
     except (OrchestratorError, OSError) as error:
         sys.exit(str(error))

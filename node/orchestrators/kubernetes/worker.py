@@ -6,6 +6,7 @@ from contextlib import suppress
 from math import inf
 from pathlib import Path
 
+from node.config import KUBELET_MARK
 from node.installation.unit import SYSTEMD
 from node.model import Host
 from node.orchestrators.keeper import OrchestratorError
@@ -45,8 +46,8 @@ class KubeWorker:
             found = checks.check_kubernetes(version, overlay, is_set_up=self.is_set_up)
             self._lacks = "; ".join(f"{each.check}: {each.detail}: {each.try_}" for each in found if not each.ok)
             if not self._lacks and not self.is_set_up:
-                self.remove()  # What a membership has left whose data folder is lost.
-                _write(layout.MADE_BY_CORRAL, b"Corral runs this kubelet, and removes all here when it ends.\n")
+                remove_worker()  # What a membership has left whose data folder is lost.
+                _write(KUBELET_MARK, bytes(self._folder))
                 self._checked.touch()
             self._note("checks", version)
         return self._lacks
@@ -87,12 +88,6 @@ class KubeWorker:
             raise OrchestratorError(failure)
         return "" if self._kubelet.find() else "waits for containerd" if target else "waits for the control plane"
 
-    def remove(self) -> None:
-        """Take all of it off the host."""
-        if layout.MADE_BY_CORRAL.exists():
-            pods.close_ways(layout.SERVICE_NETWORK)
-            call_unconfined([sys.executable, "-P", "-m", "node.orchestrators.kubernetes.removal", str(self._folder)])
-
     def _keep_kubelet(self, setup: files.HostSetup, host: Host, target: str) -> None:
         own, drop_ins = layout.component_folder(self._folder, "kubelet"), sorted(layout.KUBELET_DROP_INS.glob("*.conf"))
         options = (
@@ -125,6 +120,13 @@ class KubeWorker:
 
     def _note(self, work: str, inputs: object) -> None:
         self._done[work] = inputs, time.monotonic()
+
+
+def remove_worker() -> None:
+    """Take all of it off the host, if Corral has made it."""
+    if KUBELET_MARK.exists():
+        pods.close_ways(layout.SERVICE_NETWORK)
+        call_unconfined([sys.executable, "-P", "-m", "node.orchestrators.kubernetes.removal"])
 
 
 def _filter_bridges() -> None:
