@@ -85,7 +85,8 @@ class ModelDocker(DockerSwarm):
         assert self.group is not None
         old = self.group
         nodes = {name: replace(each, is_voter=False) for name, each in old.nodes.items()}
-        nodes[self.node_id] = SwarmNode(id=self.node_id, role="manager", is_voter=True, address=with_port(address))
+        own = nodes.get(self.node_id) or SwarmNode(id=self.node_id, address=with_port(self.advertised))
+        nodes[self.node_id] = replace(own, role="manager", is_voter=True)  # With its old address.
         self.group, self.advertised = Group(old.id, old.mark, nodes), address
         for other in self.world.dockers.values():
             if other.group is old and not other.is_manager:

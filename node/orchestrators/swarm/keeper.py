@@ -39,6 +39,7 @@ NO_MAJORITY = (
     "no manager with a majority answers; running tasks go on. Bring the managers back. If they are lost for good, run "
     "`node swarm recover`; if `node status` shows no leader either, `node recover` comes first"
 )
+ASTRAY = "Swarm keeps this manager's old address, {}, so no other host can become one: give the host that address back"
 UNHEARD = "the managers do not hear this host: open TCP 2377 between the hosts, and see Docker's log"
 
 log = logging.getLogger("corral.swarm")
@@ -223,32 +224,39 @@ class SwarmKeeper:
         note, now = self._note, self._outside.now_ms()
         has_moved = local.address not in ("", host.address)
         if local.is_manager and local.swarm_id:
-            listed = await self._docker.nodes()
-            self._majority_at = now
-            roster = nodes.make_roster(listed, hosts_of(state, host.environment_id), note.epoch, self._promoted)
-            if self._may_change and nodes.is_in_charge(roster, note.node_id):
-                await self._manage(roster)
-            else:
-                self._ailing = {}
-            if has_moved and sum(each.is_voter for each in listed) == 1 and self._may_change:
-                await self._docker.force_new(host.address)
-            return self._status("ready")
+            return await self._as_manager(state, host, note, has_moved)
         if not note.is_manager and local.state == "active" and now - self._confirmed_at < ASK_EVERY_MS:
             return self._status("ready")
         if (answered := await self._ask_managers(state, host, AskStanding(note.epoch, note.node_id or "-"))) is None:
             return self._waiting("waits for a majority of the managers", NO_MAJORITY)
-        node = answered[1].node
+        node, knows_manager = answered[1].node, with_port(answered[0].address) in local.managers
         if node is not None and node.is_ready and not (note.is_manager or has_moved) and local.state == "active":
             self._confirmed_at = now
             return self._status("ready")
         status = self._waiting("waits for the managers", f"{UNHEARD} {local.error}".strip())
         # The managers have a majority without this node, so nothing is lost with it.
-        is_stuck = status.phase == "problem" and (note.is_manager or local.state == "error")
+        is_stuck = status.phase == "problem" and (note.is_manager or local.state == "error" or not knows_manager)
         is_out = bool(note.node_id) or is_stuck if node is None else not node.is_voter and (has_moved or is_stuck)
         if is_out and self._may_change:
             log.info("leaves the swarm to join it again")
             await self._leave()
         return status
+
+    async def _as_manager(self, state: State, host: Host, note: Note, has_moved: bool) -> OrchestratorStatus:
+        listed, hosts = await self._docker.nodes(), hosts_of(state, host.environment_id)
+        self._majority_at = self._outside.now_ms()
+        addresses = [each.address for each in listed if each.is_voter]
+        if has_moved and len(addresses) == 1 and self._may_change:
+            await self._docker.force_new(host.address)
+            return self._status("starting", "tells its new address")
+        is_astray = len(addresses) == 1 and addresses != [with_port(host.address)]
+        roster = nodes.make_roster(listed, hosts, note.epoch, [h.id for h in hosts] if is_astray else self._promoted)
+        if self._may_change and nodes.is_in_charge(roster, note.node_id):
+            await self._manage(roster)
+        else:
+            self._ailing = {}
+        status = self._status("ready")
+        return replace(status, phase="problem", message=ASTRAY.format(addresses[0])) if is_astray else status
 
     async def _manage(self, roster: nodes.Roster) -> None:
         now = self._outside.now_ms()

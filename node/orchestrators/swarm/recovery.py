@@ -29,7 +29,8 @@ def plan_recovery(record: SwarmRecord | None, hosts: Sequence[Host], said: Mappi
             message = f"the managers have their majority, says {host.name}, and replace dead ones by themselves"
             raise RefusedError("Conflict", f"{message}: see `node swarm status`")
         if said[host.id].is_locked:
-            raise RefusedError("Conflict", f"the manager {host.name} is locked: run `docker swarm unlock` there first")
+            try_ = "run `docker swarm unlock` there; if the key is lost, stop its Docker, and recover without it"
+            raise RefusedError("Conflict", f"the manager {host.name} is locked: {try_}")
     silent = tuple(each for each in hosts if each.id not in said and status_of(each).is_control)
     if survivors := [each for each in there if said[each.id].has_data]:
         best = max(survivors, key=lambda each: (said[each.id].epoch, said[each.id].majority_at, -each.id))

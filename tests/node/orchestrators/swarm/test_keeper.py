@@ -123,6 +123,18 @@ async def test_host_that_cannot_be_a_manager_is_not_tried_again_and_again(tmp_pa
     assert (len(world.managers), world.dockers[3].node_id, world.node(3).role) == (1, before, "worker")
 
 
+async def test_only_manager_with_a_new_address_serves_on_and_promotes_nobody(tmp_path: Path) -> None:
+    world = await formed(tmp_path, 1)
+    state = world.replica.state
+    world.replica.restore(replace(state, hosts={1: replace(state.hosts[1], address="192.0.2.99")}))
+    world.dockers[1].address = "192.0.2.99"
+    world.add()
+    world.add()
+    await world.run(100)
+    assert (world.managers, world.dockers[1].advertised) == ([1], "192.0.2.99")
+    assert "old address, 192.0.2.1:2377" in message(world, 1)
+
+
 async def test_managers_spread_over_zones(tmp_path: Path) -> None:
     world = await formed(tmp_path, 5)
     rest = sorted({1, 2, 3, 4, 5} - {*world.managers})
