@@ -254,7 +254,7 @@ def test_a_host_that_has_lost_its_data_folder_is_cleared_when_it_joins_another_e
     cluster.join("h2", "h1", cluster.node("h1", "token", "create", "--env", "Default", "-q").strip())
     eventually(lambda: "coredns" in kube.sh("h2", OF_KUBERNETES), "it runs a pod", timeout=SLOW)
     cluster.kill("h2")
-    kube.sh("h2", "rm -r /var/lib/corral/*")
+    eventually(lambda: kube.sh("h2", "rm -r /var/lib/corral/*") == "", "it is deleted, although containerd writes")
     cluster.node("h1", "host", "rm", "h2", "--force", "--yes", "-q")
     cluster.node("h1", "env", "create", "plain")
     said = cluster.join("h2", "h1", cluster.node("h1", "token", "create", "--env", "plain", "-q").strip())

@@ -100,8 +100,8 @@ def _check_network(overlay_network: str) -> Finding:
     if users := find_users(layout.SERVICE_NETWORK):
         advice = "move that network to other addresses, or use another host"
         # Of a wider one, such as a VPN's 10.0.0.0/8, these addresses may well be unused.
-        level = "warn" if all(each.is_wider for each in users) else "fail"
-        return Finding(check, level, ", ".join(f"{each.network} ({each.what})" for each in users[:5]), advice)
+        detail = ", ".join(f"{each.network} ({each.what})" for each in users[:5])
+        return Finding(check, "warn" if all(each.is_wider for each in users) else "fail", detail, advice)
     return Finding(check, "ok", "free on this host")
 
 

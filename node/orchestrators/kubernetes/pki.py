@@ -29,7 +29,7 @@ class KubeAuthorities(msgspec.Struct, frozen=True):
 
 def make_authorities(now_ms: int) -> str:
     """Return new authorities and a key for service accounts, as one secret text of about 3.5 kB."""
-    certificates, keys = {}, {}
+    certificates, keys = dict[str, str](), dict[str, str]()
     for signer in layout.CA_FILES:
         key = pki.new_key()
         certificate = pki.new_ca(f"kubernetes-{signer}", key, pki.utc(now_ms / 1000))

@@ -51,7 +51,12 @@ def test_a_program_is_started_again_only_when_its_files_change_or_it_has_died(fo
 def test_a_failure_has_the_cause_without_the_time(folder: Path) -> None:
     install(folder / "kept", "print('E0102 03:04:05.6  77 run.go:72] cgroups are missing')")
     program = HostProgram("kept", folder)
-    eventually(lambda: program.keep((), ()) or "ended: cgroups are missing (see" in program.failure, "it tells why")
+
+    def is_told() -> bool:
+        program.keep((), ())
+        return "ended: cgroups are missing (see" in program.failure
+
+    eventually(is_told, "it tells why")
 
 
 def test_the_log_is_bounded(folder: Path) -> None:
