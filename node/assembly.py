@@ -537,7 +537,8 @@ class Node:
         self._repositories = Repositories(
             me, identity.seal_private, lambda: consensus.state, link, folder.path / "restic", adapters.offload
         )
-        self._backups = StateBackups(self.identity, consensus, link, adapters.now_ms, adapters.rng, adapters.offload)
+        outside = (adapters.now_ms, adapters.rng, adapters.offload, self._orchestrator.ask)
+        self._backups = StateBackups(self.identity, consensus, link, *outside)
         self._restored = RestoredHosts(me, consensus, adapters.engine, link, adapters.offload, self.gossip.join)
 
     def _make_catalogs(self, identity: Identity, folder: DataFolder) -> Catalogs:

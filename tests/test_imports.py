@@ -69,6 +69,7 @@ PURE_NODE = (
     "node/orchestrators/kubernetes/components.py",
     "node/orchestrators/kubernetes/control_plan.py",
     "node/orchestrators/kubernetes/layout.py",
+    "node/orchestrators/kubernetes/recovery_plan.py",
     "node/orchestrators/kubernetes/release.py",
     "node/orchestrators/kubernetes/objects.py",
 )

@@ -64,13 +64,16 @@ class BackupHeader(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     recipient: str
     missing: tuple[str, ...] = ()
     """The keys that no host has handed over, in words."""
+    missing_snapshots: tuple[str, ...] = ()
+    """The same for snapshots of etcd."""
 
     @property
     def problem(self) -> str:
-        return f"it is incomplete, without {'; '.join(self.missing)}" if self.missing else ""
+        lacks = "; ".join((*self.missing, *self.missing_snapshots))
+        return f"it is incomplete, without {lacks}" if lacks else ""
 
 
-class BackupContents(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+class BackupContents(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
     """What only the owner of the private key can read."""
 
     state: bytes
@@ -80,6 +83,8 @@ class BackupContents(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_f
     """The newest one; it opens the other keys that all hosts share."""
     keys: dict[str, bytes]
     """Private keys by name, each sealed to the recipient by a host that holds it."""
+    snapshots: dict[str, tuple[str, bytes]] = {}
+    """Of etcd, by the uuid of the control plane: the name, and the file as its host keeps it."""
 
 
 def _render_key(prefix: str, raw: bytes) -> str:

@@ -46,6 +46,7 @@ class OpenedBackup:
     term: int
     gossip_key: bytes = field(repr=False)
     keys: dict[str, bytes] = field(repr=False)
+    etcd: dict[str, tuple[str, bytes]] = field(repr=False, default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,11 +56,16 @@ class RestoredCluster:
     identity: Identity = field(repr=False)
     state: State = field(repr=False)
     snapshot: Snapshot = field(repr=False)
+    etcd: dict[str, tuple[str, bytes]] = field(repr=False)
 
     def write(self, folder: DataFolder) -> None:
         """Fill an unused folder; blocks, and raises StoreFailedError or OSError."""
         LogStore.create(folder.log_file).close()
         write_first_log(folder.log_file, self.snapshot)
+        if self.etcd:
+            from node.orchestrators.kubernetes.snapshots import write_restored
+
+            write_restored(folder.path, self.etcd)
         folder.save(self.identity)
 
 
@@ -81,7 +87,7 @@ def open_backup(data: bytes, private: bytes) -> OpenedBackup:
         raise BackupError(
             f"its state or one of its keys cannot be used; {header.host} has made it with {header.version}"
         )
-    return OpenedBackup(header, state, contents.term, contents.gossip_key, keys)
+    return OpenedBackup(header, state, contents.term, contents.gossip_key, keys, contents.snapshots)
 
 
 def restore_cluster(
@@ -115,7 +121,7 @@ def restore_cluster(
     host = host_of_node(state, identity.node)
     assert host is not None
     state = _applied(state, UpdateHost(id=host.id, name=settings.name), at)
-    return RestoredCluster(identity, state, first_snapshot(state, backup.term))
+    return RestoredCluster(identity, state, first_snapshot(state, backup.term), backup.etcd)
 
 
 def _paused(state: State, at: int) -> State:

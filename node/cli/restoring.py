@@ -130,6 +130,10 @@ def _effects(
     had, has = (sum(row.secret is not None for row in secret_rows(each)) for each in (state, restored.state))
     if backup.header.missing:
         lines.append(f"THE BACKUP LACKS {'; '.join(backup.header.missing)}.  Secrets that are lost: {had - has}.")
+    lines += [f"THE BACKUP LACKS {each}." for each in backup.header.missing_snapshots]
+    for plane in (each for each in state.control_planes.values() if each.uuid in backup.etcd):
+        name = state.environments[plane.environment_id].name
+        lines.append(f"If the control hosts of {name} are lost, `node kubernetes recover` uses the backup's snapshot.")
     if "working" in signs.values():
         lines.append("THE OLD CLUSTER STILL WORKS: no restore is possible while it has a leader.")
     elif "other CA" in signs.values():

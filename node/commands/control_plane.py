@@ -28,6 +28,19 @@ class SetControlHosts(Command, frozen=True, kw_only=True, forbid_unknown_fields=
     hosts: tuple[ControlHost, ...]
 
 
+class RecoverEtcd(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
+    """Name the host that becomes the only control host, and its source."""
+
+    BY = "people"
+    SINCE = 4
+
+    host_id: int
+    epoch: int
+    """The one that the sender has seen."""
+    snapshot: str = ""
+    holder_id: int = 0
+
+
 class KeepSystemServices(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """A host says which services of the system stack it runs, once their files are there."""
 

@@ -5,7 +5,7 @@ the keys of environments seal them to the backup's recipient: the host that make
 """
 
 import logging
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
@@ -70,6 +70,7 @@ class StateBackups:
     now_ms: Callable[[], int]
     rng: Random
     offload: Offload
+    ask_keeper: Callable[[Host, bytes], Awaitable[bytes]]
     wakeup: Wakeup = field(default_factory=Wakeup)
     _making: trio.Lock = field(default_factory=trio.Lock)
     """Each backup holds the state in memory a few times."""
@@ -80,7 +81,7 @@ class StateBackups:
         return Part("state backups", self.run, wakes_on=("cluster",), wake=self.wakeup.set, handlers=handlers)
 
     async def make(self, recipient: str, passphrase: str = "") -> tuple[BackupHeader, bytes]:
-        """Return a backup and its header, which names the keys that it lacks; BackupError if it cannot be encrypted."""
+        """Return a backup and its header, which names what it lacks; BackupError if it cannot be encrypted."""
         async with self._making:
             if passphrase:
                 recipient = (await self.offload(recipient_of_passphrase, passphrase, self.rng)).text
@@ -92,6 +93,7 @@ class StateBackups:
                 async with trio.open_nursery() as nursery:
                     for first in range(KEYS_AT_ONCE):
                         nursery.start_soon(self._gather, wanted[first::KEYS_AT_ONCE], public, keys)
+            snapshots, lacks = await self._snapshots(state)
             header = BackupHeader(
                 cluster=state.cluster.id,
                 created=created,
@@ -101,11 +103,19 @@ class StateBackups:
                 host=me.name,
                 recipient=recipient.strip(),
                 missing=tuple(each.described for each in wanted if each.name not in keys),
+                missing_snapshots=lacks,
             )
             gossip_key = ring_of(me, state.cluster.key_rotation).newest
-            contents = partial(BackupContents, term=term, gossip_key=gossip_key, keys=keys)
+            contents = partial(BackupContents, term=term, gossip_key=gossip_key, keys=keys, snapshots=snapshots)
             data = await self.offload(lambda: encode_backup(header, contents(state=encode_state(state)), self.rng))
         return header, data
+
+    async def _snapshots(self, state: State) -> tuple[dict[str, tuple[str, bytes]], tuple[str, ...]]:
+        if not state.control_planes:
+            return {}, ()
+        from node.orchestrators.kubernetes.snapshots import gather_snapshots
+
+        return await gather_snapshots(state, self.ask_keeper)
 
     async def _gather(self, wanted: Sequence[HeldKey], public: bytes, keys: dict[str, bytes]) -> None:
         silent: set[int] = set()
@@ -166,7 +176,7 @@ class StateBackups:
     async def _make_scheduled(self, state: State, schedule: StateSchedule) -> None:
         try:
             header, data = await self.make(schedule.recipient)
-            name = file_name(header.cluster, header.created, "incomplete" if header.missing else "")
+            name = file_name(header.cluster, header.created, "incomplete" if header.problem else "")
             if schedule.environment_id is None:
                 await self.offload(_store_in_folder, schedule, header.cluster, name, data)
             else:
@@ -201,7 +211,7 @@ async def _store_in_repository(
     restic: Restic, schedule: StateSchedule, header: BackupHeader, name: str, data: bytes
 ) -> None:
     """The file's name is a tag, so that `restic dump --tag corral-state latest` needs no name but `state.backup`."""
-    run, tag = partial(restic.run, timeout=RESTIC_TIMEOUT), "corral-incomplete" if header.missing else "corral-state"
+    run, tag = partial(restic.run, timeout=RESTIC_TIMEOUT), "corral-incomplete" if header.problem else "corral-state"
     await run("backup", "--quiet", "--stdin", "--stdin-filename=state.backup", f"--tag={tag},{name}", stdin=data)
     printed = await run("snapshots", "--json", "--tag=corral-state", "--tag=corral-incomplete")
     ids = {tag: each.id for each in msgspec.json.decode(printed, type=list[_StateSnapshot]) for tag in each.tags}

@@ -23,7 +23,7 @@ from node.commands import ReportOrchestrator
 from node.consensus.driver import Consensus
 from node.error_groups import first_error
 from node.model import MAX_STATUS_MESSAGE, Host, OrchestratorStatus, RefusedError, State, host_of_node
-from node.orchestrators.keeper import Keeper, KeeperOutside, OrchestratorError
+from node.orchestrators.keeper import ABOUT_SNAPSHOTS, Keeper, KeeperOutside, OrchestratorError
 from node.parts import Part
 from node.peers.link import Link, LinkDownError, PeerCaller, RequestFailedError
 from node.ports import Connection, EngineError, Offload, StreamingEngine, Unavailable
@@ -42,7 +42,7 @@ FOLDER = "orchestrator"
 """In the data folder."""
 ASK_TIMEOUT = 60.0
 CONTENTS = b"contents"
-"""The one question that is not for `Keeper.answer`."""
+"""A question that is not for `Keeper.answer`."""
 CONTENTS_TIMEOUT = 20.0
 MAX_CONTENTS = 20
 
@@ -156,6 +156,10 @@ class Orchestrator:
     async def _reply(self, asker: Host, payload: bytes) -> bytes:
         if payload == CONTENTS:
             return msgspec.json.encode((await self._running().contents())[:MAX_CONTENTS])
+        if payload.startswith(ABOUT_SNAPSHOTS):
+            from node.orchestrators.kubernetes.snapshots import answer_from_disk
+
+            return cast(bytes, await self.offload(answer_from_disk, self.folder, payload))
         return await self._running().answer(asker, payload)
 
     def _running(self) -> Keeper:

@@ -36,6 +36,17 @@ class ControlHost(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     release: KubernetesRelease
 
 
+class EtcdRecovery(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
+    """A person's word that one host starts etcd anew, and that all hosts move their data aside."""
+
+    at: int
+    host_id: int
+    snapshot: str = ""
+    """Empty: it goes on from its own data."""
+    holder_id: int = 0
+    """The host that has the snapshot."""
+
+
 class ControlPlane(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """At most one for an environment; it ends with the choice.  The API does not show it."""
 
@@ -46,3 +57,10 @@ class ControlPlane(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """Empty only while there has never been an etcd with data."""
     revision: int = 0
     """Counts the changes of `hosts`."""
+    recovery: EtcdRecovery | None = None
+    """The latest one."""
+
+    @property
+    def epoch(self) -> int:
+        """Grows with each recovery; a time and no count, since a restored state forgets recoveries."""
+        return self.recovery.at if self.recovery else 0

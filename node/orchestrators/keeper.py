@@ -13,6 +13,9 @@ from typing import Protocol
 from node.model import Host, OrchestratorStatus, State
 from node.ports import Connection, Offload, Replica, StreamingEngine
 
+ABOUT_SNAPSHOTS = b"snapshots "
+"""Begins the questions that a host answers without a keeper: see node.orchestrators.kubernetes.snapshots."""
+
 
 class OrchestratorError(Exception):
     """Work on an orchestrator has failed, and is tried again.  The text is for people, and says what to try."""

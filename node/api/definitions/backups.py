@@ -70,7 +70,7 @@ async def _download(call: Call, row: Cluster, data: Input) -> Response:
     if header.missing and not data.get("allowIncomplete"):
         raise ApiError("Conflict", header.problem, field="allowIncomplete")
     await backups.record("", len(file), header.problem)
-    name = file_name(header.cluster, header.created, "manual-incomplete" if header.missing else "manual")
+    name = file_name(header.cluster, header.created, "manual-incomplete" if header.problem else "manual")
     disposition = ("Content-Disposition", f'attachment; filename="{name}"')
     return Response(
         200, file, (("Content-Type", "application/octet-stream"), disposition, ("Cache-Control", "no-store"))

@@ -18,6 +18,7 @@ from node.api.definitions.common import (
 )
 from node.api.definitions.definition import Action, Creation, Deferred, Definition, Input, Relationship, Values, define
 from node.api.definitions.expose_maps import maps_of_environment
+from node.api.definitions.kubernetes_recovery import KUBERNETES_ACTIONS
 from node.api.definitions.links import maps_of
 from node.api.definitions.local_images import LIST_IMAGES
 from node.api.definitions.logs import PROJECT_LOG_ACTION
@@ -262,6 +263,7 @@ PROJECT = Definition(
         PROJECT_LOG_ACTION,
         CLIENT_CONFIG_ACTION,
         *SWARM_ACTIONS,
+        *KUBERNETES_ACTIONS,
     ),
     acl={"admin": "crud", "project": "r", "user": "crud"},
     rows=_rows,

@@ -101,8 +101,10 @@ def create(
         header = read_header(answer.content)
     except (BackupError, ValueError) as error:
         raise CliError("no backup was made", str(error)) from None
-    path = file or Path(file_name(header.cluster, header.created, "manual-incomplete" if header.missing else "manual"))
+    path = file or Path(file_name(header.cluster, header.created, "manual-incomplete" if header.problem else "manual"))
     _write_new(path, answer.content)
+    if header.missing_snapshots:
+        session.note("THE BACKUP CANNOT BRING KUBERNETES BACK: see `node kubernetes status`, and make another one.")
     shown = _shown(path, header, len(answer.content))
     session.printer.one(
         shown, clean(f"wrote {path}, {render_size(shown['bytes'])}: {header.problem or 'it is complete'}")

@@ -3,6 +3,7 @@
 import click
 
 from node.cli.commands.client_configs import kubeconfig
+from node.cli.commands.kubernetes_recovery import recover, snapshots
 from node.cli.commands.kubernetes_upgrade import upgrade
 from node.cli.lazy import CliGroup
 from node.cli.orchestration import status_command
@@ -16,3 +17,5 @@ def command() -> None:
 command.add_command(status_command("kubernetes"))
 command.add_command(kubeconfig)
 command.add_command(upgrade)
+command.add_command(snapshots)
+command.add_command(recover)

@@ -9,17 +9,19 @@ from functools import partial
 from pathlib import Path
 
 import msgspec
+import trio
 from msgspec.structs import replace
 
 from node.commands import KeepSystemServices, SetControlHosts
 from node.model import ControlHost, Host, KubernetesRelease, LaunchConfig, State, control_plane_of
 from node.orchestrators.keeper import KeeperOutside, OrchestratorError
-from node.orchestrators.kubernetes import components, control_plan as plan, layout
+from node.orchestrators.kubernetes import components, control_plan as plan, layout, recovery_plan, snapshots
 from node.orchestrators.kubernetes.components import API_COMPONENTS, ETCD_CONFIG, ETCD_DATA, ETCD_FOLDER
 from node.orchestrators.kubernetes.control_plan import VOTING, ControlPicture, MemberFile
 from node.orchestrators.kubernetes.etcd import FAILURES, Etcd
 from node.orchestrators.kubernetes.finder import ApiFinder
 from node.orchestrators.kubernetes.release import image_of, release_of, wanted_release
+from node.orchestrators.kubernetes.restoring import DATABASE, restore_etcd
 from node.ports import EngineError
 from node.state.tables.system_stacks import system_services
 from node.store.files import write_private
@@ -27,6 +29,8 @@ from node.store.files import write_private
 MEMBER_FILE = "member.json"
 PATIENCE_MS = 60_000
 """After that long an etcd without a leader is a problem."""
+SNAPSHOT_AGAIN_MS = 600_000
+RECOVER = "if that is for good, run `node kubernetes recover` (after `node recover`, if `node status` has no leader)"
 WAY_BACK = "see The control plane in docs/orchestration.md"
 
 log = logging.getLogger("corral.kubernetes")
@@ -45,9 +49,16 @@ class Control:
         self._calm = (-1, 0)
         """The record's revision, and since when this host has led with it."""
         self._leaderless_since: int | None = None
+        self._seen: ControlPicture | None = None
+        self._taking = trio.Lock()
+        self._untaken = (0, "")
+        """When the daily snapshot is tried again, and why it has failed."""
 
     def is_control(self, state: State, host: Host) -> bool:
         """Whether this host has data of etcd that count: a learner's may be incomplete."""
+        plane = control_plane_of(state, host.environment_id)
+        if plane and plane.recovery and [each.step for each in plane.hosts] == ["started"]:
+            return self._has_data()
         return host.id in (each.id for each in api_hosts(state, host.environment_id)) and self._has_data()
 
     async def step(self, state: State, host: Host) -> str:
@@ -58,14 +69,103 @@ class Control:
         file, has_data = await self._outside.offload(partial(self._look, host))
         if has_data and file.plane != picture.plane.uuid:
             raise OrchestratorError(f"{self._folder} has the data of another Kubernetes: {WAY_BACK}")
+        self._seen = picture
+        may_act = self._outside.is_current() and self._outside.replica.stale_since is None
+        may_act = may_act and not state.cluster.is_paused
+        if self._epoch() < picture.plane.epoch:
+            return await self._follow_recovery(state, picture) if may_act else "waits for the cluster's current state"
         role = await self._etcd.role() if has_data else None
-        if self._outside.is_current() and self._outside.replica.stale_since is None and not state.cluster.is_paused:
+        if may_act:
             if role != "leader":
                 self._silent_since, self._calm = {}, (-1, 0)
             elif await self._lead(picture):
                 return self._judge(picture, file, has_data=has_data, has_leader=True)
             await self._keep_own(state, picture, file, has_data=has_data)
         return self._judge(picture, file, has_data=has_data, has_leader=role is not None)
+
+    async def keep_snapshot(self, state: State, host: Host) -> str:
+        """Take the snapshot of the day, on a host that serves; raises OrchestratorError."""
+        picture, now = self._seen, self._outside.now_ms()
+        if picture is None or not picture.serves(host.id) or self._leaderless_since or not self._has_data():
+            return ""
+        names = snapshots.names_in(self._snapshots(picture))
+        if not recovery_plan.is_snapshot_due(names, now, picture.plane.epoch):
+            return ""
+        if now >= self._untaken[0]:
+            try:
+                await self._take_snapshot(picture)
+                return ""
+            except OrchestratorError as error:
+                self._untaken = (now + SNAPSHOT_AGAIN_MS, f"{error}; it is tried again within ten minutes")
+        raise OrchestratorError(self._untaken[1])
+
+    async def answer(self, payload: bytes) -> bytes:
+        """Answer a question of node.orchestrators.kubernetes.recovery_plan."""
+        try:
+            asked = msgspec.json.decode(payload, type=recovery_plan.AskEtcd | recovery_plan.TakeSnapshot)
+        except (msgspec.DecodeError, ValueError):
+            raise OrchestratorError("this host's Kubernetes knows no such question") from None
+        if self._seen is None:
+            raise OrchestratorError("this host is not ready for etcd: see `node kubernetes status`")
+        if isinstance(asked, recovery_plan.TakeSnapshot):
+            return (await self._take_snapshot(self._seen)).encode()
+        status, database = await self._etcd.status(), self._outside.folder / DATABASE
+        is_whole = self._has_data() and database.exists() and not status.is_learner
+        report = recovery_plan.EtcdReport(
+            written=database.stat().st_mtime_ns // 10**6 if is_whole else None,
+            epoch=self._epoch(),
+            index=int(status.index),
+            has_leader=status.leader != "0",
+        )
+        return msgspec.json.encode(report)
+
+    def _snapshots(self, picture: ControlPicture) -> Path:
+        return snapshots.folder_of(self._outside.folder / snapshots.OWN, picture.plane.uuid)
+
+    async def _take_snapshot(self, picture: ControlPicture) -> str:
+        async with self._taking:
+            name = recovery_plan.snapshot_name(self._outside.now_ms(), picture.me)
+            try:
+                if self._epoch() < picture.plane.epoch or await self._etcd.role() is None:
+                    raise OrchestratorError("it does not run, or has no quorum")
+                await snapshots.take_snapshot(self._etcd.client, self._snapshots(picture), name, self._outside.offload)
+            except (*FAILURES, OSError) as error:
+                raise OrchestratorError(f"no snapshot of etcd can be taken: {error}") from None
+            return name
+
+    def _epoch(self) -> int:
+        path = self._outside.folder / layout.EPOCH
+        return int(path.read_text()) if path.exists() else 0
+
+    async def _follow_recovery(self, state: State, picture: ControlPicture) -> str:
+        """The others keep their data in place until the new etcd works: a second attempt may need them."""
+        plane, host = picture.plane, picture.hosts[picture.me]
+        assert plane.recovery is not None
+        if known := system_services(state, host.id):
+            if any(row.state != "removing" for row in known.values()):
+                await self._outside.replica.submit(KeepSystemServices(uuid=plane.uuid, node=host.node))
+            return "ends its part of the old control plane"
+        restored, founder = None, picture.hosts.get(plane.recovery.host_id)
+        if not any(each.step in VOTING for each in plane.hosts):
+            if founder is None or not founder.up:
+                raise OrchestratorError(f"the host that was to restore etcd is away: {RECOVER}")
+            if founder.id != host.id:
+                return f"waits for {founder.name} to restore etcd"
+            if not (restored := self._folder.with_name(f"etcd-restored-{plane.epoch}")).exists():
+                await self._pull(plane.hosts[0].release)
+                await restore_etcd(self._outside, state, host, plane, restored)
+        await self._outside.offload(self._enter_epoch, picture, restored)
+        return "follows the recovery of etcd"
+
+    def _enter_epoch(self, picture: ControlPicture, restored: Path | None) -> None:
+        if self._folder.exists():
+            aside = self._folder.rename(self._folder.with_name(f"etcd-before-{picture.now}"))
+            log.warning("etcd was recovered: this host's old data are in %s", aside)
+        if restored is not None:
+            restored.rename(self._folder)
+            file = MemberFile(picture.plane.uuid, picture.plane.hosts[0].token, has_run=True)
+            self._write(picture.hosts[picture.me], file, {}, is_new=False)
+        write_private(self._outside.folder / layout.EPOCH, b"%d" % picture.plane.epoch)
 
     def _picture(self, state: State, host: Host) -> ControlPicture | None:
         if (plane := control_plane_of(state, host.environment_id)) is None:
@@ -201,10 +301,11 @@ class Control:
         is_leaderless = has_data and not has_leader and entry is not None and entry.step != "gone"
         self._leaderless_since = (self._leaderless_since or picture.now) if is_leaderless else None
         if not has_leader and (problem := plan.find_problem(picture, file, has_data=has_data)):
-            raise OrchestratorError(f"{problem}; {WAY_BACK}")
+            raise OrchestratorError(f"{problem}; {RECOVER}")
         if picture.now - (self._leaderless_since or picture.now) > PATIENCE_MS:
             name = components.service_name("etcd", picture.hosts[picture.me])
-            raise OrchestratorError(f"etcd does not run or has no quorum: see `node service logs kubernetes/{name}`")
+            see = f"see `node service logs kubernetes/{name}`"
+            raise OrchestratorError(f"etcd does not run or has no quorum: {see}; {RECOVER}")
         return "waits for etcd" if is_leaderless else plan.waits_for(picture)
 
 

@@ -28,6 +28,8 @@ class _Header(msgspec.Struct):
 class _Status(msgspec.Struct):
     header: _Header
     leader: str = "0"
+    index: str = msgspec.field(name="raftIndex", default="0")
+    is_learner: bool = msgspec.field(name="isLearner", default=False)
 
 
 class _Listed(msgspec.Struct):
@@ -42,18 +44,22 @@ class _List(msgspec.Struct):
 
 
 class Etcd:
-    """Each call but the first two may raise one of FAILURES."""
+    """Each call but the first three may raise one of FAILURES."""
 
     def __init__(self, folder: Path) -> None:
         self._dialer = TlsDialer(folder, layout.ETCD_CA, layout.ETCD_CLIENT, "localhost", title="etcd")
         self.client = self._client("127.0.0.1", layout.ETCD_PORT)
 
+    async def status(self) -> _Status:
+        """Return an empty one if it does not answer."""
+        try:
+            return await self.client.call("POST", "/v3/maintenance/status", {}, into=_Status, timeout=TIMEOUT)
+        except FAILURES:
+            return _Status(_Header())
+
     async def role(self) -> Literal["leader", "follower"] | None:
         """Return None if it does not answer, or knows no leader."""
-        try:
-            status = await self.client.call("POST", "/v3/maintenance/status", {}, into=_Status, timeout=TIMEOUT)
-        except FAILURES:
-            return None
+        status = await self.status()
         return None if status.leader == "0" else "leader" if status.leader == status.header.member_id else "follower"
 
     async def answers_at(self, address: str) -> bool:

@@ -5,7 +5,7 @@ from contextlib import AbstractAsyncContextManager
 from functools import partial
 from typing import TypeVar
 
-from node.model import MAX_STATUS_MESSAGE, SYSTEM_STACK, Host, OrchestratorStatus, State
+from node.model import MAX_STATUS_MESSAGE, SYSTEM_STACK, Host, OrchestratorStatus, State, control_plane_of
 from node.orchestrators.keeper import Keeper, KeeperOutside, OrchestratorError
 from node.orchestrators.kubernetes.authorities import open_authorities
 from node.orchestrators.kubernetes.care import Care
@@ -37,7 +37,7 @@ class KubernetesKeeper:
         lacks = await self._work(partial(self._worker.find_lacks, version, overlay))
         problems, waits = [lacks], []
         # Once it is set up, no failure of one part keeps the others from their work.
-        parts = (self._keep_files, self._keep_running, self._control.step, self._care.step)
+        parts = (self._keep_files, self._keep_running, self._control.step, self._care.step, self._control.keep_snapshot)
         for part in parts if self._worker.is_set_up else ():
             try:
                 waits.append(await part(state, host))
@@ -61,7 +61,7 @@ class KubernetesKeeper:
             await self._work(remove_worker)
 
     async def answer(self, asker: Host, payload: bytes) -> bytes:
-        raise OrchestratorError("this host's Kubernetes knows no such question")
+        return await self._control.answer(payload)
 
     async def contents(self) -> list[str]:
         return await self._care.contents()
@@ -78,6 +78,9 @@ class KubernetesKeeper:
     async def _keep_running(self, state: State, host: Host) -> str:
         hosts, finder = api_hosts(state, host.environment_id), self._finder
         finder.target = finder.target or await self._work(pods.read_target)
+        plane = control_plane_of(state, host.environment_id)
+        if plane and plane.recovery and finder.target not in (each.address for each in hosts):
+            finder.target = ""  # Members that were given up may serve their old data there.
         await finder.look(sorted((each.address for each in hosts), key=host.address.__ne__))
         image = f"{release_of(state, host.environment_id).image_prefix}/{PAUSE_IMAGE}"
         keep = partial(self._worker.keep_running, host, state.cluster.overlay_network, image, finder.target)

@@ -38,6 +38,9 @@ Component = Literal[
 """`corral` is the daemon itself."""
 Signer = Literal["cluster", "etcd", "front-proxy"]
 
+EPOCH = "epoch"
+"""In the keeper's folder: that of the last recovery of etcd which this host has followed."""
+
 MOUNT = "/etc/kubernetes"
 CA = "ca.crt"
 ETCD_CA = "etcd-ca.crt"

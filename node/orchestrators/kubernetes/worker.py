@@ -98,7 +98,9 @@ class KubeWorker:
         )
         settings = _write(self._kubelet.settings, files.render_kubelet(setup).encode())
         # With another target it starts again: it would sit on its dead connection for 45 s.
-        self._kubelet.keep(options, [settings, target.encode(), *map(_read, (own / layout.OWN, *drop_ins))])
+        # And after a recovery, since what it has cached may be newer than etcd.
+        inputs = (own / layout.OWN, self._folder / layout.EPOCH, *drop_ins)
+        self._kubelet.keep(options, [settings, target.encode(), *map(_read, inputs)])
 
     def _setup(self, host: Host, pause_image: str) -> files.HostSetup:
         bounds = Path("/proc/1/status").read_text().partition("CapBnd:")[2].split()[0]

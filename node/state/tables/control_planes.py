@@ -2,11 +2,13 @@
 
 from msgspec.structs import replace
 
-from node.commands import AddControlPlane, SetControlHosts
-from node.model import ControlPlane, Done, RefusedError, control_plane_of
+from node.commands import AddControlPlane, RecoverEtcd, SetControlHosts
+from node.model import ControlPlane, Done, EtcdRecovery, Host, RefusedError, control_plane_of
 from node.state.handlers import handles
 from node.state.secrets import check_secret
 from node.state.tables.environments import live_environment
+from node.state.tables.hosts import live_host
+from node.state.tables.system_stacks import end_system_services
 from node.state.txn import Txn
 
 MAX_CONTROL_HOSTS = 32
@@ -33,3 +35,24 @@ def set_control_hosts(txn: Txn, command: SetControlHosts) -> Done:
         raise RefusedError("MaxLimitExceeded", f"a control plane has 1 to {MAX_CONTROL_HOSTS} hosts", "hosts")
     txn.put(replace(row, hosts=command.hosts, revision=row.revision + 1))
     return Done("control_plane", row.id)
+
+
+@handles(RecoverEtcd)
+def recover_etcd(txn: Txn, command: RecoverEtcd) -> Done:
+    """All system services end, so that a member that returns does not run its old etcd for long."""
+    host = live_host(txn, command.host_id)
+    row = control_plane_of(txn.view(), host.environment_id)
+    if row is None or not row.hosts or row.epoch != command.epoch:
+        raise RefusedError("Conflict", "the control plane has changed meanwhile: see `node kubernetes status`")
+    if txn.cluster.is_paused:
+        raise RefusedError("Conflict", "the cluster is paused after a restore: run `node backup resume` first")
+    at = max(txn.at, row.epoch + 1)
+    like = max(row.hosts, key=lambda each: (each.step != "gone", each.host_id == host.id))
+    founder = replace(like, host_id=host.id, token=f"{at:012x}", step="started", since=at)
+    recovery = EtcdRecovery(at=at, host_id=host.id, snapshot=command.snapshot, holder_id=command.holder_id)
+    txn.put(replace(row, hosts=(founder,), revision=row.revision + 1, recovery=recovery))
+    for each in [each for each in txn.table(Host).values() if each.environment_id == host.environment_id]:
+        end_system_services(txn, each.id)
+        if each.orchestrator is not None and each.removed is None:  # Whoever waits must not see the old `ready`.
+            txn.put(replace(each, orchestrator=replace(each.orchestrator, phase="starting", serves_api=False)))
+    return Done("environment", host.environment_id)

@@ -16,7 +16,7 @@ from node.state.rules.configs import check_launch, check_name
 from node.state.txn import Txn
 
 MAX_OF_HOST = 8
-_ENDING = (c.UpdateEnvironment, c.RemoveEnvironment, c.RemoveHost)
+_ENDING = (c.UpdateEnvironment, c.RemoveEnvironment, c.RemoveHost, c.RecoverEtcd)
 """What people may ask for although it ends system services."""
 
 

@@ -32,6 +32,10 @@ DIFFERENCES = (
         "a setting with a default may be left out; the secret is a password; GitHub's site access starts restricted",
     ),
     (r"type userPreference", "where Rancher 1.0's UI keeps its settings; the captured documents lack it"),
+    (
+        r"type etcdRecovery|project actions extra (planetcdrecovery|recoveretcd)",
+        "Rancher 1.0's etcd had no quorum",
+    ),
     (r"type swarmRecovery|project actions extra (planswarmrecovery|recoverswarm)", "Rancher 1.0's Swarm had no quorum"),
     (r"type changeMemberInput|project actions extra changemember", "changes one member; setmembers replaces them all"),
     (r"\w+ field missing (data|removeTime)", "internals of Rancher's database"),

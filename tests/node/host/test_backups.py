@@ -16,7 +16,8 @@ from node.commands import MarkHostDown, RecordBackup, SealCaKey, SetSetting
 from node.host.backups import StateBackups
 from node.host.local_identity import LocalIdentity
 from node.joining.admission import seal_ca_key
-from node.model import Restore
+from node.model import DEFAULT_ENVIRONMENT_ID, ControlPlane, Host, Restore
+from node.orchestrators.keeper import OrchestratorError
 from node.peers.link import LinkDownError, PeerCaller
 from node.plan.host.backups import state_backup_alarms
 from node.sealing import seal_text
@@ -33,6 +34,7 @@ from tests.node.backups.test_file import PRIVATE, PUBLIC, RECIPIENT
 from tests.node.host.host_parts import make_identity
 from tests.node.host.test_join_secrets import make_state, private_of
 from tests.node.peers.certificates import authority
+from tests.node.state.tables.test_system_stacks import MEMBER
 
 HOUR = 3600
 
@@ -51,7 +53,10 @@ class BackingUp:
     def _host(self, number: int) -> StateBackups:
         identity = replace(make_identity(), node=node_id(number), name=f"h{number}", seal_private=private_of(number))
         local = LocalIdentity(DataFolder(Path()), identity)
-        return StateBackups(local, self.replica, self, self.now_ms, Random(number), run_here)
+        return StateBackups(local, self.replica, self, self.now_ms, Random(number), run_here, self.ask_keeper)
+
+    async def ask_keeper(self, host: Host, payload: bytes) -> bytes:
+        raise OrchestratorError("it is gone")
 
     def now_ms(self) -> int:
         self.replica.now = START + round(trio.current_time() * 1000)
@@ -175,3 +180,15 @@ def test_list_of_backups_is_bounded_and_downloads_do_not_push_out_the_others() -
     for place in ["/" + "x" * 1000] * 30 + [""] * 30:
         state = done(state, RecordBackup(node=node_id(1), place=place))
     assert [len(each.place) for each in state.cluster.backups] == [500] * 20 + [0] * 20
+
+
+async def test_backup_without_a_snapshot_of_etcd_is_made_and_says_so(tmp_path: Path, autojump_clock: MockClock) -> None:
+    hosts = BackingUp()
+    plane = ControlPlane(id=1, uuid="p", created=0, environment_id=DEFAULT_ENVIRONMENT_ID, hosts=(MEMBER,))
+    hosts.replica = FakeReplica(replace(hosts.replica.state, control_planes={1: plane}))
+    hosts.each[1].replica = hosts.replica
+    hosts.schedule(tmp_path)
+    async with hosts.running(1):
+        await trio.sleep(120)
+    assert [name[-1] for name in hours_in(tmp_path)] == ["?"]
+    assert "without the objects of Kubernetes" in hosts.alarms

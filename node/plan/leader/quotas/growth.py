@@ -421,7 +421,7 @@ ESTIMATES: dict[type[Any], Estimate] = {
     c.ShareEnvironmentKey: _reserved(_key_copies),
     c.ResealSecrets: _reserved(_resealed),
     c.AddControlPlane: _reserved(_new("control_planes")),
-    **dict.fromkeys((c.SetControlHosts, c.KeepSystemServices), _reserved(_whole)),
+    **dict.fromkeys((c.SetControlHosts, c.RecoverEtcd, c.KeepSystemServices), _reserved(_whole)),
     c.AddDomainIssuer: _reserved(_new("domain_issuers")),
     c.StoreDomainCertificate: _reserved(_new("domain_certificates")),
     **dict.fromkeys((c.ClaimDomainOrder, c.ReportDomainProblem, c.RenewDomainCertificate), _reserved(_domain_step)),

@@ -743,6 +743,17 @@ export interface EnvironmentUpgrade extends Resource {
   readonly rancherCompose: string;
 }
 
+export interface EtcdRecovery extends Resource {
+  readonly hostId: string | null;
+  readonly hostName: string | null;
+  readonly refusal: string | null;
+  readonly silent: readonly string[];
+  readonly snapshot: string | null;
+  readonly snapshots: readonly unknown[];
+  readonly written: string | null;
+  readonly writtenTS: number | null;
+}
+
 export interface ExternalEvent extends Resource {
   readonly accountId: string | null;
   readonly created: string | null;

@@ -1,0 +1,104 @@
+"""The actions of a project that plan and start the recovery of its etcd."""
+
+from contextlib import suppress
+from typing import TYPE_CHECKING
+
+import msgspec
+import trio
+
+from node.api.calls.call import Call
+from node.api.calls.ids import format_id
+from node.api.definitions.definition import Action, Deferred, Definition, Input, Values, define
+from node.commands import RecoverEtcd
+from node.model import ControlPlane, Environment, Host, RefusedError, control_plane_of
+from node.orchestrators.keeper import OrchestratorError
+
+if TYPE_CHECKING:
+    from node.orchestrators.kubernetes.recovery_plan import EtcdRecoveryPlan
+
+ASK_TIMEOUT = 15.0
+_STATES = frozenset({"active"})
+
+
+def _plane_of(call: Call, row: Environment) -> ControlPlane:
+    if (plane := control_plane_of(call.state, row.id)) is None or not plane.hosts or plane.secret is None:
+        raise RefusedError("Conflict", "there is no etcd to recover, or no key for it: see `node kubernetes status`")
+    return plane
+
+
+async def _plan(call: Call, row: Environment, data: Input) -> "EtcdRecoveryPlan":
+    # Imported late: most clusters have no Kubernetes.
+    from node.orchestrators.kubernetes.recovery_plan import AskEtcd, EtcdReport, plan_etcd_recovery
+    from node.orchestrators.kubernetes.snapshots import list_snapshots
+
+    plane, said, held = _plane_of(call, row), dict[int, EtcdReport](), dict[str, Host]()
+    hosts = [each for each in call.state.hosts.values() if each.removed is None]
+
+    async def ask(host: Host) -> None:
+        if (orchestrator := call.node.orchestrator) is not None:
+            held.update(dict.fromkeys(await list_snapshots(orchestrator.ask, host, plane.uuid), host))
+            with suppress(OrchestratorError, msgspec.DecodeError):
+                if host.environment_id == row.id:
+                    answer = await orchestrator.ask(host, msgspec.json.encode(AskEtcd()))
+                    said[host.id] = msgspec.json.decode(answer, type=EtcdReport)
+
+    with trio.move_on_after(ASK_TIMEOUT):
+        async with trio.open_nursery() as nursery:
+            for host in (each for each in hosts if each.up):
+                nursery.start_soon(ask, host)
+    own = [each for each in hosts if each.environment_id == row.id]
+    return plan_etcd_recovery(plane, own, said, held, data.get("snapshot") or "")
+
+
+def _recover(call: Call, row: Environment, data: Input) -> Deferred:
+    async def as_planned(access: object) -> RecoverEtcd:
+        plane, plan = _plane_of(call, row), await _plan(call, row, data)
+        if plan.founder is None:
+            raise RefusedError("Conflict", plan.refusal)
+        if (format_id("host", plan.founder.id), plan.snapshot) != (data.get("hostId"), data.get("snapshot") or ""):
+            raise RefusedError("Conflict", "the plan is another: look at it again, with `node kubernetes recover`")
+        holder = plan.snapshots.get(plan.snapshot, plan.founder)
+        return RecoverEtcd(host_id=plan.founder.id, epoch=plane.epoch, snapshot=plan.snapshot, holder_id=holder.id)
+
+    return as_planned
+
+
+def _values(call: Call, plan: "EtcdRecoveryPlan") -> Values:
+    from node.orchestrators.kubernetes.recovery_plan import taken_at
+
+    return {
+        "hostId": plan.founder and format_id("host", plan.founder.id),
+        "hostName": plan.founder and plan.founder.name,
+        "refusal": plan.refusal or None,
+        "silent": [each.name for each in plan.silent],
+        "snapshot": plan.snapshot or None,
+        "snapshots": [{"id": n, "createdTS": taken_at(n), "hostName": at.name} for n, at in plan.snapshots.items()],
+        "written": plan.written,
+    }
+
+
+def _has_kubernetes(call: Call, row: Environment) -> bool:
+    return row.orchestration == "kubernetes"
+
+
+_TYPE = "etcdRecovery"
+KUBERNETES_ACTIONS = (
+    Action("planetcdrecovery", _STATES, input=_TYPE, output=_TYPE, answer=_plan, status=200, when=_has_kubernetes),
+    Action("recoveretcd", _STATES, input=_TYPE, output="project", command=_recover, when=_has_kubernetes),
+)
+ETCD_RECOVERY = Definition(
+    id=_TYPE,
+    plural="etcdRecoveries",
+    fields={
+        "hostId": define("string", "cN", max_length=32, description="the host that becomes the only control host"),
+        "hostName": define("string", "N"),
+        "refusal": define("string", "N", description="why there can be no such recovery"),
+        "silent": define("array[string]", description="control hosts that do not answer"),
+        "snapshot": define("string", "cN", max_length=64, description="null: the host goes on from its own data"),
+        "snapshots": define("array[json]", description="all that the hosts have: `id`, `createdTS`, `hostName`"),
+        "written": define("date", "N", description="of the snapshot or the data: later changes are lost"),
+    },
+    acl={"admin": "c", "project": "c", "user": "c"},
+    values=_values,
+    is_fleeting=True,
+)
