@@ -46,7 +46,7 @@ async def _plan(call: Call, row: Environment, data: Input) -> "EtcdRecoveryPlan"
         async with trio.open_nursery() as nursery:
             for host in (each for each in hosts if each.up):
                 nursery.start_soon(ask, host)
-    own = [each for each in hosts if each.environment_id == row.id]
+    own = [each for each in hosts if each.environment_id == row.id and each.address]  # Without one it was given up.
     return plan_etcd_recovery(plane, own, said, held, data.get("snapshot") or "")
 
 
