@@ -33,6 +33,7 @@ from node.state.traffic.domains import format_domain
 from node.state.units import launches_of, part_named
 
 UNSAID = {
+    "is_system": "the mark of a system service",
     "publish_all_ports": "publishAllPorts",
     "registry_credential_id": "registryCredentialId",
     "requested_host_id": "requestedHostId",

@@ -31,7 +31,8 @@ from tests.node.api.world import OWN, World
 Path = tuple[str, ...]
 Sizes = Mapping[Path, int]
 
-TYPES = [each.id for each in DEFINITIONS if each.create is not None]
+TYPES = [each.id for each in DEFINITIONS if each.create is not None and each.fetch is None]
+"""What is fetched from Swarm has no row."""
 PARTS = 16
 FEW = 64
 """A field that takes no more entries than these is filled only by itself: all pairs would take ten minutes."""
