@@ -33,6 +33,10 @@ DIFFERENCES = (
     ),
     (r"type alert(Receiver|Silence)|\w+ links extra alert(Receivers|Silences)", "Rancher 1.0 told nobody of problems"),
     (r"type userPreference", "where Rancher 1.0's UI keeps its settings; the captured documents lack it"),
+    (
+        r"type etcdRecovery|project actions extra (planetcdrecovery|recoveretcd)",
+        "Rancher 1.0's etcd had no quorum",
+    ),
     (r"type swarmRecovery|project actions extra (planswarmrecovery|recoverswarm)", "Rancher 1.0's Swarm had no quorum"),
     (r"type problem|\w+ links extra problems", "all that is wrong now, as one list"),
     (r"type changeMemberInput|project actions extra changemember", "changes one member; setmembers replaces them all"),

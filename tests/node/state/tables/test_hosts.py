@@ -102,6 +102,10 @@ def test_labels_follow_from_what_a_host_is_and_go_with_it() -> None:
     assert only_host(done(state, ReportHost(node=node_id(1), facts=HostFacts())), 1).all_labels == {"zone": "a"}
 
 
+def test_host_cannot_give_up_its_address() -> None:
+    assert refusal(grown(1), ReportHost(node=node_id(1), address="")).field == "address"
+
+
 def test_report_of_a_stranger_is_refused() -> None:
     assert refusal(grown(1), ReportHost(node=node_id(9), address="192.0.2.7")).code == "Not Found"
 
