@@ -44,7 +44,7 @@ def test_problem_is_shown_for_as_long_as_it_lasts(page: Page, three: LightCluste
         expect(well(page)).to_have_count(0)
         expect(listed(page)).not_to_contain_text(re.compile(r"`|\bnode [a-z]"))
         # That there is no leader has a line of its own.
-        expect(strip).to_contain_text("does not answer" if "no-leader" in scene.kinds else scene.words)
+        expect(strip.get_by_title("does not answer" if "no-leader" in scene.kinds else scene.words)).to_be_visible()
         if scene.name == "host":
             expect(listed(page).get_by_role("group")).to_contain_text("shop/web has 2 of 3")
             expect(strip.get_by_role("link")).to_have_text("1 problem")

@@ -6,7 +6,7 @@ import { place } from "../router.ts";
 import { count, speak } from "../words/index.ts";
 import { Icon } from "./icon.tsx";
 import { Message, plainMessage } from "./message.tsx";
-import { byCause, problems } from "./problem-feed.ts";
+import { byCause, headlineOf, problems } from "./problem-feed.ts";
 
 export const problemWords = speak(
   { title: "Problems", critical: "Critical", warning: "Warning", count: (n: number) => count(n, "problem") },
@@ -36,7 +36,7 @@ export function ProblemStrip() {
       <p>
         <Severity of={[worst, ...effects]} />
         <span class="clip" title={plainMessage(worst.what)}>
-          <Message text={worst.what} />
+          <Message text={headlineOf(worst)[0]} />
         </span>
         <a class="nowrap" href={overview}>
           {problemWords.count(groups.length)}

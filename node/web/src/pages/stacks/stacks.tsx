@@ -256,7 +256,7 @@ function StackCard({ stack, origin, isFolded, isChosen, onChoose, onAsk }: CardP
         <h2>
           <a href={inEnvironment(`apps/stacks/${stack.id}`)}>{name}</a>
         </h2>
-        <State row={stack} says={!isShown || !services.some((each) => each.transitioningMessage)} />
+        <State row={stack} says />
         <UpgradeAvailable stack={stack} origin={origin} />
         {!isShown && (
           <span>
