@@ -3,6 +3,7 @@
 import re
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 import pytest
 from playwright.sync_api import Locator, Page, expect
@@ -93,7 +94,7 @@ def test_stack_in_trouble_comes_first_with_figures_and_its_whole_reason(page: Pa
 
 def test_service_shows_configuration_and_usage_and_values_only_when_asked(page: Page, cluster: LightCluster) -> None:
     shop = Shop(cluster)
-    given = {"environment": {"PASSWORD": "hunter2"}, "dataVolumes": ["/srv:/data:ro"], "memory": 2**28}
+    given: dict[str, Any] = {"environment": {"PASSWORD": "hunter2"}, "dataVolumes": ["/srv:/data:ro"], "memory": 2**28}
     page.goto(shop.page_of(shop.add_service("web", cpuQuota=50_000, **given), "configuration"))
     shown = page.get_by_role("tabpanel")
     expect(shown).to_contain_text(re.compile(r"PASSWORD.*/data/srv \(read-only\).*256 MiBCPU limit0\.5"))
