@@ -39,6 +39,7 @@ from node.host.catalogs.part import Catalogs
 from node.host.catalogs.store import ArchiveStore
 from node.host.certificate_renewal import CertificateRenewal
 from node.host.claims import Claims
+from node.host.cluster_doctor import ClusterDoctor
 from node.host.cluster_secrets import ClusterSecrets
 from node.host.confirmations import Confirmations
 from node.host.container_path import ContainerPath
@@ -180,7 +181,7 @@ class Node:
             DomainCertifier(me, identity.seal_private, consensus, adapters.internet, adapters.now_ms, rng).part,
             self.claims.part,
             self._recoverer.part,
-            self._doctor.part,
+            *(each.part for each in (self._doctor, self._cluster_doctor)),
             *(each.part for each in (self._usages, self._history, self._counters)),
             self._reporter.part,
             *self._list_volume_parts(identity),
@@ -524,13 +525,14 @@ class Node:
             path=self._make_container_path(),
             describe_firewall=self._describe_firewall,
         )
+        self._cluster_doctor = ClusterDoctor(self._doctor, lambda: self.operations.own_findings())
         remove_overlay = [self._overlay_loop.remove] if self._overlay_loop else []
         removals = [each.remove_all for each in (self._orchestrator, self._agent, self._balancers)]
         self.operations = NodeOperations(
             self.identity,
             consensus,
             self.audit_writer,
-            examine=self._doctor.examine,
+            examine=self._cluster_doctor.examine,
             api_certificate=self._api_certificate.shown,
             copies=lambda: self.claims.findings,
             recoverer=self._recoverer,

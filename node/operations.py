@@ -48,7 +48,7 @@ class NodeOperations:
     identity: LocalIdentity
     consensus: Consensus
     audit_writer: AuditWriter
-    examine: Callable[[], Awaitable[Sequence[Finding]]]
+    examine: Callable[[Host | None], Awaitable[Sequence[Mapping[str, Any]]]]
     api_certificate: Shown
     copies: Callable[[], Sequence[Finding]]
     """Returns findings on copies of this host."""
@@ -64,12 +64,19 @@ class NodeOperations:
     has_left: bool = False
     """Whether leaving can no longer be undone."""
 
-    async def doctor(self) -> Sequence[Mapping[str, Any]]:
-        """Return the findings about this host and its paths to others."""
-        findings = [*await self.examine(), *self._examine_api(), *self.copies()]
-        return [
-            {"check": each.check, "level": each.level, "detail": each.detail, "try": each.try_} for each in findings
-        ]
+    async def doctor(self, host_id: int | None) -> Sequence[Mapping[str, Any]]:
+        """Return the findings about one host and its paths to others, or about all."""
+        return await self.examine(self._host(host_id))
+
+    def own_findings(self) -> tuple[Finding, ...]:
+        """Return the findings on this node's API, and on copies of it."""
+        return *self._examine_api(), *self.copies()
+
+    def _host(self, host_id: int | None) -> Host | None:
+        host = None if host_id is None else self.consensus.state.hosts.get(host_id)
+        if host_id is not None and (host is None or host.state == "removed"):
+            raise ApiError("Not Found", "there is no such host")
+        return host
 
     def _examine_api(self) -> tuple[Finding, ...]:
         """Return findings on the API's certificate and on plain HTTP."""
@@ -83,10 +90,7 @@ class NodeOperations:
 
     async def transfer(self, host_id: int | None) -> None:
         """Transfer leadership to a host, or to the most up-to-date voter."""
-        consensus = self.consensus
-        host = None if host_id is None else consensus.state.hosts.get(host_id)
-        if host_id is not None and (host is None or host.state == "removed"):
-            raise ApiError("Not Found", "there is no such host")
+        consensus, host = self.consensus, self._host(host_id)
         try:
             await consensus.transfer_leadership(None if host is None else host.node)
         except RefusedError as refused:

@@ -94,6 +94,8 @@ class Kind(IntEnum):
     """Ask a host whom it has told that there is no leader: node.host.outage_alerts."""
     USAGE_HISTORY = 84
     """Ask a host for an hour or a day of usage: node.host.usage_history."""
+    EXAMINE = 86
+    """Ask a host to examine itself, or its paths to others: node.host.cluster_doctor."""
 
 
 SINCE: Mapping[Kind, int] = {
@@ -117,6 +119,7 @@ SINCE: Mapping[Kind, int] = {
     Kind.SEEN_FROM: 4,
     Kind.ORCHESTRATOR: 4,
     Kind.OUTAGE_ALERTS: 4,
+    Kind.EXAMINE: 4,
 }
 """The feature level that a new kind needs; all hosts know the others."""
 OPEN_TO_STRANGERS = frozenset({Kind.PREFLIGHT, Kind.JOIN, Kind.READMIT, Kind.SEEN_FROM})

@@ -29,7 +29,7 @@ ENTRIES = {
     "status": _entry("status", "Show this node, its cluster and the cluster's members."),
     "cluster": _entry("clusters", "Show leader and voters, transfer leadership, choose voters, rotate keys."),
     "problems": _entry("problems", "List all that is wrong now, the worst first."),
-    "doctor": _entry("doctor", "Check this node and its connections to the other hosts."),
+    "doctor": _entry("doctor", "Check all hosts and the connections between them."),
     "alert": _entry("alerts", "Send problems to webhooks and mailboxes, and silence them."),
     "token": _entry("tokens", "Create, list and rotate join tokens."),
     "env": _entry("envs", "List, create, choose and remove environments, and manage their members."),

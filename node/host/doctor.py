@@ -4,9 +4,10 @@ Each member is asked over the peer link to answer probes and to probe back.  The
 gossip, and the path of containers (node.host.container_path).  Changes nothing that lasts.
 """
 
+import hashlib
 import secrets
-from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import dataclass
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
 
 import msgspec
 import trio
@@ -31,6 +32,7 @@ from node.model import Host, host_of_node
 from node.parts import Part
 from node.peers.link import LinkDownError, PeerCaller, RequestFailedError
 from node.plan.engine_health import explain_engine, hosts_without_engine
+from node.plan.examination import TUNNEL
 from node.plan.host import firewall_advice
 from node.plan.host.firewall_advice import advise_ports
 from node.plan.host.problems import host_problems, orchestrator_problem
@@ -48,6 +50,7 @@ PAIR_TIMEOUT = 18.0
 PAIRS_AT_ONCE = 4
 NONCE_BYTES = 16
 STALE_HANDSHAKE = 300.0
+LINK = "peer link"
 
 
 class ProbeRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -62,6 +65,15 @@ class ProbeReply(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     findings: Findings
     clock: float
+
+
+class Ways(msgspec.Struct, frozen=True):
+    """The findings on the way to another host, and on the way back."""
+
+    there: tuple[Finding, ...] = ()
+    back: tuple[Finding, ...] = ()
+    down: Finding | None = None
+    """Why the other host could not be asked to take part."""
 
 
 _requests = msgspec.msgpack.Decoder(ProbeRequest)
@@ -89,30 +101,31 @@ class Doctor:
     path: ContainerPath | None = None
     """None without an overlay."""
     describe_firewall: Callable[[], Awaitable[tuple[Finding, ...]]] = no_firewall
+    _limit: trio.CapacityLimiter = field(default_factory=lambda: trio.CapacityLimiter(PAIRS_AT_ONCE))
+    _nonce: tuple[float, bytes] | None = None
 
     @property
     def part(self) -> Part:
         return Part("doctor", handlers={Kind.PROBE: self.answer_probe, Kind.PROBE_BRIDGE: self.answer_bridge_probe})
 
-    async def examine(self) -> tuple[Finding, ...]:
-        """Return all findings, first those about this host."""
-        firewall = await self.describe_firewall()
-        findings = [*await self._examine_self(), *firewall]
+    def others(self) -> list[Host]:
         me = self.identity().node
-        others = [h for h in self.consensus.state.hosts.values() if h.state != "removed" and h.node != me]
-        found: dict[NodeId, tuple[Finding, ...]] = {}
-        limit = trio.CapacityLimiter(PAIRS_AT_ONCE)
+        return [each for each in self.consensus.state.hosts.values() if each.state != "removed" and each.node != me]
+
+    async def examine_pairs(self, hosts: Iterable[Host], seconds: float) -> dict[NodeId, Ways]:
+        """Return the findings on the paths to those of the hosts for which the time is enough."""
+        firewall = await self.describe_firewall()
+        found: dict[NodeId, Ways] = {}
 
         async def one(host: Host) -> None:
-            async with limit:
+            async with self._limit:
                 found[host.node] = await self._examine_pair(host, firewall)
 
-        async with trio.open_nursery() as nursery:
-            for host in others:
-                nursery.start_soon(one, host)
-        for host in others:
-            findings += found[host.node]
-        return tuple(findings)
+        with trio.move_on_after(seconds):
+            async with trio.open_nursery() as nursery:
+                for host in hosts:
+                    nursery.start_soon(one, host)
+        return found
 
     async def answer_probe(self, caller: PeerCaller, payload: bytes) -> bytes:
         """Handler of Kind.PROBE."""
@@ -157,7 +170,8 @@ class Doctor:
             return [*found, warning]
         return [await self.path.ask_names()] if all(each.ok for each in found) else found
 
-    async def _examine_self(self) -> list[Finding]:
+    async def examine_self(self) -> list[Finding]:
+        """Return the findings about this host, and what it knows about the troubles of others."""
         docker, version = await ask_docker(self.engine.version)
         certificate = check_certificate(certificate_from_pem(self.identity().certificate_pem.encode()), self.now())
         findings = [docker, self._examine_consensus(), certificate, *self._examine_others()]
@@ -177,7 +191,7 @@ class Doctor:
         findings += [Finding("daemon", "fail", alarm, "see the daemon's log") for alarm in self.part_alarms()]
         if self.overlay_loop is not None:
             findings += await self._examine_overlay(self.overlay_loop)
-        return findings
+        return [*findings, *await self.describe_firewall()]
 
     def _examine_others(self) -> list[Finding]:
         """Return a finding for each host that reports a problem."""
@@ -224,18 +238,21 @@ class Doctor:
                 age = "none yet" if peer.handshake_age is None else f"{peer.handshake_age:.0f} s ago"
                 findings.append(
                     Finding(
-                        f"tunnel to {name}",
+                        TUNNEL + name,
                         "warn" if peer.handshake_age is None else "fail",
                         f"latest WireGuard handshake: {age}",
                         f"open UDP {self.identity().overlay_port} between both hosts",
                     )
                 )
             else:
-                findings.append(Finding(f"tunnel to {name}", "ok", f"handshake {peer.handshake_age:.0f} s ago"))
+                findings.append(Finding(TUNNEL + name, "ok", f"handshake {peer.handshake_age:.0f} s ago"))
         return findings
 
-    async def _examine_pair(self, host: Host, firewall: tuple[Finding, ...]) -> tuple[Finding, ...]:
-        nonce = secrets.token_bytes(NONCE_BYTES)
+    async def _examine_pair(self, host: Host, firewall: tuple[Finding, ...]) -> Ways:
+        # A pair keeps its nonce for a while, since a host answers probes for only so many keys at a time.
+        if self._nonce is None or trio.current_time() > self._nonce[0]:
+            self._nonce = trio.current_time() + PROBE_SECONDS, secrets.token_bytes(NONCE_BYTES)
+        nonce = hashlib.sha256(self._nonce[1] + host.node.encode()).digest()[:NONCE_BYTES]
         key = self._key(nonce)
         self.probes.expect(key, PROBE_SECONDS)
         request = msgspec.msgpack.encode(ProbeRequest(nonce, self.now()))
@@ -244,15 +261,15 @@ class Doctor:
         except (LinkDownError, RequestFailedError, ProtocolError, msgspec.MsgspecError) as error:
             advice = f"is its daemon running, and TCP {host.peer_port} open between both?"
             mine = await probe_pair(self.identity().name, self._target(host), key)
-            down = Finding(f"peer link to {host.name}", "fail", describe_error(error)[:1000], advice)
-            return (down, *_named(host, mine.findings))
+            return Ways(mine.findings, down=Finding(LINK, "fail", describe_error(error)[:1000], advice))
         skew = abs(reply.clock - self.now())
         mine = await probe_pair(self.identity().name, self._target(host), key)
         clock = Finding("clock", "ok" if skew < 5 else "warn", f"{skew:.1f} s apart", "run a time service on both")
         ports = [each for each in reply.findings if each.check != firewall_advice.CHECK]
         there = advise_ports((*mine.findings, *await self._examine_orchestrator(host)), reply.findings, host.name)
         back = advise_ports(ports, firewall, self.identity().name)
-        return _named(host, (*merge_ways(there, back), *await self._examine_path(host), clock))
+        path = await self._examine_path(host)
+        return Ways((*there, *path.there, clock), (*back, *path.back))
 
     async def _examine_orchestrator(self, host: Host) -> list[Finding]:
         if (me := self._me_as_neighbour(host)) is None:
@@ -260,26 +277,28 @@ class Doctor:
         environment = self.consensus.state.environments[me.environment_id]
         return await probe_orchestrator(me.name, host, environment.orchestration)
 
-    async def _examine_path(self, host: Host) -> tuple[Finding, ...]:
+    async def _examine_path(self, host: Host) -> Ways:
         """Have a host send to this one's bridge, and then send to its.  A failure gets the advice of both hosts."""
         me = self._me_as_neighbour(host)
         if self.path is None or me is None or await self.path.prepare(me) is not None:
-            return ()
+            return Ways()
         try:
             reply = _replies.decode(
                 await self.transport.request(host.node, Kind.PROBE_BRIDGE, b"", timeout=PAIR_TIMEOUT)
             )
         except (LinkDownError, RequestFailedError, ProtocolError, msgspec.MsgspecError) as error:
-            return (Finding(container_path.CHECK, "warn", f"their path is not tried: {describe_error(error)}"[:1000]),)
+            why = f"their path is not tried: {describe_error(error)}"
+            return Ways((Finding(container_path.CHECK, "warn", why[:1000]),))
         back = next(iter(reply.findings), None)
         if back is None or back.level == "warn":
-            return reply.findings
+            return Ways(reply.findings)
         there = await self.path.prepare(me) or await self.path.reach(me, host)
         if there.ok and back.ok:
-            return merge_ways((there,), (back,))
+            return Ways((there,), (msgspec.structs.replace(back, try_=""),))
         ours, theirs = f"on {me.name}: {await self.path.advise()}", f"on {host.name}: {back.try_}"
         ways = ((there, f"{theirs}; else {ours}"), (back, f"{ours}; else {theirs}"))
-        return tuple(msgspec.structs.replace(each, try_="" if each.ok else advice[:1000]) for each, advice in ways)
+        there, back = (msgspec.structs.replace(each, try_="" if each.ok else advice[:1000]) for each, advice in ways)
+        return Ways((there,), (back,))
 
     def _target(self, host: Host) -> ProbeTarget:
         member = self.consensus.members.get(host.node)
@@ -291,5 +310,12 @@ class Doctor:
         return derive_probe_key(ring_of(self.identity(), self.consensus.state.cluster.key_rotation).first, nonce)
 
 
-def _named(host: Host, findings: tuple[Finding, ...]) -> tuple[Finding, ...]:
-    return tuple(msgspec.structs.replace(each, check=f"{host.name}: {each.check}") for each in findings)
+def list_findings(hosts: Iterable[Host], pairs: Mapping[NodeId, Ways]) -> list[Finding]:
+    """Return the findings on one host's pairs, each under the name of the other host."""
+    findings = []
+    for host in hosts:
+        ways = pairs.get(host.node, Ways())
+        findings += [msgspec.structs.replace(ways.down, check=f"{LINK} to {host.name}")] if ways.down else []
+        merged = merge_ways(ways.there, ways.back)
+        findings += [msgspec.structs.replace(each, check=f"{host.name}: {each.check}") for each in merged]
+    return findings

@@ -96,7 +96,7 @@ def check_stable_address(day: Day) -> None:
 
 def failures(cluster: Cluster, host: str = SPARE) -> list[str]:
     """Return the checks that the doctor of a host finds failing, with what it says."""
-    said = cluster.lab.exec(host, ["node", "doctor"], check=False).stdout
+    said = cluster.lab.exec(host, ["node", "doctor", "--local"], check=False).stdout
     assert re.search(rf"(h1|{SPARE}): containers", said), said
     return [" ".join(line.split()[1:]) for line in said.splitlines() if line.lower().startswith("fail")]
 

@@ -100,7 +100,7 @@ def test_hosts_behind_nat_join_carry_the_overlay_and_keep_their_addresses(
     cloud.start(JOINER)
     eventually(lambda: f"r-on-{JOINER}" in cloud.docker_names(JOINER), "the container runs after the reboot")
     check_overlay(cloud, mtu)
-    said = eventually(lambda: cloud.node(JOINER, "doctor"), "the doctor finds nothing wrong")
+    said = eventually(lambda: cloud.node(JOINER, "doctor", "--local"), "the doctor finds nothing wrong")
     assert not re.findall(r"(?m)^warn +(?! |plain HTTP).*", said)
     members = cloud.cluster(PLAIN)["members"]
     assert {each["hostName"]: each["address"] for each in members} == {host: lab.address(host) for host in HOSTS}

@@ -86,7 +86,7 @@ def test_tunnel_is_vxlan_alone_and_the_doctor_finds_nothing_wrong(vxlan: Vxlan) 
         links = vxlan.cluster.lab.exec(host, ["ip", "-br", "link"]).stdout
         assert "corral-vx" in links
         assert "corral-wg" not in links
-    said = vxlan.cluster.node(HOSTS[1], "doctor")
+    said = vxlan.cluster.node(HOSTS[1], "doctor", "--local")
     assert "vxlan, MTU 1450" in said
     for other in (HOSTS[0], HOSTS[2]):
         assert re.search(rf"ok +{other}: overlay port UDP 4789 +both ways", said)

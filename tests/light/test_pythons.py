@@ -74,7 +74,7 @@ def test_short_day(program: Path, light: LightCluster) -> None:
     assert "nginx:1.9" in corral(first, "service", "ls")
     assert "hello" in corral(second, "logs", "shop_web_1")
     eventually(lambda: "10.42." in corral(second, "dns", "lookup", "web.shop", "--from", "shop_web_1"), "it resolves")
-    assert "h1: peer port" in corral(second, "doctor")
+    assert "peer port" in corral(second, "doctor")
     assert second.ask("GET", "/v1/schemas").status == 200
 
     assert light.stop(second) == 0

@@ -51,7 +51,7 @@ def on_stuck_host(consensus: object = None) -> NodeOperations:
         identity,
         cast(Consensus, consensus),
         audit_writer,
-        examine=trio.sleep_forever,
+        examine=cast(Any, None),
         api_certificate=Shown(),
         copies=tuple,
         recoverer=cast(Any, None),

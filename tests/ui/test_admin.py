@@ -115,6 +115,7 @@ def test_cluster_page_tells_who_leads_and_checks_the_hosts(page: Page, cluster: 
     expect(page.get_by_role("row", name="h2")).to_contain_text("alive")
     page.get_by_role("button", name="Run checks").click()
     expect(page.get_by_text("checks passed")).to_be_visible()
+    expect(page.get_by_role("listitem").filter(has_text="clock")).to_contain_text("edge")
 
 
 def test_help_names_the_release_and_leads_to_the_command_line(page: Page, cluster: LightCluster) -> None:

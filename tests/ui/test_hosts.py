@@ -205,5 +205,5 @@ def test_map_shows_what_runs_where_and_on_which_port(page: Page, cluster: LightC
 def test_host_is_examined_from_its_page(page: Page, cluster: LightCluster) -> None:
     page.goto(address_of(cluster.nodes[0], f"{HOSTS}/1h2?tab=doctor"))
     page.get_by_role("button", name="Run checks").click()
-    expect(page.get_by_text("h1 has looked at it from outside.")).to_be_visible()
-    expect(page.get_by_role("listitem").filter(has_text="clock")).to_be_visible()
+    expect(page.get_by_role("listitem").filter(has_text="docker")).to_be_visible()
+    expect(page.get_by_role("listitem").filter(has_text="h1: clock")).to_be_visible()

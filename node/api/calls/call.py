@@ -56,8 +56,8 @@ SHOW_REMOVED_MS = 300_000
 class Operations(Protocol):
     """Operations on this node, besides changes of the state."""
 
-    async def doctor(self) -> Sequence[Mapping[str, Any]]:
-        """Check this node and its paths to the others; return the findings as JSON objects."""
+    async def doctor(self, host_id: int | None) -> Sequence[Mapping[str, Any]]:
+        """Check a host and its paths to the others, or all hosts; return the findings as JSON objects."""
 
     async def transfer(self, host_id: int | None) -> None:
         """Transfer leadership to a host, or to any other; return when that is done.  Raises ApiError or Unavailable."""

@@ -119,7 +119,7 @@ def _values(call: Call, row: Cluster) -> Values:
 
 
 async def _doctor(operations: Operations, data: Input) -> Values:
-    findings = [dict(finding) for finding in await operations.doctor()]
+    findings = [dict(finding) for finding in await operations.doctor(data.get("hostId"))]
     return {"id": None, "type": "doctorReport", "links": {}, "actions": {}, "findings": findings}
 
 
@@ -184,7 +184,7 @@ CLUSTER = Definition(
     plural="clusters",
     fields=_CLUSTER_FIELDS,
     actions=(
-        Action("doctor", _ACTIVE, output="doctorReport", operate=_doctor),
+        Action("doctor", _ACTIVE, input="doctorInput", output="doctorReport", operate=_doctor),
         Action("transferleader", _ACTIVE, input="transferLeaderInput", output="cluster", operate=_transfer),
         Action("leave", _ACTIVE, input="leaveInput", output="cluster", operate=_leave, local_only=True),
         Action("contact", _ACTIVE, input="contactInput", output="cluster", operate=_contact),
@@ -240,6 +240,13 @@ TRANSFER_LEADER_INPUT = Definition(
     id="transferLeaderInput",
     plural="transferLeaderInputs",
     fields={"hostId": define("reference[host]", "Nc", description="the new leader; without it, any other voter")},
+    acl={"admin": "c"},
+    is_admins=True,
+)
+DOCTOR_INPUT = Definition(
+    id="doctorInput",
+    plural="doctorInputs",
+    fields={"hostId": define("reference[host]", "Nc", description="the host to examine; without it, all")},
     acl={"admin": "c"},
     is_admins=True,
 )

@@ -7,7 +7,7 @@ from node.api.definitions.launch import NEWER_FIELDS
 
 DIFFERENCES = (
     (
-        "type (cluster|clusterMember|doctorReport|leaveInput|transferLeaderInput)",
+        "type (cluster|clusterMember|doctorInput|doctorReport|leaveInput|transferLeaderInput)",
         "Corral's own: what its nodes think of each other",
     ),
     ("type (clusterUpgrade|clusterUpgradeInput|hostUpgrade|wheelPart)", "Corral's own: the upgrade of Corral itself"),

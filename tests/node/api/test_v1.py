@@ -296,7 +296,7 @@ class FakeOperations:
     async def transfer(self, host_id: int | None) -> None:
         self.transferred.append(host_id)
 
-    async def doctor(self) -> Sequence[Mapping[str, Any]]:
+    async def doctor(self, host_id: int | None) -> Sequence[Mapping[str, Any]]:
         return [{"check": "clock", "ok": True}]
 
     async def recover(self, founder: str | None, give_up: Sequence[str]) -> dict[str, Any]:

@@ -39,7 +39,7 @@ SIGNING = b"k" * 32
 class QuietOperations:
     """A node that does as it is told, and nothing happens."""
 
-    async def doctor(self) -> Sequence[Mapping[str, Any]]:
+    async def doctor(self, host_id: int | None) -> Sequence[Mapping[str, Any]]:
         return []
 
     async def contact(self, addresses: Sequence[str]) -> None:

@@ -145,7 +145,7 @@ class Chores:
         self.left: list[bool] = []
         self.transferred: list[int | None] = []
 
-    async def doctor(self) -> list[dict[str, Any]]:
+    async def doctor(self, host_id: int | None) -> list[dict[str, Any]]:
         """Return the findings that a test set."""
         return self.findings
 

@@ -17,8 +17,9 @@ from node.config import FEATURE_LEVEL
 from node.consensus.crash_loop import MAX_ENDS, CrashLoopGuard, CrashSuspect, encode_suspect
 from node.consensus.driver import Consensus
 from node.engine.memory import MemoryEngine
+from node.host.cluster_doctor import ClusterDoctor
 from node.host.container_path import ContainerPath
-from node.host.doctor import PAIRS_AT_ONCE, Doctor, ProbeRequest
+from node.host.doctor import PAIRS_AT_ONCE, Doctor, ProbeRequest, list_findings
 from node.host.overlay_loop import OverlayLoop
 from node.joining.preflight import ALARM_DAYS, DAY_SECONDS, check_host_firewall, find_no_firewall
 from node.joining.probes import ProbeListener, ProbeService
@@ -105,7 +106,9 @@ class Wire:
         self.ward.asked.append(node)
         if node in self.ward.down or self.me in self.ward.down:
             raise LinkDownError(f"node {node[:8]} is down")
-        return await self.ward.doctors[node].part.handlers[kind](PeerCaller(self.me, "127.0.9.1"), payload)
+        doctor = self.ward.doctors[node]
+        handlers = {**doctor.part.handlers, **ClusterDoctor(doctor).part.handlers}
+        return await handlers[kind](PeerCaller(self.me, "127.0.9.1"), payload)
 
 
 @dataclass(eq=False)
@@ -161,6 +164,11 @@ async def ward(*, mute: int | None = None) -> AsyncIterator[Ward]:
         nursery.cancel_scope.cancel()
 
 
+async def examine(doctor: Doctor) -> tuple[Finding, ...]:
+    others = doctor.others()
+    return *await doctor.examine_self(), *list_findings(others, await doctor.examine_pairs(others, 1000))
+
+
 def levels(findings: tuple[Finding, ...]) -> dict[str, str]:
     """Return the worst level of each check, without port numbers."""
     rank = ("ok", "warn", "fail")
@@ -181,7 +189,7 @@ OWN = {"docker": "ok", "leader": "ok", "certificate": "ok"}
 async def test_doctor_finds_nothing_wrong_where_nothing_is_and_changes_nothing() -> None:
     async with ward() as hosts:
         states = [doctor.consensus.state for doctor in hosts.doctors.values()]
-        findings = await hosts.doctor(1).examine()
+        findings = await examine(hosts.doctor(1))
         assert levels(findings) == OWN | of_pair("h2") | of_pair("h3")
         assert {each.detail for each in findings if "peer port" in each.check} == {"both ways"}
         assert all(
@@ -191,7 +199,7 @@ async def test_doctor_finds_nothing_wrong_where_nothing_is_and_changes_nothing()
 
 async def test_doctor_tells_this_host_s_own_findings_first_then_host_by_host() -> None:
     async with ward() as hosts:
-        checks = [each.check for each in await hosts.doctor(2).examine()]
+        checks = [each.check for each in await examine(hosts.doctor(2))]
         assert checks[:3] == ["docker", "leader", "certificate"]
         assert [check.partition(":")[0] for check in checks[3:]] == ["h1"] * 4 + ["h3"] * 4
 
@@ -200,7 +208,7 @@ async def test_entry_that_the_daemon_did_not_survive_is_named_in_place_of_the_le
     async with ward() as hosts:
         memory = memoryview(bytearray(encode_suspect(CrashSuspect(Index(81), Index(81), ends=MAX_ENDS), "1")))
         cast(FakeReplica, hosts.doctor(1).consensus).crash_loop = CrashLoopGuard(memory, release="1")
-        found = (await hosts.doctor(1).examine())[1]
+        found = (await examine(hosts.doctor(1)))[1]
         assert (found.check, found.level) == ("log entry", "fail")
         assert "ended 3 times while it applied entry 81" in found.detail
         assert "upgrade this host" in found.try_
@@ -222,7 +230,7 @@ async def test_other_host_that_is_read_only_is_named_with_what_to_do() -> None:
     async with ward() as hosts:
         replica = cast(FakeReplica, hosts.doctor(1).consensus)
         replica.known = {node_id(number): member(number, problem="disk") for number in (1, 2)}
-        (found,) = (each for each in await hosts.doctor(1).examine() if "part in the group" in each.check)
+        (found,) = (each for each in await examine(hosts.doctor(1)) if "part in the group" in each.check)
         assert (found.check, found.level) == ("h2: part in the group", "fail")
         assert "READ-ONLY" in found.detail
         assert "make room" in found.try_
@@ -234,7 +242,7 @@ async def test_environment_that_has_nearly_used_up_its_quota_is_a_warning() -> N
         replica.listeners.append(replica.quotas.note)
         replica.apply(SetSetting(name=SETTING, value="1"))
         replica.apply(CreateStack(uuid="s", environment_id=5, name="shop", docker_compose="x" * 900_000))
-        (found,) = (each for each in await hosts.doctor(1).examine() if each.check == "quota")
+        (found,) = (each for each in await examine(hosts.doctor(1)) if each.check == "quota")
         assert (found.level, "environment Default takes 0.9 of 1 MiB" in found.detail) == ("warn", True)
         assert "1 stacks" in found.try_
 
@@ -243,7 +251,7 @@ async def test_hosts_whose_docker_is_in_trouble_are_named() -> None:
     async with ward() as hosts:
         state = with_host(hosts.doctor(1).consensus.state, "h2", engine_trouble="hangs")
         hosts.doctor(1).consensus = cast(Consensus, FakeReplica(with_host(state, "h1", engine_trouble="no-rules")))
-        told = {each.check: each for each in await hosts.doctor(1).examine() if each.level == "fail"}
+        told = {each.check: each for each in await examine(hosts.doctor(1)) if each.level == "fail"}
         assert told["h2: docker"].detail == "Docker hangs"
         assert told["h1: docker"].detail == "Docker's firewall rules are gone"
         assert told["h1: docker"].try_.startswith("restart Docker")
@@ -291,7 +299,7 @@ async def test_path_of_containers_fails_only_if_both_hosts_could_try_it(
             replica = cast(FakeReplica, doctor.consensus)
             stand_in = DeafStandIn(has_device=number != without_device)
             doctor.path = ContainerPath(stand_in, partial(getattr, replica, "state"), find_no_firewall)
-        told = levels(await hosts.doctor(1).examine())
+        told = levels(await examine(hosts.doctor(1)))
         assert {check: level for check, level in told.items() if "containers" in check} == expected
 
 
@@ -303,7 +311,7 @@ async def test_port_that_fails_gets_the_commands_of_the_firewall_of_its_own_host
     async with ward(mute=3) as hosts:
         hosts.doctor(3).describe_firewall = partial(check_host_firewall, find_ufw, 1, 2, 3)
         for number in (1, 3):
-            failed = [each for each in await hosts.doctor(number).examine() if not each.ok]
+            failed = [each for each in await examine(hosts.doctor(number)) if not each.ok]
             assert failed
             assert all(each.try_.startswith("on h3: `ufw allow 1/tcp && ufw allow 2/tcp") for each in failed)
 
@@ -316,7 +324,7 @@ async def test_problem_and_closed_ports_of_a_swarm_are_named() -> None:
             status = OrchestratorStatus(phase="problem", message="it is locked", is_control=is_control)
             state = with_host(state, f"h{number}", subnet=f"10.42.{number}.0/24", orchestrator=status)
         hosts.doctor(1).consensus = cast(Consensus, FakeReplica(state))
-        told = {each.check: each.detail for each in await hosts.doctor(1).examine() if "orchestrator" in each.check}
+        told = {each.check: each.detail for each in await examine(hosts.doctor(1)) if "orchestrator" in each.check}
     assert (told.pop("h2: orchestrator"), told.pop("h3: orchestrator")) == ("it is locked",) * 2
     assert [(check[:2], check[-4:]) for check in told] == [("h2", "2377"), ("h2", "7946"), ("h3", "7946")]
 
@@ -325,14 +333,14 @@ async def test_nearly_full_host_is_named() -> None:
     async with ward() as hosts:
         state = with_host(hosts.doctor(1).consensus.state, "h2", disk_is_full=True)
         hosts.doctor(1).consensus = cast(Consensus, FakeReplica(state))
-        told = {each.check: each.detail for each in await hosts.doctor(1).examine()}
+        told = {each.check: each.detail for each in await examine(hosts.doctor(1))}
         assert told["h2: docker"] == "Docker's disk is nearly full"
 
 
 async def test_host_that_answers_no_probe_is_the_one_that_is_named(autojump_clock: MockClock) -> None:
     autojump_clock.autojump_threshold = IDLE
     async with ward(mute=3) as hosts:
-        told = levels(await hosts.doctor(1).examine())
+        told = levels(await examine(hosts.doctor(1)))
         assert {check: level for check, level in told.items() if check.startswith("h2")} == of_pair("h2")
         assert told["h3: peer port TCP"] == told["h3: peer port UDP"] == "fail"
 
@@ -343,7 +351,7 @@ async def test_way_back_that_is_closed_is_told_from_the_way_there(autojump_clock
         # h2 still has the old address of h1.
         state = hosts.doctor(2).consensus.state
         hosts.doctor(2).consensus = cast(Consensus, FakeReplica(with_host(state, "h1", address="127.0.9.77")))
-        findings = await hosts.doctor(1).examine()
+        findings = await examine(hosts.doctor(1))
         told = {(each.check.split()[0], each.level) for each in findings if each.check.startswith("h2: peer port TCP")}
         assert told == {("h2:", "ok"), ("h2:", "fail")}
         (failed,) = (each for each in findings if each.level == "fail" and "TCP" in each.check)
@@ -362,7 +370,7 @@ async def test_peer_link_that_is_down_is_named_and_the_ports_are_probed_all_the_
     autojump_clock.autojump_threshold = IDLE
     async with ward() as hosts:
         hosts.down.add(node_id(2))
-        findings = await hosts.doctor(1).examine()
+        findings = await examine(hosts.doctor(1))
         told = levels(findings)
         assert told["peer link to h2"] == "fail"
         assert told["h2: peer port TCP"] == "ok"
@@ -386,7 +394,7 @@ async def test_member_is_looked_for_where_gossip_has_it(autojump_clock: MockCloc
             status="alive",
             version="1",
         )
-        told = levels(await hosts.doctor(1).examine())
+        told = levels(await examine(hosts.doctor(1)))
         # Another program listens there, without the key that h2 was told.
         assert (told["h2: peer port TCP"], told["h2: peer port UDP"]) == ("ok", "fail")
 
@@ -394,7 +402,7 @@ async def test_member_is_looked_for_where_gossip_has_it(autojump_clock: MockCloc
 async def test_clocks_that_differ_are_a_warning_with_the_difference() -> None:
     async with ward() as hosts:
         hosts.doctor(3).now = lambda: NOW - 3600
-        findings = await hosts.doctor(1).examine()
+        findings = await examine(hosts.doctor(1))
         told = {each.check: (each.level, each.detail) for each in findings if "clock" in each.check}
         assert told == {"h2: clock": ("ok", "0.0 s apart"), "h3: clock": ("warn", "3600.0 s apart")}
 
@@ -403,7 +411,7 @@ async def test_host_that_was_removed_is_not_asked() -> None:
     async with ward() as hosts:
         state = hosts.doctor(1).consensus.state
         hosts.doctor(1).consensus = cast(Consensus, FakeReplica(with_host(state, "h3", state="removed")))
-        assert levels(await hosts.doctor(1).examine()) == OWN | of_pair("h2")
+        assert levels(await examine(hosts.doctor(1))) == OWN | of_pair("h2")
         assert hosts.asked == [node_id(2)]
 
 
@@ -414,7 +422,7 @@ async def test_only_some_pairs_are_examined_at_once(autojump_clock: MockClock) -
         doctor.consensus = cast(Consensus, FakeReplica(known({}, hosts=2 * PAIRS_AT_ONCE + 1)))
         transport = CountingTransport()
         doctor.transport = transport
-        findings = await doctor.examine()
+        findings = await examine(doctor)
         assert transport.most == PAIRS_AT_ONCE
         assert sum(each.check.startswith("peer link") for each in findings) == 2 * PAIRS_AT_ONCE
 
@@ -446,7 +454,7 @@ async def alone(change: Callable[[Doctor], object]) -> dict[str, Finding]:
         doctor = hosts.doctor(1)
         doctor.consensus = cast(Consensus, FakeReplica(known({}, hosts=1)))
         change(doctor)
-        return {each.check: each for each in await doctor.examine()}
+        return {each.check: each for each in await examine(doctor)}
 
 
 async def test_docker_that_is_down_is_found() -> None:

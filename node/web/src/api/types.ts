@@ -726,6 +726,10 @@ export interface DockerBuild extends Resource {
   readonly rm: boolean;
 }
 
+export interface DoctorInput extends Resource {
+  readonly hostId: string | null;
+}
+
 export interface DoctorReport extends Resource {
   readonly findings: readonly unknown[];
 }

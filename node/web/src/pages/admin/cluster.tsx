@@ -50,7 +50,7 @@ const words = speak(
           : `${may} more may fail.`),
     one: "One host votes: while it is down, the cluster takes no changes. With three hosts, one may fail.",
     doctor: "Doctor",
-    doctorSays: (host: string) => `${host} checks itself and its connections to the other hosts.`,
+    doctorSays: "All hosts check themselves and the connections between them.",
     check: "Run checks",
     checking: "checking…",
     fine: "Everything is fine.",
@@ -88,7 +88,7 @@ const words = speak(
           : `还可以容忍 ${may} 台宕机。`),
     one: "只有一台主机参与投票：它宕机时集群无法接受更改。有三台主机时，可以容忍一台宕机。",
     doctor: "诊断",
-    doctorSays: (host: string) => `${host} 会检查自身以及与其他主机的连接。`,
+    doctorSays: "所有主机会检查自身以及彼此之间的连接。",
     check: "立即检查",
     checking: "检查中…",
     fine: "一切正常。",
@@ -141,9 +141,7 @@ export default function ClusterPage() {
       {cluster.upgrade && <UpgradeProgress upgrade={cluster.upgrade} actions={cluster.actions} reload={reload} />}
       <StateBackups cluster={cluster} reload={reload} />
       <Rotations cluster={cluster} reload={reload} />
-      {cluster.actions["doctor"] && (
-        <Doctor url={cluster.actions["doctor"]} host={nameOf(cluster.nodeId) ?? location.host} />
-      )}
+      {cluster.actions["doctor"] && <Doctor url={cluster.actions["doctor"]} />}
     </div>
   );
 }
@@ -216,7 +214,7 @@ function columns(cluster: Cluster, after: () => void): readonly Column<ClusterMe
   ];
 }
 
-function Doctor({ url, host }: { url: string; host: string }) {
+function Doctor({ url }: { url: string }) {
   const [findings, setFindings] = useState<readonly Finding[] | null>(null);
   const [isCopied, setCopied] = useState(false);
   const [isAsked, error, run] = useAction(async () => {
@@ -225,12 +223,12 @@ function Doctor({ url, host }: { url: string; host: string }) {
     setCopied(false);
   });
   const bad = findings?.filter((each) => each.level !== "ok") ?? [];
-  const report = (findings ?? []).map((each) => `${each.level}\t${each.check}\t${each.detail}`).join("\n");
+  const report = (findings ?? []).map((each) => [each.level, each.check, each.where, each.detail].join("\t")).join("\n");
   return (
     <section class="stack" aria-label={words.doctor}>
       <header class="line">
         <h2>{words.doctor}</h2>
-        <span class="soft">{words.doctorSays(host)}</span>
+        <span class="soft">{words.doctorSays}</span>
         <button type="button" class="button push" disabled={isAsked} onClick={() => void run()}>
           {isAsked ? words.checking : words.check}
         </button>
@@ -245,7 +243,7 @@ function Doctor({ url, host }: { url: string; host: string }) {
           </button>
         </div>
       )}
-      {bad.length > 0 && <Findings findings={bad} />}
+      {findings && <Findings findings={findings} hasPlaces />}
     </section>
   );
 }

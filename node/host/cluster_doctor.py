@@ -1,0 +1,180 @@
+"""Has all hosts examine themselves, and then those that have answered examine each other.
+
+Needs no leader.  Which pairs are examined, and how findings fold: node.plan.examination.
+"""
+
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Annotated, TypeVar
+
+import msgspec
+import trio
+
+from node.host.doctor import LINK, Doctor, Ways, list_findings
+from node.logs import describe_error
+from node.model import Host
+from node.parts import Part
+from node.peers.link import LinkDownError, PeerCaller, RequestFailedError
+from node.plan.examination import Located, Row, fold, locate, plan_pairs, row_of
+from protocol.errors import DecodeError, ProtocolError
+from protocol.ids import NodeId
+from protocol.join import Finding
+from protocol.messages import SINCE, Kind
+
+HOSTS_AT_ONCE = 64
+MAX_PEERS = 50
+"""The most pairs of one host: each takes one of the keys for which it answers probes."""
+OWN_TIMEOUT = 20.0
+PAIRS_SECONDS = 45.0
+"""After this a host reports the pairs that it has finished."""
+ROUND_SECONDS = 55.0
+"""The most that asking all hosts once takes, however many are silent."""
+ASKING_ERRORS = (LinkDownError, RequestFailedError, ProtocolError, msgspec.MsgspecError)
+
+T = TypeVar("T")
+
+
+class ExamineRequest(msgspec.Struct, frozen=True):
+    """Ask a host to examine its paths to these nodes; without any, itself."""
+
+    peers: Annotated[tuple[NodeId, ...], msgspec.Meta(max_length=MAX_PEERS)] = ()
+
+
+class ExamineReply(msgspec.Struct, frozen=True):
+    """The findings of one host."""
+
+    own: tuple[Finding, ...] = ()
+    pairs: dict[NodeId, Ways] = {}
+
+
+async def ask_all(hosts: Iterable[Host], ask: Callable[[Host], Awaitable[T]]) -> tuple[dict[int, T], dict[int, str]]:
+    """Return the answers of hosts by their ids, and why the others have given none."""
+    answers: dict[int, T] = {}
+    silent: dict[int, str] = {}
+    limit = trio.CapacityLimiter(HOSTS_AT_ONCE)
+
+    async def one(host: Host) -> None:
+        try:
+            async with limit:
+                answers[host.id] = await ask(host)
+            del silent[host.id]
+        except ASKING_ERRORS as error:
+            silent[host.id] = describe_error(error)[:500]
+
+    with trio.move_on_after(ROUND_SECONDS):
+        async with trio.open_nursery() as nursery:
+            for host in hosts:
+                silent[host.id] = f"no answer within {ROUND_SECONDS:g} s"
+                nursery.start_soon(one, host)
+    return dict(sorted(answers.items())), silent
+
+
+@dataclass(slots=True, eq=False)
+class ClusterDoctor:
+    """Examines the cluster from this host, and this host for others."""
+
+    doctor: Doctor
+    more: Callable[[], Sequence[Finding]] = tuple
+    """Returns the findings of other parts of this node."""
+    _turn: trio.Lock = field(default_factory=trio.Lock)
+
+    @property
+    def part(self) -> Part:
+        return Part("cluster doctor", handlers={Kind.EXAMINE: self.answer})
+
+    async def answer(self, caller: PeerCaller, payload: bytes) -> bytes:
+        """Handler of Kind.EXAMINE."""
+        try:
+            request = msgspec.msgpack.decode(payload, type=ExamineRequest)
+        except (msgspec.MsgspecError, ValueError, RecursionError) as error:
+            raise DecodeError(f"expected a request to examine: {describe_error(error)}") from None
+        return msgspec.msgpack.encode(await self._examine_here(request.peers))
+
+    async def examine(self, only: Host | None = None) -> list[Row]:
+        """Return the folded findings of all hosts, or every finding of one."""
+        hosts = {each.id: each for each in self.doctor.consensus.state.hosts.values() if each.state != "removed"}
+        if only is not None:
+            return await self._examine_one(only, [each for each in hosts.values() if each.id != only.id])
+        async with self._turn:
+            return await self._examine_all(hosts)
+
+    async def _examine_one(self, host: Host, others: Sequence[Host]) -> list[Row]:
+        if not self._can_ask(host):
+            return [row_of(self._too_early(), host.name, [host.name])]
+        answers, silent = await ask_all([host], self._ask)
+        if silent:
+            return fold([self._explain_silence(host, silent[host.id])])
+        asked = others[:MAX_PEERS]
+        answered, _ = await ask_all([host] if asked else [], lambda host: self._ask(host, asked))
+        pairs = answered.get(host.id, ExamineReply()).pairs
+        left_out = _count_pairs(len(pairs), len(asked), len(others))
+        findings = [*answers[host.id].own, *list_findings(others, pairs), *left_out]
+        return [row_of(each, host.name, [host.name]) for each in findings]
+
+    async def _examine_all(self, hosts: Mapping[int, Host]) -> list[Row]:
+        early = [each for each in hosts.values() if not self._can_ask(each)]
+        answers, silent = await ask_all(filter(self._can_ask, hosts.values()), self._ask)
+        names, lost = {each.name for each in hosts.values()}, {hosts[number].name for number in silent}
+        found = [self._explain_silence(hosts[number], why) for number, why in silent.items()]
+        found += [Located(self._too_early(), each.name) for each in early]
+        for number, reply in answers.items():
+            found += locate(hosts[number].name, reply.own, names, lost)
+            await trio.lowlevel.checkpoint()
+        peers = {
+            number: early[:MAX_PEERS] or [hosts[each] for each in others]
+            for number, others in plan_pairs(list(answers)).items()
+        }
+        examiners = [hosts[number] for number in peers if peers[number]]
+        replies, _ = await ask_all(examiners, lambda host: self._ask(host, peers[host.id]))
+        done = [(hosts[at], to, reply.pairs.get(to.node)) for at, reply in replies.items() for to in peers[at]]
+        for host, other, ways in done:
+            found += _locate_ways(host.name, other.name, ways) if ways else ()
+        count, planned = len(answers) + len(early), sum(map(len, peers.values()))
+        left_out = _count_pairs(sum(ways is not None for *_, ways in done), planned, count * (count - 1) // 2)
+        return [*fold(found), *(row_of(each, "cluster") for each in left_out)]
+
+    def _can_ask(self, host: Host) -> bool:
+        doctor = self.doctor
+        return host.node == doctor.identity().node or doctor.consensus.state.feature_level >= SINCE[Kind.EXAMINE]
+
+    def _too_early(self) -> Finding:
+        detail = f"seen only from {self.doctor.identity().name} while the cluster works as the earlier release"
+        return Finding("release", "warn", detail, "run `node doctor` there, or finish `node cluster upgrade`")
+
+    def _explain_silence(self, host: Host, why: str) -> Located:
+        """Blame the edge if gossip still hears the host, and else the host."""
+        member, me = self.doctor.consensus.members.get(host.node), self.doctor.identity().name
+        if member is not None and member.status == "alive":
+            detail = f"gossip has {host.name} alive, but it does not answer {me}, and is not examined: {why}"
+            advice = f"open TCP {host.peer_port} on {host.name} for {me}; run `node doctor` on {host.name}"
+            return Located(Finding(f"{LINK} TCP {host.peer_port}", "fail", detail, advice), me, host.name)
+        advice = f"see that the machine and its daemon run, and that TCP and UDP {host.peer_port} are open"
+        return Located(Finding("host", "fail", "does not answer, and is not examined", advice), host.name)
+
+    async def _ask(self, host: Host, peers: Sequence[Host] = ()) -> ExamineReply:
+        nodes = tuple(each.node for each in peers)
+        if host.node == self.doctor.identity().node:
+            return await self._examine_here(nodes)
+        request, timeout = msgspec.msgpack.encode(ExamineRequest(nodes)), ROUND_SECONDS if peers else OWN_TIMEOUT
+        reply = await self.doctor.transport.request(host.node, Kind.EXAMINE, request, timeout=timeout)
+        return msgspec.msgpack.decode(reply, type=ExamineReply)
+
+    async def _examine_here(self, peers: Sequence[NodeId]) -> ExamineReply:
+        if not peers:
+            return ExamineReply(own=(*await self.doctor.examine_self(), *self.more()))
+        hosts = [each for each in self.doctor.others() if each.node in peers]
+        return ExamineReply(pairs=await self.doctor.examine_pairs(hosts, PAIRS_SECONDS))
+
+
+def _locate_ways(host: str, other: str, ways: Ways) -> list[Located]:
+    if ways.down is not None:  # The probes fail with it, and say no more.
+        return [Located(ways.down, host, other)]
+    return [*(Located(each, host, other) for each in ways.there), *(Located(each, other, host) for each in ways.back)]
+
+
+def _count_pairs(done: int, planned: int, possible: int) -> list[Finding]:
+    if done == possible:
+        return []
+    advice = "`node doctor --host NAME` examines the pairs of one host"
+    detail = f"{done} of {possible} pairs of hosts are examined"
+    return [Finding("pairs", "ok" if done == planned else "warn", detail, advice)]

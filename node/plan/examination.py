@@ -1,0 +1,104 @@
+"""Which pairs of hosts the doctor examines, and how the findings of all hosts fold into a short report.  Pure."""
+
+from collections import Counter, defaultdict
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from typing import Any, NamedTuple, TypeVar
+
+import msgspec
+
+from protocol.join import Finding
+
+MAX_PAIRS = 300
+"""All pairs of 25 hosts.  More hosts share as many, but each examines at least one."""
+MAX_NAMED = 3
+TUNNEL = "tunnel to "
+_LEVELS = ("fail", "warn", "ok")
+
+T = TypeVar("T")
+Row = dict[str, Any]
+
+
+class Located(NamedTuple):
+    """A finding about a host, or about the edge from it to another."""
+
+    finding: Finding
+    host: str
+    to: str | None = None
+
+
+def plan_pairs(hosts: Sequence[T]) -> dict[T, list[T]]:
+    """Return whom each host examines: the next ones in a ring, so that no pair occurs twice and all share the work."""
+    count = len(hosts)
+    steps = range(1, min(count // 2, max(1, MAX_PAIRS // max(1, count))) + 1)
+    return {
+        host: [hosts[(at + step) % count] for step in steps if 2 * step < count or at < step]
+        for at, host in enumerate(hosts)
+    }
+
+
+def locate(host: str, findings: Iterable[Finding], names: Collection[str], silent: Collection[str]) -> list[Located]:
+    """Return what a host's own findings are about.  Tunnels to silent hosts say nothing new."""
+    located = []
+    for each in findings:
+        other, _, part = each.check.partition(": ")
+        if part and other in names:
+            located.append(Located(msgspec.structs.replace(each, check=part), other))
+        elif not each.check.startswith(TUNNEL):
+            located.append(Located(each, host))
+        elif (to := each.check.removeprefix(TUNNEL)) not in silent:
+            located.append(Located(msgspec.structs.replace(each, check="tunnel"), host, to))
+    return located
+
+
+def fold(found: Iterable[Located]) -> list[Row]:
+    """Return one row for equal findings, the worst first."""
+    groups: dict[tuple[object, ...], list[Located]] = defaultdict(list)
+    for each in dict.fromkeys(found):
+        finding, is_edge = each.finding, each.to is not None
+        if finding.level == "ok":
+            groups[is_edge, _without_port(finding.check)].append(each)
+        else:
+            groups[is_edge, finding.check, finding.level, is_edge or (finding.detail, finding.try_)].append(each)
+    rows = [_row_of(part) for group in groups.values() for part in _split(group)]
+    return sorted(rows, key=lambda row: _LEVELS.index(row["level"]))
+
+
+def row_of(finding: Finding, where: str, hosts: Sequence[str] = (), edges: Sequence[Mapping[str, Any]] = ()) -> Row:
+    """Return a finding as the API shows it."""
+    return {**msgspec.to_builtins(finding), "where": where, "hosts": list(hosts), "edges": list(edges)}
+
+
+def _split(group: list[Located]) -> Iterator[list[Located]]:
+    """Split failing edges by the end that most of them share, which is where the fault is likely to be."""
+    if group[0].to is None or group[0].finding.level == "ok":
+        yield group
+        return
+    while group:
+        ends = Counter([*((None, each.to) for each in group), *((each.host, None) for each in group)])
+        host, to = ends.most_common(1)[0][0]
+        yield [each for each in group if each.host == host or each.to == to]
+        group = [each for each in group if each.host != host and each.to != to]
+
+
+def _row_of(group: Sequence[Located]) -> Row:
+    finding, hosts = group[0].finding, list(dict.fromkeys(each.host for each in group))
+    if len({each.finding.check for each in group}) > 1:
+        finding = msgspec.structs.replace(finding, check=_without_port(finding.check))
+    if len({each.finding.detail for each in group}) > 1:
+        finding = msgspec.structs.replace(finding, detail=f"for example: {finding.detail}")
+    edges = [(each.host, each.to) for each in group if each.to is not None]
+    if not edges:
+        return row_of(finding, _some(hosts), hosts)
+    if finding.level == "ok":
+        return row_of(finding, f"{len(edges)} edge{'s' * (len(edges) > 1)}")
+    where = f"{_some(hosts)} → {_some(list(dict.fromkeys(to for _, to in edges)))}"
+    return row_of(finding, where, edges=[{"from": host, "to": to} for host, to in edges])
+
+
+def _without_port(check: str) -> str:
+    return check.rstrip("0123456789").rstrip()
+
+
+def _some(names: Sequence[str]) -> str:
+    more = len(names) - MAX_NAMED
+    return ", ".join(names[:MAX_NAMED]) + (f" and {more} more" if more > 0 else "")
