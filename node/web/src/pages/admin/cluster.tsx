@@ -223,7 +223,9 @@ function Doctor({ url }: { url: string }) {
     setCopied(false);
   });
   const bad = findings?.filter((each) => each.level !== "ok") ?? [];
-  const report = (findings ?? []).map((each) => [each.level, each.check, each.where, each.detail].join("\t")).join("\n");
+  const report = (findings ?? [])
+    .map((each) => [each.level, each.check, each.where, each.detail].join("\t"))
+    .join("\n");
   return (
     <section class="stack" aria-label={words.doctor}>
       <header class="line">

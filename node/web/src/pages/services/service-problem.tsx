@@ -4,6 +4,7 @@ import type { Lists } from "../../api/store.ts";
 import type { Service } from "../../api/types.ts";
 import { inEnvironment, listUrl, store } from "../../context.ts";
 import { useLoaded } from "../../parts/loaded.ts";
+import { Message } from "../../parts/message.tsx";
 import { toneOf } from "../../parts/state.tsx";
 import { common } from "../../words/common.ts";
 import { speak } from "../../words/index.ts";
@@ -52,7 +53,14 @@ export function ServiceProblem({ service }: { service: Service }) {
   const first = ill.find((each) => each.hostId && each.condition !== "unknown");
   return (
     <section class="problem service-problem" aria-label={words.problem}>
-      {[...new Set(messages)].slice(0, 4).map((message) => message && <p key={message}>{message}</p>)}
+      {[...new Set(messages)].slice(0, 4).map(
+        (message) =>
+          message && (
+            <p key={message}>
+              <Message text={message} />
+            </p>
+          ),
+      )}
       {first && <LastLines container={first} />}
       <p class="line">
         <a href="?tab=timeline">{words.timeline}</a>
