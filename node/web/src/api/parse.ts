@@ -3,8 +3,8 @@
 /** The fields whose text is the cluster's own, and never sent back. */
 const WORDED = /^(message|transitioningMessage|detail|try|why|reason|exitReason|alarms|warnings|advice|what|problem)$/;
 
-const renamed = (value: unknown): unknown =>
-  typeof value === "string" ? value.replace(/`node (?=[a-z][a-z-]*[ `])/g, "`corral ") : value;
+export const withCorral = (text: string): string => text.replace(/`node (?=[a-z][a-z-]*[ `])/g, "`corral ");
+const renamed = (value: unknown): unknown => (typeof value === "string" ? withCorral(value) : value);
 
 export function parseAnswer(text: string): unknown {
   if (!text.includes("`node ")) return JSON.parse(text);

@@ -1,5 +1,6 @@
 /** What happened to a thing, who or what caused it, and what came of it: the newest first. */
 
+import { withCorral } from "../api/parse.ts";
 import type { HistoryEvent } from "../api/types.ts";
 import { clock, listUrl } from "../context.ts";
 import { count, formatAgo, formatHour, formatNumber, formatTime, speak } from "../words/index.ts";
@@ -79,7 +80,7 @@ function What({ row }: { row: HistoryEvent }) {
   const isRepeated = (row.times ?? 1) > 1;
   return (
     <>
-      <Message text={row.description} />
+      <Message text={withCorral(row.description ?? "")} />
       {isRepeated && <span class="soft"> · {words.times(row.times ?? 1, formatHour(row.firstTimeTS ?? 0))}</span>}
     </>
   );
