@@ -1,4 +1,5 @@
 /** Why a service is in problem: what the cluster says, and the last lines of a container that is ill. */
+
 import { countUnits, isBalancer, isGlobal } from "../../api/services.ts";
 import type { Lists } from "../../api/store.ts";
 import type { Service } from "../../api/types.ts";

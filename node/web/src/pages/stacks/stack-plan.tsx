@@ -1,4 +1,5 @@
 /** What compose files would do to a stack.  The cluster works it out, and then makes exactly these changes or none. */
+
 import type { ComponentChildren } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 import { ApiError, post } from "../../api/client.ts";
@@ -7,6 +8,7 @@ import type { StackPlan } from "../../api/types.ts";
 import { isReadOnly } from "../../context.ts";
 import { useAction } from "../../parts/action.tsx";
 import { DiffTable } from "../../parts/diff.tsx";
+import { Message } from "../../parts/message.tsx";
 import { count, speak } from "../../words/index.ts";
 
 const words = speak(
@@ -134,7 +136,9 @@ function Privileges({ texts, children }: { texts: readonly string[]; children: C
       <p>{words.privilegesWhy}</p>
       <ul class="mono">
         {texts.map((text) => (
-          <li key={text}>{text}</li>
+          <li key={text}>
+            <Message text={text} />
+          </li>
         ))}
       </ul>
       {children}
@@ -156,7 +160,12 @@ interface PlanProps {
 
 export function Plan({ planned, said, grant, warnings = [], stackName }: PlanProps) {
   const { plan, error, why } = planned;
-  if (!plan) return error && error.message !== said?.message ? <p class="plan bad">{error.message}</p> : null;
+  if (!plan)
+    return error && error.message !== said?.message ? (
+      <p class="plan bad">
+        <Message text={error.message} />
+      </p>
+    ) : null;
   const services = plan.services as readonly PlannedService[];
   const unplaced = plan.unplaced as readonly { readonly name: string; readonly why: string }[];
   const ignored = [...new Set([...warnings, ...plan.warnings])];
@@ -182,7 +191,7 @@ export function Plan({ planned, said, grant, warnings = [], stackName }: PlanPro
           <summary>{words.warnings(ignored.length)}</summary>
           {ignored.map((text) => (
             <p key={text} class="soft">
-              {text}
+              <Message text={text} />
             </p>
           ))}
         </details>
@@ -229,7 +238,11 @@ function Service({ service, why, stackName }: ServiceProps) {
         .map((each) => (
           <p key={each}>{words.secret(each)}</p>
         ))}
-      {why && <p class="bad">{words.unplaced(why)}</p>}
+      {why && (
+        <p class="bad">
+          <Message text={words.unplaced(why)} />
+        </p>
+      )}
     </div>
   );
 }
