@@ -12,7 +12,7 @@ from scripts.demolib.cluster import Cluster, eventually
 from scripts.lablib import Lab
 from tests.fakes.catalogs import GitRepository
 from tests.labs import lab_name, own_lab
-from tests.ui.conftest import find_chromium, findings_of, profile, running_browser
+from tests.ui.conftest import find_chromium, findings_of, profile, running_browser, text_in
 
 pytestmark = pytest.mark.tier(4)
 
@@ -184,7 +184,7 @@ def test_stack_is_deployed_repaired_scaled_and_removed(pages: tuple[Page, Page],
 
     page.get_by_role("link", name="Swarm").first.click()
     choose(row(page, "shop"), "Redeploy")
-    expect(file).to_have_value(STACK + BROKEN)
+    assert text_in(file) == STACK + BROKEN
     file.fill(STACK)
     page.get_by_role("button", name="Redeploy").click()
     expect(row(reader, "shop_")).to_have_count(2)

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from playwright.sync_api import Browser, BrowserContext, ConsoleMessage, Error, Page, expect, sync_playwright
+from playwright.sync_api import Browser, BrowserContext, ConsoleMessage, Error, Locator, Page, expect, sync_playwright
 
 from scripts.lightlib.cluster import PATIENCE, ROOT, LightCluster, LightNode, eventually
 
@@ -177,6 +177,12 @@ def wait_state(node: LightNode, path: str, state: str) -> Any:
         return row if (row.get("state"), row.get("transitioning")) == (state, "no") else None
 
     return eventually(look, f"{path} is {state}")
+
+
+def text_in(editor: Locator) -> str:
+    """Return the lines that an editor shows, without its notes."""
+    expect(editor).to_be_visible()
+    return "\n".join(editor.locator(".cm-line").all_text_contents())
 
 
 def wait_for_event(page: Page, look: Callable[[], object], what: str) -> None:

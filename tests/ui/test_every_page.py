@@ -154,7 +154,7 @@ def test_scripts_are_small() -> None:
     pages = _imported(first, ANY) - first
     assert len(pages) > 30
     assert max(sum(sizes[name] for name in _needed(page, ANY, first)) for page in pages) <= 350_000
-    assert sum(sizes.values()) <= 410_000
+    assert sum(sizes.values()) <= 518_000
 
 
 def _imported(names: set[str], pattern: str) -> set[str]:

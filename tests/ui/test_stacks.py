@@ -5,7 +5,7 @@ import re
 from playwright.sync_api import Page, expect
 
 from scripts.lightlib.cluster import LightCluster
-from tests.ui.conftest import address_of, findings_of, wait_state
+from tests.ui.conftest import address_of, findings_of, text_in, wait_state
 
 
 def test_stack_made_elsewhere_appears_and_goes_without_a_reload(page: Page, cluster: LightCluster) -> None:
@@ -47,10 +47,11 @@ def test_stack_is_added_from_files_once_their_error_is_corrected(page: Page, clu
     expect(page.get_by_role("complementary", name="What will happen")).to_contain_text("unknown key")
     page.get_by_role("button", name="Create").click()
     expect(text).to_be_focused()
-    assert text.evaluate("area => area.value.slice(area.selectionStart, area.selectionEnd)") == "    prots: [80]"
+    expect(text.locator(".is-wrong")).to_have_text("prots: [80]")
     chooser = page.get_by_label("Choose a file: docker-compose.yml")
     chooser.set_input_files({"name": "a.yml", "mimeType": "text/yaml", "buffer": COMPOSE.encode()})
-    expect(text).to_have_value(COMPOSE)
+    expect(text).not_to_contain_text("prots")
+    assert text_in(text) == COMPOSE
     plan = page.get_by_role("region", name="Plan")
     expect(plan).to_contain_text(re.compile("web.*new, 1 container.*nginx:1.8.*without effect"))
     expect(page.get_by_role("alert")).to_have_count(0)
@@ -73,7 +74,7 @@ def test_stack_is_upgraded_from_its_files_with_another_variable(page: Page, clus
     page.goto(address_of(node, f"/env/1a5/apps/stacks/{stack}"))
     page.get_by_role("button", name="More: again").click()
     page.get_by_role("menuitem", name="Upgrade from files").click()
-    expect(page.get_by_label("docker-compose.yml", exact=True)).to_have_value(COMPOSE)
+    assert text_in(page.get_by_label("docker-compose.yml", exact=True)) == COMPOSE
     page.get_by_label("Value 1").fill("1.9")
     plan = page.get_by_role("region", name="Plan")
     expect(plan.get_by_role("table", name="What changes: 1 change")).to_contain_text(re.compile("1.8.*1.9"))

@@ -56,7 +56,8 @@ addEventListener("keydown", (event) => {
     open.value = open.value === "palette" ? null : "palette";
     return;
   }
-  const target = event.target as Element | null;
+  // Not `target`: the editor is in a shadow root.
+  const [target] = event.composedPath() as Element[];
   const isTyping = target?.closest("input, textarea, select, [contenteditable], .xterm, dialog");
   if (isTyping || event.ctrlKey || event.metaKey || event.altKey) return;
   const path = isGoing ? GO_TO[event.key] : undefined;

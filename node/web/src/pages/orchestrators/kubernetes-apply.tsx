@@ -5,12 +5,12 @@ import { type Manifest, ManifestError, readManifests } from "../../api/manifests
 import { projectId } from "../../context.ts";
 import { useAction } from "../../parts/action.tsx";
 import { useDraft } from "../../parts/draft.ts";
+import { FileField } from "../../parts/file-field.tsx";
 import { Flag } from "../../parts/inputs.tsx";
 import { LongForm } from "../../parts/long-form.tsx";
 import { useTitle } from "../../parts/title.ts";
 import { go } from "../../router.ts";
 import { speak } from "../../words/index.ts";
-import { FileField } from "../stacks/stack-files.tsx";
 import { chosenNamespace, kubeWords } from "./kubernetes-shared.ts";
 import { Looks, pageOf, Trouble } from "./lists.tsx";
 import { kubeUrl } from "./proxy.ts";
@@ -56,7 +56,7 @@ interface Result {
 }
 
 const namespaceOf = (manifest?: Manifest): string => manifest?.namespace || chosenNamespace() || "default";
-/** The field selects the line that such an error names. */
+/** The field marks the line that such an error names. */
 const errorAt = (line: number, message: string) =>
   new ApiError(422, "Invalid", `objects.yml:${line}: ${message}`, "yaml");
 

@@ -107,7 +107,7 @@ function Form() {
           onChange={(description) => change({ description })}
         />
       </div>
-      <FileFields value={value} onChange={change} error={action[1]} />
+      <FileFields value={value} onChange={change} error={action[1]} found={planned.error} />
       <Flag label={words.start} value={value.startOnCreate} onChange={(startOnCreate) => change({ startOnCreate })} />
     </LongForm>
   );

@@ -1,8 +1,5 @@
 /** The inputs for a stack's compose files and their variables.  The cluster reads the files; the page only sends them. */
-import { useEffect, useRef } from "preact/hooks";
-import { ApiError } from "../../api/client.ts";
-import { ChooseFile } from "../../parts/choose-file.tsx";
-import { Field } from "../../parts/form.tsx";
+import { FileField } from "../../parts/file-field.tsx";
 import { Fold, type Pairs, PairsField } from "../../parts/inputs.tsx";
 import { speak } from "../../words/index.ts";
 
@@ -37,9 +34,11 @@ interface Props {
   readonly value: StackFiles;
   readonly onChange: (patch: Partial<StackFiles>) => void;
   readonly error: Error | null;
+  /** That of the plan. */
+  readonly found: Error | null;
 }
 
-export function FileFields({ value, onChange, error }: Props) {
+export function FileFields({ value, onChange, error, found }: Props) {
   return (
     <>
       <FileField
@@ -47,6 +46,7 @@ export function FileFields({ value, onChange, error }: Props) {
         name="dockerCompose"
         rows={12}
         error={error}
+        found={found}
         value={value.dockerCompose}
         onChange={(dockerCompose) => onChange({ dockerCompose })}
       />
@@ -56,6 +56,7 @@ export function FileFields({ value, onChange, error }: Props) {
         rows={4}
         hint={fileWords.rancherHint}
         error={error}
+        found={found}
         value={value.rancherCompose}
         onChange={(rancherCompose) => onChange({ rancherCompose })}
       />
@@ -74,51 +75,4 @@ export function FileFields({ value, onChange, error }: Props) {
       </Fold>
     </>
   );
-}
-
-interface FileProps {
-  readonly label: string;
-  readonly name: string;
-  readonly rows: number;
-  readonly hint?: string;
-  readonly error: Error | null;
-  readonly value: string;
-  readonly onChange: (value: string) => void;
-}
-
-/** One file, pasted or chosen.  An error such as `docker-compose.yml:3:5: …` selects its line. */
-export function FileField({ value, onChange, rows, ...field }: FileProps) {
-  const area = useRef<HTMLTextAreaElement>(null);
-  const { error, name } = field;
-  useEffect(() => {
-    const line = error instanceof ApiError && error.field === name && /\.yml:(\d+)/.exec(error.message)?.[1];
-    if (line && area.current) selectLine(area.current, Number(line) - 1);
-  }, [error, name]);
-  return (
-    <Field {...field}>
-      {(attributes) => (
-        <>
-          <textarea
-            {...attributes}
-            ref={area}
-            class="mono compose-file"
-            rows={rows}
-            spellcheck={false}
-            autocapitalize="off"
-            value={value}
-            onInput={(event) => onChange(event.currentTarget.value)}
-          />
-          <ChooseFile label={field.label} onChoose={async (file) => onChange(await file.text())} />
-        </>
-      )}
-    </Field>
-  );
-}
-
-function selectLine(area: HTMLTextAreaElement, index: number): void {
-  const lines = area.value.split("\n");
-  const start = lines.slice(0, index).reduce((sum, line) => sum + line.length + 1, 0);
-  area.focus();
-  area.setSelectionRange(start, start + (lines[index]?.length ?? 0));
-  area.scrollTop = (area.scrollHeight * index) / lines.length - area.clientHeight / 2;
 }

@@ -77,7 +77,7 @@ function Form({ stack }: { stack: Environment }) {
         </>
       }
     >
-      <FileFields value={draft.value} onChange={draft.change} error={action[1]} />
+      <FileFields value={draft.value} onChange={draft.change} error={action[1]} found={planned.error} />
     </LongForm>
   );
 }
