@@ -171,6 +171,8 @@ class Service(StatefulRow, ServiceConfig, frozen=True, kw_only=True, forbid_unkn
     """0 at first; another one with each upgrade, even to an equal launch config.  A rollback restores it."""
     builds: Annotated[dict[str, ImageBuild], Since(4)] = {}
     """What the images of that version stand for, by their names, once a host has resolved them."""
+    never_ran: Annotated[bool, Since(4)] = False
+    """Whether no container of that version has started yet; False if it is from an earlier release."""
     launch_history: tuple[LaunchVersion, ...] = ()
     """The others, limited by node.state.launch_history; the one that was replaced last is at the end."""
     skip_dependencies: Annotated[tuple[str, ...], Since(4)] = ()

@@ -19,6 +19,7 @@ class LaunchVersion(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
     until: int | None = None
     """When another one replaced it; None: it is the present one."""
     builds: Annotated[dict[str, ImageBuild], Since(4)] = {}
+    never_ran: Annotated[bool, Since(4)] = False
 
 
 class UpgradePace(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):

@@ -18,9 +18,18 @@ _encode = msgspec.msgpack.Encoder().encode
 
 
 def with_launch(
-    row: Service, launch: LaunchConfig, sidekicks: tuple[Sidekick, ...], builds: dict[str, ImageBuild], at: int
+    row: Service,
+    launch: LaunchConfig,
+    sidekicks: tuple[Sidekick, ...],
+    builds: dict[str, ImageBuild],
+    at: int,
+    *,
+    is_new: bool = False,
 ) -> Service:
-    """Return the service with this version; the one that it has now goes into its history."""
+    """Return the service with this version; the one that it has now goes into its history.
+
+    With `is_new`, a version that the history lacks has never run.
+    """
     if (launch, sidekicks, builds) == _version(row):
         return row
     history = row.launch_history
@@ -33,6 +42,7 @@ def with_launch(
         sidekicks=sidekicks,
         builds=builds,
         launch_number=highest + 1 if known is None else known.number,
+        never_ran=is_new if known is None else known.never_ran,
         launch_history=_newest([*(each for each in history if each is not known), now]),
     )
 
@@ -44,7 +54,8 @@ def with_builds(row: Service, builds: dict[str, ImageBuild]) -> Service:
     if known is None:
         return row
     others = tuple(each for each in row.launch_history if each is not known)
-    return msgspec.structs.replace(row, launch_number=known.number, launch_history=others)
+    never_ran = row.never_ran and known.never_ran
+    return msgspec.structs.replace(row, launch_number=known.number, launch_history=others, never_ran=never_ran)
 
 
 def _version(of: Service | LaunchVersion) -> tuple[LaunchConfig, tuple[Sidekick, ...], dict[str, ImageBuild]]:
@@ -53,7 +64,12 @@ def _version(of: Service | LaunchVersion) -> tuple[LaunchConfig, tuple[Sidekick,
 
 def _present(row: Service, until: int | None = None) -> LaunchVersion:
     return LaunchVersion(
-        number=row.launch_number, launch=row.launch, sidekicks=row.sidekicks, builds=row.builds, until=until
+        number=row.launch_number,
+        launch=row.launch,
+        sidekicks=row.sidekicks,
+        builds=row.builds,
+        until=until,
+        never_ran=row.never_ran,
     )
 
 

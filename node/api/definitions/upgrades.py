@@ -157,6 +157,7 @@ def _version_values(call: Call, row: LaunchVersion) -> Values:
     return {
         "imageDigests": digest_values(row.builds),
         "launchConfig": launch_config_values(row.launch, None),
+        "neverRan": row.never_ran,
         "number": row.number,
         "secondaryLaunchConfigs": sidekick_values(row.sidekicks, None),
         "until": row.until,
@@ -171,6 +172,7 @@ LAUNCH_VERSION = Definition(
     fields={
         "imageDigests": IMAGE_DIGESTS,
         "launchConfig": define("launchConfig"),
+        "neverRan": define("boolean", description="no container of it has ever started"),
         "number": define("int"),
         "secondaryLaunchConfigs": define("array[secondaryLaunchConfig]"),
         "until": define("date", "N", description="when another one replaced it; null: the service has it now"),

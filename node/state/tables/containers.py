@@ -33,7 +33,7 @@ from node.model import (
     Service,
     Stack,
 )
-from node.state.builds import build_for, pin_build
+from node.state.builds import build_for, is_present, pin_build
 from node.state.handlers import handles
 from node.state.jobs import is_used_up, kind_of_stop
 from node.state.resources.addresses import container_subnet, next_address
@@ -411,6 +411,7 @@ def report_containers(txn: Txn, command: ReportContainers) -> Done:
         observed = _observed(_with_first_start(txn, row, seen), seen, txn.at)
         txn.put(observed)
         pin_build(txn, observed)
+        _note_run(txn, observed)
         if row.anonymous_volumes:
             _end_overlap(txn, row)
         if row.seen.starts or seen.starts or row.anonymous_volumes:
@@ -419,6 +420,13 @@ def report_containers(txn: Txn, command: ReportContainers) -> Done:
             _forget_other_copies(txn, observed)
         _note_end(txn, observed)
     return Done("host", host.id)
+
+
+def _note_run(txn: Txn, row: Container) -> None:
+    """The version of a service has run once one of its containers has started."""
+    service = txn.table(Service).get(row.service_id or 0)
+    if service is not None and service.never_ran and row.seen.starts and not row.sidekick and is_present(service, row):
+        txn.put(msgspec.structs.replace(service, never_ran=False))
 
 
 def _note_end(txn: Txn, row: Container) -> None:

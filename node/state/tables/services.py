@@ -159,6 +159,7 @@ def create_service(txn: Txn, command: CreateService) -> Done:
         balancer=command.balancer or (BalancerConfig() if command.kind == "loadBalancerService" else None),
         environment_id=stack.environment_id,
         state="activating" if command.start_on_create else "inactive",
+        never_ran=txn.feature_level >= 4,
     )
     txn.put(row)
     _check_balancing(txn, row)

@@ -136,8 +136,9 @@ def upgrade_service(txn: Txn, command: UpgradeService) -> Done:
     if txn.feature_level >= 4:
         pace = UsualPace(**{name: getattr(command, name) for name in UsualPace.__struct_fields__})
         moved = msgspec.structs.replace(moved, version_stamp=max(txn.at, row.version_stamp + 1), pace=pace)
+    moved = with_launch(moved, launch, sidekicks, builds, txn.at, is_new=txn.feature_level >= 4)
     if not STAGES[moved.state].upgrades:
-        txn.put(with_launch(moved, launch, sidekicks, builds, txn.at))
+        txn.put(moved)
         for container in list(txn.allocations.by_service.get(row.id, {}).values()):
             txn.put(msgspec.structs.replace(container, desired="removed"))
         return done
@@ -155,7 +156,7 @@ def upgrade_service(txn: Txn, command: UpgradeService) -> Done:
         roll_back_after_ms=command.roll_back_after_ms,
         monitor_ms=command.monitor_ms,
     )
-    txn.put(msgspec.structs.replace(with_launch(moved, launch, sidekicks, builds, txn.at), upgrade=upgrade))
+    txn.put(msgspec.structs.replace(moved, upgrade=upgrade))
     return done
 
 

@@ -1,6 +1,7 @@
 """The launch configs that a service had: numbers, order and limits."""
 
 from hypothesis import given, strategies as st
+from msgspec.structs import replace
 
 from node.commands import FinishUpgrade, RollBackUpgrade, SetServiceState, UpgradeService
 from node.model import LaunchConfig, Service, Sidekick, State
@@ -34,6 +35,14 @@ def test_each_launch_config_has_a_number_for_as_long_as_it_is_known() -> None:
     state = done(done(state, FinishUpgrade(id=1)), SetServiceState(id=1, state="active"))
     state = upgraded(state, "a", 40)
     assert known(state.services[1]) == [(1, "1.8-alpine", 30), (2, "a", None), (3, "b", 40)]
+
+
+def test_version_that_has_run_is_still_known_for_that_when_it_comes_back() -> None:
+    row = replace(with_service(with_stack(grown(1))).services[1], never_ran=False)
+    first = row.launch
+    for config in (tagged("typo"), first, tagged("typo"), first):
+        row = with_launch(row, config, (), {}, 10, is_new=True)
+        assert [each.never_ran for each in versions_of(row)] == [False, True]
 
 
 @given(st.lists(st.tuples(st.integers(0, 20), st.sampled_from([10, 10, 3000, 12_000, 40_000])), max_size=40))

@@ -1286,6 +1286,7 @@ export interface LaunchConfig extends Resource {
 export interface LaunchVersion extends Resource {
   readonly imageDigests: Readonly<Record<string, string>>;
   readonly launchConfig: LaunchConfig;
+  readonly neverRan: boolean;
   readonly number: number;
   readonly secondaryLaunchConfigs: readonly SecondaryLaunchConfig[];
   readonly until: string | null;

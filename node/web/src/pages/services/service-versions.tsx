@@ -20,6 +20,8 @@ const words = speak(
     number: "Version",
     until: "Replaced",
     now: "current",
+    neverRan: "never ran",
+    neverRanWhy: "No container of this version has ever started.",
     differs: "Compare",
     goBack: "Restore",
     goBackTitle: (number: number) => `Go back to version ${number}?`,
@@ -33,6 +35,8 @@ const words = speak(
     number: "版本",
     until: "替换时间",
     now: "当前运行",
+    neverRan: "从未运行",
+    neverRanWhy: "此版本从未启动过任何容器。",
     differs: "查看差异",
     goBack: "恢复此版本",
     goBackTitle: (number: number) => `恢复到版本 ${number}？`,
@@ -97,6 +101,7 @@ function GoBack({ service, now, to, onClose }: GoBackProps) {
       {(error) => (
         <>
           <Diff before={settings(now)} after={settings(to)} />
+          {to.neverRan && <p class="note">{words.neverRanWhy}</p>}
           <p class="soft">{words.goBackSays}</p>
           <AbandonData error={error} value={abandonData} onChange={setAbandonData} />
         </>
@@ -106,7 +111,21 @@ function GoBack({ service, now, to, onClose }: GoBackProps) {
 }
 
 const columnsOf = (service: Service, open: (window: Window) => void): readonly Column<LaunchVersion>[] => [
-  { id: "number", head: words.number, class: "main", cell: (row) => row.number },
+  {
+    id: "number",
+    head: words.number,
+    class: "main",
+    cell: (row) => (
+      <>
+        {row.number}{" "}
+        {row.neverRan && row.until !== null && (
+          <span class="badge" title={words.neverRanWhy}>
+            {words.neverRan}
+          </span>
+        )}
+      </>
+    ),
+  },
   { id: "image", head: common.image, cell: (row) => <code>{imageOf(row.launchConfig)}</code> },
   { id: "digest", head: common.digest, cell: (row) => <code>{digestOf(row)}</code> },
   { id: "until", head: words.until, cell: (row) => (row.untilTS ? <When at={row.untilTS} /> : words.now) },
