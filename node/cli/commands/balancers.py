@@ -145,8 +145,7 @@ def create(session: ApiSession, /, name: str, everywhere: bool, create_stack: bo
         **_certificates(session, said["certs"]),
     }
     _check_has_certificate(body)
-    body["environmentId"] = services.stack_for(session, stack, may_create=create_stack)
-    made = session.client.post(session.path("lb"), body)
+    made = services.create_in_stack(session, "lb", stack, body, may_create=create_stack)
     wait_for(session, [Goal("service", name, made["id"], is_new=True)])
     session.printer.one(made, f"{made['id']}  {name}")
 

@@ -1,10 +1,12 @@
 """`service`: list, make, scale, start, stop and remove services."""
 
 from collections.abc import Sequence
+from contextlib import suppress
 from typing import Any
 
 import click
 
+from node.cli.client import ApiFailure
 from node.cli.commands.domains import DOMAIN, announce_domains
 from node.cli.commands.explain import explain
 from node.cli.commands.upgrades import COMMANDS
@@ -125,11 +127,24 @@ def split_name(name: str) -> tuple[str, str]:
     return stack, check_name(service, "service")
 
 
-def stack_for(session: ApiSession, name: str, *, may_create: bool) -> str:
-    if may_create and all(row["name"] != name for row in session.list("stack")):
-        made: str = session.client.post(session.path("stack"), {"name": check_name(name, "stack")})["id"]
-        session.note(f"created stack {name} ({made})")
-        return made
+def create_in_stack(session: ApiSession, kind: str, name: str, body: Json, *, may_create: bool) -> Json:
+    """Make a service; a stack that was made for it goes again if the service is refused."""
+    if not may_create or any(row["name"] == name for row in session.list("stack")):
+        return session.client.post(session.path(kind), body | {"environmentId": _stack_id(session, name)})
+    stack = session.client.post(session.path("stack"), {"name": check_name(name, "stack")})["id"]
+    try:
+        made = session.client.post(session.path(kind), body | {"environmentId": stack})
+    except ApiFailure as error:
+        # After a failure of the server it may be there all the same, and another caller may have added one.
+        with suppress(CliError):
+            if error.status < 500 and not session.client.list(f"{session.path('stack', stack)}/services"):
+                session.client.delete(session.path("stack", stack))
+        raise
+    session.note(f"created stack {name} ({stack})")
+    return made
+
+
+def _stack_id(session: ApiSession, name: str) -> str:
     try:
         return session.find("stack", name).id
     except NoSuch as error:
@@ -193,8 +208,7 @@ def create(
     body |= {"domains": domains} if domains else {}
     body |= {"assignServiceIpAddress": True} if vip else {}
     body |= selector_fields(selector_link, selector_container)
-    body["environmentId"] = stack_for(session, stack, may_create=create_stack)
-    made = session.client.post(session.path("service"), body)
+    made = create_in_stack(session, "service", stack, body, may_create=create_stack)
     if not no_start and made.get("state") == "inactive" and "activate" in (made.get("actions") or {}):
         # A Rancher server leaves a new service inactive whatever startOnCreate says.
         made = session.act("service", made["id"], "activate")
