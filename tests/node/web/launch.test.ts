@@ -4,7 +4,7 @@ import { execFileSync } from "node:child_process";
 import { test } from "node:test";
 import { differences } from "../../../node/web/src/api/differences.ts";
 import { amountOf, countOf } from "../../../node/web/src/api/numbers.ts";
-import { hostPorts, sharedPorts, unfinishedPort } from "../../../node/web/src/launch/checks.ts";
+import { hostPorts, impossiblePort, sharedPorts, unfinishedPort } from "../../../node/web/src/launch/checks.ts";
 import { createCommand } from "../../../node/web/src/launch/command.ts";
 import { APART, type Config, configOf, formOf, type LaunchForm } from "../../../node/web/src/launch/form.ts";
 import { joinPort, nameOfImage, splitImage, splitPort } from "../../../node/web/src/launch/names.ts";
@@ -216,6 +216,15 @@ test("only digits are a count", () => {
 test("a port without its second half, or a list in one line, is not finished", () => {
   for (const port of ["8080:", "8080:/udp", "80, 443", "80，443", "80 443:80"]) assert.ok(unfinishedPort(["1:2", port]));
   assert.equal(unfinishedPort(["80", " 8080:80 ", "", "127.0.0.1:53:53/udp"]), undefined);
+});
+
+test("ports are numbers from 1 to 65535", () => {
+  const wrong = ["65536:80", "80:0", "http", "1e3:80", "127.0.0.1:99999:53/udp"];
+  assert.deepEqual(
+    wrong.map((port) => impossiblePort(["1:2", port])),
+    ["65536", "0", "http", "1e3", "99999"],
+  );
+  assert.equal(impossiblePort(["65535", " 1:80 ", "", "[::1]:53:53/udp", "127.0.0.1::80"]), undefined);
 });
 
 test("an image may be pasted with the command that pulls it", () => {

@@ -8,7 +8,7 @@ const upgrading = (newAfterIndex: number, newUntilIndex: number | null = null) =
   ({ upgrade: { inServiceStrategy: { newAfterIndex, newUntilIndex } } }) as Service;
 const container = (id: string, name: string, createIndex: number) => ({ id, name, createIndex });
 
-test("an upgrade keeps the old one of two with the same name", () => {
+test("an upgrade keeps the old one of two with the same number", () => {
   const rows = [container("1i1", "web_1", 1), container("1i2", "web_2", 2), container("1i3", "web_1", 3)];
   assert.deepEqual([...keptOf(upgrading(2), rows)], ["1i1"]);
   assert.deepEqual([...keptOf({ upgrade: null }, rows)], []);

@@ -80,10 +80,13 @@ export function isNew(service: Pick<Service, "upgrade">, container: Made): boole
   return !!strategy && index > (strategy.newAfterIndex ?? 0) && index <= (strategy.newUntilIndex ?? Infinity);
 }
 
+/** The number that ends a name.  What is before it changes when the stack or the service is renamed. */
+const slotOf = (container: Made): string | undefined => container.name?.split("_").at(-1);
+
 /** Return the ids of the old containers that have been replaced, and are kept for a rollback. */
 export function keptOf(service: Pick<Service, "upgrade">, containers: readonly Made[]): ReadonlySet<string> {
-  const replaced = new Set(containers.filter((each) => isNew(service, each)).map((each) => each.name));
-  const kept = containers.filter((each) => !isNew(service, each) && replaced.has(each.name));
+  const replaced = new Set(containers.filter((each) => isNew(service, each)).map(slotOf));
+  const kept = containers.filter((each) => !isNew(service, each) && replaced.has(slotOf(each)));
   return new Set(kept.map((each) => each.id));
 }
 
@@ -97,4 +100,13 @@ export function copyName(name: string, taken: readonly (string | null)[]): strin
   let number = 2;
   while (taken.includes(`${stem}-${number}`)) number++;
   return `${stem}-${number}`;
+}
+
+/** Return those of the services of its stack that a service waits for; a sidekick stands for its service. */
+export function dependenciesOf(service: Service, ofStack: readonly Service[]): readonly Service[] {
+  const names = new Set(Object.keys(service.dependsOn ?? {}).map((name) => name.toLowerCase()));
+  const isMeant = (part: { readonly name: string | null }) => names.has(part.name?.toLowerCase() ?? "");
+  return ofStack.filter(
+    (each) => each.id !== service.id && [each, ...(each.secondaryLaunchConfigs ?? [])].some(isMeant),
+  );
 }

@@ -23,7 +23,17 @@ export function sharedPorts(config: Config, others: readonly Other[]): readonly 
   });
 }
 
-/** Return the first port that lacks its second half, or is a list; the API knows all other faults. */
+/** Return the first port that lacks its second half, or is a list. */
 export function unfinishedPort(ports: readonly string[]): string | undefined {
   return ports.map((port) => port.trim()).find((port) => port && (!splitPort(port).container || /[\s,，]/.test(port)));
+}
+
+const isPort = (text: string): boolean => /^\d{1,5}$/.test(text) && Number(text) >= 1 && Number(text) <= 65535;
+
+/** Return the first number in some ports that is none. */
+export function impossiblePort(ports: readonly string[]): string | undefined {
+  const numbers = ports
+    .map((port) => splitPort(port.trim()))
+    .flatMap((each) => [each.host.split(":").at(-1), each.container]);
+  return numbers.find((number) => number && !isPort(number));
 }

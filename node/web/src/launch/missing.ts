@@ -1,5 +1,5 @@
 /** What the form of a container lacks before it can be sent. */
-import { unfinishedPort } from "./checks.ts";
+import { impossiblePort, unfinishedPort } from "./checks.ts";
 import { type Changes, type Config, formOf } from "./form.ts";
 import { words } from "./words.ts";
 
@@ -7,5 +7,12 @@ import { words } from "./words.ts";
 export function whatIsMissing(parts: readonly { config: Config; changes: Changes }[]): string | null {
   const forms = parts.map((part) => formOf(part.config, part.changes));
   if (forms.some((form) => !form.image.trim())) return words.needsImage;
-  return unfinishedPort(forms.flatMap((form) => form.ports)) ? words.needsPort : null;
+  return whatPortsLack(forms.flatMap((form) => form.ports));
+}
+
+/** Return why these ports cannot be published, or null. */
+export function whatPortsLack(ports: readonly string[]): string | null {
+  if (unfinishedPort(ports)) return words.needsPort;
+  const wrong = impossiblePort(ports);
+  return wrong ? words.noPort(wrong) : null;
 }

@@ -7,11 +7,12 @@ import { Fold } from "../parts/inputs.tsx";
 import { common } from "../words/common.ts";
 import { speak } from "../words/index.ts";
 import { listenerPort } from "./balancer.ts";
-import { hostPorts, sharedPorts, unfinishedPort } from "./checks.ts";
+import { hostPorts, sharedPorts } from "./checks.ts";
 import { createCommand, type ServiceWish } from "./command.ts";
 import { stackNamed } from "./create.ts";
 import type { Config } from "./form.ts";
 import { formOf } from "./form.ts";
+import { whatPortsLack } from "./missing.ts";
 
 const words = speak(
   {
@@ -95,7 +96,7 @@ export function PortNotes({
   id?: string;
 }) {
   const all = formOf(config).ports;
-  if (all.length === 0 || unfinishedPort(all)) return null;
+  if (all.length === 0 || whatPortsLack(all)) return null;
   const ports = hostPorts(config);
   const others = (store.value?.rows("services") ?? [])
     .filter((service) => service.id !== id && service.launchConfig)

@@ -1,7 +1,7 @@
 /** Services and the links between them.  Names and ports are always written: nothing has to be hunted with the mouse. */
 import type { graphlib } from "@dagrejs/dagre";
 import { useEffect, useState } from "preact/hooks";
-import { isBalancer, sourceOf } from "../api/services.ts";
+import { dependenciesOf, isBalancer, sourceOf } from "../api/services.ts";
 import type { Service, ServiceConsumeMap } from "../api/types.ts";
 import { inEnvironment, listUrl, store } from "../context.ts";
 import { common } from "../words/common.ts";
@@ -32,11 +32,13 @@ const words = speak(
     free: "Without links",
     freeWhy: "Services find each other by their names; links only give them other ones.",
     graph: "Services and their links",
+    depends: "depends on",
   },
   {
     free: "没有链接",
     freeWhy: "服务通过名称互相找到；链接只是提供另外的名称。",
     graph: "服务及其链接",
+    depends: "依赖于",
   },
 );
 
@@ -88,6 +90,14 @@ const ruleEdges = (): readonly Edge[] =>
       ),
     );
 
+/** Return a line for each `depends_on`. */
+const dependencyEdges = (services: readonly Service[]): readonly Edge[] =>
+  services.flatMap((service) =>
+    dependenciesOf(service, store.value?.where("services", "environmentId", service.environmentId ?? "") ?? []).map(
+      ({ id }) => ({ from: service.id, to: id, name: words.depends }),
+    ),
+  );
+
 interface GraphProps {
   readonly services: readonly Service[];
   /** Whether they are of several stacks, so that their names need those of the stacks. */
@@ -104,7 +114,9 @@ export function ServiceGraph({ services, hasStacks = false }: GraphProps) {
   const links = (value?.data ?? [])
     .filter((map) => !map.removed)
     .map((map) => ({ from: map.serviceId ?? "", to: map.consumedServiceId ?? "", name: map.name ?? "" }));
-  const edges = [...links, ...ruleEdges()].filter((edge) => own.has(edge.from) || own.has(edge.to));
+  const edges = [...links, ...ruleEdges(), ...dependencyEdges(services)].filter(
+    (edge) => own.has(edge.from) || own.has(edge.to),
+  );
   const linked = [...new Set(edges.flatMap((edge) => [edge.from, edge.to]))];
   const shape = JSON.stringify(edges);
   useEffect(() => {
@@ -146,7 +158,12 @@ function Sheet({ layout, own, hasStacks }: { layout: Layout; own: ReadonlySet<st
             </marker>
           </defs>
           {layout.lines.map((line) => (
-            <path key={line.path} d={line.path} marker-end="url(#arrow)" />
+            <path
+              key={line.path}
+              class={line.name === words.depends ? "is-dependency" : ""}
+              d={line.path}
+              marker-end="url(#arrow)"
+            />
           ))}
         </svg>
         {layout.lines.map((line) => (

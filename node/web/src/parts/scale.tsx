@@ -7,18 +7,25 @@ import { isReadOnly } from "../context.ts";
 import { common } from "../words/common.ts";
 import { speak } from "../words/index.ts";
 import { actionWords, Problem, useAction } from "./action.tsx";
+import { Ask } from "./dialog.tsx";
 
 const words = speak(
   {
     more: "One more container",
     less: "One container fewer",
     last: "This is the last one: type 0, or stop the service",
+    zero: "Scale to 0",
+    zeroTitle: (name: string) => `Scale ${name} to 0?`,
+    zeroSays: "All its containers are removed, and it answers no more until you scale it up.",
     digits: (typed: string) => `“${typed}” is no number of containers: nothing was changed.`,
   },
   {
     more: "增加一个容器",
     less: "减少一个容器",
     last: "这是最后一个容器：请输入 0，或停止服务",
+    zero: "缩减到 0",
+    zeroTitle: (name: string) => `将 ${name} 缩减到 0？`,
+    zeroSays: "它的所有容器都将被删除，重新扩容之前不再提供服务。",
     digits: (typed: string) => `“${typed}” 不是有效的容器数量：未作更改。`,
   },
 );
@@ -37,10 +44,13 @@ interface Props {
 
 export function Counter({ name, value, set, isFixed = false }: Props) {
   const [typed, setTyped] = useState<string | null>(null);
+  const [isZero, setZero] = useState(false);
   const [isAsked, error, run] = useAction(async (text: string) => {
     const scale = countOf(text);
     if (scale === null) throw new Error(words.digits(text));
-    if (scale !== value) await set(scale);
+    if (scale === value) return;
+    if (scale === 0) setZero(true);
+    else await set(scale);
   });
   // Not while it is asked: a disabled element loses the focus of the keyboard.
   const isOff = isReadOnly.value || isFixed;
@@ -85,6 +95,11 @@ export function Counter({ name, value, set, isFixed = false }: Props) {
       </span>
       {isAsked && <span class="soft">{common.asked}</span>}
       <Problem error={error} />
+      {isZero && (
+        <Ask title={words.zeroTitle(name)} verb={words.zero} isBad onClose={() => setZero(false)} act={() => set(0)}>
+          <p>{words.zeroSays}</p>
+        </Ask>
+      )}
     </>
   );
 }

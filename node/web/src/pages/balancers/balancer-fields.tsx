@@ -13,6 +13,7 @@ import {
   type RuleForm,
   ruleOf,
 } from "../../launch/balancer.ts";
+import { whatPortsLack } from "../../launch/missing.ts";
 import { serviceOptions } from "../../launch/targets.tsx";
 import { Field, TextField } from "../../parts/form.tsx";
 import { Choice, Flag, Fold, Lines, type Option, Remove, Several } from "../../parts/inputs.tsx";
@@ -29,6 +30,8 @@ interface Props {
 /** Return what to say beside the button, or null. */
 export function whatBalancerLacks(form: BalancerForm): string | null {
   if (!form.rules.every(isComplete)) return words.needsTarget;
+  const wrong = whatPortsLack(form.rules.map(ruleOf).map((rule) => `${rule.sourcePort}:${rule.targetPort}`));
+  if (wrong) return wrong;
   const hasCertificate = form.defaultCertificateId !== "" || form.certificateIds.length > 0;
   return form.rules.some(endsTls) && !hasCertificate ? words.needsCertificate : null;
 }

@@ -28,6 +28,8 @@ const words = speak(
     add: "Add key",
     addOwn: "Add account key",
     none: "No keys yet",
+    metrics: "Metrics only",
+    metricsHint: "For Prometheus: it can read /metrics, and nothing else.",
     access: "Access key",
     secret: "Secret key",
     copyAccess: "Copy the access key",
@@ -57,6 +59,8 @@ const words = speak(
     add: "添加 key",
     addOwn: "添加账号 key",
     none: "还没有 key。",
+    metrics: "仅限指标",
+    metricsHint: "供 Prometheus 使用：只能读取 /metrics。",
     access: "Access key",
     secret: "Secret key",
     copyAccess: "复制 access key",
@@ -157,7 +161,17 @@ interface KeysProps {
 
 function Keys({ rows, isLoaded, name, onDelete, after }: KeysProps) {
   const columns: readonly Column<ApiKey>[] = [
-    { id: "name", head: common.name, class: "main", by: nameOf, cell: nameOf },
+    {
+      id: "name",
+      head: common.name,
+      class: "main",
+      by: nameOf,
+      cell: (row) => (
+        <>
+          {nameOf(row)} {row.metricsOnly && <span class="badge">{words.metrics}</span>}
+        </>
+      ),
+    },
     { id: "state", head: common.state, by: (row) => row.state, cell: (row) => <State row={row} /> },
     { id: "access", head: words.access, cell: (row) => <code>{row.publicValue}</code> },
     { id: "description", head: common.description, cell: (row) => row.description },
@@ -231,9 +245,10 @@ interface AddProps {
 function AddKey({ question, onClose, onMade }: AddProps) {
   const [name, setName] = useState("");
   const [description, setDescription] = useState("");
+  const [metricsOnly, setMetricsOnly] = useState(false);
   const made = useRef<ApiKey | null>(null);
   const add = async () => {
-    made.current = await post<ApiKey>(question.list, { name, description: description || null });
+    made.current = await post<ApiKey>(question.list, { name, description: description || null, metricsOnly });
     await question.after();
   };
   // One window at a time, or the focus would leave the second one when the first closes.
@@ -245,6 +260,7 @@ function AddKey({ question, onClose, onMade }: AddProps) {
     <Ask title={words.add} verb={common.create} onClose={close} act={add}>
       <TextField label={common.name} value={name} onChange={setName} isRequired />
       <TextField label={common.description} value={description} onChange={setDescription} />
+      <Flag label={words.metrics} hint={words.metricsHint} value={metricsOnly} onChange={setMetricsOnly} />
     </Ask>
   );
 }
@@ -254,7 +270,8 @@ function Secret({ row, onClose }: { row: ApiKey; onClose: () => void }) {
   const [isSaved, setSaved] = useState(false);
   const { publicValue: access, secretValue: secret } = row;
   const isOfEnvironment = row.accountId === projectId.value;
-  const curl = `curl -u ${access}:${secret} ${isOfEnvironment ? endpoint() : `${location.origin}/v1/projects`}`;
+  const api = isOfEnvironment ? endpoint() : `${location.origin}/v1/projects`;
+  const curl = `curl -u ${access}:${secret} ${row.metricsOnly ? `${location.origin}/metrics` : api}`;
   const compose = `rancher-compose --url ${endpoint()} --access-key ${access} --secret-key ${secret} up -d`;
   return (
     <Dialog title={words.made} onClose={onClose} isWide isHeld={!isSaved}>
@@ -272,10 +289,12 @@ function Secret({ row, onClose }: { row: ApiKey; onClose: () => void }) {
           <span>{words.tryIt}</span>
           <Copyable text={curl} label={words.copyCurl} />
         </div>
-        <div class="field">
-          <span>{words.compose}</span>
-          <Copyable text={compose} label={words.copyCompose} />
-        </div>
+        {!row.metricsOnly && (
+          <div class="field">
+            <span>{words.compose}</span>
+            <Copyable text={compose} label={words.copyCompose} />
+          </div>
+        )}
         <footer class="line">
           <Flag label={words.saved} value={isSaved} onChange={setSaved} />
           <button type="button" class="button is-main push" disabled={!isSaved} onClick={onClose}>
