@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterator
 from contextlib import AbstractAsyncContextManager, contextmanager, suppress
 from dataclasses import dataclass, field
 from functools import partial
+from math import inf
 from pathlib import Path
 from random import Random, SystemRandom
 from typing import cast
@@ -35,6 +36,8 @@ from protocol.messages import Kind
 
 EVERY = {"starting": 0.5, "ready": 3.0, "problem": 3.0}
 """Seconds between steps, by phase."""
+SOONEST, SHARE_OF_CALM = 0.1, 0.25
+"""One change brings the next: after a new status, steps are apart by this share of the time since."""
 IDLE = 600.0
 STEP_TIMEOUT = 600.0
 REMOVE_TIMEOUT = 120.0
@@ -89,6 +92,7 @@ class Orchestrator:
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Keep until cancelled."""
         task_status.started()
+        changed_at = -inf
         while True:
             async with self._lock:
                 state = self.consensus.state
@@ -101,6 +105,9 @@ class Orchestrator:
                 wait = min(wait, EVERY["problem"])
                 with suppress(RefusedError, Unavailable):
                     await self.consensus.submit(ReportOrchestrator(node=self.me, status=status), timeout=3.0)
+                    changed_at = trio.current_time()
+            if status is not None and status.phase != "problem":
+                wait = min(wait, max(SOONEST, SHARE_OF_CALM * (trio.current_time() - changed_at)))
             await self._wakeup.wait(at_most=wait, apart=0.1)
 
     async def remove_all(self) -> None:

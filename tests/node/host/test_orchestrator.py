@@ -48,6 +48,7 @@ class NotingKeeper:
     host: "KeptHost"
 
     async def step(self, state: State, host: Host) -> OrchestratorStatus:
+        self.host.steps.append(trio.current_time())
         await self._do("step")
         return READY
 
@@ -73,6 +74,7 @@ class KeptHost:
     def __init__(self, folder: Path) -> None:
         self.replica, self.folder = CatchingUp(grown(2)), folder / "orchestrator"
         self.done, self.contents, self.hangs, self.fails = list[str](), list[str](), set[str](), dict[str, str]()
+        self.steps = list[float]()
         self.part = self._make_part()
         self.replica.listeners.append(lambda state, changes: self.part._wakeup.set())
 
@@ -128,6 +130,15 @@ async def test_restart_removes_nothing_and_old_news_is_not_reported(autojump_clo
         await trio.sleep(60)
     assert host.done == ["step swarm"]
     assert host.replica.state is before
+
+
+async def test_steps_come_soon_after_a_new_status_and_seldom_later(autojump_clock: MockClock, tmp_path: Path) -> None:
+    host = KeptHost(tmp_path)
+    host.choose("swarm")
+    async with host.running():
+        assert len(host.steps) > 5
+        await trio.sleep(30)
+    assert host.steps[-1] - host.steps[-2] == pytest.approx(3)
 
 
 async def test_other_choice_takes_the_former_away_first(autojump_clock: MockClock, host: KeptHost) -> None:
