@@ -31,6 +31,7 @@ PATIENCE_MS = 60_000
 """After that long an etcd without a leader is a problem."""
 SNAPSHOT_AGAIN_MS = 600_000
 RECOVER = "if that is for good, run `node kubernetes recover` (after `node recover`, if `node status` has no leader)"
+_FIRST = ("etcd", "kube-apiserver")
 WAY_BACK = "see The control plane in docs/orchestration.md"
 
 log = logging.getLogger("corral.kubernetes")
@@ -221,15 +222,21 @@ class Control:
         return None
 
     def _services(self, state: State, host: Host, entry: ControlHost | None) -> dict[str, LaunchConfig]:
-        """kube-proxy comes once there is an apiserver, and is never newer than one."""
+        """kube-proxy is never newer than an apiserver.
+
+        The clients of the API first start when it answers: after each failure they wait longer, up to 30 s.
+        """
         releases: dict[layout.Component, KubernetesRelease] = {}
         if entry is not None:
             releases = dict.fromkeys(("etcd", *(API_COMPONENTS if entry.step in VOTING else ())), entry.release)
         if api_hosts(state, host.environment_id):
             releases["kube-proxy"] = release_of(state, host.environment_id)
         where = (host, self._outside.folder.absolute(), state.cluster.overlay_network)
+        known = system_services(state, host.id)
         return {
-            components.service_name(each, host): components.launch_of(each, releases[each], *where) for each in releases
+            name: components.launch_of(each, release, *where)
+            for each, release in releases.items()
+            if (name := components.service_name(each, host)) in known or self._finder.is_ready or each in _FIRST
         }
 
     async def _prepare(self, picture: ControlPicture, entry: ControlHost) -> None:
@@ -241,13 +248,21 @@ class Control:
 
     async def _pull(self, release: KubernetesRelease) -> None:
         """Before anything changes, so that a wrong version or prefix ends no control plane."""
-        for image in (image_of(release, each) for each in ("etcd", *API_COMPONENTS, "kube-proxy")):
+        failures = []
+
+        async def pull(image: str) -> None:
             try:
                 if not await self._outside.engine.has_image(image):
                     await self._outside.engine.pull(image)
             except EngineError as error:
-                try_ = "`node kubernetes upgrade` sets the version and the prefix of images"
-                raise OrchestratorError(f"cannot pull {image} ({error}): {try_}") from None
+                failures.append(f"cannot pull {image} ({error})")
+
+        async with trio.open_nursery() as nursery:
+            for component in ("etcd", *API_COMPONENTS, "kube-proxy"):
+                nursery.start_soon(pull, image_of(release, component))
+        if failures:
+            try_ = "`node kubernetes upgrade` sets the version and the prefix of images"
+            raise OrchestratorError(f"{min(failures)}: {try_}")
 
     def _drop(self) -> None:
         """etcd must never find a part of its data."""
