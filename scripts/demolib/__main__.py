@@ -10,11 +10,12 @@ import sys
 import time
 from contextlib import suppress
 
+from scripts.demolib.orchestration import HOSTS, TOURS
 from scripts.demolib.people import ADMIN, PASSWORD
 from scripts.demolib.stage import Result, Stage, render_summary
 from scripts.demolib.steps import DRILL, STEPS
 from scripts.demolib.worlds import LabWorld, LightWorld
-from scripts.lablib import Lab, LabError, ground, pebble
+from scripts.lablib import Lab, LabError, ground, kubernetes, pebble
 
 LAB = "demo"
 LAB_PROGRAMS = {"curl": "curl"}
@@ -25,14 +26,15 @@ _LIGHT = "three daemons as processes on loopback addresses, with containers in m
 def main() -> int:
     """Play the walk-through; return the exit code."""
     arguments = _arguments()
-    world = _choose(is_light=arguments.light)
+    tour = TOURS.get(arguments.orchestration)
+    world = _choose_for(tour.name) if tour else _choose(is_light=arguments.light)
     if world is None:
         return 1
-    steps = STEPS if arguments.keep else (*STEPS, DRILL)
+    steps = tour.steps() if tour else STEPS if arguments.keep else (*STEPS, DRILL)
     started_at, results = time.monotonic(), list[Result]()
     try:
         _say(
-            "three lab hosts with real Docker engines"
+            f"{'four' if tour else 'three'} lab hosts with real Docker engines"
             if world.has_kernel
             else f"playing the light version instead: {_LIGHT}"
         )
@@ -60,7 +62,9 @@ def _arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(
         prog="scripts/demo", description="Plays a first day with Corral: prints each command and its real output."
     )
-    parser.add_argument("--light", action="store_true", help=f"no hosts: {_LIGHT}")
+    where = parser.add_mutually_exclusive_group()
+    where.add_argument("--orchestration", choices=TOURS, help="a shorter day with Swarm or Kubernetes, and its client")
+    where.add_argument("--light", action="store_true", help=f"no hosts: {_LIGHT}")
     parser.add_argument("--keep", action="store_true", help="skip the drill, and keep the hosts running")
     return parser.parse_args()
 
@@ -85,6 +89,21 @@ def _choose(*, is_light: bool) -> LabWorld | LightWorld | None:
     for line in missing:
         _say(f"  missing: {line}")
     return LightWorld()
+
+
+def _choose_for(orchestration: str) -> LabWorld | None:
+    """Return lab hosts, or say what is missing for them: neither orchestrator runs without."""
+    with_kubernetes = orchestration == "kubernetes"
+    missing = [line for fine, line in ground.findings() if not fine]
+    if with_kubernetes and (reason := kubernetes.obstacle()):
+        missing.append(reason)
+    try:
+        ground.install(LAB_PROGRAMS, _say)
+    except LabError as error:
+        missing.append(str(error))
+    for line in missing:
+        _say(f"missing for {orchestration}: {line}")
+    return None if missing else LabWorld(Lab(LAB, say=_say), 1 + len(HOSTS), with_kubernetes=with_kubernetes)
 
 
 def _say(line: str) -> None:

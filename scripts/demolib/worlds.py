@@ -16,18 +16,19 @@ HOSTS = ("h1", "h2", "h3")
 
 
 class LabWorld:
-    """Three lab hosts."""
+    """Lab hosts."""
 
     has_kernel = True
 
-    def __init__(self, lab: Lab) -> None:
+    def __init__(self, lab: Lab, count: int = len(HOSTS), *, with_kubernetes: bool = False) -> None:
         self.lab = lab
+        self._count, self._with_kubernetes = count, with_kubernetes
         self.cluster = Cluster(lab)
 
     def open(self) -> None:
         """Start fresh hosts."""
         self.lab.down()
-        self.lab.up(len(HOSTS))
+        self.lab.up(self._count, with_kubernetes=self._with_kubernetes)
         check_program(self.lab, HOSTS[0])
 
     def close(self) -> None:
