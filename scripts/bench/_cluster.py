@@ -24,13 +24,13 @@ STACK = "bench"
 
 
 @contextmanager
-def lab_hosts(count: int = len(HOSTS)) -> Iterator[Lab]:
+def lab_hosts(count: int = len(HOSTS), *, with_kubernetes: bool = False) -> Iterator[Lab]:
     """Bring up hosts with engines and images, and leave nothing of them behind."""
     lab = Lab("bench", say=show)
     try:
         lab.down()
         started_at = time.monotonic()
-        lab.up(count)
+        lab.up(count, with_kubernetes=with_kubernetes)
         check_program(lab, HOSTS[0])
         show(f"the hosts have their engines after {time.monotonic() - started_at:.1f} s")
         yield lab
@@ -41,9 +41,9 @@ def lab_hosts(count: int = len(HOSTS)) -> Iterator[Lab]:
 
 
 @contextmanager
-def joined_hosts() -> Iterator[Cluster]:
+def joined_hosts(*, with_kubernetes: bool = False) -> Iterator[Cluster]:
     """Make a cluster of the three hosts, all of them active and voting."""
-    with lab_hosts() as lab:
+    with lab_hosts(with_kubernetes=with_kubernetes) as lab:
         cluster = Cluster(lab)
         token = token_of(cluster.start(HOSTS[0]))
         with ThreadPoolExecutor() as pool:

@@ -305,3 +305,9 @@ def test_wrk_sends_what_was_asked_with_a_pause_where_wanted() -> None:
     for line in ('wrk.method = "POST"', 'wrk.headers["A"] = "b"', "wrk.body = [[{}]]", "return 5"):
         assert line in script
     assert "delay" not in script_of(Asked("http://h/"))
+
+
+def test_a_set_up_is_judged_for_its_page_and_for_its_control_hosts(monkeypatch: pytest.MonkeyPatch) -> None:
+    program = load("orchestrators", monkeypatch)
+    page, whole = program.judge_setup("swarm", [program.Setup(5, 14)], [program.Setup(10, 10)])
+    assert (page.holds, whole.holds, whole.figure) == (True, False, "1.40 times (14.0 s, by hand 10.0 s)")
