@@ -130,6 +130,7 @@ class CreateApiKey(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     public: str
     secret_hash: bytes
     role: MemberRole | None = None
+    proxy_for: Annotated[int | None, Since(4)] = None
 
 
 class UpdateApiKey(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):

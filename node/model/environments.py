@@ -63,6 +63,8 @@ class ApiKey(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
     state: Literal["active", "inactive", "removed"] = "active"
     role: MemberRole | None = None
     """The member role that the key has in its environment; None: all rights there."""
+    proxy_for: Annotated[int | None, Since(4)] = None
+    """The environment at whose proxy to Kubernetes or Swarm it works, and nowhere else."""
 
 
 class JoinTokenConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):

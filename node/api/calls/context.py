@@ -39,7 +39,12 @@ def caller_of(
     caller = decide(given, state, keys, now_ms, lasting=lasting)
     if caller.session is None and cookie is not None and _repeats_key(request):
         person = decide(Credentials(enforce=True, token=cookie), state, keys, now_ms)
-        return caller if person.session is None else person
+        caller = caller if person.session is None else person
+    if caller.key_id is not None and (only := state.api_keys[caller.key_id].proxy_for) is not None:
+        prefix = f"/r/projects/{format_id('project', only)}/"
+        if not request.path.startswith(prefix):
+            try_ = "`node apikey create` makes one for the API"
+            raise ApiError("Forbidden", f"this key is for kubectl or Docker, and works only at {prefix}: {try_}")
     return caller
 
 

@@ -1,6 +1,7 @@
 """The action `clientconfig` of a project: a new key, in the files that kubectl or Docker's client need for the proxy.
 
-A user gets a key of the own account, whose role follows the user's.  All others get a key of the environment.
+Such files end up in other systems, so the key works only at this environment's proxy.  It belongs to the caller's
+account, whose role it follows; without an account, to the environment.
 """
 
 import base64
@@ -89,7 +90,7 @@ def _render_kubeconfig(name: str, url: str, authority: str, token: str, *, lacks
 async def _make(call: Call, row: Environment, data: Input) -> ClientConfig:
     from node.auth.client_certificates import new_client_certificate
 
-    is_docker, is_user, key = row.orchestration == "swarm", call.caller.kind == "user", new_api_key(call.rng)
+    is_docker, account_id, key = row.orchestration == "swarm", call.caller.account_id, new_api_key(call.rng)
     base, authority, lacks_name = _find_server(call, is_docker=is_docker)
     url = f"{base}/r/projects/{format_id('project', row.id)}/{row.orchestration}"
     name = client_context_name(row.name)
@@ -101,13 +102,14 @@ async def _make(call: Call, row: Environment, data: Input) -> ClientConfig:
         stored, files = key.stored, {"config": config}
     command = CreateApiKey(
         uuid=call.draw_uuid(),
-        environment_id=None if is_user else row.id,
-        account_id=call.caller.account_id if is_user else None,
+        environment_id=row.id if account_id is None else None,
+        account_id=account_id,
         name="docker" if is_docker else "kubectl",
-        description=f"for {url}"[:255],
+        description=f"only for {url}"[:255],
         public=key.access,
         secret_hash=stored,
         role=call.caller.role,
+        proxy_for=row.id,
     )
     return ClientConfig(name, url, (await call.node.replica.submit(command)).id, files)
 

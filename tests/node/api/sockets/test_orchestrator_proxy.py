@@ -352,6 +352,11 @@ async def test_what_is_held_for_a_reader_is_bounded(
     assert b"too long" in await swarm.answer(client, b"HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\n[1,2")
 
 
+async def token_of(maker: Client, project: str) -> str:
+    config = (await maker.post(f"/v1/projects/{project}/?action=clientconfig")).body["files"]["config"]
+    return str(parse_plain_yaml(config.encode())["users"][0]["user"]["token"])
+
+
 @pytest.mark.parametrize("role", ["member", "restricted", "readonly"])
 async def test_key_of_a_kubeconfig_has_its_makers_role(kube: Scene, autojump_clock: MockClock, role: str) -> None:
     makers = [await member(kube.replica, kube.admin, "ann", role)]
@@ -359,8 +364,7 @@ async def test_key_of_a_kubeconfig_has_its_makers_role(kube: Scene, autojump_clo
         made = await makers[0].make("/v1/projects/1a5/apikeys", {})
         makers.append(Client(kube.replica, key=(made["publicValue"], made["secretValue"])))
     for maker in makers:
-        config = (await maker.post("/v1/projects/1a5/?action=clientconfig")).body["files"]["config"]
-        token = parse_plain_yaml(config.encode())["users"][0]["user"]["token"]
+        token = await token_of(maker, "1a5")
         await kube.ask("GET /api", by=token)
         assert f"x-remote-group: corral:{role}\r\n".encode() in await kube.upstreams[-1].heard()
         assert maker.audited[-1].event == "api.environment.clientconfig"
@@ -368,6 +372,21 @@ async def test_key_of_a_kubeconfig_has_its_makers_role(kube: Scene, autojump_clo
     await person(kube.replica, kube.admin, "bob")
     stranger = await logged_in(kube.replica, "bob", "pw of bob")
     assert (await stranger.post("/v1/projects/1a5/?action=clientconfig")).status in (403, 404)
+
+
+async def test_key_of_a_kubeconfig_works_only_at_the_proxy_of_its_environment(
+    kube: Scene, autojump_clock: MockClock
+) -> None:
+    other = await kube.admin.make("/v1/projects", {"name": "other", "orchestration": "kubernetes"})
+    for maker in (kube.admin, await member(kube.replica, kube.admin, "ann", "readonly")):
+        token = await token_of(maker, "1a5")
+        holder = Client(kube.replica, key=(token.partition(":")[0], token.partition(":")[2]))
+        for path in ("/v1/projects/1a5/?action=clientconfig", "/v1/apikeys", "/v1/projects/1a5/apikeys"):
+            assert (await holder.post(path, {})).status == 403
+        assert (await holder.get("/v1/projects/1a5/services")).status == 403
+    status, body = await kube.refusal(await kube.ask("GET /api", by=await token_of(kube.admin, other["id"])))
+    assert (status, f"only at /r/projects/{other['id']}/" in body["message"]) == (403, True)
+    assert all(row.account_id is not None for row in kube.replica.state.api_keys.values() if row.name == "kubectl")
 
 
 async def test_key_of_a_container_is_a_member_and_makes_no_key(kube: Scene, autojump_clock: MockClock) -> None:
