@@ -69,25 +69,37 @@ def _wait(session: ApiSession, name: str, seconds: float) -> list[Json]:
     return rows
 
 
-def can_hand_over(session: ApiSession, host_path: str) -> bool:
-    """Whether a host is a manager or a control host, and another one can take its place."""
-    host = session.client.get(host_path)
-    if not (host.get("orchestration") or {}).get("control"):
-        return False
+def _others(session: ApiSession, host: Json) -> list[Json]:
     hosts = session.client.list(f"/v1/projects/{host['accountId']}/hosts")
-    others = (each for each in hosts if each["id"] != host["id"] and each["state"] == "active")
-    return any(host_status(each, "")["phase"] in ("starting", "ready") for each in others)
+    others = (each for each in hosts if each["id"] != host["id"] and each["state"] not in GONE)
+    return [host_status(each, "") | {"state": each["state"]} for each in others]
+
+
+def _is_needed(session: ApiSession, host: Json) -> bool:
+    """Whether a host is a manager or a control host, and no two others go on without it."""
+    is_control = host_status(host, "")["control"]
+    return is_control and sum(each["control"] and each["api"] for each in _others(session, host)) < 2
+
+
+def can_hand_over(session: ApiSession, host_path: str) -> bool:
+    """Whether a host is needed as a manager or a control host, and another one can take its place."""
+    if not _is_needed(session, host := session.client.get(host_path)):
+        return False
+    others = _others(session, host)
+    is_one_dead = any(each["control"] and each["phase"] == "down" for each in others)
+    able = [each for each in others if each["state"] == "active" and each["phase"] in ("starting", "ready")]
+    return any(not (is_one_dead and each["control"]) for each in able)
 
 
 def hand_over(session: ApiSession, host_path: str, name: str) -> None:
-    """Deactivate a host, and return when it is no manager or control host any more."""
+    """Deactivate a host, and return when it is not needed as a manager or control host any more."""
     display, end = display_for(session), time.monotonic() + HAND_OVER_SECONDS
     try_ = f"`node leave` again, perhaps with --force; or `node host activate {name}` to stay"
     try:
         if session.client.get(host_path)["state"] == "active":
             session.client.post(f"{host_path}/?action=deactivate")
-        while (status := host_status(session.client.get(host_path), ""))["control"]:
-            told = clean(status["message"])
+        while _is_needed(session, host := session.client.get(host_path)):
+            told = clean(host_status(host, "")["message"])
             display.show([f"{name} hands its control role to another host{told and f': {told}'}"])
             if time.monotonic() > end:
                 raise NotConverged(f"{name} has not left: no other host has taken its control role", told, try_)

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from node.commands import RemoveHost
-from node.model import Host, RefusedError, State, control_plane_of
+from node.model import Host, OrchestratorStatus, RefusedError, State, control_plane_of
 from node.state.resources.volumes import HostData, data_on_host
 
 MAX_NAMED = 10
@@ -32,10 +32,16 @@ def _described(state: State, data: HostData) -> str:
     return f"{name} ({', '.join(users[:MAX_NAMED])})" if users else name
 
 
+def _other_controls(state: State, host: Host) -> list[OrchestratorStatus]:
+    """What a host that is down has said last does not count: it may have been demoted since."""
+    others = (each for each in state.hosts.values() if each.environment_id == host.environment_id and each.up)
+    said = (each.orchestrator for each in others if each.id != host.id and each.removed is None)
+    return [each for each in said if each is not None and each.is_control]
+
+
 def is_only_control(state: State, host: Host) -> bool:
-    """Whether no other host has the data of the environment's Kubernetes or Swarm."""
-    hosts = (each for each in state.hosts.values() if each.environment_id == host.environment_id and not each.removed)
-    return [each.id for each in hosts if each.orchestrator and each.orchestrator.is_control] == [host.id]
+    """Whether no other host is known to have the data of the environment's Kubernetes or Swarm."""
+    return host.orchestrator is not None and host.orchestrator.is_control and not _other_controls(state, host)
 
 
 def describe_host_data(state: State, host: Host) -> list[str]:
@@ -59,10 +65,25 @@ def check_has_no_data(state: State, host: Host) -> None:
     if data := summarize_data(state, host.id):
         safe = "keep the host, or move its data first (Volumes in docs/services.md)"
         raise RefusedError("Conflict", f"only {host.name} has {data}: {safe}; to give it up, add loseData=true")
-    if _is_needed_by_etcd(state, host):
-        safe = f"`node host deactivate {host.name}`, and wait until `node kubernetes status` shows it as a worker"
-        message = f"etcd has no quorum without {host.name}: {safe}; to give Kubernetes up, add loseData=true"
-        raise RefusedError("Conflict", message)
+    if why := why_needed(state, host):
+        raise RefusedError("Conflict", f"{why}; to go on all the same, add loseData=true")
+
+
+def why_needed(state: State, host: Host) -> str:
+    """Return why the other managers or control hosts cannot do without this one; empty if they can."""
+    name = state.environments[host.environment_id].orchestration
+    if not (_is_needed_by_swarm if name == "swarm" else _is_needed_by_etcd)(state, host):
+        return ""
+    try_ = f"see `node {name} status`, and bring back or remove those that are down"
+    return f"{name.capitalize()} has no majority without {host.name}: {try_}, or deactivate it and wait"
+
+
+def _is_needed_by_swarm(state: State, host: Host) -> bool:
+    """Two others are a majority of three; of five, dead ones are soon replaced."""
+    if host.orchestrator is None or not host.orchestrator.is_control:
+        return False
+    serving = sum(each.serves_api for each in _other_controls(state, host))
+    return serving < (2 if host.up else 1)
 
 
 def _is_needed_by_etcd(state: State, host: Host) -> bool:

@@ -22,7 +22,7 @@ from node.api.definitions.endpoints import endpoints_of
 from node.api.definitions.hardware import info_of
 from node.api.definitions.local_images import IMAGE_ACTIONS
 from node.api.definitions.networking import labels_named, machine_of
-from node.api.definitions.orchestration import status_values
+from node.api.definitions.orchestration import drain_waits_for, status_values
 from node.api.definitions.storage import pool_of
 from node.api.definitions.streams import HOST_LINKS, HOST_STREAMS
 from node.api.definitions.volume_moves import MOVE_ACTIONS, move_values
@@ -84,7 +84,7 @@ def _drain(call: Call, row: Host) -> Values | None:
     pods = pods_left(call.state, row)
     values = drain_values(call.state, row.drain, _containers(call, row), call.index.containers_of_service, pods)
     is_busy = row.up and row.orchestrator is not None and row.orchestrator.phase == "starting"
-    return values | {"state": "draining"} if is_busy else values
+    return values | {"state": "draining"} if is_busy or drain_waits_for(call.state, row) else values
 
 
 def _values(call: Call, row: Host) -> Values:
@@ -105,7 +105,7 @@ def _values(call: Call, row: Host) -> Values:
         "milliCpu": has.milli_cpu or None,
         "milliCpuReserved": reserved.milli_cpu,
         "nodeId": row.node,
-        "orchestration": status_values(row),
+        "orchestration": status_values(call.state, row),
         "physicalHostId": format_id("physicalHost", row.id),
         "overlaySubnet": row.subnet or None,
         "publicEndpoints": endpoints_of(call, _containers(call, row)),

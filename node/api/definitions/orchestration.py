@@ -5,6 +5,7 @@ from node.api.definitions.definition import Input, Values, define
 from node.api.http_server.errors import ApiError
 from node.model import Environment, Host, Orchestration, RefusedError, State
 from node.orchestrators.keeper import OrchestratorError
+from node.state.host_removal import is_only_control, why_needed
 
 MAX_NAMED = 5
 _FLAGS: tuple[Orchestration, ...] = ("kubernetes", "swarm")
@@ -58,8 +59,14 @@ async def check_no_contents(call: Call, row: Environment) -> None:
         raise RefusedError("Conflict", f"{name} has {named}: remove them first, or create another environment")
 
 
-def status_values(row: Host) -> Values | None:
+def drain_waits_for(state: State, row: Host) -> str:
+    """Return why a drained host must not be switched off yet; the only control host may, for want of another."""
+    return "" if row.drain is None or not row.up or is_only_control(state, row) else why_needed(state, row)
+
+
+def status_values(state: State, row: Host) -> Values | None:
     """Return how Kubernetes or Swarm stands on a host."""
     if (status := row.orchestrator) is None or row.removed is not None:
         return None
-    return {"phase": status.phase, "message": status.message, "control": status.is_control, "api": status.serves_api}
+    message = status.message or drain_waits_for(state, row)
+    return {"phase": status.phase, "message": message, "control": status.is_control, "api": status.serves_api}

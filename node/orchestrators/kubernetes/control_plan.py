@@ -201,8 +201,9 @@ def waits_for(picture: ControlPicture) -> str:
         return f"starts the control plane of Kubernetes {entry.release.version}"
     if entry.step != "member":
         return "gives up the control plane" if entry.step == "gone" else "starts etcd"
-    others = (picture.hosts.get(each.host_id) for each in picture.plane.hosts)
-    is_leaving = picture.hosts[picture.me].state != "active" and (picture.spares or any(map(is_fit, others)))
+    living = [picture.hosts.get(each.host_id) for each in picture.plane.hosts if each.step != "gone"]
+    has_heir = picture.spares or (len(living) != 3 and any(map(is_fit, living)))
+    is_leaving = picture.hosts[picture.me].state != "active" and has_heir
     return "hands the control plane to another host" if is_leaving else ""
 
 
@@ -222,16 +223,18 @@ def plan_members(picture: ControlPicture, members: Sequence[EtcdMember], calm_ms
             moved = replace(member, address=host.address)
             return ChangeEtcd("update", moved, f"{host.name} has another address")
     voters = [pair for pair in pairs if not pair[0].is_learner]
-    wanted = 3 if sum(host.state == "active" for host in picture.hosts.values()) >= 3 else 1
+    # An inactive host keeps the role unless an active one takes it: it is mostly back after a reboot.
+    held = {entry.host_id for _, entry in pairs if entry} & picture.hosts.keys()
+    wanted = 3 if sum(host.state == "active" or host.id in held for host in picture.hosts.values()) >= 3 else 1
     good = sum(_is_active(picture, entry) for _, entry in voters)
-    size = wanted if good + len(pairs) - len(voters) + len(picture.spares) >= wanted else 1
+    size = wanted if len(held) + len(picture.spares) >= wanted else 1
     if learner := next((pair for pair in pairs if pair[0].is_learner), None):
         return _plan_learner(picture, *learner, is_needed=good < size)
     if silent := next((pair for pair in voters if pair[0].silent_ms is not None), None):
         return _plan_silent(picture, *silent, is_surplus=not len(voters) == wanted == 3)
     if good < size and picture.spares:
         return _add(picture)
-    if len(voters) <= size or (good == 0 and len(voters) == 3) or (size < wanted and calm_ms < GRACE_MS):
+    if len(voters) <= size or (size < wanted and calm_ms < GRACE_MS):
         return None
     return _shrink(picture, voters, size)
 

@@ -108,18 +108,19 @@ def next_role(roster: Roster, overdue: Collection[str]) -> SwarmNode | None:
 
 
 def _choose(roster: Roster, dead: Collection[str], besides: Collection[str]) -> set[str]:
-    """Return who should manage: 1, from three active hosts 3, from seven 5; fewer if not enough can."""
+    """Return who should manage: 1, from three hosts 3, from seven 5; fewer if not enough can.
+
+    An inactive host does not take the role, and keeps it unless an active one does: it is mostly back after a reboot.
+    """
     chosen = {each.id for each in roster.nodes if each.is_voter} - roster.hosts.keys() - roster.gone
-    size = sum(each.state == "active" for each in roster.hosts.values()) + len(chosen)
+    size = len(roster.hosts) + len(chosen)
     able = [each for each in roster.nodes if each.id not in besides and _can_manage(roster, each)]
-    active = [each for each in able if roster.hosts[each.id].state == "active"]
-    able = active if any(each.id not in dead for each in active) else able
     target = min(1 if size < 3 else 3 if size < 7 else 5, (len(chosen) + len(able) - 1) | 1)
     zones: set[str] = set()
 
     def rank(node: SwarmNode) -> tuple[object, ...]:
         host = roster.hosts[node.id]
-        place = (node.id in dead, host.zone in zones)
+        place = (node.id in dead, host.state != "active", host.zone in zones)
         return (*place, not node.is_voter, not node.is_reachable, not node.is_leader, host.id)
 
     while able and len(chosen) < target:
@@ -134,4 +135,5 @@ def _can_manage(roster: Roster, node: SwarmNode) -> bool:
         return False
     status = status_of(host)
     is_fit = node.is_ready and host.up and status.phase == "ready" and status.swarm_epoch == roster.epoch
-    return node.address == with_port(host.address) if node.is_voter else is_fit and host.id not in roster.spared
+    is_free = host.state == "active" and host.id not in roster.spared
+    return node.address == with_port(host.address) if node.is_voter else is_fit and is_free

@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from node.commands import ReportOrchestrator
+from node.commands import MarkHostDown, ReportOrchestrator
 from node.model import Change, OrchestratorStatus, State
 from tests.node.cli.conftest import Typed
 from tests.node.cli.served import Served
@@ -59,9 +59,36 @@ def test_only_manager_is_removed_only_with_a_word_on_its_data(swarm: Typed, serv
     swarm("host", "deactivate", "h1")
     assert swarm("api", "DELETE", "/v1/hosts/1h1").code == 1
     report(served, 2, **CONTROL)
+    assert "no majority without h1" in swarm("host", "rm", "h1", "--yes").err
+    report(served, 1)
     assert swarm("host", "rm", "h1", "--yes").code == 0
     assert swarm("host", "rm", "h2", "--force", "--yes").code == 1
     assert "is given up" in swarm("host", "rm", "h2", "--force", "--yes", "--lose-data").err
+
+
+def test_dead_manager_is_no_copy_of_the_data_since_it_may_have_been_demoted(swarm: Typed, served: Served) -> None:
+    report(served, 2, **CONTROL)
+    served.replica.settles = False
+    served.replica.apply(MarkHostDown(id=2, why="test"))
+    assert "all objects of Swarm" in swarm("host", "rm", "h1", "--force", "--yes").err
+    assert swarm("host", "rm", "h2", "--force", "--yes").code == 0
+
+
+def test_one_of_three_managers_leaves_at_once(swarm: Typed, served: Served, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("node.cli.orchestration.HAND_OVER_SECONDS", 0.0)
+    monkeypatch.setattr("node.cli.commands.leave._daemon_behind", lambda path: None)
+    report(served, 2, **CONTROL)
+    report(served, 3, **CONTROL)
+    assert (swarm("leave", "--yes").code, served.chores.left) == (0, [False])
+
+
+def test_drain_is_not_done_while_the_majority_needs_the_host(swarm: Typed, served: Served) -> None:
+    report(served, 2, **CONTROL)
+    assert swarm("host", "drain", "h2", "--wait-timeout", "0.1").code == 3
+    report(served, 2, **CONTROL)
+    assert "no majority without h2" in swarm("host", "drain", "h2", "--wait-timeout", "0.1").err
+    report(served, 3, **CONTROL)
+    assert swarm("host", "drain", "h2").out == "drained h2\n"
 
 
 def test_manager_leaves_only_after_it_has_handed_over(

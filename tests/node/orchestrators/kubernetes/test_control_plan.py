@@ -168,7 +168,7 @@ class World:
         if len(fit) >= 3:
             assert len(self.control_hosts & fit) == 3, "three fit hosts are not three members"
         if fit and self.voters <= self.running:
-            assert self.control_hosts <= fit, "an inactive host keeps the role"
+            assert self.control_hosts <= fit or fit <= self.control_hosts, "an inactive host keeps the role needlessly"
             assert {each.release for each in self.plane.hosts if each.step != "gone"} == {self.wanted}
         assert {each for each in self.data if self.hosts[each].up} <= self.control_hosts, "a former member keeps data"
 
@@ -241,6 +241,18 @@ def test_a_dead_member_is_replaced_after_the_grace_time_if_a_host_is_free(count:
     assert dead in world.control_hosts
     world.run(GRACE_MS)
     assert (len(world.voters), dead not in world.control_hosts) == (3, is_replaced)
+
+
+@pytest.mark.parametrize("count", [3, 4])
+def test_three_members_stay_while_one_is_inactive_and_rebooted(count: int) -> None:
+    world = world_of(count)
+    world.run(GRACE_MS)
+    inactive = min(world.control_hosts)
+    for is_up in (True, False, True):
+        world.change(inactive, state="inactive", up=is_up)
+        world.run(2 * GRACE_MS)
+        assert (len(world.voters), inactive in world.control_hosts) == (3, count == 3)
+        assert not control_plan.waits_for(world.picture(inactive))
 
 
 def test_a_lost_quorum_and_lost_data_are_problems() -> None:

@@ -113,6 +113,16 @@ async def test_dead_manager_stays_one_without_a_host_to_replace_it(tmp_path: Pat
     assert world.managers == [1, 2, 3]
 
 
+@pytest.mark.parametrize("hosts", [3, 4])
+async def test_three_managers_stay_while_one_is_drained_and_rebooted(tmp_path: Path, hosts: int) -> None:
+    world = await formed(tmp_path, hosts)
+    world.replica.apply(DrainHost(id=(drained := world.managers[0])))
+    for is_on in (True, False, True):
+        world.power(drained, is_on)
+        await world.run(100)
+        assert (len(world.managers), drained in world.managers) == (3, hosts == 3)
+
+
 async def test_host_that_cannot_be_a_manager_is_not_tried_again_and_again(tmp_path: Path) -> None:
     world = await formed(tmp_path, 2)
     world.add()
@@ -294,9 +304,10 @@ def check_settled(world: SwarmWorld) -> None:
     assert {status_of(each).phase for each in world.hosts} == {"ready"}
     listed = sorted(each.labels[HOST_LABEL] for each in group.nodes.values() if each.labels)
     assert listed == sorted(each.uuid for each in world.hosts)
-    active = [each.id for each in world.hosts if each.state == "active"]
-    assert len(world.managers) == (1 if len(active) < 3 else 3 if len(active) < 7 else 5)
-    assert not active or {*world.managers} <= {*active}
+    active, managers = {each.id for each in world.hosts if each.state == "active"}, {*world.managers}
+    most = 1 if len(world.hosts) < 3 else 3 if len(world.hosts) < 7 else 5
+    assert len(managers) == min(most, (len(active | managers) - 1) | 1)
+    assert managers <= active or active <= managers, "an inactive host manages, and an active one does not"
 
 
 async def live_through_faults(folder: Path, seed: int) -> None:
