@@ -77,7 +77,7 @@ def _others(session: ApiSession, host: Json) -> list[Json]:
 
 def _is_needed(session: ApiSession, host: Json) -> bool:
     """Whether a host is a manager or a control host, and no two others go on without it."""
-    is_control = host_status(host, "")["control"]
+    is_control: bool = host_status(host, "")["control"]
     return is_control and sum(each["control"] and each["api"] for each in _others(session, host)) < 2
 
 

@@ -74,8 +74,8 @@ def why_needed(state: State, host: Host) -> str:
     name = state.environments[host.environment_id].orchestration
     if not (_is_needed_by_swarm if name == "swarm" else _is_needed_by_etcd)(state, host):
         return ""
-    try_ = f"see `node {name} status`, and bring back or remove those that are down"
-    return f"{name.capitalize()} has no majority without {host.name}: {try_}, or deactivate it and wait"
+    try_ = "bring back or remove the hosts that are down; if there are none, it gives up its role while it is inactive"
+    return f"{name.capitalize()} has no majority without {host.name} (see `node {name} status`): {try_}"
 
 
 def _is_needed_by_swarm(state: State, host: Host) -> bool:

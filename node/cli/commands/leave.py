@@ -92,7 +92,8 @@ def _leave_running(session: ApiSession, path: str, *, force: bool, lose_data: bo
         )
         _wait_until_ended(daemon)
     except ApiFailure as failure:
-        try_ = "`node leave --force`" if not force else "see its log"
+        way = "--lose-data" if "loseData" in (failure.why or "") else None if force else "--force"
+        try_ = f"`node leave {way}`" if way else "see its log"
         raise CliError("this host did not leave", failure.why, try_) from None
     except KeyboardInterrupt:
         raise Interrupted("stopped waiting; the host is still leaving", try_="see `node status`") from None

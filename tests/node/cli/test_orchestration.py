@@ -7,6 +7,7 @@ import pytest
 
 from node.commands import MarkHostDown, ReportOrchestrator
 from node.model import Change, OrchestratorStatus, State
+from node.state.host_removal import host_removal
 from tests.node.cli.conftest import Typed
 from tests.node.cli.served import Served
 
@@ -80,6 +81,17 @@ def test_one_of_three_managers_leaves_at_once(swarm: Typed, served: Served, monk
     report(served, 2, **CONTROL)
     report(served, 3, **CONTROL)
     assert (swarm("leave", "--yes").code, served.chores.left) == (0, [False])
+
+
+def test_refused_leave_names_the_option_that_overrides_it(
+    swarm: Typed, served: Served, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def leave(*, force: bool, lose_data: bool) -> None:
+        host_removal(served.replica.state, served.replica.state.hosts[1], lose_data=lose_data)
+
+    monkeypatch.setattr(served.chores, "leave", leave)
+    report(served, 2, **CONTROL)
+    assert "try: `node leave --lose-data`" in swarm("leave", "--force", "--yes").err
 
 
 def test_drain_is_not_done_while_the_majority_needs_the_host(swarm: Typed, served: Served) -> None:
