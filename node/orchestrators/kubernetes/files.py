@@ -41,6 +41,9 @@ restrict_oom_score_adj = {text(not setup.may_lower_oom_scores)}
 netns_mounts_under_state_dir = true
 [{cri}.registry]
 config_path = "/etc/containerd/certs.d:/etc/docker/certs.d"
+# The transfer service, which pulls from containerd 2.1 on, would take that list for the name of one folder.
+[plugins."io.containerd.cri.v1.images"]
+use_local_image_pull = true
 [{cri}.cni]
 bin_dir = {text(setup.plugins)}
 conf_dir = {text(setup.folder / "cni")}

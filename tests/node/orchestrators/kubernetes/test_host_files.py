@@ -84,6 +84,12 @@ def test_pods_get_the_upper_half_of_any_subnet(subnet: str, first: str, last: st
     assert json.loads(files.render_kubelet(setup_of(subnet)))["maxPods"] == most
 
 
+def test_containerd_2_pulls_in_the_way_that_reads_both_folders_of_registries() -> None:
+    plugins = tomllib.loads(files.render_containerd(setup_of()))["plugins"]
+    assert len(plugins["io.containerd.grpc.v1.cri"]["registry"]["config_path"].split(":")) == 2
+    assert plugins["io.containerd.cri.v1.images"]["use_local_image_pull"]
+
+
 def test_containerd_and_the_kubelet_agree_on_systemd() -> None:
     settings = tomllib.loads(files.render_containerd(setup_of()))
     runc = settings["plugins"]["io.containerd.grpc.v1.cri"]["containerd"]["runtimes"]["runc"]
