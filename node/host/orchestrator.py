@@ -198,8 +198,9 @@ class Orchestrator:
                 return OrchestratorStatus(phase="starting", message="waits for the cluster's current state")
             name, _, chosen_at = self._read_choice().partition(" ")
             if int(chosen_at or 0) > environment.chosen_at:  # As after the restore of a backup.
-                try_ = "to give it up, change the environment's orchestration, or `node leave`"
-                raise OrchestratorError(f"this host has a {name} that is newer than the cluster's state: {try_}")
+                try_ = "restore a later backup, or give it up with `node leave --lose-data`"
+                message = f"this host has a {name} that is newer than the cluster's state: {try_}"
+                return OrchestratorStatus(phase="problem", message=message, is_control=True)  # It may have all data.
             await self._remove()
             if wanted:
                 await self.offload(partial(_write_choice, self.folder, wanted))

@@ -49,7 +49,8 @@ def describe_host_data(state: State, host: Host) -> list[str]:
     found = describe_data(state, data_on_host(state, host.id))
     if not is_only_control(state, host):
         return found
-    name = state.environments[host.environment_id].orchestration.capitalize()
+    chosen = state.environments[host.environment_id].orchestration
+    name = "its orchestrator" if chosen == "cattle" else chosen.capitalize()
     return [f"all objects of {name} (`node host deactivate {host.name}` hands them to another active host)", *found]
 
 

@@ -48,11 +48,12 @@ async def check_no_contents(call: Call, row: Environment) -> None:
     """Raise RefusedError unless the environment's Kubernetes or Swarm is known to hold nothing of users."""
     if call.node.orchestrator is None:
         return
-    name = row.orchestration.capitalize()
+    is_cattle = row.orchestration == "cattle"  # Its hosts may have one that a restored state does not know.
+    name = "the hosts' orchestrator" if is_cattle else row.orchestration.capitalize()
     try:
         found = await call.node.orchestrator.contents(row.id)
     except OrchestratorError as error:
-        try_ = f"see `node {row.orchestration} status`, or remove the hosts first"
+        try_ = f"see `node {'host ls' if is_cattle else f'{row.orchestration} status'}`, or remove the hosts first"
         raise RefusedError("Conflict", f"cannot tell whether {name} is empty ({error}): {try_}") from None
     if found:
         named = ", ".join(found[:MAX_NAMED]) + (" and more" if len(found) > MAX_NAMED else "")

@@ -160,7 +160,7 @@ def _update(call: Call, row: Environment, data: Input) -> UpdateEnvironment | De
         await check_no_contents(call, row)
         return command
 
-    return command if choice is None or row.orchestration == "cattle" else if_empty
+    return command if choice is None else if_empty
 
 
 def _remove(call: Call, row: Environment, data: Input | None = None) -> RemoveEnvironment:

@@ -174,6 +174,7 @@ async def test_state_that_may_be_old_removes_nothing(autojump_clock: MockClock, 
         assert (host.done, (host.folder / "data").exists()) == ([], True)
         assert host.status is not None
         assert host.status.phase == ("problem" if why == "older" else "starting")
+        assert host.status.is_control == (why == "older"), "or a new choice would pass as empty, and remove it"
         host.replica.is_current = True
         host.replica.restore(state)
         await until(lambda: not host.folder.exists())

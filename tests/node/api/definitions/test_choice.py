@@ -56,3 +56,16 @@ async def test_choice_changes_only_if_a_keeper_says_that_it_has_nothing(
         assert "cannot tell whether Swarm is empty" in (await client.put(DEFAULT, {"swarm": False})).body["detail"]
         host.fails.clear()
         assert (await client.put(DEFAULT, {"swarm": False})).body["orchestration"] == "cattle"
+
+
+async def test_no_choice_removes_what_a_restored_state_does_not_know(autojump_clock: MockClock, tmp_path: Path) -> None:
+    host = KeptHost(tmp_path)
+    backup = host.replica.state
+    host.choose("swarm")
+    async with host.running():
+        host.replica.restore(backup)
+    async with host.running():
+        client = Client(host.replica, is_local=True)
+        client.api = Api(context_of(host.replica, orchestrator=host.part), None)
+        assert "cannot tell whether" in (await client.put(DEFAULT, {"swarm": True})).body["detail"]
+    assert "remove swarm" not in host.done
