@@ -131,6 +131,7 @@ class CreateApiKey(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     secret_hash: bytes
     role: MemberRole | None = None
     metrics_only: Annotated[bool, Since(4)] = False
+    proxy_for: Annotated[int | None, Since(4)] = None
 
 
 class UpdateApiKey(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):

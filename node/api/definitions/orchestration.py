@@ -5,6 +5,7 @@ from node.api.definitions.definition import Input, Values, define
 from node.api.http_server.errors import ApiError
 from node.model import Environment, Host, Orchestration, RefusedError, State
 from node.orchestrators.keeper import OrchestratorError
+from node.state.host_removal import is_only_control, why_needed
 
 MAX_NAMED = 5
 _FLAGS: tuple[Orchestration, ...] = ("kubernetes", "swarm")
@@ -47,19 +48,26 @@ async def check_no_contents(call: Call, row: Environment) -> None:
     """Raise RefusedError unless the environment's Kubernetes or Swarm is known to hold nothing of users."""
     if call.node.orchestrator is None:
         return
-    name = row.orchestration.capitalize()
+    is_cattle = row.orchestration == "cattle"  # Its hosts may have one that a restored state does not know.
+    name = "the hosts' orchestrator" if is_cattle else row.orchestration.capitalize()
     try:
         found = await call.node.orchestrator.contents(row.id)
     except OrchestratorError as error:
-        try_ = f"see `node {row.orchestration} status`, or remove the hosts first"
+        try_ = f"see `node {'host ls' if is_cattle else f'{row.orchestration} status'}`, or remove the hosts first"
         raise RefusedError("Conflict", f"cannot tell whether {name} is empty ({error}): {try_}") from None
     if found:
         named = ", ".join(found[:MAX_NAMED]) + (" and more" if len(found) > MAX_NAMED else "")
         raise RefusedError("Conflict", f"{name} has {named}: remove them first, or create another environment")
 
 
-def status_values(row: Host) -> Values | None:
+def drain_waits_for(state: State, row: Host) -> str:
+    """Return why a drained host must not be switched off yet; the only control host may, for want of another."""
+    return "" if row.drain is None or not row.up or is_only_control(state, row) else why_needed(state, row)
+
+
+def status_values(state: State, row: Host) -> Values | None:
     """Return how Kubernetes or Swarm stands on a host."""
     if (status := row.orchestrator) is None or row.removed is not None:
         return None
-    return {"phase": status.phase, "message": status.message, "control": status.is_control, "api": status.serves_api}
+    message = status.message or drain_waits_for(state, row)
+    return {"phase": status.phase, "message": message, "control": status.is_control, "api": status.serves_api}

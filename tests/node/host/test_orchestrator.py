@@ -48,6 +48,7 @@ class NotingKeeper:
     host: "KeptHost"
 
     async def step(self, state: State, host: Host) -> OrchestratorStatus:
+        self.host.steps.append(trio.current_time())
         await self._do("step")
         return READY
 
@@ -73,6 +74,7 @@ class KeptHost:
     def __init__(self, folder: Path) -> None:
         self.replica, self.folder = CatchingUp(grown(2)), folder / "orchestrator"
         self.done, self.contents, self.hangs, self.fails = list[str](), list[str](), set[str](), dict[str, str]()
+        self.steps = list[float]()
         self.part = self._make_part()
         self.replica.listeners.append(lambda state, changes: self.part._wakeup.set())
 
@@ -130,6 +132,15 @@ async def test_restart_removes_nothing_and_old_news_is_not_reported(autojump_clo
     assert host.replica.state is before
 
 
+async def test_steps_come_soon_after_a_new_status_and_seldom_later(autojump_clock: MockClock, tmp_path: Path) -> None:
+    host = KeptHost(tmp_path)
+    host.choose("swarm")
+    async with host.running():
+        assert len(host.steps) > 5
+        await trio.sleep(30)
+    assert host.steps[-1] - host.steps[-2] == pytest.approx(3)
+
+
 async def test_other_choice_takes_the_former_away_first(autojump_clock: MockClock, host: KeptHost) -> None:
     async with host.running():
         host.choose("kubernetes")
@@ -163,6 +174,7 @@ async def test_state_that_may_be_old_removes_nothing(autojump_clock: MockClock, 
         assert (host.done, (host.folder / "data").exists()) == ([], True)
         assert host.status is not None
         assert host.status.phase == ("problem" if why == "older" else "starting")
+        assert host.status.is_control == (why == "older"), "or a new choice would pass as empty, and remove it"
         host.replica.is_current = True
         host.replica.restore(state)
         await until(lambda: not host.folder.exists())
