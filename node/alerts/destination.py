@@ -14,7 +14,8 @@ from node.model import AlertFormat, RefusedError, State
 PORTS = {"http": 80, "https": 443, "smtp": 587, "smtps": 465, "smtp+plain": 25}
 _URL = re.compile(r"[a-z+]{4,10}://(?:[A-Za-z0-9_.-]{1,253}|\[[0-9A-Fa-f:.]{2,45}\])(?::[0-9]{1,5})?(?:[/?][!-~]*)?")
 _MAILBOX = re.compile(r"[A-Za-z0-9_.+=-]{1,64}@[A-Za-z0-9.-]{1,190}")
-_CLOSED = ("0.0.0.0/8", "127.0.0.0/8", "169.254.0.0/16", "224.0.0.0/3")
+_CLOSED = ("0.0.0.0/8", "127.0.0.0/8", "169.254.0.0/16", "224.0.0.0/3", "10.43.0.0/16")
+"""The last one has the services of Kubernetes, to which a host's firewall rules lead."""
 _METADATA = ("100.100.100.200", "168.63.129.16", "192.0.0.192")
 """Of clouds that do not have it at a link-local address."""
 

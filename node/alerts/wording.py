@@ -17,10 +17,11 @@ def _severity(message: AlertMessage) -> str:
 
 
 def title_of(message: AlertMessage) -> str:
-    """Return one line that names the first problem."""
+    """Return one line that names the first problem; in a header `=?` would begin an encoded word of any bytes."""
     word = _severity(message) if message.status == "firing" else message.status
     others = len(message.items) - 1 + message.more
-    return f"[{word.upper()}] {message.items[0].what[:150]}{f' (and {others} more)' if others else ''}"
+    what = message.items[0].what.replace("=?", "= ?")[:150]
+    return f"[{word.upper()}] {what}{f' (and {others} more)' if others else ''}"
 
 
 def text_of(message: AlertMessage, cluster: str) -> str:
@@ -30,7 +31,8 @@ def text_of(message: AlertMessage, cluster: str) -> str:
         lines.append(f"{'  - ' if each.cause else ''}{'Ended: ' if message.status == 'resolved' else ''}{each.what}")
         if not each.cause:
             facts = {"Environment": each.environment, "Since": _time(each.since), "Affects": ", ".join(each.affects)}
-            lines += (f"  {name}: {value}" for name, value in {**facts, "Try": each.advice}.items() if value)
+            facts |= {"Try": each.advice, "Id": each.key}
+            lines += (f"  {name}: {value}" for name, value in facts.items() if value)
     lines += [f"And {message.more} more: see `node problems`."] if message.more else []
     return "\n".join([*lines, "", f"Corral, cluster {cluster[:8]}, {_time(message.at)}, message {message.id}"])
 
@@ -53,9 +55,9 @@ def request_of(form: AlertFormat, message: AlertMessage, cluster: str) -> tuple[
             "Tags": "warning" if message.status == "firing" else "white_check_mark",
         }
         return headers, text.encode()[:4000].decode(errors="ignore").encode()  # More would become an attachment.
-    if form == "slack":  # Names come from users, and `<!channel>` would call everybody.
+    if form == "slack":  # Names come from users, and `<!channel>` would call everybody; in Mattermost, `@all`.
         escaped = f"*{title}*\n{text}".replace("&", "&amp;").replace("<", "&lt;").replace(">", "&gt;")
-        return headers, msgspec.json.encode({"text": escaped})
+        return headers, msgspec.json.encode({"text": escaped.replace("@", "@\N{ZERO WIDTH SPACE}")})
     about = {"id": message.id, "status": message.status, "severity": _severity(message), "time": _time(message.at)}
     problems = {"problems": [_problem(each) for each in message.items], "more": message.more}
     return headers, msgspec.json.encode({**about, "cluster": cluster, "title": title, "text": text, **problems})

@@ -15,6 +15,7 @@ from node.alerts.destination import DeliveryError, Destination, closed_networks,
 from node.alerts.sending import deliver
 from node.joining.addresses import local_interfaces
 from node.model import AlertFormat, AlertItem, AlertMessage, RefusedError
+from node.orchestrators.kubernetes.layout import SERVICE_NETWORK
 from tests.fakes.alerts import MailServer, Webhook, serving
 from tests.fakes.replica import START, FakeReplica
 from tests.fakes.sealed import certificate
@@ -59,7 +60,7 @@ def test_webhook_gets_each_shape() -> None:
     assert json.loads(slack.body)["text"].startswith("*[CRITICAL] hé &lt;!channel&gt;")
     assert (ntfy.headers["Priority"], ntfy.headers["Authorization"]) == ("high", "Bearer token")
     assert ntfy.headers["Title"].startswith("=?UTF-8?B?")
-    assert "Try: look" in ntfy.body.decode()
+    assert "Try: look\n  Id: h\n" in ntfy.body.decode()
 
 
 @pytest.mark.parametrize("status", [307, 404, 500])
@@ -136,6 +137,7 @@ def test_hosts_overlay_and_metadata_are_closed_and_other_private_addresses_open(
     host = replica.apply(admit(1)).id
     closed = closed_networks(replica.state)
     own = replica.state.hosts[host].address
+    assert is_closed(SERVICE_NETWORK.partition("/")[0], closed)
     for address in (own, "10.42.7.3", "169.254.169.254", "100.100.100.200", "fe80::1", "64:ff9b::a9fe:a9fe"):
         assert is_closed(address, closed), address
     assert not any(is_closed(address, closed) for address in ("192.168.77.5", "198.51.100.7"))
@@ -157,3 +159,13 @@ def test_mistakes_are_refused_without_the_secret(form: AlertFormat, fields: dict
     with pytest.raises(RefusedError) as caught:
         Destination(**fields).check(form)
     assert "canary" not in str(caught.value)
+
+
+@pytest.mark.parametrize("what", ["=?x?q?=ff?= é", "=?utf-8?q?a=0D=0ABcc:_x@example.org?= @channel"])
+def test_words_of_a_container_neither_block_the_mail_nor_call_everybody(what: str) -> None:
+    message = replace(MESSAGE, items=(replace(HOST, what=what),))
+    with serving(MailServer()) as server, serving(Webhook()) as hook:
+        deliver(Destination(url=f"smtp+plain://127.0.0.1:{server.port}", **MAIL), "mail", message, "c", None)
+        deliver(Destination(url=hook.url), "slack", message, "c", None)
+    assert what[2:] in server.mails[0]["Subject"]
+    assert b"@channel" not in hook.posts[0].body
