@@ -45,16 +45,21 @@ class Watch:
 
     began: int
     spans: dict[str, tuple[int, int, str | None]] = field(default_factory=dict)
-    """By key: first seen with this cause, last seen, and the cause."""
+    """By key: first seen with this cause, last seen, and the cause.  `KEY!` is the same while it is critical."""
 
     def note(self, problems: Iterable[Problem], now: int, delay: int) -> None:
         self.spans = {key: span for key, span in self.spans.items() if now - span[1] < CALM * delay}
         for each in problems:
-            first, last, cause = self.spans.get(each.key, (now, now, each.cause))
-            self.spans[each.key] = (first if cause == each.cause and now - last < delay else now), now, each.cause
+            for key in (each.key, f"{each.key}!") if each.severity == "critical" else (each.key,):
+                first, last, cause = self.spans.get(key, (now, now, each.cause))
+                self.spans[key] = (first if cause == each.cause and now - last < delay else now), now, each.cause
 
-    def lasted(self, key: str) -> int:
-        return self.spans[key][1] - self.spans[key][0]
+    def is_news(self, group: Sequence[Problem], told: ToldProblem | None, delay: int) -> bool:
+        """Whether a group has lasted, or has been critical for as long after it was told as a warning."""
+        if told is not None and told.item.severity == "critical":
+            return False
+        keys = [group[0].key] if told is None else [f"{each.key}!" for each in group if each.severity == "critical"]
+        return any(self.spans[key][1] - self.spans[key][0] >= delay for key in keys)
 
     def has_ended(self, told: ToldProblem, now: int, delay: int) -> bool:
         seen = span[1] if (span := self.spans.get(told.item.key)) else self.began
@@ -78,9 +83,13 @@ def item_of(state: State, problem: Problem) -> AlertItem:
         since=problem.since,
         environment=_line(environment.name, 64) if environment else "",
         advice=_line(problem.advice),
-        affects=tuple(_line(each, 64) for each in problem.affects[:MAX_LISTED]),
+        affects=tuple(_line(each, 64) for each in problem.affects),
         cause=problem.cause or "",
     )
+
+
+def _is_critical(group: Iterable[Problem]) -> bool:
+    return any(each.severity == "critical" for each in group)
 
 
 def groups_for(state: State, row: AlertReceiver, problems: Sequence[Problem], now: int) -> list[list[Problem]]:
@@ -101,7 +110,7 @@ def groups_for(state: State, row: AlertReceiver, problems: Sequence[Problem], no
     def is_wanted(group: list[Problem]) -> bool:
         scopes = (CLUSTER_WIDE, row.scope, group[0].environment_id)
         is_silenced = any((scope, key) in silenced for scope in scopes for key in ("", group[0].key))
-        return not is_silenced and (not row.is_critical_only or any(each.severity == "critical" for each in group))
+        return not is_silenced and (not row.is_critical_only or _is_critical(group))
 
     return list(filter(is_wanted, groups.values()))
 
@@ -116,17 +125,19 @@ def plan_alerts(
     known = {each.item.key: each for each in row.told if each.ended is None or now - each.ended < REMEMBERED * delay}
     told = {key: each for key, each in known.items() if each.ended is None}
     ended = [each for each in told.values() if watch.has_ended(each, now, delay)]
+    due = [each for each in groups_for(state, row, problems, now) if watch.is_news(each, told.get(each[0].key), delay)]
+    new = [each for each in due if each[0].key not in told][: max(0, MAX_TOLD - len(told) + len(ended))]
     begun = [
-        group
-        for group in groups_for(state, row, problems, now)
-        if group[0].key not in told and watch.lasted(group[0].key) >= delay
-    ][: max(0, MAX_TOLD - len(told) + len(ended))]
+        [replace(group[0], severity="critical" if _is_critical(group) else "warning"), *group[1:]]
+        for group in (*(each for each in due if each[0].key in told), *new)
+    ]
     if not ended and not begun:
         return None
     known |= {each.item.key: replace(each, ended=now) for each in ended}
     for first, *_ in begun:
         item = replace(item_of(state, first), advice="", affects=())
-        known[first.key] = ToldProblem(item=item, is_flapping=first.key in known)
+        is_flapping = told[first.key].is_flapping if first.key in told else first.key in known
+        known[first.key] = ToldProblem(item=item, is_flapping=is_flapping)
     kept = sorted(known.values(), key=lambda each: (each.ended is not None, -(each.ended or 0)))[:MAX_TOLD]
     shown = [each for group in begun for each in group[: max(1, MAX_LISTED // len(begun))]][:MAX_LISTED]
     messages = (

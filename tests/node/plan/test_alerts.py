@@ -4,11 +4,12 @@ from collections.abc import Sequence
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from node import commands as c
 from node.model import AlertMessage, AlertReceiver, RefusedError
 from node.plan.alerts import CALM, LAST_RETRY_MS, MAX_LISTED, Watch, delay_ms, is_due, plan_alerts
-from node.plan.problems.problem import Problem
+from node.plan.problems.problem import Problem, some_of
 from node.state.tables.alerts import MAX_OUTBOX, MAX_RECEIVERS, MAX_SCOPES, MAX_SILENCES, MAX_TOLD
 from tests.fakes.replica import START, FakeReplica
 from tests.node.host.alert_site import add_receiver, problem
@@ -146,3 +147,17 @@ def test_receivers_and_silences_are_bounded_and_go_with_their_environment() -> N
     add_receiver(desk.replica, "chat")
     desk.replica.apply(c.RemoveEnvironment(id=most[0]))
     add_receiver(desk.replica, "chat", last)
+
+
+@pytest.mark.parametrize("worse", [[DISK], [replace(DISK, severity="warning"), problem("web", cause="disk")]])
+def test_warning_that_turns_critical_for_as_long_is_sent_once_more(worse: list[Problem]) -> None:
+    desk, mild = AlertDesk(), replace(DISK, severity="warning")
+    assert desk.hear(300, mild) + desk.hear(30, *worse) + desk.hear(300, mild) == ["firing disk"]
+    assert [each.items[0].severity for each in desk.live(300, worse)] == ["critical"]
+    assert desk.hear(300, mild) + desk.hear(300, *worse) == []
+    assert desk.hear(90) == ["resolved disk"]
+
+
+def test_message_says_how_many_more_are_affected() -> None:
+    (message,) = AlertDesk().live(300, [problem("host", affects=some_of([f"s{n}" for n in range(13)]))])
+    assert message.items[0].affects[-1] == "and 3 more"
