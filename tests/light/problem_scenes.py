@@ -45,6 +45,14 @@ def _service(light: LightCluster, *words: str) -> Iterator[None]:
 
 
 @contextmanager
+def _stand_alone(light: LightCluster) -> Iterator[None]:
+    body = {"name": "solo", "imageUuid": "docker:busybox", "command": CRASH}
+    made = light.nodes[0].ask("POST", "/v1/projects/1a5/containers", body).body
+    yield
+    light.nodes[0].ask("DELETE", f"/v1/containers/{made['id']}")
+
+
+@contextmanager
 def _dead_host(light: LightCluster) -> Iterator[None]:
     with _service(light, "--global", "--steady", "0"):
         light.kill(light.nodes[2])
@@ -106,6 +114,7 @@ SCENES = (
     ProblemScene(
         "no room", lambda light: _service(light, "-d", "--scale", "4", "-p", "81:80"), ("service-degraded",), "3 of 4"
     ),
+    ProblemScene("solo", _stand_alone, ("container-failed",), "solo: exited with code 3"),
     ProblemScene("upgrade", _stuck_upgrade, ("upgrade-stuck",), "is stuck in its upgrade"),
     ProblemScene("certificate", _old_certificate, ("certificate",), "the certificate old ends in 2 d"),
     ProblemScene("backup", _backups_without_a_key, ("backup",), "backup.recipient is not set"),

@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping
 
 from msgspec.structs import replace
 
-from node.model import State
+from node.model import State, host_of_node
 from node.plan.authority import describe_progress
 from node.plan.host.backups import explain_state_backups
 from node.plan.host.problems import read_only_nodes
@@ -44,21 +44,26 @@ def _everyones(kind: ProblemKind, what: str, advice: str, since: int) -> Problem
     return replace(_warning(kind, kind, what, advice, since), severity="critical", is_public=True)
 
 
-def _advise_on_leader(view: LocalView) -> str:
+def _explain_no_leader(state: State, view: LocalView) -> tuple[str, str]:
+    """A host cannot tell whether the others are down, or go on without it."""
     heard = {view.node, *(node for node, member in view.members.items() if member.status in ("alive", "suspect"))}
-    if 2 * len(heard.intersection(view.voters)) > len(view.voters):
-        return "wait a few seconds for the election; if none comes, see `node doctor`"
+    host, count = host_of_node(state, view.node), len(heard.intersection(view.voters))
+    what = f"there is no leader for {host.name if host else 'this host'}"
+    effect = "containers go on, and changes wait"
+    if 2 * count > len(view.voters):
+        return f"{what}: {effect}", "wait a few seconds for the election; if none comes, see `node doctor`"
     return (
-        "bring most voters back; if addresses have changed, `node cluster contact ADDRESS` names a new one; "
-        "if those hosts are lost for good, run `node recover` on one that is left"
+        f"{what}, which hears {count} of {len(view.voters)} voters: the others are down, or it is cut off; {effect}",
+        "ask another host first: if that has a leader, mend the network. Otherwise bring most voters back; if "
+        "addresses have changed, `node cluster contact ADDRESS` names a new one; only if those hosts are lost for "
+        "good, run `node recover` on one that is left",
     )
 
 
 def problems_of_cluster(state: State, view: LocalView, now: int) -> Iterator[Problem]:
     cluster = state.cluster
     if view.stale_since is not None:
-        what = "there is no leader: containers go on, changes must wait, and what is shown may be old"
-        yield _everyones("no-leader", what, _advise_on_leader(view), view.stale_since)
+        yield _everyones("no-leader", *_explain_no_leader(state, view), view.stale_since)
     if cluster.restore is not None and cluster.is_paused:
         what = "THE CLUSTER IS PAUSED after a restore: no container is started, stopped or replaced"
         yield _everyones("paused", what, "`node backup resume` ends that", cluster.restore.at)

@@ -37,7 +37,9 @@ def outage_of(state: State, view: LocalView, host: Host, now: int) -> Problem | 
         if host.node not in view.lost:
             what = f"the daemon of {name} does not answer; its containers go on"
             return _problem(host, "host-down", severity, what, "`node start` there starts it", since)
-        advice = f"see whether it runs and has a network; only if it is lost for good, `node host rm {name}`"
+        advice = "see whether it runs and has a network"
+        if not host.up:  # Otherwise only this node misses it, and may itself be the one that is cut off.
+            advice += f"; only if it is lost for good, `node host rm {name}`"
         return _problem(host, "host-down", severity, f"{name} does not answer", advice, since)
     if answers(host):
         return None
@@ -53,14 +55,25 @@ def undated_of_hosts(state: State, view: LocalView, now: int) -> Iterator[Proble
             "docker-down": WORDS.get(host.engine_trouble) if answers(host) else None,
             "tunnel-down": explain_tunnel(host),
             "disk-full": FULL_DISK if host.disk_is_full else None,
-            "orchestrator": (message, "") if (message := orchestrator_problem(host)) else None,
         }
         for kind, words in said.items():
             if words is not None:
                 severity: Severity = "warning" if kind == "disk-full" else "critical"
                 yield _problem(host, kind, severity, f"{host.name}: {words[0]}", words[1], now)
+    yield from _of_orchestrators(state, now)
     for each in host_problems(state, view.members, view.voters, NodeId("")):
         yield _problem(each.host, "host-fault", "critical", f"{each.host.name} {each.detail}", each.advice, now)
+
+
+def _of_orchestrators(state: State, now: int) -> Iterator[Problem]:
+    """One group for each environment, led by a control host; a Docker that is silent has its own problem."""
+    hosts = (row for row in state.hosts.values() if orchestrator_problem(row) and row.removed is None and answers(row))
+    groups: set[str] = set()
+    for host in sorted(hosts, key=lambda each: not (each.orchestrator and each.orchestrator.is_control)):
+        found = _problem(host, "orchestrator", "critical", f"{host.name}: {orchestrator_problem(host)}", "", now)
+        key = f"orchestrator-{host.environment_id}"
+        yield replace(found, cause=key) if key in groups else replace(found, key=key)
+        groups.add(key)
 
 
 def alarms_of_hosts(state: State, view: LocalView) -> Iterator[tuple[Host, HostAlarm]]:

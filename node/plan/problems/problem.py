@@ -19,7 +19,7 @@ Severity = Literal["critical", "warning"]
 ProblemKind = Literal[
     "no-leader", "paused", "host-down", "docker-down", "tunnel-down", "disk-full", "host-fault", "unreachable",
     "orchestrator", "service-down", "service-degraded", "upgrade-stuck", "job-failed", "targets-refuse",
-    "no-spare-voter", "certificate", "backup", "machine", "quota", "receiver", "alarm",
+    "container-failed", "no-spare-voter", "certificate", "backup", "machine", "quota", "receiver", "alarm",
 ]  # fmt: skip
 """Causes come before their effects."""
 

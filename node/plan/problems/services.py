@@ -1,4 +1,4 @@
-"""The problems of services, one for each at most.  What is planned, such as an upgrade or a drain, is none.  Pure."""
+"""The problems of services and stand-alone containers, one for each at most.  What is planned is none.  Pure."""
 
 from collections.abc import Generator, Iterator, Mapping
 from dataclasses import dataclass, field
@@ -6,10 +6,10 @@ from dataclasses import dataclass, field
 from msgspec.structs import replace
 
 from node.model import Container, Service, State
-from node.plan.conditions import TROUBLES, as_reported, condition_of
+from node.plan.conditions import TROUBLES, Condition, as_reported, condition_of
 from node.plan.problems.hosts import alarms_of_hosts
 from node.plan.problems.problem import LocalView, Problem, ProblemKind, ProblemSubject, Severity, some_of
-from node.state.jobs import has_ended, is_job
+from node.state.jobs import ONE_OFF_LABEL, has_ended, is_job
 from node.state.rules.affinity import is_global
 from node.state.service_states import STAGES
 from node.state.tables.health import RELAPSE_MS, complaint
@@ -18,6 +18,8 @@ AT_ONCE = 500
 """Rows between two pauses."""
 SLOW_MS = 600_000
 """A container that is not ready after this time is in trouble."""
+STOPPED_CODES = (137, 143)
+"""Of a program that SIGKILL or SIGTERM has ended."""
 
 
 @dataclass(slots=True)
@@ -41,6 +43,7 @@ class ContainerCensus:
     of_services: dict[int, ServiceTally] = field(default_factory=dict)
     stranded: dict[int, set[str]] = field(default_factory=dict)
     """By host: the services and stand-alone containers there of which nothing is known."""
+    stand_alone: list[Problem] = field(default_factory=list)
 
 
 def _name_of(state: State, service: Service) -> str:
@@ -60,6 +63,7 @@ def take_census(state: State, view: LocalView, now: int) -> Generator[None, None
             name = row.title if service is None else _name_of(state, service)
             census.stranded.setdefault(row.host_id or 0, set()).add(name)
         if service is None:
+            census.stand_alone += _of_stand_alone(row, condition)
             continue
         tally = census.of_services.get(service.id) or census.of_services.setdefault(service.id, ServiceTally())
         tally.units.add(row.deployment_unit)
@@ -74,10 +78,33 @@ def take_census(state: State, view: LocalView, now: int) -> Generator[None, None
     return census
 
 
+def _of_stand_alone(row: Container, condition: Condition) -> Iterator[Problem]:
+    """Not what `node run` has shown to its user, nor what `docker stop` has ended."""
+    seen = row.seen
+    is_stopped = seen.exit_code in STOPPED_CODES and not seen.out_of_memory
+    # One that Docker is about to start again counts as running.
+    is_looping = seen.status == "running" and (seen.finished or 0) > (seen.started or 0) and condition != "unknown"
+    is_failing = is_looping or (condition in ("failed", "unhealthy") and not is_stopped)
+    if is_failing and row.service_id is None and ONE_OFF_LABEL not in row.launch.labels:
+        why = f"{row.title} keeps ending" if is_looping else _describe(row)
+        yield Problem(
+            key=f"container-{row.id}",
+            kind="container-failed",
+            severity="warning",
+            environment_id=row.environment_id,
+            subject=ProblemSubject("container", row.id, row.title),
+            what=f"the container {why}",
+            since=row.since or row.created,
+            advice=f"see `node logs 1i{row.id}`; then start it again, or remove it",
+        )
+
+
 def problems_of_services(
     state: State, view: LocalView, census: ContainerCensus, outages: Mapping[int, Problem], now: int
 ) -> Iterator[Problem | None]:
     """None is a pause."""
+    for found in census.stand_alone:
+        yield from (found, None)
     refusing: dict[int, tuple[int, int]] = {}
     for host, alarm in alarms_of_hosts(state, view):
         row = state.services.get(alarm.about)
@@ -88,8 +115,8 @@ def problems_of_services(
             yield None
         if STAGES[service.state].runs:
             tally = census.of_services.get(service.id) or ServiceTally()
-            if found := _problem_of(state, service, tally, outages, now):
-                yield found
+            if problem := _problem_of(state, service, tally, outages, now):
+                yield problem
             elif service.id in refusing:
                 yield _refused(state, service, *refusing[service.id])
 
@@ -167,5 +194,5 @@ def _describe(row: Container) -> str:
         return f"{row.title} keeps ending, and has only just started again"
     if seen.status == "running":
         return f"{row.title} is {'paused' if seen.paused else f'not healthy: {complaint(row)}'}"
-    told = f"exited with code {seen.exit_code}" if seen.status == "exited" else "it is not ready after a long time"
-    return f"{row.title}: {seen.message or told}"
+    told = f"exited with code {seen.exit_code}" if seen.status == "exited" else row.message
+    return f"{row.title}: {seen.message or told or 'it is not ready after a long time'}"

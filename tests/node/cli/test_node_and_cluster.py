@@ -33,7 +33,7 @@ def test_status_names_cluster_environment_role_and_members(typed: Typed) -> None
 
 def test_status_tells_since_when_there_is_no_leader(typed: Typed, served: Served) -> None:
     served.replica.leaderless_since = served.replica.now
-    assert re.search(r"!! there is no leader: .*\n   critical since 2016-04-12", typed("status").out)
+    assert re.search(r"!! there is no leader for h1: .*\n   critical since 2016-04-12", typed("status").out)
 
 
 def test_status_without_a_daemon_says_so_and_how_to_start(away: Typed, tmp_path: Path) -> None:

@@ -1,5 +1,6 @@
 """The list of problems: what is one, since when, because of what, and for whom."""
 
+import pytest
 from msgspec.structs import replace
 
 from node import commands as c
@@ -9,9 +10,10 @@ from node.plan.problems import find_problems
 from node.plan.problems.cluster import DAY_MS
 from node.plan.problems.problem import LocalView, key_of_text
 from node.plan.problems.services import AT_ONCE, SLOW_MS
+from node.state.jobs import ONE_OFF_LABEL
 from node.state.tables.health import RELAPSE_MS
 from tests.fakes.problems import problems_in
-from tests.fakes.states import done, grown, node_id, with_service, with_stack
+from tests.fakes.states import carried_out, done, grown, launch, node_id, with_service, with_stack
 from tests.node.plan.leader.services.test_lifecycle import settled
 
 VOTERS = (node_id(1), node_id(2), node_id(3))
@@ -76,7 +78,7 @@ def test_what_hosts_report_is_listed_with_the_onset_that_was_noted_first() -> No
     state = done(state, c.ReportOrchestrator(node=node_id(2), status=OrchestratorStatus(phase="problem", message="no")))
     for at in (500, 900):
         state = done(state, c.NoteOnsets(onsets={"host-1-tunnel-down": at}))
-    found = problems_in(state, 9000, onsets={"host-1-tunnel-down": 8000, "host-2-orchestrator": 7000})
+    found = problems_in(state, 9000, onsets={"host-1-tunnel-down": 8000, "orchestrator-5": 7000})
     assert [(each.kind, each.since) for each in found] == [("tunnel-down", 500), ("orchestrator", 7000)]
 
 
@@ -123,3 +125,43 @@ def test_many_containers_are_looked_at_in_slices() -> None:
     state = serving(1)
     many = replace(state, containers=dict.fromkeys(range(10_000), state.containers[1]))
     assert len(list(find_problems(many, LocalView(node=node_id(1)), 1))) >= 10_000 // AT_ONCE
+
+
+@pytest.mark.parametrize(
+    ("seen", "words"),
+    [
+        ({"status": "exited", "exit_code": 3}, "solo: exited with code 3"),
+        ({"status": "exited", "exit_code": 137, "out_of_memory": True}, "solo: exited with code 137"),
+        ({"status": "error", "message": "no such image"}, "solo: no such image"),
+        ({"started": 5, "finished": 6}, "solo keeps ending"),
+        ({"started": 6, "finished": 5, "starts": 9}, None),
+        ({"status": "exited", "exit_code": 0}, None),
+        ({"status": "exited", "exit_code": 143}, None),
+    ],
+)
+def test_stand_alone_container_that_crashes_is_a_problem(seen: dict[str, object], words: str | None) -> None:
+    state = done(grown(1), c.CreateContainer(uuid="c", environment_id=5, name="solo", launch=launch()))
+    state = carried_out(replace(state, containers={1: replace(state.containers[1], host_id=1)}))
+    row = replace(state.containers[1], seen=replace(state.containers[1].seen, **seen))
+    found = problems_in(replace(state, containers={1: row}))
+    assert [(each.kind, (words or "") in each.what) for each in found] == [("container-failed", True)] * bool(words)
+    for wanted in (replace(row, desired="stopped"), replace(row, launch=launch(labels={ONE_OFF_LABEL: "keep"}))):
+        assert not kinds(replace(state, containers={1: wanted}))
+
+
+def test_orchestrator_of_an_environment_is_one_group_that_keeps_its_key() -> None:
+    state = grown(3)
+    for number in (1, 2, 3):
+        status = OrchestratorStatus(phase="problem", message="no", is_control=number == 2)
+        state = done(state, c.ReportOrchestrator(node=node_id(number), status=status))
+    found = [(each.subject.name, each.cause) for each in problems_in(state)]
+    assert found == [("h2", None), ("h1", "orchestrator-5"), ("h3", "orchestrator-5")]
+    state = done(state, c.ReportHost(node=node_id(2), engine_trouble="down"))
+    assert [each.key for each in problems_in(state)] == ["host-2-docker-down", "orchestrator-5", "host-3-orchestrator"]
+
+
+def test_host_without_a_leader_says_only_what_it_knows() -> None:
+    found, other = problems_in(grown(3), node=node_id(3), voters=VOTERS, stale_since=5, lost=frozenset(VOTERS[:1]))
+    assert "there is no leader for h3, which hears 1 of 3 voters: the others are down, or it is cut off" in found.what
+    assert found.advice.startswith("ask another host first")
+    assert (other.what, "host rm" in other.advice) == ("h1 does not answer", False)

@@ -67,6 +67,7 @@ const REASONS: Readonly<Record<string, string>> = {
   "{} and {} cannot reach each other": "$1 与 $2 无法互相访问",
   "bring {} back": "恢复 $1",
   "there is no leader": "集群没有 leader",
+  "there is no leader for {}": "$1 找不到 leader",
   "no voter is spare": "没有多余的投票成员",
   "if one more fails": "若再有一台宕机",
   "the cluster takes no changes": "集群将无法接受更改",
