@@ -17,6 +17,7 @@ from node.adapters import Adapters, Options
 from node.api.calls.access import Access
 from node.api.calls.call import NodeContext
 from node.api.derived.problems import ProblemList
+from node.api.metrics.answers import Metrics
 from node.api.serving import api_part, container_route
 from node.api.sockets.feed import Feed
 from node.api.sockets.merged_logs import MergedLogs
@@ -35,6 +36,7 @@ from node.host.authority import CaRotator
 from node.host.backups import StateBackups
 from node.host.balancers.counters import BalancerCounters
 from node.host.balancers.part import Balancers
+from node.host.bundles import DebugBundles
 from node.host.catalogs.part import Catalogs
 from node.host.catalogs.store import ArchiveStore
 from node.host.certificate_renewal import CertificateRenewal
@@ -135,6 +137,7 @@ class Node:
         self._machines = CloudMachines(self.me, self.consensus, self._catalogs.secrets, adapters.now_ms, adapters.rng)
         self._post = AlertPost(self._catalogs.secrets, adapters.now_ms)
         self._alerts = self._make_alerts(folder)
+        self._bundles = DebugBundles(self._cluster_doctor, self.problems.current, self._scrape, adapters.offload)
         self.parts: Parts = Parts(self._list_parts(identity), adapters.supervisor)
         self.consensus.listen(self._on_state)
         self.consensus.listen(self._feed.note)
@@ -147,7 +150,7 @@ class Node:
         addresses = AddressTracker(
             self.identity, consensus, adapters.find_address, lambda: self.parts.wake("own address"), self._join_gossip
         )
-        context = self._make_context(identity)
+        context = self._context = self._make_context(identity)
         return [
             *self._list_connections(),
             consensus.part,
@@ -181,7 +184,7 @@ class Node:
             DomainCertifier(me, identity.seal_private, consensus, adapters.internet, adapters.now_ms, rng).part,
             self.claims.part,
             self._recoverer.part,
-            *(each.part for each in (self._doctor, self._cluster_doctor)),
+            *(each.part for each in (self._doctor, self._cluster_doctor, self._bundles)),
             *(each.part for each in (self._usages, self._history, self._counters)),
             self._reporter.part,
             *self._list_volume_parts(identity),
@@ -200,6 +203,9 @@ class Node:
                 stop=self.api_stop,
             ),
         ]
+
+    async def _scrape(self) -> bytes:
+        return await Metrics(self._context).text()
 
     def _list_volume_parts(self, identity: Identity) -> list[Part]:
         return [self._volumes.part, self._repositories.part, self._make_volume_backups(identity).part, self._mover.part]
@@ -626,6 +632,7 @@ class Node:
             keys=keys,
             join_info=self._admission.join_info,
             operations=self.operations,
+            bundle=self._bundles.make,
             linearizable_read=consensus.linearizable_read,
             audit=self.audit_writer.note,
             offload=self._adapters.offload,

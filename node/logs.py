@@ -12,10 +12,11 @@ import re
 import sys
 import threading
 import time
+from collections import deque
 from collections.abc import Iterator
 from traceback import format_tb
 from types import TracebackType
-from typing import Literal
+from typing import Literal, NamedTuple
 
 import msgspec
 
@@ -28,6 +29,9 @@ PROGRAM = "node" if installed_by() == "other" else "corral"
 """The name in advice: the installer, the package and the image are sure to have only this one."""
 MAX_ERRORS = 20
 """The most errors in one traceback; causes and groups may contain any number."""
+RECENT_LINES = 2000
+MAX_VALUE = 200
+MAX_TRACE = 4000
 _TOLD = frozenset({"node", "protocol", "dns", "builtins", "ssl", "socket"})
 """Packages whose exceptions are logged with their text; of Python's own exceptions, only OSError and its subclasses."""
 _PATH = re.compile(r"at `(\$[\w.\[\]]*)`$")
@@ -112,11 +116,57 @@ class JsonFormatter(logging.Formatter):
         return json.dumps(fields)
 
 
+class RecentLine(NamedTuple):
+    """A line whose sentence and values are still apart, so that a debug bundle can leave values out."""
+
+    head: str
+    template: str
+    values: tuple[object, ...]
+    """Numbers, texts, and the types of errors."""
+    trace: str
+
+
+class _ErrorName(NamedTuple):
+    name: str
+
+    def __str__(self) -> str:
+        return self.name
+
+
+class RecentLines(logging.Handler):
+    """Keeps the last lines in memory, wherever the log goes."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self._lines: deque[RecentLine] = deque(maxlen=RECENT_LINES)
+
+    def emit(self, record: logging.LogRecord) -> None:
+        head = f"{time.strftime('%Y-%m-%dT%H:%M:%S', time.gmtime(record.created))}.{int(record.msecs):03d}Z"
+        head += f" {record.levelname} {record.name.removeprefix('corral.')}:"
+        # Only our own sentences are known to be constants.
+        is_own = record.name.startswith(("corral.", "node.")) and isinstance(record.args, tuple)
+        values = tuple(map(_value_of, record.args or ())) if is_own else ()
+        trace = (_trace_of(record) or "")[-MAX_TRACE:]
+        self._lines.append(RecentLine(head, str(record.msg) if is_own else "a line of a library", values, trace))
+
+    def lines(self) -> list[RecentLine]:
+        return list(self._lines.copy())
+
+
+def _value_of(value: object) -> object:
+    if isinstance(value, BaseException):
+        return _ErrorName(name_error(value))
+    return value if isinstance(value, int | float) else str(value)[:MAX_VALUE]
+
+
+RECENT = RecentLines()
+
+
 def set_up(form: Format, *, level: str = "INFO") -> None:
     """Write the log to standard error, as text or JSON."""
     handler = logging.StreamHandler(sys.stderr)
     handler.setFormatter(JsonFormatter() if form == "json" else TextFormatter())
-    logging.basicConfig(level=level, handlers=[handler], force=True)
+    logging.basicConfig(level=level, handlers=[handler, RECENT], force=True)
     for library in ("urllib3", "docker", "pyroute2"):
         logging.getLogger(library).setLevel("WARNING")
     # Python itself would write uncaught errors to standard error with their texts.

@@ -96,6 +96,8 @@ class Kind(IntEnum):
     """Ask a host for an hour or a day of usage: node.host.usage_history."""
     EXAMINE = 86
     """Ask a host to examine itself, or its paths to others: node.host.cluster_doctor."""
+    BUNDLE = 87
+    """Ask a host for its part of a debug bundle: node.host.bundles."""
 
 
 SINCE: Mapping[Kind, int] = {
@@ -120,6 +122,7 @@ SINCE: Mapping[Kind, int] = {
     Kind.ORCHESTRATOR: 4,
     Kind.OUTAGE_ALERTS: 4,
     Kind.EXAMINE: 4,
+    Kind.BUNDLE: 4,
 }
 """The feature level that a new kind needs; all hosts know the others."""
 OPEN_TO_STRANGERS = frozenset({Kind.PREFLIGHT, Kind.JOIN, Kind.READMIT, Kind.SEEN_FROM})

@@ -30,6 +30,7 @@ ENTRIES = {
     "cluster": _entry("clusters", "Show leader and voters, transfer leadership, choose voters, rotate keys."),
     "problems": _entry("problems", "List all that is wrong now, the worst first."),
     "doctor": _entry("doctor", "Check all hosts and the connections between them."),
+    "debug": _entry("debug", "Collect logs, states and figures of all hosts for a bug report."),
     "alert": _entry("alerts", "Send problems to webhooks and mailboxes, and silence them."),
     "token": _entry("tokens", "Create, list and rotate join tokens."),
     "env": _entry("envs", "List, create, choose and remove environments, and manage their members."),

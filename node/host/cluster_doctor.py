@@ -19,7 +19,7 @@ from node.plan.examination import Located, Row, fold, locate, plan_pairs, row_of
 from protocol.errors import DecodeError, ProtocolError
 from protocol.ids import NodeId
 from protocol.join import Finding
-from protocol.messages import SINCE, Kind
+from protocol.messages import Kind
 
 HOSTS_AT_ONCE = 64
 MAX_PEERS = 50
@@ -45,6 +45,8 @@ class ExamineReply(msgspec.Struct, frozen=True):
 
     own: tuple[Finding, ...] = ()
     pairs: dict[NodeId, Ways] = {}
+    refusal: str = ""
+    """Why the request was not taken, as while a host has the earlier release."""
 
 
 async def ask_all(hosts: Iterable[Host], ask: Callable[[Host], Awaitable[T]]) -> tuple[dict[int, T], dict[int, str]]:
@@ -99,11 +101,11 @@ class ClusterDoctor:
             return await self._examine_all(hosts)
 
     async def _examine_one(self, host: Host, others: Sequence[Host]) -> list[Row]:
-        if not self._can_ask(host):
-            return [row_of(self._too_early(), host.name, [host.name])]
         answers, silent = await ask_all([host], self._ask)
         if silent:
             return fold([self._explain_silence(host, silent[host.id])])
+        if refusal := answers[host.id].refusal:
+            return fold([Located(_explain_refusal(refusal), host.name)])
         asked = others[:MAX_PEERS]
         answered, _ = await ask_all([host] if asked else [], lambda host: self._ask(host, asked))
         pairs = answered.get(host.id, ExamineReply()).pairs
@@ -112,16 +114,18 @@ class ClusterDoctor:
         return [row_of(each, host.name, [host.name]) for each in findings]
 
     async def _examine_all(self, hosts: Mapping[int, Host]) -> list[Row]:
-        early = [each for each in hosts.values() if not self._can_ask(each)]
-        answers, silent = await ask_all(filter(self._can_ask, hosts.values()), self._ask)
+        answers, silent = await ask_all(hosts.values(), self._ask)
+        early = [hosts[number] for number, reply in answers.items() if reply.refusal]
         names, lost = {each.name for each in hosts.values()}, {hosts[number].name for number in silent}
         found = [self._explain_silence(hosts[number], why) for number, why in silent.items()]
-        found += [Located(self._too_early(), each.name) for each in early]
+        for each in early:
+            found.append(Located(_explain_refusal(answers.pop(each.id).refusal), each.name))
         for number, reply in answers.items():
             found += locate(hosts[number].name, reply.own, names, lost)
             await trio.lowlevel.checkpoint()
+        me = self.doctor.identity().node
         peers = {
-            number: early[:MAX_PEERS] or [hosts[each] for each in others]
+            number: [*(hosts[each] for each in others), *(early if hosts[number].node == me else ())][:MAX_PEERS]
             for number, others in plan_pairs(list(answers)).items()
         }
         examiners = [hosts[number] for number in peers if peers[number]]
@@ -132,14 +136,6 @@ class ClusterDoctor:
         count, planned = len(answers) + len(early), sum(map(len, peers.values()))
         left_out = _count_pairs(sum(ways is not None for *_, ways in done), planned, count * (count - 1) // 2)
         return [*fold(found), *(row_of(each, "cluster") for each in left_out)]
-
-    def _can_ask(self, host: Host) -> bool:
-        doctor = self.doctor
-        return host.node == doctor.identity().node or doctor.consensus.state.feature_level >= SINCE[Kind.EXAMINE]
-
-    def _too_early(self) -> Finding:
-        detail = f"seen only from {self.doctor.identity().name} while the cluster works as the earlier release"
-        return Finding("release", "warn", detail, "run `node doctor` there, or finish `node cluster upgrade`")
 
     def _explain_silence(self, host: Host, why: str) -> Located:
         """Blame the edge if gossip still hears the host, and else the host."""
@@ -156,7 +152,10 @@ class ClusterDoctor:
         if host.node == self.doctor.identity().node:
             return await self._examine_here(nodes)
         request, timeout = msgspec.msgpack.encode(ExamineRequest(nodes)), ROUND_SECONDS if peers else OWN_TIMEOUT
-        reply = await self.doctor.transport.request(host.node, Kind.EXAMINE, request, timeout=timeout)
+        try:
+            reply = await self.doctor.transport.request(host.node, Kind.EXAMINE, request, timeout=timeout)
+        except RequestFailedError as error:
+            return ExamineReply(refusal=describe_error(error)[:500] or "it refuses")
         return msgspec.msgpack.decode(reply, type=ExamineReply)
 
     async def _examine_here(self, peers: Sequence[NodeId]) -> ExamineReply:
@@ -164,6 +163,10 @@ class ClusterDoctor:
             return ExamineReply(own=(*await self.doctor.examine_self(), *self.more()))
         hosts = [each for each in self.doctor.others() if each.node in peers]
         return ExamineReply(pairs=await self.doctor.examine_pairs(hosts, PAIRS_SECONDS))
+
+
+def _explain_refusal(why: str) -> Finding:
+    return Finding("own checks", "warn", f"cannot be asked for them: {why}", "run `node doctor` there")
 
 
 def _locate_ways(host: str, other: str, ways: Ways) -> list[Located]:

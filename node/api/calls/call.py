@@ -290,6 +290,8 @@ class NodeContext(msgspec.Struct, frozen=True, kw_only=True):
     restored: PlansResuming | None = None
     wheels: KeepsWheels | None = None
     balancers: CountsTraffic | None = None
+    bundle: Callable[[], Awaitable[bytes]] | None = None
+    """Returns a debug bundle: node.host.bundles."""
     rejoin: Callable[[str | None, Sequence[Endpoint]], Awaitable[None]] | None = None
     """Root's word on a host that is locked out: node.host.readmission."""
 

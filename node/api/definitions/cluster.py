@@ -14,6 +14,8 @@ from node.api.definitions.key_rotations import KEY_ROTATION_ACTIONS, key_rotatio
 from node.api.definitions.problems import may_see_problem
 from node.api.definitions.recovery import RECOVER_ACTION
 from node.api.derived.reach import describe_isolation, isolated_since, spare_voters
+from node.api.http_server.errors import ApiError
+from node.api.http_server.messages import Response
 from node.model import Cluster, Host
 from node.plan.problems import undated_problems
 from node.plan.problems.cluster import problems_of_cluster
@@ -123,6 +125,14 @@ async def _doctor(operations: Operations, data: Input) -> Values:
     return {"id": None, "type": "doctorReport", "links": {}, "actions": {}, "findings": findings}
 
 
+async def _bundle(call: Call, row: Cluster, data: Input) -> Response:
+    if call.node.bundle is None:
+        raise ApiError("ActionNotAvailable", "this node makes no bundle while it runs like this")
+    disposition = ("Content-Disposition", 'attachment; filename="corral-debug.zip"')
+    headers = (("Content-Type", "application/zip"), disposition, ("Cache-Control", "no-store"))
+    return Response(200, await call.node.bundle(), headers)
+
+
 async def _transfer(operations: Operations, data: Input) -> Values:
     await operations.transfer(data.get("hostId"))
     return {}
@@ -185,6 +195,7 @@ CLUSTER = Definition(
     fields=_CLUSTER_FIELDS,
     actions=(
         Action("doctor", _ACTIVE, input="doctorInput", output="doctorReport", operate=_doctor),
+        Action("debugbundle", _ACTIVE, answer=_bundle),
         Action("transferleader", _ACTIVE, input="transferLeaderInput", output="cluster", operate=_transfer),
         Action("leave", _ACTIVE, input="leaveInput", output="cluster", operate=_leave, local_only=True),
         Action("contact", _ACTIVE, input="contactInput", output="cluster", operate=_contact),

@@ -45,6 +45,13 @@ class Metrics:
         except ApiError as error:
             return error.response()
 
+    async def text(self) -> bytes:
+        """Return what an administrator gets, or why there is nothing."""
+        try:
+            return (await self._scrape(None)).body
+        except ApiError:
+            return b"# this node is no host of its cluster\n"
+
     def _scope_of(self, request: Request) -> int | None:
         """Return the caller's environment, or None for an administrator."""
         state = self._node.replica.state

@@ -87,6 +87,10 @@ def clouds_of(replica: FakeReplica) -> CloudMachines:
     )
 
 
+async def empty_bundle() -> bytes:
+    return b"{}"
+
+
 def context_of(replica: FakeReplica, **fields: Any) -> NodeContext:
     """Return the context of an API on this replica; `fields` add to it or replace the usual ones."""
     usual = {
@@ -141,6 +145,7 @@ class Client:
             keys=keys or KEYS,
             usages=usages,
             backups=EmptyBackups(),
+            bundle=empty_bundle,
             comparer=KeyHolder(),
             images=NoImages(),
             repositories=EmptyRepository(),

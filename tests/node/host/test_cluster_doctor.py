@@ -1,7 +1,7 @@
 """The doctor of all hosts: which pairs it examines, which edge it names, and how short its report is."""
 
 from itertools import combinations, permutations
-from typing import Any, cast
+from typing import Any
 
 import msgspec
 import pytest
@@ -12,7 +12,6 @@ from node.plan.examination import MAX_PAIRS, Located, fold, locate, plan_pairs
 from protocol.errors import DecodeError
 from protocol.join import Finding
 from protocol.probe import MAX_KEYS
-from tests.fakes.replica import FakeReplica
 from tests.fakes.states import node_id
 from tests.node.host.test_doctor import ward
 
@@ -79,10 +78,9 @@ async def test_dead_host_is_one_finding() -> None:
 
 async def test_hosts_of_the_earlier_release_are_examined_from_here() -> None:
     async with ward() as hosts:
-        doctor, hosts.feature_level = hosts.doctor(1), 3
-        doctor.consensus = cast(Any, FakeReplica(msgspec.structs.replace(doctor.consensus.state, feature_level=3)))
+        hosts.feature_level = 3
         rows = await ClusterDoctor(hosts.doctor(1)).examine()
-        assert bad(rows) == [("release", "h2, h3")]
+        assert bad(rows) == [("own checks", "h2, h3")]
         assert "2 of 3 pairs" in rows[-1]["detail"]
 
 

@@ -1,0 +1,56 @@
+"""`debug`: collect what a bug report needs."""
+
+import io
+import json
+import os
+import time
+from pathlib import Path
+
+import click
+
+from node.cli.errors import CliError
+from node.cli.lazy import CliGroup
+from node.cli.options import one_options, reach_options
+from node.cli.output import clean, render_size
+from node.cli.session import CLUSTER, ApiSession, pass_session
+
+TIMEOUT = 300.0
+
+
+@click.group("debug", cls=CliGroup, examples=("node debug bundle",))
+def command() -> None:
+    """Collect what a bug report needs."""
+
+
+@command.command("bundle", examples=("node debug bundle", "node debug bundle report.zip --json"))
+@click.argument("file", type=click.Path(dir_okay=False, path_type=Path), required=False)
+@one_options()
+@reach_options()
+@pass_session
+def bundle(session: ApiSession, file: Path | None) -> None:
+    """Write the logs, states and figures of all hosts to FILE, or to a new zip archive in this folder.
+
+    It has no secrets, variables, commands or labels.  It has names, addresses and the names of images.
+    """
+    import zipfile
+
+    from node.cli.client import failure_of
+
+    path = file or Path(time.strftime("corral-debug-%Y%m%d-%H%M%S.zip"))
+    if os.path.lexists(path):
+        raise CliError(f"{path} exists", "it is never overwritten", "choose another name")
+    session.note("asking all hosts; what does not answer can make this take a minute")
+    answer = session.client.send("POST", f"{CLUSTER}?action=debugbundle", timeout=TIMEOUT)
+    try:
+        if answer.status_code != 200:
+            raise failure_of(answer.status_code, answer.json(), session.target)
+        summary = json.loads(zipfile.ZipFile(io.BytesIO(answer.content)).read("bundle.json"))
+        with open(path, "xb", opener=lambda name, flags: os.open(name, flags, 0o600)) as made:
+            made.write(answer.content)
+    except (ValueError, zipfile.BadZipFile):
+        raise CliError("no bundle was made", f"the answer ({answer.status_code}) is not Corral's") from None
+    except OSError as error:
+        raise CliError(f"cannot write {path}", error.strerror, "choose another name") from None
+    lines = [f"wrote {path}, {render_size(len(answer.content))}"]
+    lines += [f"{each['host']} is missing: {each['why']}" for each in summary["missing"]]
+    session.printer.one({"file": str(path), "bytes": len(answer.content), **summary}, "\n".join(map(clean, lines)))

@@ -1,0 +1,119 @@
+"""What a debug bundle may contain.  Pure.
+
+Everything here is an allow-list: a new field, log line or check shows no text until it is named here.  Free texts are
+never kept, since errors of Docker and of other servers quote what users gave them.
+"""
+
+from collections.abc import Collection, Iterator, Mapping
+from functools import cache
+from heapq import nlargest
+from itertools import groupby
+from typing import Any
+
+import msgspec
+from msgspec import inspect
+
+from node.logs import RecentLine
+from node.model import State
+
+REDACTED = "[redacted]"
+MAX_ROWS = 5000
+"""Of each table, the newest."""
+KEPT_TEXTS: Mapping[str, str] = {
+    "AuditRow": "event resource_type",
+    "Cluster": "id overlay_network",
+    "ConsensusView": "node role leader voters learners followers",
+    "Container": "name sidekick address",
+    "ContainerStatus": "external_id",
+    "Environment": "name kubernetes_version",
+    "FollowerView": "state",
+    "Host": "node name address subnet",
+    "HostFacts": "docker_version docker_api kernel os storage_driver node_version overlay_kind addresses",
+    "LaunchConfig": "image_uuid ports",
+    "MemberView": "node name address version problem",
+    "Problem": "affects cause",
+    "ProblemSubject": "name",
+    "Service": "name vip",
+    "Sidekick": "name",
+    "Stack": "name",
+    "Wheel": "version",
+}
+"""The fields whose texts are kept, by record.  Numbers and choices from a fixed set are always kept."""
+KEPT_CHECKS = (
+    "peer ", "overlay port", "orchestrator port", "path MTU", "clock", "containers", "tunnel", "host", "leader",
+    "certificate", "own checks", "pairs",
+)  # fmt: skip
+"""How the doctor's checks begin whose failures quote nothing but names, addresses and the network's errors."""
+_KEPT_WORDS = ("alive", "suspect", "dead", "left", "leader", "follower", "candidate", "voter", "learner")
+_KEPT_ACTIONS = ("create", "start", "stop", "restart", "remove")
+
+
+@cache
+def _kept_fields(record: type[msgspec.Struct]) -> dict[str, bool]:
+    """Return for each field whether its texts are kept."""
+    info = inspect.type_info(record)
+    assert isinstance(info, inspect.StructType)
+    named = KEPT_TEXTS.get(record.__name__, "").split()
+    return {each.name: each.name in named or _is_choice(each.type) for each in info.fields}
+
+
+def _is_choice(kind: inspect.Type) -> bool:
+    kinds = kind.types if isinstance(kind, inspect.UnionType) else (kind,)
+    return all(isinstance(each, inspect.LiteralType | inspect.NoneType) for each in kinds)
+
+
+def redact(value: object, *, is_kept: bool = False) -> Any:
+    """Return a record as JSON values, without the texts that are not allowed, and without empty fields."""
+    if isinstance(value, msgspec.Struct):
+        fields = ((name, getattr(value, name), kept) for name, kept in _kept_fields(type(value)).items())
+        return {name: redact(each, is_kept=kept) for name, each, kept in fields if each not in (None, "", (), {})}
+    if value is None or isinstance(value, int | float) or (is_kept and isinstance(value, str)):
+        return value
+    if isinstance(value, tuple | list):
+        return [redact(each, is_kept=is_kept) for each in value]
+    if is_kept and isinstance(value, Mapping):
+        return {key: redact(each) for key, each in value.items()}
+    return REDACTED
+
+
+def redact_state(state: State) -> Iterator[dict[str, Any]]:
+    """Yield the cluster, and the rows of all tables that are numbered."""
+    yield {"table": "cluster", "row": redact(state.cluster)}
+    for name in state.__struct_fields__:
+        if isinstance(table := getattr(state, name), int):
+            yield {name: table}
+        elif isinstance(table, Mapping):
+            yield {"table": name, "rows": len(table)}
+            for key in nlargest(MAX_ROWS, (key for key in table if isinstance(key, int))):
+                yield {"table": name, "id": key, "row": redact(table[key])}
+
+
+def redact_finding(row: Mapping[str, Any]) -> dict[str, Any]:
+    """Return a row of the doctor's report, with its texts only if they are the doctor's own."""
+    is_kept = row["level"] == "ok" or row["check"].startswith(KEPT_CHECKS)
+    return dict(row) if is_kept else {**row, "detail": REDACTED, "try": REDACTED}
+
+
+def known_words(state: State) -> frozenset[str]:
+    """Return the words that may be filled into lines of the log."""
+    words = {*_KEPT_WORDS, *_KEPT_ACTIONS}
+    for host in state.hosts.values():
+        words |= {host.name, host.node, host.node[:8], host.address, f"{host.address}:{host.peer_port}"}
+    for table in (state.environments, state.stacks, state.services, state.containers):
+        words |= {row.name for row in table.values() if row.name}
+    return frozenset(words)
+
+
+def _keep_known(text: str, known: Collection[str]) -> str:
+    runs = groupby(text.split(), lambda word: all(each in known for each in word.strip("(),:;").split("/")))
+    return " ".join(" ".join(words) if is_known else REDACTED for is_known, words in runs)
+
+
+def redact_line(line: RecentLine, known: Collection[str]) -> str:
+    """Return a line of the log with its own sentence, its numbers, and the known words of its values."""
+    values = tuple(_keep_known(each, known) if isinstance(each, str) else each for each in line.values)
+    try:
+        message = line.template % values if values else line.template
+    except (TypeError, ValueError):
+        message = line.template
+    return f"{line.head} {message}\n{line.trace}"
