@@ -17,7 +17,7 @@ from node.cli.session import CLUSTER, ApiSession, pass_session
 TIMEOUT = 300.0
 
 
-@click.group("debug", cls=CliGroup, examples=("node debug bundle",))
+@click.group("debug", cls=CliGroup, examples=("node debug bundle", "node debug bundle report.zip"))
 def command() -> None:
     """Collect what a bug report needs."""
 
