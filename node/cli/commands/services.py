@@ -6,7 +6,6 @@ from typing import Any
 
 import click
 
-from node.cli.client import ApiFailure
 from node.cli.commands.domains import DOMAIN, announce_domains
 from node.cli.commands.explain import explain
 from node.cli.commands.upgrades import COMMANDS
@@ -129,6 +128,8 @@ def split_name(name: str) -> tuple[str, str]:
 
 def create_in_stack(session: ApiSession, kind: str, name: str, body: Json, *, may_create: bool) -> Json:
     """Make a service; a stack that was made for it goes again if the service is refused."""
+    from node.cli.client import ApiFailure
+
     if not may_create or any(row["name"] == name for row in session.list("stack")):
         return session.client.post(session.path(kind), body | {"environmentId": _stack_id(session, name)})
     stack = session.client.post(session.path("stack"), {"name": check_name(name, "stack")})["id"]
