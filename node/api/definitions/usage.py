@@ -19,10 +19,10 @@ def _sources(call: Call, row: Host | Container | Service) -> tuple[str, Sequence
         return HOST, [row]
     hosts = [host for host in call.state.hosts.values() if host.removed is None]
     if isinstance(row, Container):
-        return f"container {row.id}", [host for host in hosts if host.id == row.host_id]
+        return f"container/{row.id}", [host for host in hosts if host.id == row.host_id]
     present = {each.host_id for each in call.index.containers_of_service.get(row.id, ())}
     own = (host for host in hosts if host.environment_id == row.environment_id)
-    return f"service {row.id}", sorted(own, key=lambda host: host.id not in present)
+    return f"service/{row.id}", sorted(own, key=lambda host: host.id not in present)
 
 
 async def _write(call: Call, row: Host | Container | Service) -> Response:

@@ -17,7 +17,7 @@ LENGTHS: Mapping[Period, int] = {"hour": 60, "day": 288}
 MAX_MEASURED = 2000
 """Containers of one host."""
 HOST = "host"
-"""The subject that is the host itself; the others are such as `container 7` and `service 3`."""
+"""The subject that is the host itself; the others are such as `container/7` and `service/3`."""
 
 _PACKED = struct.Struct("<6f")
 
@@ -62,9 +62,9 @@ def used_between(before: UsageReading, now: UsageReading) -> dict[str, bytes]:
         old = UsageCounters() if (row.seen.started or 0) > before.at else known.get(row.id)
         if old is not None:
             rates = _rates(old, counters, seconds)
-            found[f"container {row.id}"] = [rates]
+            found[f"container/{row.id}"] = [rates]
             if row.service_id is not None:
-                found.setdefault(f"service {row.service_id}", []).append(rates)
+                found.setdefault(f"service/{row.service_id}", []).append(rates)
     return {subject: _PACKED.pack(*_sums(rows)) for subject, rows in found.items()}
 
 

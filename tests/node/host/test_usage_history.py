@@ -80,8 +80,8 @@ async def test_samples_outlast_the_daemon_with_a_gap(autojump_clock: MockClock, 
     found = await samples(history, "host", "hour")
     assert [(each.time - MIDNIGHT) // 60 for each in found] == [1, 2, 3, 6, 7, 8, 9, 10]
     assert {(each.processors, each.memory) for each in found} == {(0.5, 1000)}
-    assert await samples(history, "container 2", "day") == [UsageSample(MIDNIGHT + 600, 0.2, 12e6, 15e4, 4e4, 0, 5e4)]
-    assert await samples(history, "service 1", "day") == [UsageSample(MIDNIGHT + 600, 0.4, 24e6, 3e5, 8e4, 0, 1e5)]
+    assert await samples(history, "container/2", "day") == [UsageSample(MIDNIGHT + 600, 0.2, 12e6, 15e4, 4e4, 0, 5e4)]
+    assert await samples(history, "service/1", "day") == [UsageSample(MIDNIGHT + 600, 0.4, 24e6, 3e5, 8e4, 0, 1e5)]
 
 
 async def test_ring_is_bounded_and_forgets(autojump_clock: MockClock, tmp_path: Path) -> None:
@@ -113,7 +113,7 @@ def test_counters_of_a_restarted_container_begin_at_zero() -> None:
     again = msgspec.structs.replace(row, seen=msgspec.structs.replace(row.seen, started=20_000))
     before = UsageReading(10_000, UsageCounters(), [(row, UsageCounters(500))])
     found = used_between(before, UsageReading(70_000, UsageCounters(), [(again, UsageCounters(30))]))
-    assert unpack_sample(0, found["container 1"]).processors == 0.5
+    assert unpack_sample(0, found["container/1"]).processors == 0.5
 
 
 @pytest.mark.parametrize("payload", [b"", b"\x92\xa1\xff\xa3day", msgspec.msgpack.encode(("host", "../week"))])
