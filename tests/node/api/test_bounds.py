@@ -60,6 +60,7 @@ NEVER = {
     ("dataVolumesFromLaunchConfigs",),
     ("launchConfig", "dataVolumesFromLaunchConfigs"),
     ("snapshots",),
+    ("to",),
     ("volumes",),
 }
 """Fields that take no entry without a sidekick, or without an entry in another field."""

@@ -52,7 +52,7 @@ async def test_secret_is_in_no_answer_error_log_or_command(
             assert CANARY.encode() not in answer
             assert needle(kept) not in answer
         for listed in DEFINITIONS:
-            shown = await world.root.raw("GET", f"/v1/{listed.plural}?{name}={CANARY}&{name}_like=%25")
+            shown = await world.root.raw("GET", f"/v1/{listed.plural}?{name}={CANARY[:-1]}&{name}_like=%25")
             assert needle(kept) not in shown.body, listed.id
         told = caplog.text + repr(world.replica.submitted[before:])
         assert CANARY not in told
