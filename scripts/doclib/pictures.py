@@ -30,6 +30,7 @@ STACKS: Mapping[str, Mapping[str, tuple[str, int, str]]] = {
 """Image, scale and port of each service.  The ports of `reports` are taken, so that a page can say why it waits."""
 LINKS = {"frontend": ("api",), "api": ("postgres", "memcached"), "worker": ("postgres",)}
 PAGES: Mapping[str, tuple[str, bool]] = {
+    "overview": ("overview", False),
     "stacks": ("apps/stacks", False),
     "service": ("apps/stacks/{shop}/services/{reports}?tab=placement", False),
     "graph": ("apps/stacks/{shop}?tab=graph", False),
