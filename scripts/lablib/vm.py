@@ -62,7 +62,7 @@ class Vm:
         dhcp = ["dnsmasq", "--keep-in-foreground", "--conf-file=/dev/null", "--pid-file=", "--user=root", "--port=0"]
         dhcp += ["--leasefile-ro", "--no-ping", "--log-facility=-", f"--dhcp-range={ADDRESS},{ADDRESS},12h"]
         switch.detach([*dhcp, f"--dhcp-option=option:dns-server,{names.SWITCH_ADDRESS}"], self._log("dhcp"), env=_ENV)
-        qemu = ["sh", "-c", _FIRST_IN_LINE, "qemu-system-x86_64", "-accel", "tcg", "-m", "2048"]
+        qemu = ["sh", "-c", _FIRST_IN_LINE, "qemu-system-x86_64", "-accel", "tcg", "-m", "4096"]
         qemu += ["-nodefaults", "-display", "none", "-vga", "std", "-serial", f"file:{self._log('console')}"]
         qemu += ["-qmp", f"unix:{self.folder}/qmp,server,nowait", "-device", "virtio-rng-pci"]
         qemu += ["-drive", f"file={own},if=virtio,cache=unsafe", "-drive", f"file={seed},if=virtio,format=raw"]
