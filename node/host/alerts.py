@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from math import inf
 from pathlib import Path
 from typing import Any
+from weakref import WeakValueDictionary
 
 import msgspec
 import trio
@@ -20,7 +21,7 @@ from node.commands import RecordAlertDelivery
 from node.consensus.driver import Consensus
 from node.host.cluster_secrets import ClusterSecrets
 from node.host.outage_alerts import OutageAlerts
-from node.model import AlertItem, AlertMessage, AlertReceiver, RefusedError
+from node.model import CLUSTER_WIDE, AlertItem, AlertMessage, AlertReceiver, RefusedError
 from node.parts import Part
 from node.plan.alerts import GIVE_UP_MS, Watch, delay_ms, is_due, plan_alerts, receivers_of
 from node.plan.problems.problem import Problem
@@ -33,25 +34,32 @@ from protocol.messages import Kind
 MAX_INTERVAL = 15.0
 """Between two looks at the problems.  What is due at one look is one message."""
 THREADS = 8
+"""For the cluster's receivers; the other pools have half as many."""
+
+Pool = tuple[int, bool]
+"""Receivers that share threads: their scope, and whether an administrator has added them."""
 
 log = logging.getLogger("corral.alerts")
 
 
 @dataclass(slots=True)
 class AlertPost:
-    """Delivers messages, and tries receivers for the API.  Those of administrators never wait for others."""
+    """Delivers messages, and tries receivers for the API.  No pool waits for another."""
 
     secrets: ClusterSecrets
     now_ms: Callable[[], int]
-    _threads: dict[bool, trio.CapacityLimiter] = field(default_factory=dict)
+    _threads: WeakValueDictionary[Pool, trio.CapacityLimiter] = field(default_factory=WeakValueDictionary)
 
-    async def _run(self, work: Callable[..., Any], *args: Any, is_by_admin: bool) -> None:
+    async def _run(self, pool: Pool, work: Callable[..., Any], *args: Any) -> None:
+        scope, is_by_admin = pool
         closed = None if is_by_admin else closed_networks(self.secrets.replica.state)
-        limiter = self._threads.setdefault(is_by_admin, trio.CapacityLimiter(THREADS))
+        limiter = self._threads.setdefault(
+            pool, trio.CapacityLimiter(THREADS if scope == CLUSTER_WIDE else THREADS // 2)
+        )
         await trio.to_thread.run_sync(lambda: work(*args, closed), limiter=limiter, abandon_on_cancel=True)
 
-    def _check_room(self, *, is_by_admin: bool) -> None:
-        if is_by_admin in self._threads and self._threads[is_by_admin].borrowed_tokens >= THREADS // 2:
+    def _check_room(self, pool: Pool) -> None:
+        if (limiter := self._threads.get(pool)) and limiter.borrowed_tokens >= limiter.total_tokens / 2:
             raise Unavailable("this host is busy with other receivers: try again shortly", 5.0)
 
     async def send(self, row: AlertReceiver, message: AlertMessage) -> None:
@@ -63,16 +71,16 @@ class AlertPost:
         except (AuthenticityError, msgspec.DecodeError):
             raise DeliveryError("this host cannot read its URL yet: try again shortly") from None
         cluster = self.secrets.replica.state.cluster.id
-        await self._run(_deliver, to, row.format, message, cluster, is_by_admin=row.is_by_admin)
+        await self._run((row.scope, row.is_by_admin), _deliver, to, row.format, message, cluster)
 
-    async def check(self, to: Destination, *, is_by_admin: bool) -> None:
+    async def check(self, to: Destination, scope: int, *, is_by_admin: bool) -> None:
         """Raise DeliveryError if nothing can ever be sent there."""
-        self._check_room(is_by_admin=is_by_admin)
-        await self._run(_check, to, is_by_admin=is_by_admin)
+        self._check_room((scope, is_by_admin))
+        await self._run((scope, is_by_admin), _check, to)
 
     async def test(self, row: AlertReceiver) -> None:
         """Send a message that is about no problem."""
-        self._check_room(is_by_admin=row.is_by_admin)
+        self._check_room((row.scope, row.is_by_admin))
         now, what = self.now_ms(), f"Alerts reach the receiver {row.name}"
         item = AlertItem(key="test", kind="test", severity="warning", what=what, since=now)
         await self.send(row, AlertMessage(id=f"{row.uuid[:8]}-{now}-test", status="test", at=now, items=(item,)))
@@ -133,7 +141,7 @@ class Alerts:
 
     async def _look(self, nursery: trio.Nursery, interval: float) -> None:
         if not self._is_removed():
-            await self._outage.look(self._problems, self._consensus.time_ms(), interval)
+            await self._outage.look(nursery, self._problems, self._consensus.time_ms(), interval)
         if not self._consensus.leads_currently:
             self._watch = None
             return

@@ -37,6 +37,7 @@ class OutageNews(msgspec.Struct, frozen=True):
     """Whether it is about to send, or has a leader."""
     sent: dict[str, AlertItem] = {}
     """By `_name`."""
+    sending: frozenset[str] = frozenset()
 
 
 def _name(row: AlertReceiver) -> str:
@@ -59,14 +60,18 @@ class OutageAlerts:
         self._saved: dict[str, AlertItem] | None = None
         self._lost_at: float | None = None
         self._next_at = 0.0
-        self._is_sending = False
+        self._is_asking = False
+        self._sending: set[str] = set()
+        self._saving = trio.Lock()
 
     async def answer(self, caller: PeerCaller, payload: bytes) -> bytes:
-        is_in_charge = self._is_sending or self._replica.stale_since is None
-        return msgspec.json.encode(OutageNews(is_in_charge, self._sent))
+        is_in_charge = self._is_asking or self._replica.stale_since is None
+        return msgspec.json.encode(OutageNews(is_in_charge, self._sent, frozenset(self._sending)))
 
-    async def look(self, problems: Callable[[], Awaitable[Sequence[Problem]]], now: int, turn: float) -> None:
-        """Do what is due; each survivor waits for `turn` seconds longer than the one before it."""
+    async def look(
+        self, nursery: trio.Nursery, problems: Callable[[], Awaitable[Sequence[Problem]]], now: int, turn: float
+    ) -> None:
+        """Begin what is due; each survivor waits for `turn` seconds longer than the one before it."""
         if self._saved is None:
             self._saved = self._sent = await self._offload(self._load)
         if self._replica.stale_since is None:
@@ -80,36 +85,41 @@ class OutageAlerts:
             wait = delay_ms(self._replica.state) / 1000 + alive.index(me) * turn
             if me in alive[:MAX_SURVIVORS] and trio.current_time() >= max(self._lost_at + wait, self._next_at):
                 for problem in [each for each in await problems() if each.kind == "no-leader"]:
-                    await self._tell(problem, [each for each in alive[: 2 * MAX_SURVIVORS] if each != me], now)
+                    await self._tell(nursery, problem, [each for each in alive[: 2 * MAX_SURVIVORS] if each != me], now)
                 # Two that have made way for each other do not meet again; a receiver that fails gets some rest.
                 self._next_at = trio.current_time() + wait
-        if self._sent != self._saved:
-            self._saved = self._sent
-            await self._offload(self._save)
+        await self._keep()
 
-    async def _tell(self, problem: Problem, others: Sequence[NodeId], now: int) -> None:
-        state, busy = self._replica.state, list[NodeId]()
+    async def _keep(self) -> None:
+        async with self._saving:
+            if self._sent != self._saved:
+                self._saved = self._sent
+                await self._offload(self._save)
+
+    async def _tell(self, nursery: trio.Nursery, problem: Problem, others: Sequence[NodeId], now: int) -> None:
+        state, heard = self._replica.state, list[OutageNews]()
         due = [(row, each) for row in receivers_of(state) if (each := outage_message(state, row, problem, now))]
         if all(_name(row) in self._sent for row, _ in due):
             return
-        self._is_sending = True
+        self._is_asking = True
         try:
-            async with trio.open_nursery() as nursery:
+            async with trio.open_nursery() as asking:
                 for node in others:
-                    nursery.start_soon(self._ask, node, busy)
-            async with trio.open_nursery() as nursery:
-                for row, message in due:
-                    if not busy and _name(row) not in self._sent:
-                        nursery.start_soon(self._send_one, row, message)
+                    asking.start_soon(self._ask, node, heard)
         finally:
-            self._is_sending = False
+            self._is_asking = False
+        taken = self._sending.union(self._sent, *(each.sending for each in heard))
+        for row, message in due:
+            if _name(row) not in taken and not any(each.is_in_charge for each in heard):
+                self._sending.add(_name(row))
+                nursery.start_soon(self._send_one, row, message)
 
-    async def _ask(self, node: NodeId, busy: list[NodeId]) -> None:
+    async def _ask(self, node: NodeId, heard: list[OutageNews]) -> None:
         with suppress(LinkDownError, RequestFailedError, msgspec.DecodeError):
             reply = await self._link.request(node, Kind.OUTAGE_ALERTS, b"", timeout=TIMEOUT)
             news, names = msgspec.json.decode(reply, type=OutageNews), {*map(_name, receivers_of(self._replica.state))}
             self._sent = {name: item for name, item in news.sent.items() if name in names} | self._sent
-            busy += [node] if news.is_in_charge else []
+            heard.append(news)
 
     async def _send_one(self, row: AlertReceiver, message: AlertMessage) -> None:
         try:
@@ -117,14 +127,17 @@ class OutageAlerts:
             self._sent = {**self._sent, _name(row): message.items[0]}
         except DeliveryError as error:
             log.warning("receiver %s is not told that there is no leader: %s", row.name, error)
+        finally:
+            self._sending.discard(_name(row))
+        await self._keep()
 
     async def _report(self) -> None:
-        node = self._replica.consensus.node
+        node, sent = self._replica.consensus.node, self._sent
         for row in receivers_of(self._replica.state):
-            if item := self._sent.get(_name(row)):
+            if item := sent.get(_name(row)):
                 with suppress(RefusedError):
                     await self._replica.submit(ReportOutageAlert(node=node, id=row.id, outages=row.outages, item=item))
-        self._sent = {}
+        self._sent = {name: item for name, item in self._sent.items() if name not in sent}
 
     def _load(self) -> dict[str, AlertItem]:
         with suppress(OSError, msgspec.DecodeError):

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from node.commands import QueueAlerts
 from node.model import CLUSTER_WIDE, AlertItem, AlertMessage, AlertReceiver, State, ToldProblem
+from node.plan.problems.hosts import is_hidden, is_in_maintenance
 from node.plan.problems.problem import Problem
 from node.state.tables.alerts import MAX_OUTBOX, MAX_TEXT, MAX_TOLD
 
@@ -46,8 +47,15 @@ class Watch:
     began: int
     spans: dict[str, tuple[int, int, str | None]] = field(default_factory=dict)
     """By key: first seen with this cause, last seen, and the cause.  `KEY!` is the same while it is critical."""
+    hidden: dict[str, int] = field(default_factory=dict)
+    """By key: when it was last impossible to know of it."""
+    looked: int = 0
 
-    def note(self, problems: Iterable[Problem], now: int, delay: int) -> None:
+    def note(self, problems: Sequence[Problem], now: int, delay: int) -> None:
+        if now - self.looked > delay or any(each.kind == "no-leader" for each in problems):
+            self.began = now  # Nothing is known of the time before.
+        self.looked = now
+        self.hidden = {key: at for key, at in self.hidden.items() if now - at < CALM * delay}
         self.spans = {key: span for key, span in self.spans.items() if now - span[1] < CALM * delay}
         for each in problems:
             for key in (each.key, f"{each.key}!") if each.severity == "critical" else (each.key,):
@@ -61,8 +69,11 @@ class Watch:
         keys = [group[0].key] if told is None else [f"{each.key}!" for each in group if each.severity == "critical"]
         return any(self.spans[key][1] - self.spans[key][0] >= delay for key in keys)
 
-    def has_ended(self, told: ToldProblem, now: int, delay: int) -> bool:
-        seen = span[1] if (span := self.spans.get(told.item.key)) else self.began
+    def has_ended(self, state: State, told: ToldProblem, now: int, delay: int) -> bool:
+        """Whether it is known to have been gone for the delay."""
+        if is_hidden(state, key := told.item.key):
+            self.hidden[key] = now
+        seen = max(self.began, self.hidden.get(key, 0), self.spans[key][1] if key in self.spans else 0)
         return now - seen >= delay * (CALM if told.is_flapping else 1)
 
 
@@ -101,6 +112,8 @@ def groups_for(state: State, row: AlertReceiver, problems: Sequence[Problem], no
     }
     groups: dict[str, list[Problem]] = {}
     for each in problems:
+        if is_in_maintenance(state, each):
+            continue
         if each.concerns(row.scope or None, is_admin=row.scope == CLUSTER_WIDE) and each.key != row.problem_key:
             if each.cause in groups:
                 groups[each.cause].append(each)
@@ -124,7 +137,7 @@ def plan_alerts(
     delay = delay_ms(state)
     known = {each.item.key: each for each in row.told if each.ended is None or now - each.ended < REMEMBERED * delay}
     told = {key: each for key, each in known.items() if each.ended is None}
-    ended = [each for each in told.values() if watch.has_ended(each, now, delay)]
+    ended = [each for each in told.values() if watch.has_ended(state, each, now, delay)]
     due = [each for each in groups_for(state, row, problems, now) if watch.is_news(each, told.get(each[0].key), delay)]
     new = [each for each in due if each[0].key not in told][: max(0, MAX_TOLD - len(told) + len(ended))]
     begun = [

@@ -20,7 +20,7 @@ ANSWER = "canary of the answer"
 
 
 class SendsNothing:
-    async def check(self, to: Destination, *, is_by_admin: bool) -> None:
+    async def check(self, to: Destination, scope: int, *, is_by_admin: bool) -> None:
         pass
 
     async def test(self, row: AlertReceiver) -> None:

@@ -65,7 +65,7 @@ def _add_receiver(call: Call, data: Input) -> Creation:
 
     async def check_and_seal(access: Access) -> AnyCommand:
         try:
-            await _sender(call).check(to, is_by_admin=is_admin)
+            await _sender(call).check(to, scope, is_by_admin=is_admin)
         except DeliveryError as error:
             raise ApiError("InvalidOption", str(error)) from None
         assert call.node.cluster_secrets is not None

@@ -47,6 +47,28 @@ def outage_of(state: State, view: LocalView, host: Host, now: int) -> Problem | 
     return _problem(host, "docker-down", severity, f"{name}: {what}", advice, host.engine_silent_since or now)
 
 
+def is_in_maintenance(state: State, problem: Problem) -> bool:
+    """Whether it is only that a drained host, or its Docker, is switched off."""
+    host = state.hosts.get(problem.subject.id or 0) if problem.kind in ("host-down", "docker-down") else None
+    return host is not None and host.drain is not None
+
+
+def is_hidden(state: State, key: str) -> bool:
+    """Whether a problem may last without being listed, since a host that would tell of it does not answer."""
+    kind, *parts = key.split("-")
+    number = int(parts[0]) if parts and parts[0].isdecimal() else 0
+    if kind == "host":
+        hosts = map(state.hosts.get, (number, int(parts[2])) if parts[1:2] == ["unreachable"] else (number,))
+        return any(host is not None and host.removed is None and not host.up for host in hosts)
+    away = (host for host in state.hosts.values() if host.removed is None and not (host.up and answers(host)))
+    if kind == "container" and (row := state.containers.get(number)) and row.removed is None:
+        return any(host.id == row.host_id for host in away)
+    if kind == "service":
+        return any((each.kind, each.about) == ("targets-refuse", number) for host in away for each in host.alarms)
+    failed = (host for host in away if host.orchestrator is not None and host.orchestrator.phase == "problem")
+    return kind == "orchestrator" and any(host.environment_id == number for host in failed)
+
+
 def undated_of_hosts(state: State, view: LocalView, now: int) -> Iterator[Problem]:
     for host in state.hosts.values():
         if host.removed is not None or not host.up:

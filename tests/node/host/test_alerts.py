@@ -3,20 +3,22 @@
 Raft is a model: one state, of which the test says who may write it.
 """
 
+import threading
 from collections import Counter
 from dataclasses import dataclass, field
 from pathlib import Path
 from random import Random
+from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
 import trio
 from msgspec.structs import replace
-from trio.testing import MockClock
+from trio.testing import MockClock, wait_all_tasks_blocked
 
 from node.alerts.destination import DeliveryError
 from node.commands import AnyCommand, QueueAlerts
-from node.host.alerts import Alerts
+from node.host.alerts import THREADS, AlertPost, Alerts
 from node.model import AlertMessage, AlertReceiver, Done
 from node.peers.link import LinkDownError
 from node.plan.alerts import CALM, DEFAULT
@@ -72,7 +74,7 @@ class AlertWorld:
         return [*([] if self.leader else [NO_LEADER]), *map(problem, sorted(self.wrong))]
 
     async def send(self, row: AlertReceiver, message: AlertMessage) -> None:
-        await trio.sleep(self.rng.uniform(0, 20))
+        await trio.sleep(9000 if row.name == "slow" else self.rng.uniform(0, 20))
         if self.is_receiver_down:
             raise DeliveryError("down")
         self.got.append(message)
@@ -204,3 +206,35 @@ async def test_each_problem_is_sent_once_and_its_end_once(
 )
 async def test_planted_bug_is_found(autojump_clock: MockClock, tmp_path: Path, scene: Any, bug: str) -> None:
     assert await run_seed(tmp_path, scene, 0, bug) is not None
+
+
+async def test_slow_receiver_holds_up_no_survivor(autojump_clock: MockClock, tmp_path: Path) -> None:
+    async def scene(world: AlertWorld) -> None:
+        add_receiver(world.log, "slow", 5)
+        world.leader, world.is_receiver_down = None, True
+        await trio.sleep(5 * DEFAULT)
+        world.is_receiver_down = False
+        await trio.sleep(5 * DEFAULT)
+        world.leader = NODES[0]
+        await trio.sleep(5 * DEFAULT)
+        assert [each.status for each in world.got] == ["firing", "resolved"]
+
+    assert await run_seed(tmp_path, scene, 0) is None
+
+
+@pytest.mark.tier(2)
+async def test_slow_receivers_take_only_the_threads_of_their_own() -> None:
+    post, end = AlertPost(cast("Any", SimpleNamespace(replica=Lead())), lambda: 0), threading.Event()
+    async with trio.open_nursery() as nursery:
+        try:
+            for _ in range(THREADS):
+                nursery.start_soon(post._run, (5, False), lambda _: end.wait())
+            await wait_all_tasks_blocked()
+            with pytest.raises(Unavailable):
+                post._check_room((5, False))
+            for pool in ((6, False), (5, True), (0, True)):
+                post._check_room(pool)
+                with trio.fail_after(30):
+                    await post._run(pool, lambda _: None)
+        finally:
+            end.set()

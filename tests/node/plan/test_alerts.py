@@ -8,10 +8,13 @@ from msgspec.structs import replace
 
 from node import commands as c
 from node.model import AlertMessage, AlertReceiver, RefusedError
+from node.model.hosts import HostAlarm
 from node.plan.alerts import CALM, LAST_RETRY_MS, MAX_LISTED, Watch, delay_ms, is_due, plan_alerts
 from node.plan.problems.problem import Problem, some_of
 from node.state.tables.alerts import MAX_OUTBOX, MAX_RECEIVERS, MAX_SCOPES, MAX_SILENCES, MAX_TOLD
+from tests.fakes.problems import problems_in
 from tests.fakes.replica import START, FakeReplica
+from tests.fakes.states import grown, node_id
 from tests.node.host.alert_site import add_receiver, problem
 
 DISK = problem("disk")
@@ -21,7 +24,7 @@ class AlertDesk:
     """A leader with one receiver."""
 
     def __init__(self, scope: int = 0, **more: Any) -> None:
-        self.replica, self.watch = FakeReplica(), Watch(START)
+        self.replica, self.watch = FakeReplica(grown(3)), Watch(START)
         add_receiver(self.replica, "chat", scope, **more)
 
     @property
@@ -161,3 +164,35 @@ def test_warning_that_turns_critical_for_as_long_is_sent_once_more(worse: list[P
 def test_message_says_how_many_more_are_affected() -> None:
     (message,) = AlertDesk().live(300, [problem("host", affects=some_of([f"s{n}" for n in range(13)]))])
     assert message.items[0].affects[-1] == "and 3 more"
+
+
+@pytest.mark.parametrize("key", ["host-2-disk-full", "host-2-fault", "host-1-unreachable-2", "service-7"])
+def test_what_a_dead_host_hides_is_not_resolved(key: str) -> None:
+    desk = AlertDesk()
+    desk.replica.apply(c.ReportAlarms(node=node_id(2), alarms=(HostAlarm(kind="targets-refuse", about=7),)))
+    desk.hear(300, problem(key), problem("host-3-disk-full"))
+    desk.replica.apply(c.MarkHostDown(id=2, why=""))
+    assert desk.hear(300) == ["resolved host-3-disk-full"]
+    desk.watch = Watch(desk.replica.now)
+    assert desk.hear(3000) == []
+    desk.replica.apply(c.MarkHostUp(id=2, why=""))
+    assert desk.hear(30) == []
+    assert desk.hear(60) == [f"resolved {key}"]
+
+
+def test_time_without_a_leader_resolves_nothing() -> None:
+    desk = AlertDesk()
+    desk.hear(300, DISK)
+    assert desk.hear(300, problem("no-leader", kind="no-leader")) == ["firing no-leader"]
+    desk.replica.now += 600_000
+    assert desk.hear(45) == []
+    assert desk.hear(60) == ["resolved disk no-leader"]
+
+
+def test_drained_host_may_be_switched_off_but_its_vote_is_missed() -> None:
+    desk = AlertDesk()
+    desk.replica.apply(c.DrainHost(id=2))
+    desk.replica.apply(c.MarkHostDown(id=2, why=""))
+    problems = problems_in(desk.replica.state, voters=tuple(map(node_id, (1, 2, 3))))
+    assert [each.key for each in problems] == ["host-2-down", "no-spare-voter"]
+    assert desk.hear(300, *problems) == ["firing no-spare-voter"]
