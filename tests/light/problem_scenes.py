@@ -114,7 +114,7 @@ SCENES = (
     ProblemScene(
         "no room", lambda light: _service(light, "-d", "--scale", "4", "-p", "81:80"), ("service-degraded",), "3 of 4"
     ),
-    ProblemScene("solo", _stand_alone, ("container-failed",), "solo: exited with code 3"),
+    ProblemScene("solo", _stand_alone, ("container-failed",), "solo has failed"),
     ProblemScene("upgrade", _stuck_upgrade, ("upgrade-stuck",), "is stuck in its upgrade"),
     ProblemScene("certificate", _old_certificate, ("certificate",), "the certificate old ends in 2 d"),
     ProblemScene("backup", _backups_without_a_key, ("backup",), "backup.recipient is not set"),

@@ -86,14 +86,14 @@ def _of_stand_alone(row: Container, condition: Condition) -> Iterator[Problem]:
     is_looping = seen.status == "running" and (seen.finished or 0) > (seen.started or 0) and condition != "unknown"
     is_failing = is_looping or (condition in ("failed", "unhealthy") and not is_stopped)
     if is_failing and row.service_id is None and ONE_OFF_LABEL not in row.launch.labels:
-        why = f"{row.title} keeps ending" if is_looping else _describe(row)
+        why = "it keeps ending" if is_looping else _describe(row).removeprefix(f"{row.title}: ")
         yield Problem(
             key=f"container-{row.id}",
             kind="container-failed",
             severity="warning",
             environment_id=row.environment_id,
             subject=ProblemSubject("container", row.id, row.title),
-            what=f"the container {why}",
+            what=f"{row.title} has failed: {why}",
             since=row.since or row.created,
             advice=f"see `node logs 1i{row.id}`; then start it again, or remove it",
         )

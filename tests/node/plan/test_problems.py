@@ -130,10 +130,10 @@ def test_many_containers_are_looked_at_in_slices() -> None:
 @pytest.mark.parametrize(
     ("seen", "words"),
     [
-        ({"status": "exited", "exit_code": 3}, "solo: exited with code 3"),
-        ({"status": "exited", "exit_code": 137, "out_of_memory": True}, "solo: exited with code 137"),
-        ({"status": "error", "message": "no such image"}, "solo: no such image"),
-        ({"started": 5, "finished": 6}, "solo keeps ending"),
+        ({"status": "exited", "exit_code": 3}, "solo has failed: exited with code 3"),
+        ({"status": "exited", "exit_code": 137, "out_of_memory": True}, "solo has failed: exited with code 137"),
+        ({"status": "error", "message": "no such image"}, "solo has failed: no such image"),
+        ({"started": 5, "finished": 6}, "it keeps ending"),
         ({"started": 6, "finished": 5, "starts": 9}, None),
         ({"status": "exited", "exit_code": 0}, None),
         ({"status": "exited", "exit_code": 143}, None),
