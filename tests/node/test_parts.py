@@ -182,10 +182,19 @@ async def supervised(
     if supervisor is None:
         supervisor = Supervisor()
         start = partial(supervisor.run, name, run)
+    raised: set[str] = set()
+
+    async def watch() -> None:
+        """An alarm ends by itself, and time jumps while a part waits for a thread."""
+        while True:
+            raised.update(supervisor.alarms)
+            await trio.sleep(10)
+
     async with trio.open_nursery() as nursery:
+        nursery.start_soon(watch)
         await nursery.start(start)
         yield
-        assert [alarm.split(",")[0] for alarm in supervisor.alarms] == [f"the part {name} has failed once"]
+        assert {alarm.split(",")[0] for alarm in (*raised, *supervisor.alarms)} == {f"the part {name} has failed once"}
         nursery.cancel_scope.cancel()
 
 
