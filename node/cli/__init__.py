@@ -1,24 +1,22 @@
 """The command line: `node`, also called `corral`.  It only talks to the API; the daemon makes the decisions."""
 
-import builtins
 import os
-import signal
 import sys
-from typing import Any
 
 AGAIN_AFTER = 0.01
 """Seconds until a lost Ctrl-C is repeated: the code that has lost it has returned by then."""
-_import = builtins.__import__
 
 
 def main() -> None:
     """Run the command and exit with its code."""
     _yield_to_node_js()
     sys.unraisablehook = _repeat_lost_interrupt
-    builtins.__import__ = _import_whole
     try:
         import gc
 
+        from node.cli.whole_imports import keep_imports_whole
+
+        keep_imports_whole()
         from node.cli.root import run
     except KeyboardInterrupt:
         # The same text and code as in node.cli.errors, which may not be imported yet.
@@ -44,21 +42,12 @@ def _yield_to_node_js() -> None:
                 os.execv(other, [other, *sys.argv[1:]])
 
 
-def _import_whole(name: str, *args: Any, **named: Any) -> Any:
-    """Import a module; a Ctrl-C waits: C code that builds types drops errors, or makes others of them."""
-    if name in sys.modules:
-        return _import(name, *args, **named)
-    before = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT})
-    try:
-        return _import(name, *args, **named)
-    finally:
-        signal.pthread_sigmask(signal.SIG_SETMASK, before)
-
-
 def _repeat_lost_interrupt(lost: "sys.UnraisableHookArgs") -> None:
     """Python drops a KeyboardInterrupt that it raises in a finalizer, and each import runs one."""
     if not isinstance(lost.exc_value, KeyboardInterrupt):
         sys.__unraisablehook__(lost)
         return
+    import signal
+
     signal.signal(signal.SIGALRM, lambda *_: signal.raise_signal(signal.SIGINT))
     signal.setitimer(signal.ITIMER_REAL, AGAIN_AFTER)
