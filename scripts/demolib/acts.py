@@ -155,7 +155,7 @@ def see_the_voters(stage: Stage) -> None:
 
     stage.until("all three hosts are voters", look)
     said = stage.run("h3", "node status")
-    stage.expect("every host knows the leader", "leader" in said and said.count("voter") == 2)
+    stage.expect("every host knows the leader", "leader" in said and said.split().count("voter") == 2)
 
 
 # 7 and 8. A stack, a service, a second container
