@@ -96,7 +96,7 @@ def test_usage_of_a_service_is_the_sum_of_all_hosts(nodes: list[LightNode]) -> N
     first, earlier = nodes[0], int(time.time()) // 300 * 300 - 3600
     packed = used_between(UsageReading(0, UsageCounters(), ()), UsageReading(1000, UsageCounters(2, 100), ()))["host"]
     for node in nodes:
-        UsageRing(node.data / "usage", "day").write(earlier, {"service 1": packed})
+        UsageRing(node.data / "usage", "day").write(earlier, {"service/1": packed})
     own, other = new_key(first, "--env Default"), new_key(first, "--env other")
     found = json.loads(get(first, "/v1/services/1s1/usage?period=day", own)[1])
     assert [found["samples"][0][name] for name in ("time", "processors", "memory")] == [earlier, 4, 200]

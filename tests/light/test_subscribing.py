@@ -1,6 +1,7 @@
 """What a subscriber hears of the cluster itself, while daemons die and come back."""
 
 import json
+import signal
 import time
 from collections.abc import Iterator
 from typing import Any
@@ -23,15 +24,20 @@ def frames_of(socket: ClientSocket) -> Iterator[dict[str, Any]]:
 def test_killed_leader_and_the_next_one_are_told_at_once(light: LightCluster) -> None:
     light.make(3)
     leader = light.leader()
-    asked = next(node for node in light.nodes if node is not leader)
+    asked, third = (node for node in light.nodes if node is not leader)
+    assert third.process is not None
     socket = connect(Target(asked.url), FOLLOW)
     frames = frames_of(socket)
     first = next(frames)
     assert (first["name"], first["leader"], first["node"]) == ("ping", leader.name, asked.name)
     assert first["staleSince"] is None
 
-    light.kill(leader)
-    lost = next(frame for frame in frames if frame["leader"] != leader.name)
+    third.process.send_signal(signal.SIGSTOP)  # Or the election may be over before the next frame is made.
+    try:
+        light.kill(leader)
+        lost = next(frame for frame in frames if frame["leader"] != leader.name)
+    finally:
+        third.process.send_signal(signal.SIGCONT)
     assert lost["leader"] is None
     assert first["time"] < lost["staleSince"] <= lost["time"]
     found = next(frame for frame in frames if frame["leader"] is not None)

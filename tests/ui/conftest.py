@@ -151,7 +151,7 @@ def _tidy(node: LightNode) -> bool:
         return list(node.ask("GET", f"{path}?removed_null=true&limit=-1").body["data"])
 
     left = [row for row in rows("/v1/projects") if row["id"] != "1a5"]
-    left += rows(f"{PROJECT}/environments") or rows(f"{PROJECT}/containers")
+    left += rows(f"{PROJECT}/environments") or rows(f"{PROJECT}/containers") or rows(f"{PROJECT}/certificates")
     for row in left:
         node.ask("DELETE", row["links"]["self"].removeprefix(node.url))
     for host in rows(f"{PROJECT}/hosts"):

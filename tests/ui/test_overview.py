@@ -25,6 +25,15 @@ def three(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LightCluster]:
         yield cluster
 
 
+@pytest.fixture(scope="module")
+def shared_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[LightCluster]:
+    """Of this file alone: what other tests leave behind may be a problem."""
+    with LightCluster(tmp_path_factory.mktemp("calm"), network=NETWORK) as cluster:
+        cluster.found()
+        cluster.join()
+        yield cluster
+
+
 def well(page: Page) -> Locator:
     return page.get_by_role("heading", name="All is well")
 
