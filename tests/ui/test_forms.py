@@ -122,3 +122,11 @@ def test_key_for_metrics_is_offered_and_marked(page: Page, cluster: LightCluster
     expect(page.get_by_role("row", name="prometheus")).to_contain_text("Metrics only")
     [key] = cluster.nodes[0].ask("GET", f"{PROJECT}/apikeys?name=prometheus").body["data"]
     cluster.nodes[0].ask("DELETE", f"{PROJECT}/apikeys/{key['id']}")
+
+
+def test_typing_over_a_selection_breaks_no_policy(page: Page, cluster: LightCluster) -> None:
+    page.goto(address_of(cluster.nodes[0], "/env/1a5/apps/stacks/add"))
+    editor = page.locator(".cm-content").first
+    for number in range(30):
+        editor.fill(text := f'web:\n  image: "nginx:{number}" # a\n  ports: [80]')
+    assert text_in(editor) == text

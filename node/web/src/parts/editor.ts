@@ -73,6 +73,23 @@ const marks = StateField.define<DecorationSet>({
   provide: (field) => EditorView.decorations.from(field),
 });
 
+/** Left to Chromium, typing over a selection makes `style` attributes, which the policy forbids. */
+const typingOver = EditorView.domEventHandlers({
+  beforeinput({ inputType, data }, view) {
+    if (inputType !== "insertText" || !data) return false;
+    // The editor may not have heard of the selection yet; only Chromium tells that of a shadow root.
+    const shown = (view.root as Partial<Document>).getSelection?.();
+    if (view.state.selection.main.empty && shown?.anchorNode && shown.focusNode) {
+      const anchor = view.posAtDOM(shown.anchorNode, shown.anchorOffset);
+      const head = view.posAtDOM(shown.focusNode, shown.focusOffset);
+      if (anchor !== head) view.dispatch({ selection: { anchor, head } });
+    }
+    if (view.state.selection.main.empty) return false;
+    view.dispatch(view.state.replaceSelection(data), { userEvent: "input.type", scrollIntoView: true });
+    return true;
+  },
+});
+
 export class Editor {
   readonly #view: EditorView;
   readonly #attributes = new Compartment();
@@ -87,7 +104,7 @@ export class Editor {
       onChange(this.#text);
     });
     const keys = keymap.of([...defaultKeymap, ...historyKeymap]);
-    const basics = [LOOK, yamlLanguage, lineNumbers(), EditorView.lineWrapping, history(), keys];
+    const basics = [LOOK, yamlLanguage, lineNumbers(), EditorView.lineWrapping, history(), keys, typingOver];
     this.#view = new EditorView({ root, parent: root, extensions: [basics, marks, listener, this.#attributes.of([])] });
   }
 
