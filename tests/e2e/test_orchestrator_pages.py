@@ -230,7 +230,7 @@ def test_objects_are_applied_entered_scaled_and_deleted(pages: tuple[Page, Page]
     row(reader, "web-").get_by_role("button", name="More:").click()
     expect(reader.get_by_role("menuitem")).to_have_text(["Logs"])
     expect(reader.get_by_role("link", name="Apply YAML")).to_have_count(0)
-    reader.keyboard.press("Enter")
+    reader.get_by_role("menuitem", name="Logs").click()
     expect(reader.get_by_role("log")).to_contain_text("42 from the shell")
     reader.goto(shell)
     expect(reader.get_by_role("alert")).to_contain_text("your role does not allow it")

@@ -255,7 +255,7 @@ def test_a_host_that_has_lost_its_data_folder_is_cleared_when_it_joins_another_e
     eventually(lambda: "coredns" in kube.sh("h2", OF_KUBERNETES), "it runs a pod", timeout=SLOW)
     cluster.kill("h2")
     eventually(lambda: kube.sh("h2", "rm -r /var/lib/corral/*") == "", "it is deleted, although containerd writes")
-    cluster.node("h1", "host", "rm", "h2", "--force", "--yes", "-q")
+    cluster.node("h1", "host", "rm", "h2", "--force", "--lose-data", "--yes", "-q")  # It may be a control host by now.
     cluster.node("h1", "env", "create", "plain")
     said = cluster.join("h2", "h1", cluster.node("h1", "token", "create", "--env", "plain", "-q").strip())
     assert "kubelet and pods" in said
