@@ -177,7 +177,10 @@ def _proven_key(pair: tuple[str, str], state: State, *, reads_metrics: bool = Fa
     key = next((row for row in state.api_keys.values() if row.public == access and row.state == "active"), None)
     stored = _DUMMY_HASH if key is None else key.secret_hash
     is_right = secret_matches(stored, secret)
-    return key if key and is_right and (reads_metrics or not key.metrics_only) else None
+    if key is None or not is_right:
+        return None
+    is_for_other_use = key.proxy_for is not None if reads_metrics else key.metrics_only
+    return None if is_for_other_use else key
 
 
 def _parse_basic(scheme: str, token: str) -> tuple[str, str] | None:

@@ -13,7 +13,7 @@ from node.auth.sessions import issue_session
 from node.model import ApiKey, State
 from node.state.tables.members import find_account
 from tests.fakes.replica import START, FakeReplica
-from tests.fakes.states import done
+from tests.fakes.states import done, found
 
 KEY = new_api_key(Random(1))
 ADMIN_KEY = new_api_key(Random(2))
@@ -161,3 +161,11 @@ def test_caller_with_a_session_ends_with_it() -> None:
     assert still(caller, state(), session.ends) == ANONYMOUS
     logged_out = done(state(), c.EndSession(session_id="s", account_id=1, ends=session.ends))
     assert still(caller, logged_out, START) == ANONYMOUS
+
+
+@pytest.mark.parametrize("proxy_for", [None, 5])
+def test_key_of_a_kubeconfig_reads_no_metrics(proxy_for: int | None) -> None:
+    key = new_api_key(Random(1))
+    made = c.CreateApiKey(uuid="k", environment_id=5, public=key.access, secret_hash=key.stored, proxy_for=proxy_for)
+    given = Credentials(f"Bearer {key.access}:{key.secret}", enforce=True, is_for_metrics=True)
+    assert decide(given, done(found(), made)).kind == ("anonymous" if proxy_for else "environment")
