@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 from protocol.ids import Index, NodeId, Term
 from protocol.raft.core import Raft
-from protocol.raft.messages import AppendRequest, RaftMessage
+from protocol.raft.messages import AppendRequest, RaftMessage, Relayed
 
 
 @dataclass(slots=True, eq=False)
@@ -26,6 +26,10 @@ class CaughtUp:
         """
         if isinstance(message, AppendRequest) and (message.term, sender) == (raft.term, raft.leader):
             self._heard = max(self._heard, (message.term, message.commit))
+        elif isinstance(message, Relayed) and (message.term, message.leader) == (raft.term, raft.leader):
+            # A relay's word may be older than what an earlier run had from another relay; but that is in the log.
+            own = raft.last_index if raft.last_term == raft.term else Index(0)
+            self._heard = max(self._heard, (message.term, max(message.commit, own)))
 
     def note_applied(self, raft: Raft, applied: Index) -> None:
         """This node has applied the entry `applied`."""

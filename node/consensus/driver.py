@@ -52,7 +52,7 @@ from protocol.errors import ProtocolError
 from protocol.ids import Index, NodeId
 from protocol.messages import Kind
 from protocol.raft.core import Raft
-from protocol.raft.messages import Config, RaftMessage
+from protocol.raft.messages import Config, RaftMessage, unwrap
 from protocol.raft.vocabulary import (
     DEFAULT_LIMITS,
     ConfigChanged,
@@ -72,6 +72,8 @@ INPUTS_PER_STEP = 256
 SNAPSHOT_EVERY = 4096
 """Entries applied since the last snapshot after which a new one is made."""
 COPY_RETRY = 1.0
+RELAYS_SINCE = 4
+"""The feature level from which a large cluster has relays."""
 
 KeepOld = Callable[[int, SavedState, Snapshot], None]
 """Keeps a copy of the log from before a generation; blocks, and raises StoreFailedError or OSError."""
@@ -83,7 +85,7 @@ class Consensus(LocalReplica):
     """This node's member of the Raft group, and the state it has applied."""
 
     _resting: Raft | None = None
-    """The core while it leads, has committed everything, and the driver waits for input."""
+    """The core while it leads or relays, has committed everything, and the driver waits for input."""
     _founding: tuple[Snapshot, trio.Event] | None = None
     """The first snapshot of a new group while it is not on the disk, and what to set then."""
 
@@ -208,7 +210,7 @@ class Consensus(LocalReplica):
             self._wake.set()
 
     def _takes_at_once(self, sender: NodeId, payload: bytes) -> bool:
-        """Give an idle leader's core the reply to a heartbeat without waking the driver; return whether it was one."""
+        """Give an idle core the reply to a heartbeat without waking the driver; return whether it was one."""
         raft, now = self._resting, trio.current_time()
         if raft is None or self._wake.is_set():
             return False
@@ -287,10 +289,20 @@ class Consensus(LocalReplica):
         saved, commit = await self._storage.load()
         await self._restore(saved, commit)
         self._context.raft = Raft(
-            self._me, saved=saved, timing=self._timing, limits=self._limits, rng=self._rng, now=trio.current_time()
+            self._me,
+            saved=saved,
+            timing=self._timing,
+            limits=self._limits,
+            rng=self._rng,
+            now=trio.current_time(),
+            is_down=self._is_down,
         )
         self._stale_since = self._stale_since or self._now_ms()
         return self._context.raft
+
+    def _is_down(self, node: NodeId) -> bool:
+        member = self.members.get(node)
+        return member is not None and member.status != "alive"
 
     async def _begin_again(self, raft: Raft) -> Raft:
         """Replace the core by one made from the disk: it is broken, or this node founds a new group."""
@@ -466,7 +478,7 @@ class Consensus(LocalReplica):
             await trio.lowlevel.checkpoint()
         else:
             self._alarm.set(min(self._pauses.time_of(raft.wake_at), self._notifier.due))
-            self._resting = raft if raft.is_leader and raft.commit_index == raft.last_index else None
+            self._resting = raft if raft.is_replicating and raft.commit_index == raft.last_index else None
             try:
                 await self._wake.wait()
             finally:
@@ -488,6 +500,7 @@ class Consensus(LocalReplica):
         """Give the core what has arrived: messages before the timer, so that a late loop suspects no sound leader."""
         now = trio.current_time()
         self.fence.expire(now)
+        raft.may_relay = self.has_state and self.state.feature_level >= RELAYS_SINCE
         for sender, payload in self._inbox.take(INPUTS_PER_STEP):
             self._handle_message(raft, sender, payload, now)
         calls, self._calls = self._calls, []
@@ -506,7 +519,7 @@ class Consensus(LocalReplica):
         try:
             if (message := self.fence.read(payload, raft.last_index, now)) is None:
                 return
-            if not self._snapshots.refuses(message):
+            if not self._snapshots.refuses(unwrap(message)):
                 raft.handle_message(sender, message, now)
             self._caught_up.note_heard(raft, sender, message)
             self._clocks.note(sender, message, now)

@@ -21,6 +21,7 @@ from protocol.raft.messages import (
     SnapshotReply,
     decode_message,
     encode_message,
+    unwrap,
 )
 
 MARK = b"\xc1"
@@ -93,7 +94,7 @@ class GenerationFence:
     def read(self, payload: bytes, last_index: int, now: float) -> RaftMessage | None:
         """Return the message if it is for the core, whose log ends at `last_index`; DecodeError if it is none."""
         generation, message = split_tag(payload)
-        is_from_leader = isinstance(message, AppendRequest | SnapshotChunk)
+        is_from_leader = isinstance(unwrap(message), AppendRequest | SnapshotChunk)
         if generation == self.current and (is_from_leader or not self.is_moving):
             self._heard_at = now
             return message
@@ -111,6 +112,6 @@ class GenerationFence:
         current = self.current
         if not current.number:
             return encode_message(message)
-        if self.is_moving and not isinstance(message, AppendReply | SnapshotReply):
+        if self.is_moving and not isinstance(unwrap(message), AppendReply | SnapshotReply):
             return None
         return _TAG.pack(MARK, current.number, bytes.fromhex(current.founder)) + encode_message(message)

@@ -59,7 +59,7 @@ def may_speak(node: NodeId, state: State | None, raft: Raft | None) -> bool:
     Members of the group may, even if their host was removed: they may still have to pass on their vote.  Unknown nodes
     may while no leader is known here: such a node may have joined, and lead now, while this state was out of date.
     """
-    if state is None or raft is None or raft.may_belong(node) or node == raft.leader:
+    if state is None or raft is None or raft.may_belong(node) or node in (raft.leader, raft.parent):
         return True
     return host_of_node(state, node) is not None or (node not in state.removed_nodes and raft.leader is None)
 

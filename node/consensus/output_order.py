@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from protocol.raft.messages import AppendRequest, Entry
+from protocol.raft.messages import AppendRequest, Entry, Relayed
 from protocol.raft.vocabulary import Envelope, Output
 
 APPLY_PER_STEP, APPLY_BYTES_PER_STEP = 128, 64 * 1024
@@ -33,7 +33,7 @@ def split_sends(output: Output, *, is_leader: bool) -> tuple[Sequence[Envelope],
     if output.hard is not None or output.install is not None or not output.append or not is_leader:
         return (), output.send
     first = output.append[0].index
-    if all(isinstance(each.message, AppendRequest) and each.message.commit < first for each in output.send):
+    if all(isinstance(each.message, AppendRequest | Relayed) and each.message.commit < first for each in output.send):
         return output.send, ()
     return (), output.send
 

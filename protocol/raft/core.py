@@ -5,7 +5,7 @@ in the order that Output states: persist, send, apply.  So the core counts what 
 inputs give equal outputs; randomness comes only from `rng`.  Section numbers are those of Ongaro's dissertation.
 """
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from math import inf
 from random import Random
 from typing import assert_never
@@ -13,6 +13,7 @@ from typing import assert_never
 from protocol.ids import Index, NodeId, Term
 from protocol.raft.election import Election
 from protocol.raft.following import Following
+from protocol.raft.guests import Guests
 from protocol.raft.leadership import Leadership
 from protocol.raft.log import Log
 from protocol.raft.messages import (
@@ -24,6 +25,8 @@ from protocol.raft.messages import (
     EntryKind,
     PreVoteRequest,
     RaftMessage,
+    Relayed,
+    RelayReply,
     SnapshotChunk,
     SnapshotMeta,
     SnapshotReply,
@@ -31,8 +34,11 @@ from protocol.raft.messages import (
     VoteReply,
     VoteRequest,
     encode_config,
+    unwrap,
 )
 from protocol.raft.quorum import check_change
+from protocol.raft.relay import Relay
+from protocol.raft.replication import Replication
 from protocol.raft.vocabulary import (
     DEFAULT_LIMITS,
     DEFAULT_TIMING,
@@ -42,6 +48,7 @@ from protocol.raft.vocabulary import (
     Envelope,
     Event,
     HandingOver,
+    IsDown,
     LeaderChanged,
     Limits,
     NotLeader,
@@ -69,15 +76,26 @@ class Raft:
         now: float,
         timing: Timing = DEFAULT_TIMING,
         limits: Limits = DEFAULT_LIMITS,
+        is_down: IsDown = lambda node: False,
     ) -> None:
+        """`is_down` is a hint, from gossip, which learners are worth trying as relays."""
         self.me = me
         self.role = Role.FOLLOWER
         self.leader: NodeId | None = None
+        self.parent: NodeId | None = None
+        """The relay from which we last heard of the leader; None if the leader spoke as to a voter."""
+        self.may_relay = False
+        """The driver sets it once all members can read the messages of relays."""
         self._timing = timing
         self._limits = limits
         self._log = Log(saved.snapshot, saved.entries)
         self._election = Election(me, saved.hard, self._log, timing=timing, rng=rng)
         self._leadership: Leadership | None = None
+        self._relay: Relay | None = None
+        self._guests = Guests(timing, limits, is_down)
+        self._is_down = is_down
+        self._served_at = -inf
+        """When the leader last spoke to us as to a voter."""
         self._following = Following(self._log, limits)
         self._asked_reads = 0
         self._reads: list[ReadAnswer] = []
@@ -156,16 +174,31 @@ class Raft:
         return None if self._leadership is None else self._leadership.transferee
 
     def peers(self, now: float) -> Mapping[NodeId, PeerStatus]:
-        """Return what we know of the other members as the leader; empty on others."""
-        return {} if self._leadership is None else self._leadership.status(now)
+        """Return what we know of the other members as the leader; empty on others.
+
+        Of learners behind relays it is a few heartbeats old, and those behind a relay that lags are missing.
+        """
+        if self._leadership is None:
+            return {}
+        return ({} if self._relay is None else self._relay.status(now)) | self._leadership.status(now)
+
+    @property
+    def is_replicating(self) -> bool:
+        """Whether others get their entries from us."""
+        return self._leadership is not None or self._relay is not None
+
+    @property
+    def is_large(self) -> bool:
+        """Whether the group has too many members for the leader to speak to each."""
+        return len(self.config.voters) + len(self.config.learners) > self._limits.flat_members
 
     def last_heard(self) -> Mapping[NodeId, float]:
-        """Return when the leader last heard each member, or a voter its leader.
+        """Return when we last heard each member that we send to, or as a voter our leader.
 
-        Learners return nothing: they may be a thousand, and must not all react to a leader that is late.
+        Learners do not watch the leader: they may be a thousand, and must not all react if it is late.
         """
-        if self._leadership is not None:
-            return self._leadership.last_heard()
+        if senders := self._senders():
+            return {peer: at for sender in senders for peer, at in sender.last_heard().items()}
         return {self.leader: self._election.heard_at} if self.leader and self.me in self.config.voters else {}
 
     def keepalives(self) -> tuple[Envelope, ...]:
@@ -176,7 +209,7 @@ class Raft:
         if self._leadership is None:
             return ()
         word = AppendRequest(self.term, Index(0), Term(0), (), Index(0), 0)
-        return tuple(Envelope(peer, word) for peer in self.config.members if peer != self.me)
+        return tuple(Envelope(peer, word) for peer in sorted(self._leadership.last_heard()))
 
     # Inputs.
 
@@ -202,6 +235,10 @@ class Raft:
                 self._answer_chunk(sender, message, now)
             case AppendReply() | SnapshotReply():
                 self._note_reply(sender, message, now)
+            case Relayed():
+                self._answer_relayed(sender, message, now)
+            case RelayReply():
+                self._note_report(sender, message, now)
             case TimeoutNow():
                 self._take_over(sender, message, now)
             case _:
@@ -209,12 +246,16 @@ class Raft:
 
     def handle_idle_reply(self, sender: NodeId, message: RaftMessage, now: float) -> bool:
         """Handle a message only if no output follows from it, as from most replies to heartbeats; return whether."""
-        leadership = self._leadership
-        if leadership is None or not isinstance(message, AppendReply) or message.term != self.term:
+        replication, reply = self._relay if isinstance(message, RelayReply) else self._leadership, unwrap(message)
+        if replication is None or not isinstance(reply, AppendReply) or not reply.term == replication.term == self.term:
             return False
-        if is_idle := leadership.is_idle_reply(sender, message):
-            leadership.handle_append_reply(sender, message, now)
-        return is_idle
+        if not replication.is_idle_reply(sender, reply):
+            return False
+        if isinstance(message, RelayReply):
+            self._note_report(sender, message, now)
+        else:
+            replication.handle_append_reply(sender, reply, now)
+        return True
 
     def handle_timer(self, now: float) -> None:
         """Handle deadlines that have passed; early calls are harmless."""
@@ -225,12 +266,15 @@ class Raft:
                 # 6.2: we are cut off from the majority, which may have another leader by now.
                 self._become_follower(self.term, now)
                 return
+            self._follow_config(now)
             self._leadership.send_heartbeats(now)
+            if self._relay is not None:
+                self._relay.send_heartbeats(now)
             self.wake_at = self._leadership.wake_at(now)
         elif self._election.may_campaign:
             self._become_pre_candidate(now)
         else:
-            self.leader = None
+            self.leader = self.parent = self._relay = None
             self.wake_at = inf
 
     def handle_peer_lost(self, peer: NodeId, now: float) -> None:
@@ -238,9 +282,9 @@ class Raft:
 
         Others may still hear the leader; then they refuse the pre-vote and nothing is disturbed.
         """
-        if self._leadership is not None:
-            self._leadership.handle_peer_lost(peer)
-        elif peer == self.leader:
+        for sender in self._senders():
+            sender.handle_peer_lost(peer)
+        if peer == self.leader != self.me and (self.parent is None or self._election.may_campaign):
             self.wake_at = min(self.wake_at, self._election.note_lost(now))
 
     def propose(self, commands: tuple[bytes, ...], now: float) -> tuple[Index, Term]:
@@ -273,11 +317,13 @@ class Raft:
         check_change(self.config, config)
         peers = leadership.status(now)
         for voter in set(config.voters) - set(self.config.voters) - {self.me}:
-            if not peers[voter].is_caught_up:
+            if voter not in peers:
+                self._invite(voter, now)  # The word of a relay is not enough.
+            if voter not in peers or not peers[voter].is_caught_up:
                 raise ConfigRefused(f"expected a new voter to have caught up, which {voter} has not")
         index = Index(self.last_index + 1)
         self._log.append([Entry(index, self.term, EntryKind.CONFIG, encode_config(config))])
-        leadership.follow_config(now)
+        self._follow_config(now)
         leadership.replicate(now)
         self._advance_commit(now)
         return index
@@ -304,18 +350,20 @@ class Raft:
 
     def replace_state(self, peer: NodeId, now: float) -> None:
         """Replace the state of `peer`, which differs from that of the others, by our latest snapshot."""
-        self._require_leader().replace_state(peer, now)
+        leadership = self._require_leader()
+        self._invite(peer, now)
+        leadership.replace_state(peer, now)
 
     def handle_snapshot_made(self, meta: SnapshotMeta, now: float) -> None:
         """The driver has saved a snapshot (see `snapshot_meta`): drop the entries that it replaces."""
         if self.snapshot_index < meta.index <= self.applied_index:
-            held = None if self._leadership is None else self._leadership.held_index()
-            self._log.compact(meta, self._limits, held)
+            held = [index for sender in self._senders() if (index := sender.held_index()) is not None]
+            self._log.compact(meta, self._limits, min(held, default=None))
 
     def handle_snapshot_loaded(self, snapshot: Snapshot, now: float) -> None:
         """The driver has read its latest snapshot, which `load_snapshot` asked for."""
-        if self._leadership is not None:
-            self._leadership.handle_snapshot_loaded(snapshot, now)
+        for sender in self._senders():
+            sender.handle_snapshot_loaded(snapshot, now)
 
     # Output.
 
@@ -334,7 +382,7 @@ class Raft:
             append=append,
             send=send,
             apply=self._log.take_committed(),
-            load_snapshot=self._leadership is not None and self._leadership.take_load_request(),
+            load_snapshot=sum(sender.take_load_request() for sender in self._senders()) > 0,
             reads=reads,
             events=self._take_events(),
             wake_at=self.wake_at,
@@ -360,10 +408,11 @@ class Raft:
             self.wake_at = self._election.election_deadline(now)
         if self._leadership is not None:
             self._reads += self._leadership.fail_reads()
+            self._relay = None
         self.role, self.leader, self._leadership = Role.FOLLOWER, leader, None
 
     def _become_pre_candidate(self, now: float) -> None:
-        self.role, self.leader = Role.PRE_CANDIDATE, None
+        self.role, self.leader, self._relay = Role.PRE_CANDIDATE, None, None
         self.wake_at = self._election.campaign_end(now)
         self._ask_voters(self._election.ask())
         if self._election.count(self.me):
@@ -377,12 +426,12 @@ class Raft:
             self._become_leader(now)
 
     def _become_leader(self, now: float) -> None:
-        self.role, self.leader = Role.LEADER, self.me
+        self.role, self.leader, self.parent, self._relay = Role.LEADER, self.me, None, None
         leadership = Leadership(
             self.me, self.term, self._log, timing=self._timing, limits=self._limits, send=self._send
         )
         self._leadership = leadership
-        leadership.follow_config(now)
+        self._follow_config(now)
         # 6.4: append an entry of our own term; its commit commits all entries before it.
         self._log.append([Entry(leadership.first_index, self.term, EntryKind.NOOP, b"")])
         leadership.replicate(now)
@@ -451,16 +500,77 @@ class Raft:
             # The former leader learns from our term that it is one. If it leads our term by now, this answers
             # nothing that it asked in this one (6.4), so it carries no `seq`.
             self._send(sender, AppendReply(self.term, False, request.prev_index, Index(0), Term(0), 0))
-        elif self._follows(sender, now):
+        elif self._follows_directly(sender, now):
             self._send(sender, self._following.take_entries(request))
 
     def _answer_chunk(self, sender: NodeId, chunk: SnapshotChunk, now: float) -> None:
         if chunk.term < self.term:
             self._send(sender, SnapshotReply(self.term, chunk.meta.index, 0, False))
-        elif self._follows(sender, now):
+        elif self._follows_directly(sender, now):
             self._send(sender, self._following.take_chunk(chunk))
 
+    def _follows_directly(self, sender: NodeId, now: float) -> bool:
+        if not self._follows(sender, now):
+            return False
+        self.parent, self._served_at = None, now
+        if self._relay is not None and self._relay.is_forsaken(now):
+            self._relay = None
+        return True
+
+    # Relays.  What one sends, the leader of that term could have sent: so safety does not depend on the tree.
+
+    def _answer_relayed(self, sender: NodeId, message: Relayed, now: float) -> None:
+        request = message.request
+        if request.term < self.term:
+            self._send(sender, RelayReply(AppendReply(self.term, False, Index(0), Index(0), Term(0), 0), Index(0)))
+            return
+        if isinstance(request, SnapshotChunk) and now - self._served_at < self._timing.election_timeout:
+            return  # The chunks of two senders would undo each other.
+        if message.leader == self.me or not self._follows(message.leader, now):
+            return
+        self.parent = sender
+        if not self._election.may_campaign:
+            self.wake_at = now + self._timing.relay_timeout
+        following = self._following
+        reply = following.take_entries(request) if isinstance(request, AppendRequest) else following.take_chunk(request)
+        if message.span.first == message.span.last:
+            self._relay = None
+            self._send(sender, RelayReply(reply, self.commit_index))
+        else:
+            relay = self._need_relay()
+            relay.pass_on(message, now)
+            self._send(sender, RelayReply(reply, *relay.report(now)))
+
+    def _note_report(self, sender: NodeId, message: RelayReply, now: float) -> None:
+        if self._relay is not None and message.term == self._relay.term == self.term:
+            self._relay.handle_reply(sender, message, now)
+
+    def _need_relay(self) -> Relay:
+        if self._relay is None:
+            self._relay = Relay(self.me, self.term, self._log, self._timing, self._limits, self._send, self._is_down)
+        return self._relay
+
+    def _senders(self) -> list[Replication]:
+        """Return who sends in our name.  A relay of an earlier term rests until the new leader's word arrives."""
+        return [each for each in (self._leadership, self._relay) if each is not None and each.term == self.term]
+
     # Replication, as the leader.
+
+    def _follow_config(self, now: float) -> None:
+        """Decide which learners we serve as we do voters: all, or in a large group only guests."""
+        leadership, learners = self._require_leader(), self.config.learners
+        if self.may_relay and self.is_large:
+            relay = self._need_relay()
+            relay.lead(now)
+            leadership.follow_config(self._guests.choose(learners, relay.report(now)[1], leadership.status(now), now), now)
+        else:
+            self._relay = None
+            leadership.follow_config(learners, now)
+
+    def _invite(self, learner: NodeId, now: float) -> None:
+        if self._relay is not None:
+            self._guests.invite(learner, now)
+            self._follow_config(now)
 
     def _note_reply(self, sender: NodeId, reply: AppendReply | SnapshotReply, now: float) -> None:
         if self._leadership is None or reply.term < self.term:
@@ -478,7 +588,8 @@ class Raft:
         # may still be overruled by a leader of a term in between.
         if self._log.term_at(index) != self.term or not self._log.commit_to(index):
             return
-        leadership.replicate(now)
+        for sender in self._senders():
+            sender.replicate(now)
         if self.is_config_committed and self.me not in self.config.voters:
             # 4.2.2: a leader leads until the change that takes its vote is committed, and no longer.
             self._become_follower(self.term, now)

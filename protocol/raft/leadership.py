@@ -1,52 +1,33 @@
-"""The leader's part: brings the logs of the other members up to its own, and counts which entries a majority has.
+"""The leader's part: sends its log to the voters, and to learners that no relay serves; counts what a majority has.
 
 Lives for one term of leadership.  Never changes role, term or commit index: core decides those.
 Section numbers are those of Ongaro's dissertation.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from math import inf
 from typing import TypeVar
 
 from protocol.ids import Index, NodeId, Term
 from protocol.raft.log import Log
-from protocol.raft.messages import AppendReply, AppendRequest, RaftMessage, SnapshotReply, TimeoutNow
+from protocol.raft.messages import AppendReply, AppendRequest, RaftMessage, SnapshotChunk, TimeoutNow
 from protocol.raft.progress import Progress
 from protocol.raft.quorum import quorum_value
-from protocol.raft.snapshots import OutgoingSnapshot
-from protocol.raft.vocabulary import (
-    Limits,
-    LogLost,
-    PeerStatus,
-    ProgressState,
-    ReadAnswer,
-    Snapshot,
-    Timing,
-    TransferRefused,
-)
+from protocol.raft.replication import Replication
+from protocol.raft.vocabulary import Limits, LogLost, ProgressState, ReadAnswer, Send, Timing, TransferRefused
 
 _Word = TypeVar("_Word", bound=float)
-Send = Callable[[NodeId, RaftMessage], None]
 
 
-class Leadership:
-    """The leader's view of the other members during one term."""
+class Leadership(Replication):
+    """The leader's view, during one term, of the members that it speaks to itself."""
 
     def __init__(self, me: NodeId, term: Term, log: Log, *, timing: Timing, limits: Limits, send: Send) -> None:
+        super().__init__(term, log, timing=timing, limits=limits)
         self._me = me
-        self._term = term
-        self._log = log
-        self._timing = timing
-        self._limits = limits
-        self._send = send
-        self._progress: dict[NodeId, Progress] = {}
-        self._seq = 0
+        self._transmit = send
         self._asked_at = -inf
         """When the first heartbeats were sent after a majority had last replied."""
-        self._outgoing: OutgoingSnapshot | None = None
-        self._load_wanted = False
-        self._turns: list[NodeId] = []
-        """Members that are being sent a snapshot."""
         self._reads: list[tuple[int, int, Index]] = []
         """Of each read: its number, the last `seq` sent before it, and its index."""
         self.lost_logs: list[LogLost] = []
@@ -58,17 +39,18 @@ class Leadership:
         self.first_index = Index(log.last_index + 1)
         """The index of this leader's first entry."""
 
-    def follow_config(self, now: float) -> None:
-        """4.1: track exactly the members of the log's configuration."""
-        members = set(self._log.config.members) - {self._me}
-        for peer in self._progress.keys() - members:
-            del self._progress[peer]
-        for learner in self._log.config.learners:
-            if learner in self._progress:
-                self._progress[learner].has_lost_log = False
-        for peer in sorted(members - self._progress.keys()):
-            self._progress[peer] = Progress(Index(self._log.last_index + 1), now)
-        self._drop_idle_snapshot()
+    @property
+    def _end(self) -> Index:
+        return self._log.last_index
+
+    def _send(self, peer: NodeId, request: AppendRequest | SnapshotChunk) -> None:
+        self._transmit(peer, request)
+
+    def follow_config(self, learners: Collection[NodeId], now: float) -> None:
+        """4.1: track exactly the voters of the log's configuration, and these of its learners."""
+        self._track({*self._log.config.voters, *learners} - {self._me}, now)
+        for peer, progress in self._progress.items():
+            progress.has_lost_log &= peer in self._log.config.voters
 
     # Counting.
 
@@ -96,13 +78,6 @@ class Leadership:
     def _trusted(self, peer: NodeId, word: _Word, nothing: _Word) -> _Word:
         """3.8: a voter that has lost its log may have lost its vote too: it does not count until it is a learner."""
         return nothing if self._progress[peer].has_lost_log else word
-
-    def last_heard(self) -> dict[NodeId, float]:
-        return {peer: progress.heard_at for peer, progress in self._progress.items()}
-
-    def status(self, now: float) -> dict[NodeId, PeerStatus]:
-        timeout = self._timing.election_timeout
-        return {peer: progress.status(now, timeout) for peer, progress in sorted(self._progress.items())}
 
     # 6.4: reads that need no entry in the log.
 
@@ -165,7 +140,7 @@ class Leadership:
         # 3.10: with the whole log it can win, and it has everything that was proposed here.
         if self._progress[self.transferee].match == self._log.last_index:
             self._is_transferee_told = True
-            self._send(self.transferee, TimeoutNow(self._term))
+            self._transmit(self.transferee, TimeoutNow(self.term))
 
     def _check_transfer(self, now: float) -> None:
         """Tell the transferee again, in case the message was lost; give up after an election timeout."""
@@ -176,95 +151,33 @@ class Leadership:
 
     # Sending.
 
-    def replicate(self, now: float) -> None:
-        """Send every member the entries that it lacks, within its window, and a new commit index."""
-        for peer, progress in self._progress.items():
-            self._replicate_to(peer, progress, now)
-
     def send_heartbeats(self, now: float) -> None:
-        """3.4: send heartbeats to all members; the replies also reveal lost requests."""
         self._check_transfer(now)
         self._send_round(now)
 
     def _send_round(self, now: float) -> None:
         if self._quorum_heard_at(now) >= self._asked_at:
             self._asked_at = now
-        for peer, progress in self._progress.items():
-            if progress.state is ProgressState.SNAPSHOT:
-                # It fits any log: it only shows that we lead while a chunk is on its way.
-                self._send_append(peer, Index(0), Term(0))
-                if now - progress.chunk_at >= self._timing.election_timeout:
-                    if progress.is_chunk_out:
-                        self._pass_turn(peer)
-                    self._send_chunk(peer, progress, now)
-                continue
-            prev_term = self._log.term_at(Index(progress.next - 1))
-            if prev_term is None:
-                self._replicate_to(peer, progress, now)
-            else:
-                self._send_append(peer, Index(progress.next - 1), prev_term)
+        super()._send_round(now)
 
-    def _replicate_to(self, peer: NodeId, progress: Progress, now: float) -> None:
-        while progress.state is not ProgressState.SNAPSHOT and not self._has_all(progress):
-            prev = Index(progress.next - 1)
-            prev_term = self._log.term_at(prev)
-            if prev_term is None:
-                progress.become_snapshot(now)
-                self._send_chunk(peer, progress, now)
-                return
-            has_room = progress.has_room(self._limits)
-            entries = self._log.batch(progress.next, self._limits) if has_room else ()
-            is_probe = progress.state is ProgressState.PROBE
-            if not entries and (not has_room if is_probe else progress.sent_commit >= self._log.commit_index):
-                return
-            request = AppendRequest(self._term, prev, prev_term, entries, self._log.commit_index, self._next_seq())
-            self._send(peer, request)
-            last = entries[-1].index if entries else prev
-            payload = sum(len(entry.data) for entry in entries) if entries else None
-            progress.note_sent(last, self._log.commit_index, payload)
+    def replace_state(self, peer: NodeId, now: float) -> None:
+        """Send our snapshot to a member whose log is fine, but whose state is wrong."""
+        progress = self._progress.get(peer)
+        if progress is not None and progress.state is not ProgressState.SNAPSHOT:
+            progress.become_snapshot(now, replaces=True)
+            self._send_chunk(peer, progress, now)
 
-    def _has_all(self, progress: Progress) -> bool:
-        """Whether a member needs nothing now, which is so after most calls."""
-        is_told = progress.sent_commit >= self._log.commit_index
-        return is_told and progress.state is ProgressState.REPLICATE and progress.next > self._log.last_index
-
-    def _send_append(self, peer: NodeId, prev: Index, prev_term: Term) -> None:
-        self._send(peer, AppendRequest(self._term, prev, prev_term, (), self._log.commit_index, self._next_seq()))
-
-    def _next_seq(self) -> int:
-        self._seq += 1
-        return self._seq
-
-    # Replies.  A peer that is no longer a member has no progress, and its replies are ignored.
+    # Replies.
 
     def is_idle_reply(self, peer: NodeId, reply: AppendReply) -> bool:
-        """Whether a reply only shows that a member which has all entries is still there, and nothing waits for it."""
-        progress = self._progress.get(peer)
-        if progress is None or self._reads or self.transferee is not None:
-            return False
-        return reply.ok and reply.index == progress.match and self._has_all(progress)
+        return not self._reads and self.transferee is None and super().is_idle_reply(peer, reply)
 
     def handle_append_reply(self, peer: NodeId, reply: AppendReply, now: float) -> None:
-        progress = self._progress.get(peer)
-        if progress is None or reply.index > self._log.last_index:
-            return
-        progress.heard_at = now
-        if reply.seq <= self._seq:
-            progress.heard_seq = max(progress.heard_seq, reply.seq)
-        if reply.ok:
-            self._note_match(progress, reply.index, now)
-            if progress.state is ProgressState.PROBE and reply.seq >= progress.since_seq:
-                progress.become_replicate(self._seq + 1)
-            elif progress.can_do_without_snapshot(self._log.base_index):
-                progress.become_probe(Index(progress.match + 1), self._seq + 1)
-                self._drop_idle_snapshot()
-        elif progress.state is not ProgressState.SNAPSHOT and reply.seq >= progress.since_seq:
-            found, _ = self._log.back_up(reply.hint_index, reply.hint_term)
-            if progress.lost_acknowledged(reply.index, reply.seq) or self._is_wiped_voter(peer, reply):
-                self._note_loss(peer, progress, found)
-            progress.become_probe(min(Index(found + 1), reply.index), self._seq + 1)
-        self._replicate_to(peer, progress, now)
+        super().handle_append_reply(peer, reply, now)
         self._send_timeout_now()
+
+    def _has_lost(self, peer: NodeId, reply: AppendReply) -> bool:
+        return super()._has_lost(peer, reply) or self._is_wiped_voter(peer, reply)
 
     def _is_wiped_voter(self, peer: NodeId, reply: AppendReply) -> bool:
         """4.2.1: whether a voter has no log.  It had one as a learner, so its disk was wiped."""
@@ -274,114 +187,5 @@ class Leadership:
     def _note_loss(self, peer: NodeId, progress: Progress, found: Index) -> None:
         """3.8: a voter that lost its log counts for nothing from now on.  A learner never counted: just catch it up."""
         self.lost_logs.append(LogLost(peer, max(progress.match, Index(1)), found))
-        progress.reset_match(Index(found + 1), self._seq + 1)
+        super()._note_loss(peer, progress, found)
         progress.has_lost_log = peer in self._log.config.voters
-
-    def handle_snapshot_reply(self, peer: NodeId, reply: SnapshotReply, now: float) -> None:
-        progress = self._progress.get(peer)
-        if progress is None or reply.index > self._log.last_index:
-            return
-        progress.heard_at = now
-        if progress.state is not ProgressState.SNAPSHOT:
-            return
-        if reply.done:
-            self._note_match(progress, reply.index, now)
-            progress.become_probe(Index(progress.match + 1), self._seq + 1)
-            self._drop_idle_snapshot()
-            self._serve_waiting(now)
-            self._replicate_to(peer, progress, now)
-            return
-        if self._outgoing is None or self._outgoing.meta.index != reply.index:
-            return
-        progress.is_chunk_out = False
-        if reply.offset > progress.offset:
-            progress.offset = reply.offset
-            self._send_chunk(peer, progress, now)
-        else:
-            # An old reply, or the follower started again.  Do not answer now, or each duplicate would start another
-            # stream of chunks: the retry in `send_heartbeats` continues from here.
-            progress.offset = reply.offset
-
-    def handle_peer_lost(self, peer: NodeId) -> None:
-        """Requests on their way to `peer` are lost: find out again where its log ends."""
-        progress = self._progress.get(peer)
-        if progress is not None and progress.state is ProgressState.REPLICATE:
-            progress.become_probe(Index(progress.match + 1), self._seq + 1)
-
-    def _note_match(self, progress: Progress, index: Index, now: float) -> None:
-        progress.acknowledge(index, self._seq + 1)
-        progress.note_round(self._log.last_index, now, self._timing.election_timeout)
-
-    def replace_state(self, peer: NodeId, now: float) -> None:
-        """Send our snapshot to a member whose log is fine, but whose state is wrong."""
-        progress = self._progress.get(peer)
-        if progress is not None and progress.state is ProgressState.REPLICATE:
-            progress.become_snapshot(now, replaces=True)
-            self._send_chunk(peer, progress, now)
-
-    # Snapshots.  The driver loads one on demand.  All followers share it, and it is dropped after the last one.
-
-    def take_load_request(self) -> bool:
-        wanted, self._load_wanted = self._load_wanted, False
-        return wanted
-
-    def handle_snapshot_loaded(self, snapshot: Snapshot, now: float) -> None:
-        receivers = self._receivers()
-        if not receivers or snapshot.meta.index < self._log.base_index:
-            return
-        if self._outgoing is not None and self._outgoing.meta == snapshot.meta:
-            return
-        self._outgoing = OutgoingSnapshot(snapshot)
-        for peer in receivers:
-            self._progress[peer].offset = 0
-            self._send_chunk(peer, self._progress[peer], now)
-
-    def _send_chunk(self, peer: NodeId, progress: Progress, now: float) -> None:
-        progress.chunk_at, progress.is_chunk_out = now, False
-        if not self._has_turn(peer):
-            return
-        if self._outgoing is None or self._outgoing.meta.index < self._log.base_index:
-            self._load_wanted = True
-            return
-        progress.is_chunk_out = True
-        self._send(
-            peer,
-            self._outgoing.cut_chunk(
-                self._term, progress.offset, self._limits.chunk_bytes, replaces=progress.is_replacing
-            ),
-        )
-
-    def _has_turn(self, peer: NodeId) -> bool:
-        """Whether `peer` may be sent a snapshot now: only a few members at a time, to leave room for commits."""
-        waiting = self._receivers()
-        self._turns = [each for each in self._turns if each in waiting]
-        if peer not in self._turns and len(self._turns) < self._limits.snapshot_receivers:
-            self._turns.append(peer)
-        return peer in self._turns
-
-    def _receivers(self) -> list[NodeId]:
-        return [peer for peer, progress in self._progress.items() if progress.state is ProgressState.SNAPSHOT]
-
-    def _pass_turn(self, peer: NodeId) -> None:
-        """Give the turn of `peer`, which does not answer, to a member that waits for a snapshot."""
-        waiting = [each for each in self._receivers() if each not in self._turns]
-        if peer in self._turns and waiting:
-            self._turns.remove(peer)
-            self._turns.append(min(waiting, key=lambda each: self._progress[each].chunk_at))
-
-    def _serve_waiting(self, now: float) -> None:
-        for peer in self._receivers():
-            if peer not in self._turns:
-                self._send_chunk(peer, self._progress[peer], now)
-
-    def held_index(self) -> Index | None:
-        """Return the index of the snapshot that is being sent: the log after it is still needed, within a bound."""
-        if self._outgoing is None or self._outgoing.meta.index < self._log.base_index:
-            return None
-        index = self._outgoing.meta.index
-        is_long = self._log.last_index - index > self._limits.hold_entries
-        return None if is_long or self._log.bytes_after(index) > self._limits.hold_bytes else index
-
-    def _drop_idle_snapshot(self) -> None:
-        if not self._receivers():
-            self._outgoing = None

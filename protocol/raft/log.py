@@ -74,15 +74,16 @@ class Log:
         """3.6.1: whether a log that ends like this is at least as up to date as ours."""
         return (last_term, last_index) >= (self.last_term, self.last_index)
 
-    def batch(self, first: Index, limits: Limits) -> tuple[Entry, ...]:
-        """Return entries from `first` on for one request: at least one, if there is any, within the limits."""
+    def batch(self, first: Index, last: Index, limits: Limits) -> tuple[Entry, ...]:
+        """Return entries from `first` up to `last` for one request: at least one, if there is any, within limits."""
         start = first - self.base_index - 1
+        entries = self._entries[start : min(start + limits.batch_entries, last - self.base_index)]
         size = 0
-        for count, entry in enumerate(self._entries[start : start + limits.batch_entries]):
+        for count, entry in enumerate(entries):
             size += len(entry.data)
             if size > limits.batch_bytes and count:
-                return tuple(self._entries[start : start + count])
-        return tuple(self._entries[start : start + limits.batch_entries])
+                return tuple(entries[:count])
+        return tuple(entries)
 
     def back_up(self, index: Index, term: Term) -> tuple[Index, Term]:
         """3.5: return our last entry at or before `index` whose term is at most `term`, as (index, term).

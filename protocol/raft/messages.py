@@ -26,6 +26,8 @@ MAX_CHUNK_BYTES = 256 << 10
 MAX_SNAPSHOT_BYTES = 512 << 20
 MAX_VOTERS = 15
 MAX_LEARNERS = 1024
+MAX_DEPTH = 16
+"""Relays between the leader and a learner, with room to spare."""
 
 MAX_MESSAGE_BYTES = MAX_ENTRY_BYTES + (64 << 10)
 """The largest encoded message: the largest entry, or a chunk with its configuration, and some room."""
@@ -178,8 +180,61 @@ class TimeoutNow(Struct, frozen=True, array_like=True, tag=8):
     term: _Term
 
 
+class Span(Struct, frozen=True, array_like=True):
+    """The learners from `first` to `last` in the order of their ids, without the relays that serve the span."""
+
+    first: _NodeId
+    last: _NodeId
+    without: Annotated[tuple[_NodeId, ...], Meta(max_length=MAX_DEPTH)] = ()
+
+
+class Relayed(Struct, frozen=True, array_like=True, tag=9):
+    """Committed entries, a chunk or a heartbeat for a learner, which passes them on to the rest of `span`."""
+
+    request: AppendRequest | SnapshotChunk
+    leader: _NodeId
+    commit: _Index
+    """The leader's commit index; the request has that of the sender."""
+    span: Span
+
+    @property
+    def term(self) -> Term:
+        return self.request.term
+
+
+class Straggler(Struct, frozen=True, array_like=True):
+    """A learner that is not known to keep up."""
+
+    node: _NodeId
+    match: _Index = Index(0)
+    silent_ms: _Count | None = None
+    """Time since its last reply; None if nobody asks it, since its relay is a straggler itself."""
+
+
+class RelayReply(Struct, frozen=True, array_like=True, tag=10):
+    """Answers a Relayed, and reports on its span.  It never counts for a majority."""
+
+    reply: AppendReply | SnapshotReply
+    match: _Index
+    """All learners of the span have this entry, apart from the stragglers."""
+    stragglers: Annotated[tuple[Straggler, ...], Meta(max_length=MAX_LEARNERS)] = ()
+
+    @property
+    def term(self) -> Term:
+        return self.reply.term
+
+
 RaftMessage = (
-    PreVoteRequest | VoteRequest | VoteReply | AppendRequest | AppendReply | SnapshotChunk | SnapshotReply | TimeoutNow
+    PreVoteRequest
+    | VoteRequest
+    | VoteReply
+    | AppendRequest
+    | AppendReply
+    | SnapshotChunk
+    | SnapshotReply
+    | TimeoutNow
+    | Relayed
+    | RelayReply
 )
 
 _encoder = msgspec.msgpack.Encoder()
@@ -199,6 +254,13 @@ def decode_config(encoded: bytes) -> Config:
         raise DecodeError(f"not a configuration: {error}") from error
 
 
+def unwrap(message: RaftMessage) -> RaftMessage:
+    """Return the request or reply in a message between relays; any other message as it is."""
+    if isinstance(message, Relayed):
+        return message.request
+    return message.reply if isinstance(message, RelayReply) else message
+
+
 def encode_message(message: RaftMessage) -> bytes:
     return _encoder.encode(message)
 
@@ -211,10 +273,10 @@ def decode_message(encoded: bytes) -> RaftMessage:
         message = _message_decoder.decode(encoded)
     except (msgspec.DecodeError, ValueError, RecursionError) as error:
         raise DecodeError(f"not a Raft message: {error}") from error
-    if isinstance(message, AppendRequest):
-        _check_entries(message)
-    elif isinstance(message, SnapshotChunk):
-        _check_chunk(message)
+    if isinstance(inner := unwrap(message), AppendRequest):
+        _check_entries(inner)
+    elif isinstance(inner, SnapshotChunk):
+        _check_chunk(inner)
     return message
 
 

@@ -1,4 +1,4 @@
-"""What a leader knows of one other member's log, and what it may send next.
+"""What a leader or a relay knows of one other member's log, and what it may send next.
 
 A small state machine of three states (probe, replicate, snapshot); it sends nothing itself.
 Section numbers are those of Ongaro's dissertation.

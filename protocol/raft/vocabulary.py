@@ -3,6 +3,7 @@
 Words only.  The order in which an Output is to be obeyed is part of the contract and written at its fields.
 """
 
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from enum import Enum
 from zlib import crc32
@@ -25,6 +26,9 @@ from protocol.raft.messages import (
 )
 
 _NO_TERM = Term(0)
+
+Send = Callable[[NodeId, RaftMessage], None]
+IsDown = Callable[[NodeId], bool]
 
 
 class Role(Enum):
@@ -102,6 +106,11 @@ class Timing(msgspec.Struct, frozen=True):
 
     lost_spread: float = 0.15
 
+    @property
+    def relay_timeout(self) -> float:
+        """Silence after which a learner behind relays knows of no leader: enough to replace two relays above it."""
+        return 16 * self.heartbeat_interval
+
 
 DEFAULT_TIMING = Timing()
 
@@ -136,6 +145,12 @@ class Limits:
     """
     uncommitted_bytes: int = 64 << 20
     """Payload that waits for a majority, after which the leader refuses proposals."""
+    flat_members: int = 11
+    """The largest group in which the leader speaks to every member itself; a larger one has relays."""
+    fan_out: int = 6
+    """Learners to which the leader, or a relay, passes on committed entries."""
+    guests: int = 4
+    """Further learners that the leader serves because their relay does not reach them."""
 
 
 DEFAULT_LIMITS = Limits()

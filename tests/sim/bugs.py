@@ -26,7 +26,7 @@ class Bug:
 
 
 CORE, LEADERSHIP, LOG = "protocol.raft.core", "protocol.raft.leadership", "protocol.raft.log"
-ELECTION = "protocol.raft.election"
+ELECTION, REPLICATION = "protocol.raft.election", "protocol.raft.replication"
 CLUSTER, GOSSIP, ENTRY = ("cluster",), ("gossip",), ("entry",)
 DISK, STATE, LIES = ("disk", "cluster"), ("state", "cluster"), ("lies",)
 LIMITS, RELEASES, COPIES, ONLY_STATE = ("limits",), ("releases",), ("copies",), ("state",)
@@ -254,7 +254,12 @@ BUGS: tuple[Bug, ...] = (
         "if self._leadership.is_cut_off(now):",
         "if False:",
     ),
-    Bug("term of an old leader ignored", CORE, "        if request.term < self.term:\n", "        if False:\n"),
+    Bug(
+        "term of an old leader ignored",
+        CORE,
+        "if request.term < self.term:\n            # The",
+        "if False:\n            # The",
+    ),
     Bug(
         "quorum of those who answer",
         "protocol.raft.quorum",
@@ -392,8 +397,8 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "early send counts entries as committed before the flush",
         "node.consensus.output_order",
-        "isinstance(each.message, AppendRequest) and each.message.commit < first for each",
-        "isinstance(each.message, AppendRequest) for each",
+        "AppendRequest | Relayed) and each.message.commit < first for each",
+        "AppendRequest | Relayed) for each",
         CLUSTER,
     ),
     Bug(
@@ -754,10 +759,10 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "reply that confirms a read taken for idle",
         LEADERSHIP,
-        "progress is None or self._reads or",
-        "progress is None or",
+        "return not self._reads and self.transferee",
+        "return self.transferee",
     ),
-    Bug("reply that commits taken for idle", LEADERSHIP, "reply.index == progress.match and ", ""),
+    Bug("reply that commits taken for idle", REPLICATION, "reply.index == progress.match and ", ""),
     # Well-typed nonsense in the log.
     Bug(
         "account's number with thousands of digits",

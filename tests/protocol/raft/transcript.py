@@ -29,6 +29,8 @@ from protocol.raft.messages import (
     EntryKind,
     PreVoteRequest,
     RaftMessage,
+    Relayed,
+    RelayReply,
     SnapshotChunk,
     SnapshotReply,
     TimeoutNow,
@@ -221,6 +223,7 @@ def render_entries(entries: tuple[Entry, ...]) -> str:
 
 
 def render_message(message: RaftMessage) -> str:
+    assert not isinstance(message, Relayed | RelayReply), "these groups are small"
     match message:
         case PreVoteRequest():
             return f"would you vote for me in {message.term}? last {message.last_index}@{message.last_term}"

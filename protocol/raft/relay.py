@@ -1,0 +1,198 @@
+"""Passes committed entries, snapshots and the leader's heartbeats down a tree, so that no member sends to many.
+
+The leader splits the learners, in the order of their ids, into a few spans, and speaks to one member of each: its
+child.  That one splits the rest of its span in the same way.  A child that is silent or lags is replaced by another
+member of its span, so the dead end up as leaves and the fan-out never grows.  Slurm forwards its messages like this.
+
+A relay has no timer: it sends heartbeats when its parent's arrive.  So whoever hears them is connected to the leader.
+"""
+
+from bisect import bisect_left, bisect_right
+from collections.abc import Sequence
+from dataclasses import dataclass
+from itertools import pairwise
+from math import inf
+
+from protocol.ids import Index, NodeId, Term
+from protocol.raft.log import Log
+from protocol.raft.messages import (
+    MAX_DEPTH,
+    MAX_LEARNERS,
+    AppendReply,
+    AppendRequest,
+    Config,
+    Relayed,
+    RelayReply,
+    SnapshotChunk,
+    Span,
+    Straggler,
+)
+from protocol.raft.replication import Replication
+from protocol.raft.vocabulary import IsDown, Limits, PeerStatus, ProgressState, Send, Timing
+
+SILENT_ROUNDS = 6
+"""Heartbeats without a reply after which a child is replaced.  Not seconds: the pause may have been our own."""
+LAGGING_ROUNDS = 12
+"""The same for a child that replies but lags.  It doubles with each replacement, since all may need a snapshot."""
+MAX_DOUBLINGS = 8
+EARLY = 0.6
+"""The part of the heartbeat interval after which a message of the parent starts the next round."""
+
+EVERYONE = Span(NodeId("0" * 32), NodeId("f" * 32))
+
+
+@dataclass(slots=True, eq=False)
+class _Branch:
+    """A span, and how well its child serves it."""
+
+    members: Sequence[NodeId]
+    """Those of the span, with the child."""
+    span: Span
+    report: RelayReply | None = None
+    silent_rounds: int = 0
+    lagging_rounds: int = 0
+    doublings: int = 0
+
+
+class Relay(Replication):
+    """One member's children.  It outlives terms: what they have of the committed entries stays true."""
+
+    def __init__(
+        self, me: NodeId, term: Term, log: Log, timing: Timing, limits: Limits, send: Send, is_down: IsDown
+    ) -> None:
+        super().__init__(term, log, timing=timing, limits=limits)
+        self._me = self._leader = me
+        self._transmit = send
+        self._is_down = is_down
+        self._leader_commit = Index(0)
+        self._split_for: tuple[Span, Config] | None = None
+        self._branches: dict[NodeId, _Branch] = {}
+        """By child."""
+        self._failed_at: dict[NodeId, float] = {}
+        self._round_at = -inf
+
+    @property
+    def _end(self) -> Index:
+        return self._log.commit_index
+
+    def _send(self, peer: NodeId, request: AppendRequest | SnapshotChunk) -> None:
+        commit = max(self._leader_commit, self._log.commit_index)
+        self._transmit(peer, Relayed(request, self._leader, commit, self._branches[peer].span))
+
+    def lead(self, now: float) -> None:
+        """Be the root of the tree."""
+        self._split(EVERYONE, now)
+
+    def pass_on(self, message: Relayed, now: float) -> None:
+        """Our parent has spoken, and the log has what it sent."""
+        is_due = message.term != self.term or now - self._round_at >= EARLY * self._timing.heartbeat_interval
+        self.term, self._leader, self._leader_commit = message.term, message.leader, message.commit
+        self._split(message.span, now)
+        if is_due:
+            self.send_heartbeats(now)
+        self.replicate(now)
+
+    def is_forsaken(self, now: float) -> bool:
+        """Whether we are nobody's child any more."""
+        return now - self._round_at >= self._timing.relay_timeout
+
+    # The shape of the tree.
+
+    def _split(self, span: Span, now: float) -> None:
+        """Divide the learners of `span` among children; those that we have stay if they can."""
+        config = self._log.config
+        if self._split_for == (span, config):
+            return
+        self._split_for = (span, config)
+        above = (*span.without, self._me)
+        within = config.learners[bisect_left(config.learners, span.first) : bisect_right(config.learners, span.last)]
+        members = [node for node in within if node not in above]
+        self._failed_at = {node: self._failed_at[node] for node in members if node in self._failed_at}
+        before, self._branches = self._branches, {}
+        for part in _divide(members, self._limits.fan_out):
+            without = tuple(node for node in above if part[0] < node < part[-1])[-MAX_DEPTH:]
+            inner = Span(part[0], part[-1], without)
+            child = next((node for node in before if node in part), None) or self._best(part)
+            branch = self._branches[child] = before.get(child) or _Branch(part, inner)
+            branch.members, branch.span = part, inner
+        self._track(self._branches.keys(), now)
+
+    def _best(self, members: Sequence[NodeId]) -> NodeId:
+        # The end of an id is as good as random.  So a span that grows, or gets another parent, keeps its shape.
+        return min(members, key=lambda node: (self._is_down(node), self._failed_at.get(node, -inf), node[::-1]))
+
+    def send_heartbeats(self, now: float) -> None:
+        self._round_at = now
+        for child, branch in list(self._branches.items()):
+            branch.silent_rounds += 1
+            if self._progress[child].is_caught_up(now, self._timing.election_timeout):
+                branch.lagging_rounds = branch.doublings = 0
+            else:
+                branch.lagging_rounds += 1
+            self._replace_if_failed(child, branch, now)
+        self._send_round(now)
+
+    def _replace_if_failed(self, child: NodeId, branch: _Branch, now: float) -> None:
+        lags = branch.lagging_rounds > LAGGING_ROUNDS << branch.doublings
+        if len(branch.members) == 1 or not (lags or branch.silent_rounds > SILENT_ROUNDS):
+            return
+        successor = self._best([node for node in branch.members if node != child])
+        if lags or not self._is_down(successor):
+            self._failed_at[child] = now
+            del self._branches[child]
+            doublings = min(branch.doublings + lags, MAX_DOUBLINGS)
+            self._branches[successor] = _Branch(branch.members, branch.span, doublings=doublings)
+            self._track(self._branches.keys(), now)
+
+    def handle_peer_lost(self, peer: NodeId) -> None:
+        super().handle_peer_lost(peer)
+        if branch := self._branches.get(peer):
+            branch.silent_rounds = max(branch.silent_rounds, SILENT_ROUNDS)
+
+    # Replies and reports.
+
+    def handle_reply(self, peer: NodeId, message: RelayReply, now: float) -> None:
+        if (branch := self._branches.get(peer)) is None:
+            return
+        branch.report, branch.silent_rounds, reply = message, 0, message.reply
+        if not isinstance(reply, AppendReply):
+            self.handle_snapshot_reply(peer, reply, now)
+        elif reply.ok and reply.index > self._end:  # It has got further with an earlier parent.
+            self.handle_append_reply(peer, AppendReply(reply.term, True, self._end, Index(0), Term(0), reply.seq), now)
+        else:
+            self.handle_append_reply(peer, reply, now)
+
+    def report(self, now: float) -> tuple[Index, tuple[Straggler, ...]]:
+        """Return the last entry that our whole span has apart from the stragglers, and those."""
+        match, stragglers = self._end, list[Straggler]()
+        for child, branch in self._branches.items():
+            progress = self._progress[child]
+            if branch.report is not None and progress.is_caught_up(now, self._timing.election_timeout):
+                match = min(match, branch.report.match)
+                stragglers += branch.report.stragglers
+            else:
+                stragglers.append(Straggler(child, progress.match, max(0, int((now - progress.heard_at) * 1000))))
+                stragglers += (Straggler(node) for node in branch.members if node != child)
+        return match, tuple(stragglers[:MAX_LEARNERS])
+
+    def status(self, now: float) -> dict[NodeId, PeerStatus]:
+        """Return what we know of our children, and what they report of their spans."""
+        children, known = super().status(now), dict[NodeId, PeerStatus]()
+        for child, branch in self._branches.items():
+            if branch.report is not None and children[child].is_caught_up:
+                known |= _reported(branch.members, branch.report, children[child].heard_at)
+        return known | children
+
+
+def _divide(members: Sequence[NodeId], most: int) -> list[Sequence[NodeId]]:
+    """Cut a list into at most so many parts of about equal length, none of them empty."""
+    cuts = sorted({len(members) * number // most for number in range(most + 1)})
+    return [members[start:stop] for start, stop in pairwise(cuts)]
+
+
+def _reported(members: Sequence[NodeId], report: RelayReply, at: float) -> dict[NodeId, PeerStatus]:
+    known = dict.fromkeys(members, PeerStatus(report.match, ProgressState.REPLICATE, at, True))
+    for each in report.stragglers:
+        if known.pop(each.node, None) is not None and each.silent_ms is not None:
+            known[each.node] = PeerStatus(each.match, ProgressState.PROBE, at - each.silent_ms / 1000, False)
+    return known
