@@ -2,10 +2,12 @@
 
 The leader names an index, and each member returns the digest of its state at that index.  A replica whose digest
 differs from that of a majority gets the leader's snapshot.  If no majority agrees, there is only an alarm.
+In a large cluster the voters are asked each time, and the learners in turns.
 """
 
 import logging
 import re
+from bisect import bisect_right
 from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -20,12 +22,13 @@ from node.state import DIGEST_FORMAT, state_digest
 from protocol.ids import Index, NodeId
 from protocol.messages import Kind, decode_index, encode_index
 from protocol.raft.core import Raft
-from protocol.raft.messages import Entry
+from protocol.raft.messages import Config, Entry
 
 EVERY_ENTRIES = 4096
 EVERY = 60.0
 LOOK_EVERY = 5.0
 ANSWER_TIMEOUT = 20.0
+LEARNERS_AT_ONCE = 10
 MAX_WANTED = 16
 """Indexes at which digests may be awaited at one time."""
 
@@ -64,6 +67,8 @@ class StateCheck:
     compared: Index = Index(0)  # noqa: RUF009
     """The last index at which all answers agreed."""
     _compared_at: float = 0.0
+    _asked_upto: str = ""
+    """The learner whose turn was last."""
     _wanted: dict[Index, PendingDigest] = field(default_factory=dict)
 
     def cut(self, entries: Sequence[Entry]) -> Sequence[Entry]:
@@ -100,7 +105,7 @@ class StateCheck:
         return entries >= EVERY_ENTRIES or (entries > 0 and trio.current_time() - self._compared_at >= EVERY)
 
     async def _compare(self, raft: Raft) -> None:
-        """Ask all members for their digest at the end of the log, which they are about to reach."""
+        """Ask members for their digest at the end of the log, which they are about to reach."""
         index, digests = raft.last_index, dict[NodeId, str]()
 
         async def ask(node: NodeId) -> None:
@@ -108,11 +113,18 @@ class StateCheck:
                 digests[node] = digest
 
         async with trio.open_nursery() as nursery:
-            for node in raft.config.members:
+            for node in self._choose(raft.config):
                 nursery.start_soon(ask, node)
         self._compared_at = trio.current_time()
         if self.context.me in digests:
             await self._judge(index, digests)
+
+    def _choose(self, config: Config) -> list[NodeId]:
+        """Return the voters, the members that differed last time, and the learners whose turn it is."""
+        start = bisect_right(config.learners, self._asked_upto)
+        learners = (*config.learners[start:], *config.learners[:start])[:LEARNERS_AT_ONCE]
+        self._asked_upto = learners[-1] if learners else ""
+        return sorted({*config.voters, *learners, *(self.alarms.keys() & config.learners)})
 
     async def _judge(self, index: Index, digests: Mapping[NodeId, str]) -> None:
         diverged, is_clear = pick_diverged(digests)

@@ -6,12 +6,13 @@ from trio.testing import MockClock
 
 from node.commands import CreateStack
 from node.consensus.driver import Consensus
-from node.consensus.state_check import ANSWER_TIMEOUT, EVERY, LOOK_EVERY, pick_diverged
+from node.consensus.state_check import ANSWER_TIMEOUT, EVERY, LEARNERS_AT_ONCE, LOOK_EVERY, pick_diverged
 from node.model import DEFAULT_ENVIRONMENT_ID
 from node.peers.link import PeerCaller
 from node.state import state_digest
 from protocol.ids import Index, NodeId
 from protocol.messages import Kind, encode_index
+from protocol.raft.messages import make_config
 from tests.fakes.consensus import OTHER, FakeTransport, founded_disk, leading_alone, make_consensus, running
 from tests.fakes.states import node_id
 
@@ -130,3 +131,13 @@ async def test_member_whose_answer_is_no_digest_is_not_judged(autojump_clock: Mo
 
     async with running(make_consensus(founded_disk(), FakeTransport(answer=babble))) as consensus:
         assert await consensus._group.state_check._ask(OTHER, Index(1)) is None
+
+
+async def test_learners_of_a_large_cluster_are_asked_in_turns_and_one_that_differed_each_time() -> None:
+    check = make_consensus(founded_disk())._group.state_check
+    config = make_config([A], [node_id(number) for number in range(10, 35)])
+    check.alarms[config.learners[15]] = "differs"
+    turns = [set(check._choose(config)) for _ in range(3)]
+    assert set.union(*turns) == set(config.members)
+    assert set.intersection(*turns) == {A, config.learners[15]}
+    assert max(map(len, turns)) == 2 + LEARNERS_AT_ONCE
