@@ -299,6 +299,7 @@ class Node:
             feature_level=lambda: self.consensus.state.feature_level if self.consensus.has_state else 1,
             is_leaving=lambda: self.operations.wants_to_leave,
             why_given_up=self._why_given_up,
+            is_large=lambda: self.consensus.is_large,
         )
 
     def _why_given_up(self, node: NodeId) -> str | None:
@@ -682,8 +683,8 @@ class Node:
         self.parts.wake("gossip")
 
     def _connect_to_voters(self) -> None:
-        if self.me in (voters := self.consensus.raft.config.voters):
-            self.link.keep_warm(voter for voter in voters if voter != self.me)
+        voters = set(self.consensus.raft.config.voters)
+        self.link.keep_warm(voters - {self.me} if self.me in voters else ())
 
     async def _join_cluster(self, *, task_status: trio.TaskStatus[None]) -> None:
         self._join_gossip()

@@ -63,6 +63,11 @@ class LocalReplica:
         return self._caught_up.is_current
 
     @property
+    def is_large(self) -> bool:
+        """Whether the cluster has too many hosts for each to talk to all."""
+        return self._context.raft is not None and self._context.raft.is_large
+
+    @property
     def raft(self) -> Raft:
         """The core; callers only read it."""
         if self._context.raft is None:

@@ -2,7 +2,8 @@
 
 Requests and one-way messages leave on this node's own connection to the peer, and replies return on it.  When a
 connection breaks, its pending requests fail and `on_lost` is called at once: this is the first sign of a killed leader.
-Messages to an unconnected peer are dropped; the Raft core sends them again.
+Messages to an unconnected peer are dropped; the Raft core sends them again.  In a large cluster a connection that is
+not used is closed, so that no host gathers one to each other host.
 """
 
 import logging
@@ -37,6 +38,8 @@ SILENCE_TIMEOUT = 5.0
 """After so many seconds without a TCP acknowledgement, the kernel closes the connection.  A new connection works as
 soon as the network does, while the old one would wait for TCP's growing retransmission timeout."""
 FIRST_BACKOFF, LAST_BACKOFF = 0.05, 1.0
+IDLE_TIMEOUT = 15.0
+"""In a large cluster a connection ends after it was not used for between once and twice so many seconds."""
 MAX_CONNECTIONS = 4096
 MAX_UNKNOWN, MAX_UNKNOWN_PER_ADDRESS = 1024, 256
 """Limits on connections that have not authenticated yet, in total and for one address; each costs 40 KB."""
@@ -131,6 +134,8 @@ class LinkHooks:
     """Whether this node leaves on request: then refusals by peers are not logged as errors."""
     why_given_up: Callable[[NodeId], str | None] = lambda node: None
     """Returns what to tell a node that a recovery has given up."""
+    is_large: Callable[[], bool] = lambda: False
+    """Whether the cluster has too many hosts to keep a connection to each."""
 
 
 @dataclass(slots=True, eq=False)
@@ -142,6 +147,8 @@ class _Peer:
     waiting: dict[int, tuple[trio.Event, list[Frame]]] = field(default_factory=dict)
     next_number: int = 1
     connected: bool = False
+    is_used: bool = True
+    """Whether it was asked for since the last look for idle connections."""
     scope: trio.CancelScope = field(default_factory=trio.CancelScope)
     kick: trio.Event = field(default_factory=trio.Event)
     where: tuple[str, int] | None = None
@@ -166,6 +173,7 @@ class Link:
         self._strangers = Counter[str]()
         self._incoming: dict[NodeId, set[trio.CancelScope]] = {}
         self._refused: set[NodeId] = set()
+        self._warm: set[NodeId] = set()
         self._certificates: WeakKeyDictionary[Channel, bytes] = WeakKeyDictionary()
         self._is_accepted: Callable[[bytes], bool] = lambda certificate: True
         self.refused_by: set[NodeId] = set()
@@ -183,6 +191,17 @@ class Link:
             self._nursery = nursery
             nursery.start_soon(trio.serve_listeners, self._serve, listeners)
             task_status.started()
+            while True:
+                await trio.sleep(IDLE_TIMEOUT)
+                if self._hooks.is_large():
+                    self._drop_idle()
+
+    def _drop_idle(self) -> None:
+        """Keep asking peers that refuse this node: only their answer tells when that has ended."""
+        for node, peer in list(self._peers.items()):
+            if not (peer.is_used or peer.waiting or node in self._warm or node in self.refused_by):
+                self._peers.pop(node).scope.cancel()
+            peer.is_used = False
 
     def send(self, node: NodeId, payload: bytes) -> None:
         """Send a one-way Raft message; drop it if the peer is not connected or too slow."""
@@ -243,8 +262,9 @@ class Link:
         return None
 
     def keep_warm(self, nodes: Iterable[NodeId]) -> None:
-        """Connect to `nodes` in advance: a new leader's first messages to an unconnected peer would be lost."""
-        for node in nodes:
+        """Stay connected to `nodes`, used or not: a new leader's first messages to them would be lost otherwise."""
+        self._warm = set(nodes)
+        for node in sorted(self._warm):
             self._peer(node)
 
     def is_connected(self, node: NodeId) -> bool:
@@ -304,6 +324,7 @@ class Link:
             if self._nursery is None:
                 raise RuntimeError("the link is not running")
             self._nursery.start_soon(self._keep_connected, peer)
+        peer.is_used = True
         return peer
 
     async def _keep_connected(self, peer: _Peer) -> None:

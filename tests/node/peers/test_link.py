@@ -17,6 +17,7 @@ from node.peers.credentials import TlsContexts, stranger_context
 from node.peers.link import (
     DEFERRED_AT_ONCE,
     HANDSHAKE_TIMEOUT,
+    IDLE_TIMEOUT,
     Handler,
     Link,
     LinkDownError,
@@ -51,6 +52,7 @@ class Node:
         self.port, self.is_leaving, self.scope = port, False, trio.CancelScope()
         self.messages: list[tuple[NodeId, bytes]] = []
         self.lost: list[NodeId] = []
+        self.is_large = False
         self.members, self.hosts = {A, B}, {A, B}
         self.places = {A: "1a5"}
         """The environments in which it knows the other nodes."""
@@ -72,6 +74,7 @@ class Node:
             handler_of=handlers.get,
             taker_of=self.takers.get,
             is_leaving=lambda: self.is_leaving,
+            is_large=lambda: self.is_large,
         )
         self.me, self.link = me, Link(credentials, hooks)
 
@@ -442,3 +445,24 @@ async def test_node_that_is_refused_tries_ever_more_rarely(tmp_path: Path, autoj
         a.link.keep_warm([B])
         await trio.sleep(20.0)
         assert 5 < len(a.lost) < 40
+
+
+@pytest.mark.parametrize(
+    ("is_large", "use", "stays"), [(True, "", False), (True, "sends", True), (True, "warm", True), (False, "", True)]
+)
+async def test_only_a_large_cluster_closes_connections_and_only_idle_ones(
+    tmp_path: Path, mock_clock: MockClock, is_large: bool, use: str, stays: bool
+) -> None:
+    mock_clock.rate = 1
+    async with pair(tmp_path) as (a, b):
+        a.is_large = is_large
+        a.link.keep_warm([B] if use == "warm" else [])
+        await a.link.request(B, Kind.SUBMIT, b"x", timeout=PATIENCE)
+        for _ in range(3):
+            mock_clock.jump(IDLE_TIMEOUT)
+            await trio.sleep(0.01)
+            if use == "sends":
+                a.link.send(B, b"x")
+        assert a.link.is_connected(B) == stays
+        await until(lambda: bool(b.lost) != stays)
+        assert await a.link.request(B, Kind.SUBMIT, b"x", timeout=PATIENCE)
