@@ -73,15 +73,13 @@ def add_image(session: ApiSession, host_id: str, action: str, body: Json, pack: 
             raise CliError(f"{body['name']} was not made", why, again) from None
         except KeyboardInterrupt:
             raise Interrupted(f"{body['name']} was not made") from None
-        finally:
-            upload.display.end()
 
 
 class _Upload(io.RawIOBase):
     """A file that writes to the websocket, and meanwhile reads what the host says."""
 
     def __init__(self, session: ApiSession, far: ClientSocket) -> None:
-        self.display, self.error = display_for(session), ""
+        self._display, self.error = display_for(session), ""
         self._far, self._sent, self._reference = far, 0, ""
         self._decoder = codecs.getincrementaldecoder("utf-8")("replace")
         self._is_quiet = session.settings.quiet
@@ -98,12 +96,11 @@ class _Upload(io.RawIOBase):
         self._far.post(base64.b64encode(piece).decode())
         before, self._sent = self._sent, self._sent + len(piece)
         if before // SHOW_EVERY_BYTES != self._sent // SHOW_EVERY_BYTES:
-            self.display.show([f"sent {render_size(self._sent)}"])
+            self._display.show([f"sent {render_size(self._sent)}"])
         return len(piece)
 
     def finish(self) -> str:
         self._far.post(":eof")
-        self.display.end()
         while not self._reference:
             select.select([self._far], [self._far] if self._far.is_behind else [], [])
             self._listen()

@@ -64,8 +64,6 @@ def _wait(session: ApiSession, name: str, seconds: float) -> list[Json]:
             time.sleep(POLL_SECONDS)
     except KeyboardInterrupt:
         raise Interrupted("stopped waiting; the hosts go on", try_=f"`node {name} status`") from None
-    finally:
-        display.end()
     return rows
 
 
@@ -106,8 +104,6 @@ def hand_over(session: ApiSession, host_path: str, name: str) -> None:
             time.sleep(POLL_SECONDS)
     except KeyboardInterrupt:
         raise Interrupted(f"{name} has not left, and is inactive", try_=try_) from None
-    finally:
-        display.end()
 
 
 def status_command(name: str) -> click.Command:

@@ -75,9 +75,6 @@ class Display(Protocol):
     def show(self, lines: Sequence[str]) -> None:
         """Show the current lines."""
 
-    def end(self) -> None:
-        """Restore the terminal."""
-
 
 class PlainDisplay:
     """Prints each line when it changes."""
@@ -91,9 +88,6 @@ class PlainDisplay:
             if self._shown.get(place) != line:
                 self._shown[place] = line
                 click.echo(line, err=True)
-
-    def end(self) -> None:
-        """Do nothing."""
 
 
 class TerminalDisplay:
@@ -114,18 +108,12 @@ class TerminalDisplay:
         sys.stderr.flush()
         self._shown = folded
 
-    def end(self) -> None:
-        """Leave the last lines on the screen."""
-
 
 class NoDisplay:
     """Shows nothing."""
 
     def show(self, lines: Sequence[str]) -> None:
         """Show nothing."""
-
-    def end(self) -> None:
-        """Do nothing."""
 
 
 def display_for(session: ApiSession) -> Display:
@@ -155,6 +143,11 @@ _BEGUN = {
 def outcome(session: ApiSession, done: str) -> str:
     """Return what to say of an accepted change: with --no-wait it has only begun."""
     return done if session.settings.wait else _BEGUN.get(done, done)
+
+
+def poll_pause(waited: float) -> float:
+    """Return the seconds until the next look, after so many seconds of waiting."""
+    return POLL_SECONDS if waited < SLOW_AFTER else SLOW_POLL_SECONDS
 
 
 def wait_for(
@@ -195,7 +188,7 @@ def wait_for(
                 return
             if is_over:
                 raise _not_converged(session, goals, seen, watches, is_shown=not isinstance(display, NoDisplay))
-            sleep(COUNT_EVERY / 2 if is_done else POLL_SECONDS if passed < SLOW_AFTER else SLOW_POLL_SECONDS)
+            sleep(COUNT_EVERY / 2 if is_done else poll_pause(passed))
             is_due = clock() - counted >= COUNT_EVERY
             counted = clock() if is_due else counted
             seen = [look(session, goal, None if is_due else each) for goal, each in zip(goals, seen, strict=True)]
@@ -203,8 +196,6 @@ def wait_for(
         names = ", ".join(goal.name for goal in goals)
         try_ = f"watch with `node {goals[0].noun} ls`"
         raise Interrupted(f"stopped waiting; the change of {names} was accepted and continues", try_=try_) from None
-    finally:
-        display.end()
 
 
 def look(session: ApiSession, goal: Goal, before: GoalStatus | None = None) -> GoalStatus:

@@ -22,7 +22,7 @@ from node.cli.names import NamedRow
 from node.cli.options import reach_options, wait_options
 from node.cli.output import clean, parse_span
 from node.cli.session import ApiSession, pass_session
-from node.cli.waiting import POLL_SECONDS, SLOW_AFTER, SLOW_POLL_SECONDS, display_for
+from node.cli.waiting import display_for, poll_pause
 
 Json = dict[str, Any]
 
@@ -101,12 +101,10 @@ def wait_for_drains(
                 try_ = f"it continues: see `node host ls`; `node host activate {names}` takes it back"
                 why = "; ".join(_describe(each) for rest in left for each in rest)
                 raise NotConverged(what, why or "; ".join(lines), try_)
-            sleep(POLL_SECONDS if now - started < SLOW_AFTER else SLOW_POLL_SECONDS)
+            sleep(poll_pause(now - started))
     except KeyboardInterrupt:
         try_ = f"`node host ls` shows how far it is; `node host activate {names}` takes it back"
         raise Interrupted(f"stopped waiting; the drain of {names} continues", try_=try_) from None
-    finally:
-        display.end()
 
 
 def _read_deadline(ctx: click.Context, param: click.Parameter, value: str | None) -> float | None:

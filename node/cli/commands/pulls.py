@@ -12,7 +12,7 @@ from node.cli.lazy import CliCommand
 from node.cli.options import reach_options, wait_options
 from node.cli.output import clean
 from node.cli.session import ApiSession, pass_session
-from node.cli.waiting import POLL_SECONDS, SLOW_AFTER, SLOW_POLL_SECONDS, display_for
+from node.cli.waiting import display_for, poll_pause
 
 Json = dict[str, Any]
 
@@ -69,12 +69,10 @@ def watch(
             if passed >= session.settings.wait_timeout:
                 message = str(row["transitioningMessage"])
                 raise NotConverged(f"not all hosts have it after {session.settings.wait_timeout:g} s", message, later)
-            sleep(POLL_SECONDS if passed < SLOW_AFTER else SLOW_POLL_SECONDS)
+            sleep(poll_pause(passed))
             row = session.client.get(path)
     except KeyboardInterrupt:
         raise Interrupted(f"stopped waiting for {row['image']}", try_=later) from None
-    finally:
-        display.end()
 
 
 def has_other_build(task: Json, service: Json) -> bool:

@@ -14,7 +14,7 @@ from node.cli.names import GONE
 from node.cli.options import reach_options, wait_options
 from node.cli.output import Column, clean
 from node.cli.session import ApiSession, pass_session
-from node.cli.waiting import POLL_SECONDS, SLOW_AFTER, SLOW_POLL_SECONDS, display_for
+from node.cli.waiting import display_for, poll_pause
 
 Json = dict[str, Any]
 
@@ -100,11 +100,9 @@ def wait_for_moves(
             if clock() - moved >= session.settings.wait_timeout:
                 what = f"accepted, but nothing has moved for {session.settings.wait_timeout:g} s"
                 raise NotConverged(what, _names(left.values()), "it continues: see `node container ls`")
-            sleep(POLL_SECONDS if clock() - started < SLOW_AFTER else SLOW_POLL_SECONDS)
+            sleep(poll_pause(clock() - started))
     except KeyboardInterrupt:
         raise Interrupted("stopped waiting; the containers continue to move", try_="`node container ls`") from None
-    finally:
-        display.end()
     if staying:
         what = f"{count(len(staying), 'container')} could not move: {_names(staying)}"
         raise CliError(what, "the new host cannot have it any more", "run `node rebalance` again")

@@ -79,6 +79,4 @@ def follow_rotation(session: ApiSession, cluster: Json, describe: Callable[[Json
             cluster = session.client.get(CLUSTER)
     except KeyboardInterrupt:
         raise Interrupted("the cluster goes on by itself", try_=again) from None
-    finally:
-        display.end()
     return cluster

@@ -67,8 +67,6 @@ def _carry_out(session: ApiSession, bodies: Sequence[Json], *, detaches: bool) -
     except KeyboardInterrupt:
         ids = " ".join(row["id"] for row in rows)
         raise Interrupted("stopped waiting; the host goes on", try_=f"`node volume cancel {ids}` ends it") from None
-    finally:
-        display.end()
     said = [clean(line) for row in rows for line in (message_of(row) or f"{row['id']} has begun").split("; ")]
     if failed := [row for row in rows if row["state"] == "error"]:
         raise CliError(f"the {failed[0]['operation']} has failed", "; ".join(said), "see `node volume tasks`")

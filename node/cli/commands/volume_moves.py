@@ -11,7 +11,7 @@ from node.cli.lazy import CliCommand
 from node.cli.options import list_options, reach_options, wait_options
 from node.cli.output import Column, clean, render_size
 from node.cli.session import ApiSession, pass_session
-from node.cli.waiting import POLL_SECONDS, SLOW_AFTER, SLOW_POLL_SECONDS, display_for
+from node.cli.waiting import display_for, poll_pause
 
 Json = dict[str, Any]
 STEPS = {
@@ -110,12 +110,10 @@ def _follow(session: ApiSession, uuids: Sequence[str]) -> list[Json]:
             )
             if not session.settings.wait or not any(map(_is_open, rows)):
                 break
-            time.sleep(POLL_SECONDS if time.monotonic() - started < SLOW_AFTER else SLOW_POLL_SECONDS)
+            time.sleep(poll_pause(time.monotonic() - started))
     except KeyboardInterrupt:
         try_ = "`node volume moves` shows how far it is; `node volume move VOLUME --cancel` calls it off"
         raise Interrupted("stopped waiting; the move continues", try_=try_) from None
-    finally:
-        display.end()
     if failed := next((each for each in rows if each["step"] == "failed"), None):
         try_ = "the containers run where they were: remove the cause, and run this again"
         raise CliError(f"{_named(failed)} has not moved", clean(failed["error"]), try_)

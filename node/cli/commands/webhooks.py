@@ -63,8 +63,6 @@ def _watch(session: ApiSession, stack: NamedRow, number: int) -> Json:
             time.sleep(SLOW_POLL_SECONDS)
     except KeyboardInterrupt:
         raise Interrupted("stopped waiting for the redeploy", try_=later) from None
-    finally:
-        display.end()
 
 
 @click.group("webhook", cls=CliGroup, examples=("node stack webhook create shop", "node stack webhook ls shop"))

@@ -15,7 +15,13 @@ from node.cli.crashes import CrashWatch, describe_crash, describe_end, is_comple
 from node.cli.errors import CliError, Interrupted, NotConverged
 from node.cli.names import LEAVING
 from node.cli.output import clean, message_of
-from node.cli.waiting import POLL_SECONDS, SLOW_AFTER, SLOW_POLL_SECONDS, Goal, GoalStatus, lacks_health, progress_of
+from node.cli.waiting import (
+    Goal,
+    GoalStatus,
+    lacks_health,
+    poll_pause,
+    progress_of,
+)
 
 Json = dict[str, Any]
 
@@ -91,11 +97,7 @@ def run_jobs(
                 moved_at, known = now, known | marks
             if now - moved_at >= settings.wait_timeout + max(job.seen.monitored for job in waiting):
                 raise _stuck(stack, jobs, waiting)
-            sleep(
-                max(
-                    POLL_SECONDS if now - moved_at < SLOW_AFTER else SLOW_POLL_SECONDS, (now - asked_at) / LOOKING_SHARE
-                )
-            )
+            sleep(max(poll_pause(now - moved_at), (now - asked_at) / LOOKING_SHARE))
     except KeyboardInterrupt:
         what = f"stopped waiting; what was begun goes on in the cluster{_not_begun(jobs)}"
         raise Interrupted(what, try_=f"watch with `node service ls --stack {stack.name}`, or run this again") from None

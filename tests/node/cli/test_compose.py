@@ -48,7 +48,7 @@ def compose(typed: Typed, served: Served, tmp_path: Path, monkeypatch: pytest.Mo
     """Types `node compose …` in the folder shop, which has the file SHOP."""
     (tmp_path / "shop").mkdir()
     monkeypatch.chdir(tmp_path / "shop")
-    monkeypatch.setattr("node.cli.compose.jobs.POLL_SECONDS", 0.0)
+    monkeypatch.setattr("node.cli.waiting.POLL_SECONDS", 0.0)
     served.replica.round_ms = 1000
     write(SHOP)
     return lambda line: typed("compose", "--steady", "0", "--wait-timeout", "20", *line.split())
