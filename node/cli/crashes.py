@@ -123,12 +123,12 @@ def describe_end(row: Json) -> str:
     return f"{clean(str(row.get('name')))} {how}" + (f", after {starts} starts" if starts > 1 else "")
 
 
-def last_lines(session: ApiSession, row: Json, count: int = LAST_LINES) -> tuple[str, ...]:
+def last_lines(session: ApiSession, row: Json) -> tuple[str, ...]:
     """Return the last lines of a container's log; none if it cannot be read."""
     from node.cli.sockets import SocketEnded, connect_with
 
     try:
-        access = session.act("container", str(row["id"]), "logs", {"follow": False, "lines": count})
+        access = session.act("container", str(row["id"]), "logs", {"follow": False, "lines": LAST_LINES})
         socket = connect_with(session.target, access)
     except CliError:
         return ()
@@ -139,6 +139,6 @@ def last_lines(session: ApiSession, row: Json, count: int = LAST_LINES) -> tuple
             text = str(socket.receive(timeout=max(0.0, give_up_at - time.monotonic())))
             lines.append(clean(text.split(" ", 2)[-1]))
     except (SocketEnded, TimeoutError):
-        return tuple(lines[-count:])
+        return tuple(lines[-LAST_LINES:])
     finally:
         socket.close()

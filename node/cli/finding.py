@@ -3,13 +3,10 @@
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from http import HTTPStatus
-from typing import Any
 
 from node.cli.errors import CliError
 from node.cli.names import MAX_LISTED, Ambiguous, NamedRow, NoSuch, candidates_of, is_sidekick, pick, pick_serving
 from node.cli.session import ApiSession
-
-Json = dict[str, Any]
 
 
 @dataclass(frozen=True, slots=True)

@@ -18,6 +18,7 @@ import click
 
 from node.cli import contained, detaching
 from node.cli.errors import CliError
+from node.cli.options import all_options
 from node.config import DATA_DIR, RUN_DIR, ApiTls, ConfigError, Folders, PlainHttp, check_host_name
 from node.installation.container import IS_IMAGE, MEMBER, MEMBERSHIP
 from node.installation.unit import SYSTEMD, render_unit
@@ -125,13 +126,7 @@ def host_options() -> Callable[[F], F]:
         click.option("--log-format", type=click.Choice(["text", "json"]), default="text", show_default=True),
         click.option("--log-level", type=click.Choice(["debug", "info", "warning", "error"]), default="info"),
     ]
-
-    def decorate(func: F) -> F:
-        for option in reversed(options):
-            func = option(func)
-        return func
-
-    return decorate
+    return all_options(options)
 
 
 def split_flags(flags: dict[str, Any]) -> tuple[DaemonSettings, HostFlags]:

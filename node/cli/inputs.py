@@ -15,6 +15,7 @@ from typing import Any, TypeVar
 import click
 
 from node.cli.errors import CliError
+from node.cli.options import all_options
 
 F = TypeVar("F", bound=Callable[..., Any])
 Json = dict[str, Any]
@@ -52,7 +53,7 @@ _HEALTH_OPTIONS = (
 
 def health_options() -> Callable[[F], F]:
     """The options that `read_health_check` reads."""
-    return _all_of(_HEALTH_OPTIONS)
+    return all_options(_HEALTH_OPTIONS)
 
 
 def launch_options(*, starts: bool = True) -> Callable[[F], F]:
@@ -96,16 +97,7 @@ def launch_options(*, starts: bool = True) -> Callable[[F], F]:
         click.option("--command", help="Command and arguments, quoted as for a shell."),
         click.option("--no-start", is_flag=True, help="Create it, but do not start it."),
     ]
-    return _all_of(options if starts else options[:-1])
-
-
-def _all_of(options: Sequence[Callable[[F], F]]) -> Callable[[F], F]:
-    def decorate(func: F) -> F:
-        for option in reversed(options):
-            func = option(func)
-        return func
-
-    return decorate
+    return all_options(options if starts else options[:-1])
 
 
 def read_pairs(texts: Iterable[str], flag: str, known: Mapping[str, str] = MappingProxyType({})) -> dict[str, str]:

@@ -10,7 +10,7 @@ import msgspec
 from node.auth.providers.kinds import DIRECTORIES, KINDS
 from node.cli.errors import CliError
 from node.cli.lazy import CliCommand
-from node.cli.options import reach_options
+from node.cli.options import all_options, reach_options
 from node.cli.output import clean
 from node.cli.passwords import read_login, read_password
 from node.cli.session import ApiSession, pass_session
@@ -138,9 +138,7 @@ def _command(kind: ProviderKind) -> click.Command:
         click.option("--password-stdin", is_flag=True, help=f"Read from standard input: {lines}."),
         reach_options(),
     ]
-    callback: Any = pass_session(run)
-    for option in reversed(options):
-        callback = option(callback)
+    callback: Any = all_options(options)(pass_session(run))
     help_ = (
         f"Let people log in through {title}, or change its settings.\n\n"
         "The settings take effect only when you have logged in with them; that makes you an administrator.  "

@@ -3,7 +3,7 @@
 They may come before or after the name of the command; the later one counts.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any, TypeVar
 
 import click
@@ -67,7 +67,9 @@ def _option(*names: str, **more: Any) -> Callable[[F], F]:
     return click.option(*names, expose_value=False, callback=_note, default=None, **more)
 
 
-def _all(options: list[Callable[[F], F]]) -> Callable[[F], F]:
+def all_options(options: Sequence[Callable[[F], F]]) -> Callable[[F], F]:
+    """Return one decorator for several options; the help lists them in this order."""
+
     def decorate(func: F) -> F:
         for option in reversed(options):
             func = option(func)
@@ -88,7 +90,7 @@ def _complete(noun: str) -> Callable[[click.Context, click.Parameter, str], "lis
 def reach_options(*, env: bool = True) -> Callable[[F], F]:
     """How to reach the API and in which environment; `env` False where --env means something else."""
     names = ("--environment", "--env") if env else ("--environment",)
-    return _all(
+    return all_options(
         [
             _option("--url", metavar="URL", help="A node's API, such as http://h1:8080."),
             _option("--access-key", metavar="KEY", help="Access key of the API key."),
@@ -111,7 +113,7 @@ def reach_options(*, env: bool = True) -> Callable[[F], F]:
 
 def one_options() -> Callable[[F], F]:
     """How one resource is printed."""
-    return _all(
+    return all_options(
         [
             _option("--json", is_flag=True, help="Print JSON, and nothing else."),
             _format("a template"),
@@ -122,7 +124,7 @@ def one_options() -> Callable[[F], F]:
 
 def list_options() -> Callable[[F], F]:
     """How a list is printed."""
-    return _all(
+    return all_options(
         [
             _option("--json", is_flag=True, help="Print a JSON array, and nothing else."),
             _option("--quiet", "-q", is_flag=True, help="Print ids only."),
@@ -142,7 +144,7 @@ def list_options() -> Callable[[F], F]:
 
 def wait_options() -> Callable[[F], F]:
     """Whether and how a change is waited for."""
-    return _all(
+    return all_options(
         [
             _option("--wait/--no-wait", help="Wait until it is done (the default), or return once it is accepted."),
             _flag("--detach", "-d", wait=False, help="The same as --no-wait."),
@@ -154,7 +156,7 @@ def wait_options() -> Callable[[F], F]:
 
 def follow_options() -> Callable[[F], F]:
     """Whether and how long the work of the cluster itself is followed."""
-    return _all(
+    return all_options(
         [
             _option("--wait/--no-wait", help="Wait until it is done (the default), or return once it has begun."),
             _option("--wait-timeout", type=float, metavar="SECONDS", help=f"How long; default: {WAIT_TIMEOUT:g}."),
@@ -165,7 +167,7 @@ def follow_options() -> Callable[[F], F]:
 
 def progress_options(timeout: str, *, steady: float) -> Callable[[F], F]:
     """How a change is waited for; the arguments are for the help."""
-    return _all(
+    return all_options(
         [
             _option("--wait-timeout", type=float, metavar="SECONDS", help=f"{timeout}; default: {WAIT_TIMEOUT:g}."),
             _option(

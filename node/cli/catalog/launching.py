@@ -1,6 +1,5 @@
 """Makes or upgrades a stack from a version of a template: the plan, the question, the change, the wait, the result."""
 
-import json
 import re
 import shlex
 import sys
@@ -10,7 +9,7 @@ from typing import Any
 
 from node.cli.client import ApiFailure
 from node.cli.compose.jobs import Job, run_jobs
-from node.cli.compose.report import Report
+from node.cli.compose.report import Report, render_planned
 from node.cli.compose.stack import RemoteStack
 from node.cli.errors import CliError, Interrupted
 from node.cli.output import clean
@@ -156,16 +155,12 @@ def _describe(launch: TemplateLaunch, plan: Json) -> Iterator[str]:
         elif each["change"] != "none":
             yield f"{'+' if each['change'] == 'add' else '~'} service {each['name']}: {each['change']}"
         for one in each["differences"]:
-            old = "" if each["change"] == "add" else f"{_shown(one['old'])} → "
-            yield f"    {one['field']}: {old}{_shown(one['new'])}"
+            old = "" if each["change"] == "add" else f"{render_planned(one['old'])} → "
+            yield f"    {one['field']}: {old}{render_planned(one['new'])}"
     yield from (f"warning: {each}" for each in plan["warnings"])
     yield from (f"warning: no host fits {each['name']} now: {each['why']}" for each in plan["unplaced"])
     for each in plan["services"]:
         yield from (f"privilege: {each['name']} has {text}" for text in each["privileges"])
-
-
-def _shown(value: Any) -> str:
-    return "(not set)" if value is None else json.dumps(value, ensure_ascii=False)
 
 
 def _wait(launch: TemplateLaunch, names: Sequence[str], done: str) -> None:

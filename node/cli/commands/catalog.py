@@ -19,7 +19,7 @@ from node.cli.errors import CliError
 from node.cli.inputs import check_name
 from node.cli.lazy import CliGroup
 from node.cli.names import GONE, Ambiguous, NamedRow, NoSuch, pick
-from node.cli.options import list_options, one_options, reach_options, wait_options
+from node.cli.options import all_options, list_options, one_options, reach_options, wait_options
 from node.cli.output import Column, clean
 from node.cli.passwords import STDIN_HELP, read_password
 from node.cli.session import ApiSession, Json, pass_session
@@ -261,9 +261,7 @@ def _answering(func: F) -> F:
         wait_options(),
         reach_options(),
     )
-    for option in reversed(options):
-        func = option(func)
-    return func
+    return all_options(options)(func)
 
 
 @command.command(

@@ -6,12 +6,6 @@ from click.shell_completion import get_completion_class
 from node.cli.errors import CliError, program
 from node.cli.lazy import CliCommand
 
-_WHERE = {
-    "bash": "~/.bashrc: source <(node completion bash)",
-    "zsh": "~/.zshrc: source <(node completion zsh)",
-    "fish": "node completion fish > ~/.config/fish/completions/node.fish",
-}
-
 
 @click.command(
     "completion", cls=CliCommand, examples=("source <(node completion bash)", "node completion fish | source")

@@ -17,7 +17,7 @@ from node.cli.compose.deployment import Deployment, choose_services, interval
 from node.cli.compose.files import FileOptions, check_stack_variables, load_project
 from node.cli.compose.hosts import AS_IT_IS, Where, drop_unused_copies, localize, name_homes
 from node.cli.compose.jobs import STEADY
-from node.cli.compose.report import Report
+from node.cli.compose.report import Report, render_planned
 from node.cli.compose.stack import RemoteStack, has_containers
 from node.cli.confirming import abandon_option, name_left_data
 from node.cli.errors import FAILED, USAGE, CliError
@@ -190,14 +190,10 @@ def _print_plan(session: ApiSession, plan: Sequence[Planned], nothing: str) -> b
         steps = ", ".join([*each.steps, *(["out of sync without --upgrade"] if each.warning else [])])
         click.secho(f"{mark} {each.kind} {each.name}{steps and ': '}{steps}", fg=_MARKS[mark], color=colour)
         for one in each.differences:
-            click.secho(clean(f"    {one.field}: {_shown(one.old)} → {_shown(one.new)}"), color=colour)
+            click.secho(clean(f"    {one.field}: {render_planned(one.old)} → {render_planned(one.new)}"), color=colour)
         if each.note:
             click.echo(clean(f"    {each.note}"))
     return bool(shown)
-
-
-def _shown(value: Any) -> str:
-    return "(not set)" if value is None else json.dumps(value, ensure_ascii=False)
 
 
 @command.command(

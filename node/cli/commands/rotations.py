@@ -12,7 +12,7 @@ import click
 
 from node.cli.errors import CliError, Interrupted, NotConverged
 from node.cli.lazy import CliGroup
-from node.cli.options import follow_options, one_options, reach_options
+from node.cli.options import all_options, follow_options, one_options, reach_options
 from node.cli.output import clean
 from node.cli.session import CLUSTER, ApiSession
 from node.cli.waiting import display_for
@@ -37,9 +37,7 @@ def rotation_options(func: F) -> F:
         one_options(),
         reach_options(),
     ]
-    for option in reversed(options):
-        func = option(func)
-    return func
+    return all_options(options)(func)
 
 
 def read_cluster(session: ApiSession, field: str) -> Json:

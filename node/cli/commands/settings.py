@@ -1,6 +1,6 @@
 """`setting`: settings of the cluster, those set and the defaults."""
 
-from typing import IO, Any
+from typing import IO
 
 import click
 
@@ -11,7 +11,6 @@ from node.cli.options import list_options, one_options, reach_options, wait_opti
 from node.cli.output import Column, clean
 from node.cli.session import ApiSession, pass_session
 
-Json = dict[str, Any]
 SETTINGS = "/v1/settings"
 
 

@@ -3,9 +3,11 @@
 Without a terminal, progress is printed only for what has been stuck for some seconds, so that logs of CI stay short.
 """
 
+import json
 import sys
 import time
 from collections.abc import Callable, Mapping
+from typing import Any
 
 import click
 
@@ -66,3 +68,8 @@ class Report:
         self.progress({})
         head = click.style(level, fg=_COLOURS[level]) if self._colour else level
         click.echo(f"{head}[{int(self._clock() - self._started):04d}] {clean(typed(text))}", err=True, color=True)
+
+
+def render_planned(value: Any) -> str:
+    """Return a value that a plan changes, as it is before or after."""
+    return "(not set)" if value is None else json.dumps(value, ensure_ascii=False)
