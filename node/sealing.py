@@ -91,7 +91,7 @@ def seal_secret(key: EnvironmentKey, text: str | bytes, purpose: str, rng: Rando
 
 def seal_text(public: bytes, text: str | bytes, purpose: str, rng: Random) -> bytes:
     """Encrypt `text` with the public half of an environment's key."""
-    return _seal(public, text.encode() if isinstance(text, str) else text, purpose.encode(), rng)
+    return seal_bytes(public, text.encode() if isinstance(text, str) else text, purpose.encode(), rng)
 
 
 def open_bytes(private: bytes, secret: SealedSecret, purpose: str) -> bytes:
@@ -123,7 +123,7 @@ def copy_key(private: bytes, host: Host, rng: Random) -> Mapping[str, bytes]:
 
 def seal_key_to(seal_key: bytes, private: bytes, rng: Random) -> bytes:
     """Seal an environment's private key to a host, or raise ValueError if `seal_key` is none."""
-    return _seal(seal_key, private, _KEY_PURPOSE, rng)
+    return seal_bytes(seal_key, private, _KEY_PURPOSE, rng)
 
 
 def open_copy(seal_private: bytes, copy: bytes) -> bytes:
@@ -136,6 +136,7 @@ def open_key(seal_private: bytes, key: EnvironmentKey) -> bytes:
     return open_copy(seal_private, key.copies.get(public_of(seal_private).hex(), b""))
 
 
-def _seal(public: bytes, plaintext: bytes, context: bytes, rng: Random) -> bytes:
+def seal_bytes(public: bytes, plaintext: bytes, context: bytes, rng: Random) -> bytes:
+    """As `seal_to`, with a key and a nonce from `rng`, which must be the system's."""
     ephemeral = new_private_key(rng.randbytes(KEY_BYTES))
     return seal_to(public, plaintext, ephemeral_private=ephemeral, nonce=rng.randbytes(NONCE_BYTES), context=context)

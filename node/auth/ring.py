@@ -5,7 +5,7 @@ sealed with it.  New signatures use the newest key; earlier ones verify for one 
 """
 
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from random import Random
 from typing import Protocol
 
@@ -13,6 +13,7 @@ import msgspec
 
 from node.auth.sessions import MAX_AHEAD_MS, SESSION_MS
 from node.model import KeyRotation, KeyStep
+from node.sealing import seal_bytes
 from protocol.errors import AuthenticityError
 from protocol.ids import NodeId
 from protocol.seal import (
@@ -20,11 +21,9 @@ from protocol.seal import (
     NONCE_BYTES,
     Keyring,
     derive_key,
-    new_private_key,
     open_kept,
     open_sealed,
     seal_kept,
-    seal_to,
 )
 
 SIGNING = b"sign tokens"
@@ -57,31 +56,6 @@ class RingOwner(Protocol):
         """The newest one when the host joined."""
 
 
-@dataclass(frozen=True, slots=True)
-class ClusterKeys:
-    """The derived keys; the first of each kind is the primary one."""
-
-    signing: tuple[bytes, ...] = field(repr=False)
-    """Sign with the first, verify with each."""
-    sealing: tuple[bytes, ...] = field(repr=False)
-
-    def seal(self, plaintext: bytes, *, nonce: bytes, context: bytes) -> bytes:
-        """Encrypt `plaintext` for a `context`, which names its purpose and owner; `nonce`: 12 new random bytes."""
-        return seal_kept(self.sealing[0], plaintext, nonce=nonce, context=context)
-
-    def open(self, sealed: bytes, *, context: bytes) -> bytes:
-        """Decrypt what was sealed for `context`, or raise AuthenticityError."""
-        return open_kept(self.sealing, sealed, context=context)
-
-
-def derive_keys(ring: Keyring) -> ClusterKeys:
-    """Derive the keys from a keyring."""
-    return ClusterKeys(
-        signing=tuple(derive_key(key, SIGNING) for key in ring.keys),
-        sealing=tuple(derive_key(key, SEALING) for key in ring.keys),
-    )
-
-
 @dataclass(frozen=True, slots=True, repr=False)
 class Ring:
     """The shared keys after one rotation."""
@@ -112,9 +86,8 @@ class Ring:
 
     def seal_copy(self, seal_key: bytes, rng: Random) -> bytes:
         """Return the newest key for one host; nothing if that has no valid key of its own."""
-        ephemeral, nonce = new_private_key(rng.randbytes(KEY_BYTES)), rng.randbytes(NONCE_BYTES)
         try:
-            return seal_to(seal_key, self.newest, ephemeral_private=ephemeral, nonce=nonce, context=_CONTEXT)
+            return seal_bytes(seal_key, self.newest, _CONTEXT, rng)
         except ValueError:
             return b""
 

@@ -23,6 +23,7 @@ from node.peers.link import Link, PeerCaller
 from node.peers.outbox import NETWORK_ERRORS
 from node.plan.authority import is_readmitted, trusted_cas
 from node.ports import Unavailable
+from node.sealing import seal_bytes
 from node.tasks.wakeup import Wakeup
 from protocol import pki
 from protocol.errors import AuthenticityError, ProtocolError
@@ -30,7 +31,7 @@ from protocol.ids import NodeId
 from protocol.join import Endpoint
 from protocol.messages import Kind
 from protocol.readmission import ReadmitReply, ReadmitRequest, challenge_context, decode_readmit, encode_readmit
-from protocol.seal import NONCE_BYTES, new_private_key, open_sealed, seal_to
+from protocol.seal import open_sealed
 
 Connect = Callable[[Sequence[Endpoint], str], Awaitable[Conversation]]
 
@@ -120,10 +121,8 @@ class Readmission:
         return ReadmitReply("granted", certificate=certificate, ca_step=state.cluster.ca_step)
 
     def _seal(self, host: Host, proof: bytes, context: bytes) -> bytes:
-        rng = self.admission.rng
-        ephemeral, nonce = new_private_key(rng.randbytes(32)), rng.randbytes(NONCE_BYTES)
         try:
-            return seal_to(host.seal_key, proof, ephemeral_private=ephemeral, nonce=nonce, context=context)
+            return seal_bytes(host.seal_key, proof, context, self.admission.rng)
         except ValueError:
             raise AuthenticityError("this host has no key by which it could be recognised") from None
 

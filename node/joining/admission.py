@@ -27,6 +27,7 @@ from node.plan.facts import cluster_facts, join_entry
 from node.plan.leader import seals
 from node.plan.tokens import refuse_token, token_of
 from node.ports import Unavailable
+from node.sealing import seal_bytes
 from node.store.identity import Identity
 from protocol.admission import ClusterFacts, check_facts, refusal_of
 from protocol.errors import AuthenticityError, DecodeError, ProtocolError
@@ -63,7 +64,7 @@ from protocol.pki import (
     utc,
 )
 from protocol.probe import derive_probe_key
-from protocol.seal import NONCE_BYTES, new_private_key, open_sealed, seal_to
+from protocol.seal import open_sealed
 from protocol.swim.messages import Address
 
 PROBE_SECONDS = 30.0
@@ -102,13 +103,7 @@ def encode_renewal(renewal: Renewal) -> bytes:
 
 def seal_ca_key(ca_key_pem: bytes, seal_key: bytes, rng: Random) -> bytes:
     """Seal the CA key: only the holder of the private half of `seal_key` can open it."""
-    return seal_to(
-        seal_key,
-        ca_key_pem,
-        ephemeral_private=new_private_key(rng.randbytes(32)),
-        nonce=rng.randbytes(NONCE_BYTES),
-        context=CA_CONTEXT,
-    )
+    return seal_bytes(seal_key, ca_key_pem, CA_CONTEXT, rng)
 
 
 @dataclass(slots=True, eq=False)

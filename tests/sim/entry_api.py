@@ -3,7 +3,6 @@
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from node.auth.ring import derive_keys
 from node.auth.sessions import issue_session, read_session
 from node.joining.admission import Renewal
 from node.peers.link import LinkDownError, RequestFailedError
@@ -13,7 +12,7 @@ from node.state.tables.members import find_account
 from protocol.errors import AuthenticityError, DecodeError, ProtocolError
 from protocol.ids import NodeId
 from protocol.pki import certificate_from_der, names_of, new_csr, new_key, node_id_of, role_of
-from protocol.seal import NONCE_BYTES
+from tests.fakes.signing import derive_keys
 from tests.sim.mangling import mangle
 
 if TYPE_CHECKING:
@@ -64,7 +63,7 @@ class ApiUsers:
             require(False, f"the certificate of {name}'s API is taken for that of node {node[:8]}")
 
     async def log_in(self) -> None:
-        """A session from one host, and a secret kept by it, are good on each that has the gossip key of then."""
+        """A session from one host is good on each that has the gossip key of then."""
         story, rng = self._story, self._rng
         giver, taker = rng.choice(story.hosts), rng.choice(story.hosts)
         ours, theirs = derive_keys(giver.ring), derive_keys(taker.ring)
@@ -74,9 +73,3 @@ class ApiUsers:
         token, _ = issue_session(ours.signing, account, cluster_id="c", session_id="s", now_ms=now_ms)
         read = read_session(theirs.signing, token, cluster_id="c", now_ms=now_ms)
         story.check.require((read is not None) == knows, "a session is good where it should not be, or is not")
-        sealed = ours.seal(b"words", nonce=rng.randbytes(NONCE_BYTES), context=b"a key")
-        for context, wanted in ((b"a key", b"words" if knows else None), (b"another", None)):
-            opened = None
-            with suppress(AuthenticityError):
-                opened = theirs.open(sealed, context=context)
-            story.check.require(opened == wanted, f"what was sealed for a key opens as {opened!r} for {context!r}")

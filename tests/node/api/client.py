@@ -17,7 +17,6 @@ from node.api.routes import make_routes
 from node.api.sockets.socket_routes import SocketRoutes
 from node.api.v1 import Api
 from node.auth.providers.calls import ProviderCalls
-from node.auth.ring import ClusterKeys, derive_keys
 from node.backups.file import BackupHeader
 from node.host.cluster_secrets import ClusterSecrets
 from node.host.machines import CloudMachines
@@ -32,6 +31,7 @@ from tests.fakes.lookups import FakeLookups
 from tests.fakes.machines import FakeCloud
 from tests.fakes.replica import FakeReplica
 from tests.fakes.sealed import PRIVATE, EmptyRepository, KeyHolder
+from tests.fakes.signing import FixedKeys, derive_keys
 
 BASE = "http://h1:8080"
 KEYS = derive_keys(Keyring(bytes(range(32))))
@@ -129,7 +129,7 @@ class Client:
         token: str | None = None,
         is_local: bool = False,
         operations: Operations | None = None,
-        keys: ClusterKeys | None = None,
+        keys: FixedKeys | None = None,
         sockets: SocketRoutes | None = None,
         usages: HostUsages | None = None,
         join_secrets: OpensJoinSecrets | None = None,

@@ -7,9 +7,9 @@ import jwt
 import pytest
 from hypothesis import given, strategies as st
 
-from node.auth.ring import derive_keys
 from node.auth.tickets import AUDIENCE, LIFETIME_MS, MAX_TOKEN_CHARS, issue, read
 from protocol.seal import Keyring
+from tests.fakes.signing import derive_keys
 
 OURS = derive_keys(Keyring(bytes([1]) * 32))
 ROTATED = derive_keys(Keyring(bytes([2]) * 32, (bytes([1]) * 32,)))

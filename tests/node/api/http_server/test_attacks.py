@@ -15,11 +15,11 @@ from node.api.resources.listing import Params
 from node.api.sockets.socket_routes import SocketRoute
 from node.auth import tickets
 from node.auth.keys import secret_matches
-from node.auth.ring import ClusterKeys, derive_keys
 from node.auth.sessions import SESSION_MS, issue_session
 from node.state.tables.members import find_account
 from protocol.seal import Keyring
 from tests.fakes.replica import FakeReplica
+from tests.fakes.signing import FixedKeys, derive_keys
 from tests.node.api.client import KEYS, Client
 from tests.node.api.http_server.test_server import SMALL, ask, connected, echo
 from tests.node.api.world import SIGNING, World
@@ -142,7 +142,7 @@ async def test_session_counts_only_as_it_was_issued_by_this_cluster_and_in_its_t
         target = f"/v1/services?token={token}" if way == "query" else "/v1/services"
         return (await Client(replica).raw("GET", target, headers=headers[way])).status
 
-    ticket = tickets.issue(ClusterKeys((SIGNING,), ()), {"logs": {}}, replica.now)
+    ticket = tickets.issue(FixedKeys((SIGNING,)), {"logs": {}}, replica.now)
     good = issue()
     assert await status(good) == 200
     for bad in (altered(good), unsigned(good), good[:-4], issue("d" * 32), issue(key=b"x" * 32), ticket):

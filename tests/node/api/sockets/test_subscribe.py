@@ -27,7 +27,6 @@ from node.api.sockets.subscribe import event_names, subscribing
 from node.api.v1 import Api
 from node.auth import tickets
 from node.auth.keys import hash_secret
-from node.auth.ring import derive_keys
 from node.commands import (
     ActivateService,
     AddContainer,
@@ -60,6 +59,7 @@ from node.commands import (
 from node.model import Domain, ExternalIdentity, MemberRole
 from protocol.seal import Keyring
 from tests.fakes.replica import ME, FakeReplica
+from tests.fakes.signing import derive_keys
 from tests.fakes.states import admit, launch
 from tests.node.api.client import context_of
 from tests.node.api.http_server.test_websocket import Peer
