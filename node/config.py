@@ -112,10 +112,3 @@ def check_host_name(name: str) -> str:
             f"{name[:64]!r} cannot be a host's name: use letters, digits, hyphens and dots, 63 at the most (--name)"
         )
     return name
-
-
-def check_port(port: int, what: str) -> int:
-    """Return `port`, or raise ConfigError if it is out of range."""
-    if not 1 <= port <= 65535:
-        raise ConfigError(f"{port} is no port for {what}: expected 1 to 65535")
-    return port

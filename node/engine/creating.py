@@ -14,10 +14,10 @@ from node.engine.secret_folder import SecretFolder
 from node.engine.seeding import plant_seeds
 from node.engine.volumes import ensure_volumes
 from node.model import DeviceRequest
+from node.plan.host.spec import UUID_LABEL
 from node.ports import ContainerSpec
 from node.state.rules.engine import OPEN_SYSTEM_PATHS
 
-UUID_LABEL = "io.rancher.container.uuid"
 LEAST_SHARES, MOST_SHARES = 2, 262_144
 """Linux takes no others, and runc then starts no container."""
 NANOS_PER_MILLI = 10**6

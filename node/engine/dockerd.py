@@ -22,7 +22,7 @@ from docker.transport.unixconn import UnixHTTPConnection
 
 from node.engine.anonymous_volumes import AnonymousMount, VolumeContents, anonymous_mounts
 from node.engine.cgroups import Cgroups
-from node.engine.creating import UUID_LABEL, create_container
+from node.engine.creating import create_container
 from node.engine.errors import engine_error
 from node.engine.image_store import DockerImages
 from node.engine.images import ask_digest, find_build, pull_image
@@ -38,7 +38,7 @@ from node.engine.volumes import list_volumes, measure_volumes, remove_volume
 from node.error_groups import first_error
 from node.installation.container import DOCKER_SOCKET, HOST_ROOT, on_host
 from node.model import ImageBuild
-from node.plan.host.spec import CLUSTER_LABEL
+from node.plan.host.spec import CLUSTER_LABEL, UUID_LABEL
 from node.ports import (
     Connection,
     ContainerNetwork,

@@ -9,10 +9,10 @@ import docker
 import docker.errors
 
 from node.engine.anonymous_volumes import AnonymousMount, VolumeContents, anonymous_mounts
-from node.engine.creating import UUID_LABEL
 from node.engine.secret_folder import SecretFolder
 from node.engine.volumes import find_host_volume
 from node.model import EngineHealth
+from node.plan.host.spec import UUID_LABEL
 from node.ports import (
     USES_LABEL,
     ContainerNetwork,

@@ -24,6 +24,7 @@ from node.engine.memory_shell import Exit, Print, Sleep, Step, run_script
 from node.engine.memory_streams import MemoryExec, MemoryLog, MemoryServer, make_stats, read_log
 from node.model import EngineHealth, ImageBuild
 from node.model.local_images import is_local
+from node.plan.host.spec import UUID_LABEL
 from node.ports import (
     BOTH,
     USES_LABEL,
@@ -46,7 +47,6 @@ from node.ports import (
     describe_holder,
 )
 
-UUID_LABEL = "io.rancher.container.uuid"
 NAME_LABEL = "io.rancher.container.name"
 WEB_PORT = 80
 """The port on which each running container serves its address."""

@@ -9,16 +9,16 @@ import secrets
 import socket
 import sys
 import time
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import closing, contextmanager, suppress
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
 import docker
 import docker.errors
 
-from node.engine.dockerd import CALL_TIMEOUT, DEFAULT_URL
-from node.engine.errors import engine_error
+from node.engine.client import open_docker
+from node.engine.dockerd import DEFAULT_URL
 from node.installation.container import LEFT, MEMBERSHIP
 from node.plan.host.spec import CLUSTER_LABEL
 from node.ports import EngineError
@@ -31,15 +31,6 @@ FAREWELL_TIMEOUT = 5.0
 _OWN_ID = re.compile(r"/([0-9a-f]{64})/hostname /etc/hostname ")
 
 
-@contextmanager
-def _docker(url: str = DEFAULT_URL) -> Iterator[docker.APIClient]:
-    try:
-        with closing(docker.APIClient(base_url=url, version="auto", timeout=CALL_TIMEOUT)) as client:
-            yield client
-    except (docker.errors.DockerException, OSError) as error:
-        raise engine_error(error) from error
-
-
 def _own_id() -> str:
     if found := _OWN_ID.search(Path("/proc/self/mountinfo").read_text(errors="replace")):
         return found[1]
@@ -48,13 +39,13 @@ def _own_id() -> str:
 
 def inspect_self(url: str = DEFAULT_URL) -> Mapping[str, Any]:
     """Return Docker's description of the container of this process; raises EngineError."""
-    with _docker(url) as client:
+    with open_docker(url) as client:
         return dict(client.inspect_container(_own_id()))
 
 
 def end_restarts(url: str = DEFAULT_URL) -> None:
     """Tell Docker not to start the container of this process again; raises EngineError."""
-    with _docker(url) as client:
+    with open_docker(url) as client:
         _never_restart(client, _own_id())
 
 
@@ -65,7 +56,7 @@ def _never_restart(client: docker.APIClient, external_id: str) -> None:
 
 def retire() -> None:
     """After this host has left: remove the containers of parts, and let Docker restart no node; raises EngineError."""
-    with _docker() as client:
+    with open_docker() as client:
         for row in client.containers(all=True, filters={"label": [ROLE_LABEL]}):
             if CLUSTER_LABEL in row["Labels"]:
                 continue  # A user's container of our image.
@@ -117,7 +108,7 @@ def start_part(part: str, control: Path, command: Sequence[str]) -> int:
 
     A command with `--replace` takes over from the one that runs, which then ends by itself.
     """
-    with _docker() as client:
+    with open_docker() as client:
         config, name = part_config(part, client.inspect_container(_own_id()), control, command), f"corral-{part}"
         _remove_parts(client, [row for row in _parts(client, part) if "--replace" not in command or not _runs(row)])
         made = client.create_container_from_config(config, name=f"{name}-{secrets.token_hex(4)}")["Id"]  # type: ignore[no-untyped-call]

@@ -1,16 +1,16 @@
 """Where the files of volumes are, and which containers have them.  All methods block, and raise EngineError."""
 
 import os
-from collections.abc import Collection, Iterator
-from contextlib import closing, contextmanager, suppress
+from collections.abc import Collection
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
 import docker
 import docker.errors
 
-from node.engine.dockerd import CALL_TIMEOUT, DEFAULT_URL
-from node.engine.errors import engine_error
+from node.engine.client import open_docker
+from node.engine.dockerd import DEFAULT_URL
 from node.engine.volumes import OWNER_LABEL
 from node.installation.container import IS_IMAGE, on_host
 from node.plan.host.volume_backups import overlap
@@ -29,7 +29,7 @@ class DockerVolumeFiles:
         """Return where this process finds a volume or a folder."""
         if is_folder(name):
             return on_host(name) if IS_IMAGE else Path(os.path.realpath(name))
-        with self._docker() as client:
+        with open_docker(self.url) as client:
             try:
                 found = client.inspect_volume(name)
             except docker.errors.NotFound:
@@ -42,7 +42,7 @@ class DockerVolumeFiles:
 
     def containers_with(self, names: Collection[str]) -> list[MountingContainer]:
         """Return the containers that run with one of these volumes or folders, also those of others."""
-        with self._docker() as client:
+        with open_docker(self.url) as client:
             rows = client.containers()
         found = []
         for row in rows:
@@ -59,19 +59,11 @@ class DockerVolumeFiles:
 
     def pause(self, external_id: str) -> None:
         """Freeze the processes of a container."""
-        with self._docker() as client:
+        with open_docker(self.url) as client:
             client.pause(external_id)
 
     def unpause(self, external_id: str) -> None:
         """Let a container go on; it is no error if it is not paused, or gone."""
-        with self._docker() as client, suppress(docker.errors.NotFound):
+        with open_docker(self.url) as client, suppress(docker.errors.NotFound):
             if client.inspect_container(external_id)["State"]["Paused"]:
                 client.unpause(external_id)
-
-    @contextmanager
-    def _docker(self) -> Iterator[docker.APIClient]:
-        try:
-            with closing(docker.APIClient(base_url=self.url, version="auto", timeout=CALL_TIMEOUT)) as client:
-                yield client
-        except (docker.errors.DockerException, OSError) as error:
-            raise engine_error(error) from error

@@ -4,7 +4,6 @@ It answers from the local state, which it reads only while someone asks or waits
 and node.host.address_guard makes the address of a request a proof of who asks.
 """
 
-import logging
 from collections.abc import Callable, Generator, Iterator, Sequence
 from contextlib import AsyncExitStack, suppress
 from dataclasses import dataclass, field
@@ -66,7 +65,6 @@ _STRANGER = "this is for the cluster's containers in the network mode managed, a
 _UNGUARDED = "this host cannot verify the addresses of containers now: see `node status` there"
 
 T = TypeVar("T")
-log = logging.getLogger("corral.metadata")
 
 
 @dataclass(slots=True, eq=False)

@@ -25,7 +25,6 @@ from scripts.lightlib.cluster import LightCluster, LightNode
 STACKS = 100
 AT_ONCE = 200
 ENVIRONMENT = 5
-MAX_NUMBER = 2**32
 
 
 def identity_of(node: LightNode) -> Identity:

@@ -108,10 +108,6 @@ def _notes(spec: Field) -> str:
     return _cell("; ".join(notes))
 
 
-def _value(value: object) -> str:
-    return str(value).lower() if isinstance(value, bool) else str(value)
-
-
 def _actions(actions: Iterable[Action]) -> list[str]:
     built = sorted((action for action in actions if action.later is None), key=lambda action: action.name)
     refused: dict[str, list[str]] = {}

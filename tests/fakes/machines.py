@@ -2,11 +2,8 @@
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
-from typing import TypeVar
 
 from node.clouds.cloud import Cloud, CloudError, CloudSettings, Instance, Offer, Offers, OpenPort
-
-T = TypeVar("T")
 
 
 @dataclass

@@ -76,10 +76,6 @@ def _load_zone(body: bytes) -> Any:
         path.unlink(missing_ok=True)
 
 
-def _announced_length(data: bytes) -> int:
-    return dns_messages.decode_length(data[:4])
-
-
 def _text(decode: Callable[[str], Any]) -> Callable[[bytes], Any]:
     return lambda data: decode(data.decode("utf-8", "replace"))
 

@@ -18,8 +18,6 @@ ROOT = Path(__file__).resolve().parent.parent.parent
 EXAMPLES = int(os.environ.get("CORRAL_FUZZ", "150"))
 SLOW = 5.0
 """Processor seconds that no input may cost."""
-LIES = (b"\xdd\xff\xff\xff\xff", b"\xc6\xff\xff\xff\xff", b"\xff" * 4, b"\x00" * 4, b"\x91" * 2000)
-"""Lengths and nesting that are not there."""
 DECODERS = make_decoders()
 
 

@@ -6,7 +6,7 @@ between calls, so a login may begin on one host and end on another.  It knows no
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import Literal, Protocol, runtime_checkable
+from typing import Literal, Protocol
 
 Step = Literal["connection", "certificate", "bind", "search", "discovery", "token"]
 
@@ -61,7 +61,6 @@ class Provider(Protocol):
         """Return one person or group."""
 
 
-@runtime_checkable
 class PasswordProvider(Provider, Protocol):
     """A directory: Corral gets the password."""
 
@@ -80,7 +79,6 @@ class Redirect:
     """Of PKCE (RFC 7636)."""
 
 
-@runtime_checkable
 class RedirectProvider(Provider, Protocol):
     """An OAuth server: the browser goes there, and comes back with a code."""
 

@@ -35,7 +35,14 @@ from node.state.resources.addresses import parse_subnet
 from node.state.rules.configs import check_free_name
 from node.state.rules.kubernetes import with_release
 from node.state.secrets import check_secret, drop_unused_keys, remove_secrets
-from node.state.tables.members import account_member, check_members, is_member, put_members, remove_members
+from node.state.tables.members import (
+    account_member,
+    check_members,
+    existing_environment,
+    is_member,
+    put_members,
+    remove_members,
+)
 from node.state.tables.system_stacks import end_system_stack
 from node.state.txn import Txn
 
@@ -83,18 +90,13 @@ def refuse_second_init(txn: Txn, command: InitCluster) -> Done:
     raise RefusedError("Conflict", f"the cluster exists already, as {txn.cluster.id}")
 
 
-def live_environment(txn: Txn, environment_id: int, field: str = "accountId") -> Environment:
+def live_environment(txn: Txn, environment_id: int) -> Environment:
     """Return the environment that a new row belongs to."""
     environment = txn.table(Environment).get(environment_id)
     if environment is None or environment.removed is not None:
-        raise RefusedError("InvalidReference", f"there is no environment 1a{environment_id}: see `node env ls`", field)
-    return environment
-
-
-def _existing(txn: Txn, environment_id: int) -> Environment:
-    environment = txn.table(Environment).get(environment_id)
-    if environment is None or environment.removed is not None:
-        raise RefusedError("Not Found", f"there is no environment 1a{environment_id}: see `node env ls`")
+        raise RefusedError(
+            "InvalidReference", f"there is no environment 1a{environment_id}: see `node env ls`", "accountId"
+        )
     return environment
 
 
@@ -132,14 +134,14 @@ def create_own_environment(txn: Txn, command: CreateOwnEnvironment) -> Done:
 
 @handles(SetEnvironmentState)
 def set_environment_state(txn: Txn, command: SetEnvironmentState) -> Done:
-    row = _existing(txn, command.id)
+    row = existing_environment(txn, command.id)
     txn.put(msgspec.structs.replace(row, state=command.state))
     return Done("environment", row.id)
 
 
 @handles(UpdateEnvironment)
 def update_environment(txn: Txn, command: UpdateEnvironment) -> Done:
-    row = _existing(txn, command.id)
+    row = existing_environment(txn, command.id)
     if command.name is not None:
         _check_unique_name(txn, command.name, besides=row.id)
     if command.orchestration not in (None, row.orchestration):
@@ -175,7 +177,7 @@ def _check_empty(txn: Txn, row: Environment) -> None:
 @handles(RemoveEnvironment)
 def remove_environment(txn: Txn, command: RemoveEnvironment) -> Done:
     """Remove an environment with everything in it: it has no hosts, so nothing in it is running."""
-    row = _existing(txn, command.id)
+    row = existing_environment(txn, command.id)
     if row.id == DEFAULT_ENVIRONMENT_ID:
         raise RefusedError("Conflict", f"{row.name} is the default environment and stays; it can be renamed")
     hosts = {host.name for host in txn.table(Host).values() if host.environment_id == row.id and host.removed is None}

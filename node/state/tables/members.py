@@ -181,7 +181,7 @@ def remove_member_everywhere(txn: Txn, account_id: int) -> None:
 
 @handles(SetMembers)
 def set_members(txn: Txn, command: SetMembers) -> Done:
-    environment = _environment(txn, command.environment_id)
+    environment = existing_environment(txn, command.environment_id)
     check_members(txn, command.members, environment.id)
     put_members(txn, environment.id, command.members)
     return Done("environment", environment.id)
@@ -190,7 +190,7 @@ def set_members(txn: Txn, command: SetMembers) -> Done:
 @handles(ChangeMember)
 def change_member(txn: Txn, command: ChangeMember) -> Done:
     """Refuse to leave an environment that has members without an owner."""
-    environment = _environment(txn, command.environment_id)
+    environment = existing_environment(txn, command.environment_id)
     rows = _members_in(txn, environment.id)
     who = (command.external_id_type, command.external_id)
     others = [row for row in rows if (row.external_id_type, row.external_id) != who]
@@ -216,7 +216,8 @@ def change_member(txn: Txn, command: ChangeMember) -> Done:
     return Done("environment", environment.id)
 
 
-def _environment(txn: Txn, environment_id: int) -> Environment:
+def existing_environment(txn: Txn, environment_id: int) -> Environment:
+    """Return the environment that a command changes."""
     environment = txn.table(Environment).get(environment_id)
     if environment is None or environment.removed is not None:
         raise RefusedError("Not Found", f"there is no environment 1a{environment_id}: see `node env ls`")

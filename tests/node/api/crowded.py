@@ -33,7 +33,6 @@ _REFERENCES: Mapping[str, Table] = {
     "service_id": "services",
     "stack_id": "stacks",
 }
-_NAMES = ("node", "token_id", "public", "login", "external_id", "seal_key")
 _FEWER = ("environments", "accounts")
 """Tables whose rows have copies that nothing refers to: what is in an environment stays in it."""
 

@@ -19,10 +19,11 @@ from node.commands import (
 )
 from node.consensus.driver import Consensus
 from node.consensus.leader_loop import LeaderLoop
-from node.engine.memory import NAME_LABEL, UUID_LABEL, MemoryEngine
+from node.engine.memory import NAME_LABEL, MemoryEngine
 from node.host.agent import ENGINE_RETRY, STEPS_AT_ONCE, Agent
 from node.model import DEFAULT_ENVIRONMENT_ID, Container, LaunchConfig
 from node.plan.host.agent import MAX_UNDER_WAY
+from node.plan.host.spec import UUID_LABEL
 from node.ports import ContainerSpec, EngineContainer, EngineError, Login
 from tests.fakes.consensus import ME, leading_alone, now_ms
 from tests.fakes.states import launch

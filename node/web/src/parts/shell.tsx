@@ -13,7 +13,6 @@ const words = speak(
   {
     again: "New shell",
     broken: "The connection broke, and the shell has ended with it.",
-    connecting: "Connecting…",
     ended: (code: number) => `The shell has ended with exit code ${code}.`,
     link: (url: string) => `A program in the container wrote this link. Open it?\n\n${url}`,
     none: "There is no shell in this container: its image has no /bin/sh.",
@@ -22,7 +21,6 @@ const words = speak(
   {
     again: "新建命令行",
     broken: "连接已中断，命令行也随之结束。",
-    connecting: "连接中…",
     ended: (code: number) => `命令行已结束，退出代码 ${code}。`,
     link: (url: string) => `此链接由容器中的程序写出。要打开吗？\n\n${url}`,
     none: "该容器没有命令行：镜像中没有 /bin/sh。",

@@ -42,7 +42,6 @@ export const common = speak(
     stop: "Stop",
     example: (value: string) => `e.g. ${value}`,
     countContainers: (n: number) => count(n, "container"),
-    countHosts: (n: number) => count(n, "host"),
     countServices: (n: number) => count(n, "service"),
   },
   {
@@ -85,7 +84,6 @@ export const common = speak(
     stop: "停止",
     example: (value: string) => `例如 ${value}`,
     countContainers: (n: number) => `${n} 个容器`,
-    countHosts: (n: number) => `${n} 台主机`,
     countServices: (n: number) => `${n} 个服务`,
   },
 );

@@ -9,8 +9,6 @@ from node.api.definitions.common import common_values
 from node.api.derived.processes import PROCESSES, Process
 from node.state.service_states import STAGES
 
-DONE_ON_ITS_OWN = {"create", "error"}
-"""Not actions: they happen when a resource is created, or when something fails."""
 ROWS = [(name, process) for name, machine in PROCESSES.items() for process in machine]
 
 
