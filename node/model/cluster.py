@@ -25,7 +25,6 @@ class ClusterRecovery(
     """The index at which the group's log begins."""
     founder: NodeId
     """Its first voter."""
-    at: int
     given_up: dict[NodeId, str] = {}
     """The names of the nodes that this recovery and earlier ones have given up, oldest first."""
 

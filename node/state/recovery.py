@@ -71,7 +71,7 @@ def recovered_state(
     names = {host.node: host.name for host in hosts}
     known = (before.given_up if before else {}) | {node: names.get(node, node[:8]) for node in sorted(lost)}
     given_up = dict(list(known.items())[-MAX_GIVEN_UP:])
-    record = ClusterRecovery(generation=generation, founder=founder, at=at, given_up=given_up)
+    record = ClusterRecovery(generation=generation, founder=founder, given_up=given_up)
     txn.set_cluster(replace(txn.cluster, recovery=record))
     return replace(txn.finish(), last_at=at)
 
