@@ -7,6 +7,7 @@ so an entry must never end a daemon.
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from itertools import starmap
 from math import inf
 from typing import Generic, TypeVar, overload
 
@@ -14,12 +15,12 @@ import msgspec
 
 from node import commands as c
 from node.commands import AnyCommand, Batch, InitCluster, Proposal, SingleCommand
-from node.model import Change, Done, Refused, RefusedError, Result, State
+from node.model import Change, Container, Done, Refused, RefusedError, Result, State
 from node.state.clock import next_time
 from node.state.handlers import HANDLERS
 from node.state.history_events import note_history
-from node.state.indexes import Indexes
-from node.state.protection import newly_confined
+from node.state.indexes import Indexes, is_only_counted
+from node.state.protection import Protection, newly_confined
 from node.state.rules.bounds import BOUNDS_SINCE, check_bounds
 from node.state.tables import (  # Each registers its handlers.
     accounts as accounts,
@@ -61,7 +62,7 @@ from node.state.tables import (  # Each registers its handlers.
 )
 from node.state.traffic.selected_links import follow_selectors
 from node.state.traffic.vips import settle_vips
-from node.state.txn import MAX_WRITES, TOO_MUCH, Txn
+from node.state.txn import MAX_WRITES, TOO_MUCH, Mark, Txn
 
 TOO_OLD = Refused(code="TooOld", message="it was sent so long ago that its result is not known any more")
 """The result of a proposal whose earlier copy may have been applied and forgotten: it is not applied."""
@@ -162,17 +163,8 @@ def _apply_single(txn: Txn, command: SingleCommand) -> Result:
     try:
         protection = txn.influences.protection if command.is_restricted else None
         done = HANDLERS[type(command)](txn, command)
-        if txn.feature_level >= BOUNDS_SINCE:
-            check_bounds(command, txn.changed_since(before))
-            system_stacks.check_system_stack(txn, command, txn.changed_since(before))
-        follow_selectors(txn, txn.changed_since(before))
-        if protection is not None:
-            protection.check(txn.view(), txn.changed_since(before))
-            for row in newly_confined(txn.changed_since(before)):
-                txn.put(row)
-        if txn.feature_level >= domains.DOMAINS_SINCE:
-            domains.settle_domains(txn, command, txn.changed_since(before))
-        settle_vips(txn, txn.changed_since(before))
+        if protection is not None or command.BY == "people" or not all(starmap(_is_routine, txn.changed_since(before))):
+            _apply_rules(txn, command, before, protection)
         note_history(txn, command, before)
         return done
     except RefusedError as refusal:
@@ -185,6 +177,29 @@ def _apply_single(txn: Txn, command: SingleCommand) -> Result:
         txn.undo_to(before)
         txn.faults.append((command, error))
         return FAULTY
+
+
+def _is_routine(old: object, new: object) -> bool:
+    """Whether a write is to a container of a service, or only counts one: most by the leader and by hosts are such."""
+    return new.service_id is not None if isinstance(new, Container) else is_only_counted(old, new)
+
+
+def _apply_rules(txn: Txn, command: SingleCommand, before: Mark, protection: Protection | None) -> None:
+    """Apply the rules that hold whatever the command is; each sees what the earlier ones have written.
+
+    This is skipped if the leader or a host has made only routine writes: no rule here may be about those.
+    """
+    if txn.feature_level >= BOUNDS_SINCE:
+        check_bounds(command, txn.changed_since(before))
+        system_stacks.check_system_stack(txn, command, txn.changed_since(before))
+    follow_selectors(txn, txn.changed_since(before))
+    if protection is not None:
+        protection.check(txn.view(), txn.changed_since(before))
+        for row in newly_confined(txn.changed_since(before)):
+            txn.put(row)
+    if txn.feature_level >= domains.DOMAINS_SINCE:
+        domains.settle_domains(txn, command, txn.changed_since(before))
+    settle_vips(txn, txn.changed_since(before))
 
 
 def _summary(command: AnyCommand, results: list[Result]) -> Result:

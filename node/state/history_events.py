@@ -251,9 +251,10 @@ def _note_seen(notes: Notes, of: int, old: Container, new: Container) -> None:
         notes.add(of, "vanish", about=new, lasts=True)
     if before.paused != now.paused:
         notes.add(of, "pause", about=new, lasts=True) if now.paused else notes.end(of, "running", ("pause",), about=new)
-    if _health(old) != _health(new) == "unhealthy":
+    had, has = _health(old), _health(new)
+    if had != has == "unhealthy":
         notes.add(of, "unhealthy", about=new, why=complaint(new), lasts=True)
-    elif _health(old) != _health(new) == "healthy":
+    elif had != has == "healthy":
         notes.end(of, "healthy", ("unhealthy",), about=new)
 
 

@@ -7,6 +7,8 @@ answers, or replicas would diverge.  Pass it only with the state that it was las
 from collections.abc import Iterable, Sequence
 from typing import Any
 
+from msgspec.structs import replace
+
 from node.model import AnyRow, Container, History, Service, Stack, State
 from node.state.protection import Influences
 from node.state.recent import KnownResults
@@ -73,6 +75,13 @@ def _keys_of(row: Stack | Service) -> tuple[object, ...]:
 
 def _names_of_sidekicks(row: Stack | Service) -> list[tuple[int, str]]:
     return [(row.stack_id, each.name.lower()) for each in row.sidekicks] if isinstance(row, Service) else []
+
+
+def is_only_counted(old: object, new: object) -> bool:
+    """Whether a service was written only because one of its containers was made or has started."""
+    if not isinstance(old, Service) or not isinstance(new, Service):
+        return False
+    return replace(old, create_index=new.create_index, never_ran=new.never_ran) == new
 
 
 class Indexes:
@@ -154,7 +163,7 @@ class Indexes:
             if self._told is not None:
                 self._told += len(new.events if new else ()) - len(old.events if old else ())
             return
-        if kind is Service:
+        if kind is Service and not is_only_counted(old, new):
             self._note_service(old, new)
         elif kind is Stack and self._named is not None:
             self._named.replace(old, new)

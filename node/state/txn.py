@@ -4,6 +4,7 @@ Each write is recorded until the end, so that a command that is refused or fails
 """
 
 from collections.abc import Callable, Iterable, Mapping
+from functools import cache
 from math import inf
 from operator import attrgetter
 from typing import Any, TypeVar
@@ -252,7 +253,7 @@ class Txn:
 
     def new_row(self, kind: type[RowT], command: msgspec.Struct, **others: Any) -> RowT:
         """Return a new row with the command's fields of the same names; `others` override them."""
-        shared = {name: getattr(command, name) for name in command.__struct_fields__ if name in kind.__struct_fields__}
+        shared = {name: getattr(command, name) for name in _shared_fields(type(command), kind)}
         return kind(**{"id": self.next_id(kind), "created": self.at, **shared, **others})
 
     def put(self, row: AnyRow) -> None:
@@ -356,6 +357,11 @@ class Txn:
         if rows is None:
             rows = self._tables[table] = self._indexes.copy_table(table, getattr(self._base, table))
         return rows
+
+
+@cache
+def _shared_fields(command: type[msgspec.Struct], row: type[Row]) -> tuple[str, ...]:
+    return tuple(name for name in command.__struct_fields__ if name in row.__struct_fields__)
 
 
 def _too_much() -> RefusedError:

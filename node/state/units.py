@@ -78,7 +78,8 @@ def check_unit(service: str, launch: LaunchConfig, sidekicks: Sequence[Sidekick]
         names[each.name.lower()] = each.launch
     uses = {name: _needs(wanted, service, names) for name, wanted in names.items()}
     try:
-        TopologicalSorter(uses).prepare()
+        if any(uses.values()):
+            TopologicalSorter(uses).prepare()
     except CycleError as error:
         around = " → ".join(reversed(error.args[1]))
         message = f"each waits for the other to start: {around}"

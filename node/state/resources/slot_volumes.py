@@ -20,6 +20,8 @@ MAX_PATH = 1024
 
 def bounded(volumes: dict[str, str]) -> dict[str, str]:
     """Return as many of a container's anonymous volumes as the state takes."""
+    if not volumes:
+        return {}
     fitting = (each for each in sorted(volumes.items()) if len(each[0]) <= MAX_PATH and len(each[1]) <= MAX_NAME)
     return dict(islice(fitting, MAX_ANONYMOUS))
 

@@ -85,7 +85,7 @@ def size_of(row: msgspec.Struct) -> RowSize:
             labels += len(own)
             rules += sum(len(name) + len(value) for name, value in own.items() if name.startswith(RULE_PREFIX))
             volumes += len(getattr(each, "data_volumes", ()))
-            waiting += [value for _, value in _counted(each) if value]
+            waiting += [value for _, value in _counted(each)]
         else:
             values += len(each)
             if isinstance(each, tuple) and each and isinstance(each[0], ServiceLink):
@@ -95,7 +95,7 @@ def size_of(row: msgspec.Struct) -> RowSize:
 
 
 def _counted(record: msgspec.Struct) -> list[tuple[str, Any]]:
-    """Return the fields that count and may hold values, by name."""
+    """Return the fields that count and are not empty, by name."""
     skipped = WRITTEN_BY_CLUSTER.get(type(record), ())
     fields = zip(record.__struct_fields__, msgspec.structs.astuple(record), strict=True)
-    return [(name, value) for name, value in fields if isinstance(value, _NESTED) and name not in skipped]
+    return [(name, value) for name, value in fields if value and isinstance(value, _NESTED) and name not in skipped]

@@ -38,7 +38,7 @@ from node.state.handlers import handles
 from node.state.jobs import is_used_up, kind_of_stop
 from node.state.resources.addresses import container_subnet, next_address
 from node.state.resources.ports import LAST_PORT
-from node.state.resources.reservations import NOTHING, amounts_of, reserved_by, reserved_on
+from node.state.resources.reservations import amounts_of, reserved_by, reserved_on
 from node.state.resources.slot_volumes import bounded, handed_on, left_by, slot_number
 from node.state.resources.volumes import (
     local_data,
@@ -123,9 +123,12 @@ def add_container(txn: Txn, command: AddContainer) -> Done:
     stack = txn.table(Stack)[service.stack_id]
     name = service_container_name(stack, service, command.number)
     _check_unused(txn, command.uuid)
-    givers = address_givers(service, predecessors) if command.replaces is None else ()
-    with txn.allocations.lending_ports(predecessors), txn.allocations.lending_addresses(givers):
-        _check_placement(txn, command.placement, service.launch, service.environment_id, predecessors)
+    if predecessors:
+        givers = address_givers(service, predecessors) if command.replaces is None else ()
+        with txn.allocations.lending_ports(predecessors), txn.allocations.lending_addresses(givers):
+            _check_placement(txn, command.placement, service.launch, service.environment_id, predecessors)
+    else:
+        _check_placement(txn, command.placement, service.launch, service.environment_id)
     row = txn.new_row(
         Container,
         command,
@@ -147,8 +150,9 @@ def add_container(txn: Txn, command: AddContainer) -> Done:
     txn.put(row)
     txn.put(msgspec.structs.replace(service, create_index=row.create_index))
     _add_sidekicks(txn, command, row, predecessors)
-    for part in sorted(txn.allocations.unit_of(txn.table(Container)[row.id]), key=lambda each: each.id):
-        _hand_volumes_on(txn, part, slot_number(service.launch, part.number), predecessors)
+    if predecessors or txn.table(Host)[command.placement.host_id].anonymous_volumes:
+        for part in sorted(txn.allocations.unit_of(txn.table(Container)[row.id]), key=lambda each: each.id):
+            _hand_volumes_on(txn, part, slot_number(service.launch, part.number), predecessors)
     return Done("container", row.id)
 
 
@@ -273,9 +277,9 @@ def _check_placement(
 
 def _check_reservation(txn: Txn, host: Host, launch: LaunchConfig, predecessors: Collection[Container]) -> None:
     """Refuse more than the host has left; the new container shares with those that it replaces in its slot."""
-    wanted = reserved_by((launch,))
-    if wanted == NOTHING:
+    if not launch.memory_reservation and not launch.milli_cpu_reservation:
         return
+    wanted = reserved_by((launch,))
     replaced = {row.id for row in predecessors}
     held = reserved_on(row for row in txn.allocations.rows_on_host.get(host.id, {}).values() if row.id not in replaced)
     if any(has < used + more for has, used, more in zip(amounts_of(host), held, wanted, strict=True) if more):
@@ -304,6 +308,8 @@ def _check_address(txn: Txn, host: Host, address: str | None, *, managed: bool) 
 
 
 def _check_ports(txn: Txn, host: Host, ports: tuple[PortBinding, ...], launch: LaunchConfig) -> None:
+    if not ports and not launch.ports:
+        return
     specs = wanted_ports(launch)
     if len(specs) != len(ports) or not all(fits(port, spec) for port, spec in zip(ports, specs, strict=True)):
         raise RefusedError("InvalidOption", "the placement publishes other ports than were asked for", "ports")
