@@ -11,9 +11,8 @@ class NoHistoryError(Exception):
     """The history of this checkout does not hold the release."""
 
 
-def install_release(commit: str, folder: Path) -> Path:
-    """Build the wheel of a commit and install it; return the folder to start nodes in.  Works offline."""
-    source, installed = folder / "source", folder / "installed"
+def unpack_commit(commit: str, source: Path) -> None:
+    """Write the files of a commit into a new folder."""
     source.mkdir(parents=True)
     try:
         archive = subprocess.run(["git", "archive", commit], cwd=ROOT, capture_output=True, check=False)
@@ -22,6 +21,12 @@ def install_release(commit: str, folder: Path) -> Path:
     if archive.returncode != 0:
         raise NoHistoryError(f"no commit {commit} here, as in a shallow clone: {archive.stderr.decode().strip()}")
     subprocess.run(["tar", "-x", "-C", str(source)], input=archive.stdout, check=True)
+
+
+def install_release(commit: str, folder: Path) -> Path:
+    """Build the wheel of a commit and install it; return the folder to start nodes in.  Works offline."""
+    source, installed = folder / "source", folder / "installed"
+    unpack_commit(commit, source)
     pip = [sys.executable, "-m", "pip", "--quiet", "--disable-pip-version-check"]
     offline = ["--no-deps", "--no-build-isolation", "--no-index"]
     subprocess.run([*pip, "wheel", *offline, "--wheel-dir", str(folder), str(source)], check=True)
