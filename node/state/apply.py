@@ -78,8 +78,8 @@ BOUNDED_BY_PLANNERS = frozenset({c.PurgeRows, c.RemoveHost})
 """Commands without a limit on the rows they write: planners keep theirs small, and a lost host must be removable."""
 
 _SWEEPING = (
-    c.ChangeStackUpgrade, c.RemoveEnvironment, c.RemoveSecret, c.RemoveStack, c.UpdateSecret, c.UpdateStack,
-    c.UpgradeStack, c.UpgradeToService,
+    c.ChangeStackUpgrade, c.RemoveEnvironment, c.RemoveSecret, c.RemoveStack, c.UpdateSecret, c.UpgradeStack,
+    c.UpgradeToService,
 )  # fmt: skip
 
 S = TypeVar("S", bound=State | None, covariant=True)
@@ -112,6 +112,8 @@ class Applied(Generic[S]):
 
 def is_sweeping(command: AnyCommand) -> bool:
     """Whether a user's command of a few bytes may work on all services: it is the last one of its step."""
+    if isinstance(command, c.UpdateStack):
+        return command.name is not None
     return isinstance(command, _SWEEPING) or (isinstance(command, c.CreateStack) and bool(command.services))
 
 
