@@ -37,11 +37,9 @@ def plan_members(
         if has_quorum(left, set(left.voters) - set(dead)):
             return make_config(left.voters, (*left.learners, voter)) if voter in lately_removed else left
     missing = sorted(set(hosts) - set(config.members))
-    if missing:
-        return make_config(config.voters, (*config.learners, *missing))
     learners = [node for node in config.learners if node not in gone or node in lately_removed]
-    if len(learners) < len(config.learners):
-        return make_config(config.voters, learners)
+    if missing or len(learners) < len(config.learners):
+        return make_config(config.voters, (*learners, *missing))
     if voters_gone or me in hosts:
         return None
     if len(config.voters) > 1:

@@ -40,6 +40,8 @@ from protocol.ids import NodeId
 
 REMEMBER_REMOVED_MS = 92 * 24 * 3600 * 1000
 """Longer than a node's certificate is valid."""
+MOST_HOSTS = 1024
+"""With more, not all would fit into the Raft group as learners."""
 KEY_BYTES = 32
 MAX_START = 64
 MAX_FACTS_BYTES = 16 * 1024
@@ -158,6 +160,8 @@ def _return_use(txn: Txn, host: Host) -> None:
 def _free_subnet(txn: Txn) -> str:
     network, bits = txn.cluster.overlay_network, txn.cluster.overlay_subnet_bits
     used = {host.subnet for host in txn.table(Host).values() if host.removed is None}
+    if len(used) >= MOST_HOSTS and txn.feature_level >= 4:
+        raise RefusedError("MaxLimitExceeded", f"a cluster has at most {MOST_HOSTS} hosts: remove one that is gone")
     subnet = lowest_free_subnet(network, bits, used)
     if subnet is None:
         total = subnet_count(network, bits)

@@ -16,6 +16,7 @@ from node.commands import (
 )
 from node.model import HostFacts, Refused, State
 from node.state import apply
+from protocol.raft.messages import MAX_LEARNERS
 from tests.fakes.states import admit, carried_out, done, found, grown, node_id, only_host
 from tests.node.state.tables.test_containers import filled
 
@@ -38,6 +39,12 @@ def test_admission_is_refused_with_numbers_when_all_subnets_are_used() -> None:
     state = grown(4, network="10.42.0.0/24", bits=26)
     refused = refusal(state, admit(5))
     assert "4 of 4 host subnets used" in refused.message
+
+
+def test_no_more_hosts_are_admitted_than_fit_into_the_raft_group() -> None:
+    state = grown(1, bits=28)
+    rows = {n: msgspec.structs.replace(state.hosts[1], id=n, subnet=str(n)) for n in range(1, MAX_LEARNERS + 1)}
+    assert "at most 1024 hosts" in refusal(msgspec.structs.replace(state, hosts=rows), admit(2)).message
 
 
 def test_same_node_again_updates_its_row_and_keeps_its_subnet() -> None:
