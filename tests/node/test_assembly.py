@@ -10,7 +10,8 @@ import pytest
 import trio
 
 from node import assembly, daemon, operations
-from node.assembly import Node, removal_alarms
+from node.assembly import Node
+from node.assembly.base import removal_alarms
 from node.consensus.crash_loop import RECORD_BYTES
 from node.engine.memory import MemoryEngine
 from node.parts import Part, Parts
@@ -116,11 +117,14 @@ def test_list_with_a_mistake_is_refused(other: Part, why: str) -> None:
         Parts([Part("one", handlers={Kind.USAGE: answer}), other], Supervisor())
 
 
-@pytest.mark.parametrize("file", [assembly.__file__, daemon.__file__, operations.__file__], ids=lambda f: Path(f).name)
-def test_no_attribute_of_a_part_is_set_after_its_construction(file: str) -> None:
+BUILDERS = [*sorted(Path(assembly.__file__).parent.glob("*.py")), Path(daemon.__file__), Path(operations.__file__)]
+
+
+@pytest.mark.parametrize("file", BUILDERS, ids=lambda file: file.name)
+def test_no_attribute_of_a_part_is_set_after_its_construction(file: Path) -> None:
     stored = (
         ast.unparse(node)
-        for node in ast.walk(ast.parse(Path(file).read_text()))
+        for node in ast.walk(ast.parse(file.read_text()))
         if isinstance(node, ast.Attribute) and isinstance(node.ctx, ast.Store) and ast.unparse(node.value) != "self"
     )
     assert {*stored} <= {"outer.cancel_scope.deadline"}

@@ -44,7 +44,7 @@ def why_keys_differ(members: Sequence[SimHost], state: State) -> str | None:
     rotation = state.cluster.key_rotation or NO_ROTATION
     if rotation.due or rotation.step != "done":
         return f"rotation {rotation.number} of keys is at {rotation.step}, and due is {rotation.due!r}"
-    keys = [host.life.node._keys for host in members if host.life is not None]
+    keys = [host.life.node._base.keys for host in members if host.life is not None]
     if len({key for each in keys for key in each.gossip().keys}) > 1 or len({each.signing[0] for each in keys}) > 1:
         return "the hosts have different keys"
     return (

@@ -199,5 +199,5 @@ def make_node(folder: Path, seeds: Sequence[tuple[str, int]], zones: ZoneServer,
     identity = replace(saved, seeds=tuple(seeds))
     options = Options(Folders(folder, folder))
     node = Node(identity, DataFolder(folder), options, Adapters(**cast("Any", usual | adapters)))
-    node._leader_loop._errors = node._agent._errors = LoudErrors()
+    node._leader_loop._errors = node._host.agent._errors = LoudErrors()
     return node

@@ -1,0 +1,284 @@
+"""Builds a node on its adapters, and lists its parts in the order of their start.  Starts nothing; node.daemon does.
+
+The modules of this package each build one group of parts from the groups before it.  Parts know each other only through
+what their constructors get.  Where two need each other, the first gets a lambda, which is not called before the node
+runs.  See "How to add a part" in docs/architecture.md.
+"""
+
+from collections.abc import Sequence
+from functools import partial
+
+import trio
+
+from node.adapters import Adapters, Options
+from node.api.calls.access import Access
+from node.api.calls.call import NodeContext
+from node.api.metrics.answers import Metrics
+from node.api.serving import api_part, container_route
+from node.api.sockets.feed import Feed
+from node.api.sockets.merged_logs import MergedLogs
+from node.assembly.base import BaseParts, LaterParts
+from node.assembly.data import DataParts
+from node.assembly.host import HostParts
+from node.assembly.integrations import IntegrationParts
+from node.assembly.membership import MembershipParts
+from node.assembly.monitoring import MonitoringParts
+from node.consensus.leader_loop import LeaderLoop
+from node.host.address_tracker import AddressTracker
+from node.host.api_certificate import OwnFiles
+from node.host.audit_writer import AuditWriter
+from node.host.authority import CaRotator
+from node.host.claims import Claims
+from node.host.confirmations import Confirmations
+from node.host.disk_watch import DiskWatch
+from node.host.domain_certificates import DomainCertifier
+from node.host.engine_health import EngineHealth
+from node.host.health_checks import HealthChecks
+from node.host.image_puller import ImagePuller
+from node.host.key_rotator import KeyRotator
+from node.host.metadata import MetadataServer
+from node.host.readmission import Readmission
+from node.host.redeployer import Redeployer
+from node.host.secret_comparer import SecretComparer
+from node.host.secret_keys import KeyDistributor
+from node.host.tunnel_health import TunnelHealth
+from node.host.upgrader import Upgrader
+from node.host.wheel_store import WheelStore
+from node.model import Change, State
+from node.operations import NodeOperations
+from node.parts import Part, Parts
+from node.plan.host.waking import changed_topics
+from node.store.identity import DataFolder, Identity
+from protocol.swim.events import Event
+
+
+class Node:
+    """One run of a host's daemon; `parts` is its list, and the other attributes are what node.daemon needs."""
+
+    def __init__(self, identity: Identity, folder: DataFolder, options: Options, adapters: Adapters) -> None:
+        self.stop = trio.Event()
+        """Set when the daemon has to end."""
+        self.api_stop = trio.Event()
+        """Set when the API has to finish its requests and take no more."""
+        self._woken_for: State | None = None
+        base = self._base = BaseParts(identity, folder, adapters, self._later_parts())
+        self.identity, self.consensus, self.gossip, self.link = base.identity, base.consensus, base.gossip, base.link
+        self.audit_writer = AuditWriter(base.me, base.consensus)
+        self._feed = Feed(adapters.now_ms, lambda: base.consensus.applied_index)
+        self._host: HostParts = HostParts(base, options, self._feed)
+        self._membership = MembershipParts(base, self._host, self.audit_writer)
+        self._data: DataParts = DataParts(base, self._host)
+        self._integrations = IntegrationParts(base)
+        self._monitoring = self._make_monitoring(options)
+        self.host_reporter = self._host.reporter
+        self.claims: Claims = self._membership.claims
+        self._leader_loop = self._make_leader_loop(options)
+        self._comparer = SecretComparer(base.me, base.seal_private, lambda: base.consensus.state, base.link)
+        self._wheels = WheelStore(folder.path / "upgrade", base.link, adapters.offload)
+        trial = (self._is_healthy, self.stop, adapters.rng, options.is_trial)
+        self.upgrader = Upgrader(base.me, base.consensus, self._wheels, adapters.release, *trial)
+        self.operations: NodeOperations = self._make_operations()
+        self._context: NodeContext = self._make_context()
+        self.parts: Parts = Parts(self._list_parts(), adapters.supervisor)
+        self.consensus.listen(self._on_state)
+        self.consensus.listen(self._feed.note)
+        self.consensus.listen_group(partial(self.parts.wake, "group"))
+        self.gossip.listen(self._on_member)
+
+    def _list_parts(self) -> list[Part]:
+        base, adapters = self._base, self._base.adapters
+        addresses = AddressTracker(
+            base.identity, base.consensus, adapters.find_address, base.waker("own address"), base.join_gossip
+        )
+        return [
+            Part("probes", base.probes.run, is_base=True),
+            base.gossip_part,
+            base.link_part,
+            base.consensus.part,
+            Part("voter connections", wakes_on=("group",), wake=base.connect_to_voters),
+            Part("host address", addresses.track_own),
+            KeyRotator(base.identity, base.keys, base.consensus, base.link, adapters.rng).part,
+            Part("first state", base.join_cluster),  # All parts below start with a state.
+            self._membership.admission.part,
+            self._leader_loop.part,
+            *self._list_container_parts(),
+            *self._list_cluster_parts(addresses),
+            *self._list_api_parts(),
+        ]
+
+    def _list_container_parts(self) -> list[Part]:
+        base, host, adapters = self._base, self._host, self._base.adapters
+        me, consensus, engine, rng = base.me, base.consensus, adapters.engine, adapters.rng
+        return [
+            *([host.overlay.part] if host.overlay else []),
+            *([TunnelHealth(me, consensus, adapters.tunnel_answers, rng).part] if adapters.overlay else []),
+            *([Part("stand-in", adapters.stand_in.run)] if adapters.stand_in else []),
+            host.agent.part,
+            EngineHealth(me, consensus, engine, host.agent, host.has_lost_rules).part,
+            DiskWatch(me, consensus, engine).part,
+            HealthChecks(me, consensus, rng.random, adapters.check_health).part,
+            Redeployer(consensus, lambda: consensus.leads_currently, adapters.now_ms, rng).part,
+            ImagePuller(me, consensus, engine, seal_private=base.seal_private, fetch=host.images.fetch).part,
+            *(each.part for each in (host.images, host.names, host.balancers, host.reporter, host.orchestrator)),
+        ]
+
+    def _list_cluster_parts(self, addresses: AddressTracker) -> list[Part]:
+        base, membership, monitoring, data = self._base, self._membership, self._monitoring, self._data
+        me, consensus, link, adapters, rng = base.me, base.consensus, base.link, base.adapters, base.adapters.rng
+        return [
+            Part("host certificate", membership.renewal.run),
+            CaRotator(consensus, link, membership.admission, membership.renewal, membership.is_api_renewed).part,
+            Readmission(consensus, link, membership.admission).part,
+            *([membership.rejoiner.part] if membership.rejoiner else []),
+            Part("known hosts", addresses.track_others),
+            Part("audit writer", self.audit_writer.run),
+            KeyDistributor(me, base.seal_private, consensus, rng).part,
+            DomainCertifier(me, base.seal_private, consensus, adapters.internet, adapters.now_ms, rng).part,
+            membership.claims.part,
+            membership.recoverer.part,
+            *(each.part for each in (monitoring.doctor, monitoring.cluster_doctor, monitoring.bundles)),
+            *(each.part for each in (monitoring.usages, monitoring.history, monitoring.counters, monitoring.reporter)),
+            *(each.part for each in (data.volumes, data.repositories, data.volume_backups, self._host.mover)),
+            *(each.part for each in (data.backups, data.restored)),
+            *(each.part for each in (monitoring.lookups, membership.join_secrets, self._comparer)),
+            self._integrations.catalogs.part,
+            Confirmations(me, consensus, self._integrations.providers, adapters.now_ms).part,
+            self._integrations.machines.part,
+            monitoring.alerts.part,
+        ]
+
+    def _list_api_parts(self) -> list[Part]:
+        """The API is last, so that a node whose API answers is usable."""
+        base, guard, certificate = self._base, self._host.guard, self._membership.api_certificate
+        served = (self._context, self._feed, self._host.streams)
+        parts = [certificate.part, self._feed.part, self.upgrader.part]
+        if guard is not None:
+            route = partial(container_route, *served)
+            metadata = MetadataServer(base.me, base.consensus, guard, base.keys.lasting, route, base.seal_private)
+            parts += [guard.part, metadata.part]
+        listen = base.adapters.open_api_listeners
+        return [*parts, api_part(*served, listen=listen, contexts=certificate.shown.current, stop=self.api_stop)]
+
+    def _later_parts(self) -> LaterParts:
+        return LaterParts(
+            parts=lambda: self.parts,
+            claim=lambda: self.claims.before_part(),
+            serve_stream=lambda caller, payload, channel: self._host.streams.serve(caller, payload, channel),
+            is_leaving=lambda: self.operations.wants_to_leave,
+            introduced=lambda: self._data.restored.introduced,
+        )
+
+    def _make_monitoring(self, options: Options) -> MonitoringParts:
+        return MonitoringParts(
+            self._base,
+            self._host,
+            self._membership,
+            options,
+            self._integrations.post,
+            own_findings=lambda: self.operations.own_findings(),
+            scrape=lambda: Metrics(self._context).text(),
+        )
+
+    def _make_leader_loop(self, options: Options) -> LeaderLoop:
+        return LeaderLoop(
+            self._base.me,
+            self.consensus,
+            dead_since=self.gossip.dead_since,
+            lost=lambda: self._host.names.lost,
+            plan_seals=self._membership.admission.plan_seals,
+            now_ms=self.consensus.time_ms,
+            rng=self._base.adapters.rng,
+            wanted_voters=options.voters,
+        )
+
+    def _make_operations(self) -> NodeOperations:
+        host = self._host
+        removals = [each.remove_all for each in (host.orchestrator, host.agent, host.balancers)]
+        return NodeOperations(
+            self.identity,
+            self.consensus,
+            self.audit_writer,
+            examine=self._monitoring.cluster_doctor.examine,
+            api_certificate=self._membership.api_certificate.shown,
+            copies=lambda: self.claims.findings,
+            recoverer=self._membership.recoverer,
+            cleanups=(*removals, *([host.overlay.remove] if host.overlay else []), host.names.stop_server),
+            join_gossip=self._base.join_gossip,
+            wake_leader=self._leader_loop.wakeup.set,
+            now_ms=self._base.adapters.now_ms,
+            stop=self.stop,
+        )
+
+    def _make_context(self) -> NodeContext:
+        base, host, membership, data = self._base, self._host, self._membership, self._data
+        adapters, integrations, monitoring = base.adapters, self._integrations, self._monitoring
+        return NodeContext(
+            replica=base.consensus,
+            now_ms=adapters.now_ms,
+            rng=adapters.rng,
+            access=self._make_access(),
+            keys=base.keys,
+            join_info=membership.admission.join_info,
+            operations=self.operations,
+            bundle=monitoring.bundles.make,
+            linearizable_read=base.consensus.linearizable_read,
+            audit=self.audit_writer.note,
+            offload=adapters.offload,
+            plain_http=base.identity.current.api_tls.plain_http,
+            problems=monitoring.problems,
+            refusals=base.invalid_inputs.counts,
+            lost=lambda: host.names.lost,
+            slow_steps=adapters.slow_steps,
+            dns_counts=lambda: host.names.counts,
+            usages=monitoring.usages,
+            usage_history=monitoring.history,
+            volumes=data.volumes,
+            images=host.images,
+            repositories=data.repositories,
+            catalogs=integrations.catalogs,
+            cluster_secrets=integrations.secrets,
+            alerts=integrations.post,
+            clouds=integrations.machines,
+            orchestrator=host.orchestrator,
+            has_own_certificate=isinstance(membership.api_certificate, OwnFiles),
+            balancers=monitoring.counters,
+            wheels=self._wheels,
+            rejoin=membership.rejoiner.rejoin if membership.rejoiner else None,
+            lookups=monitoring.lookups,
+            join_secrets=membership.join_secrets,
+            comparer=self._comparer,
+            backups=data.backups,
+            restored=data.restored,
+            logs=MergedLogs(host.streams, base.consensus),
+        )
+
+    def _make_access(self) -> Access:
+        keys, adapters = self._base.keys, self._base.adapters
+        return Access(
+            self.consensus,
+            lambda: keys.signing,
+            lasting=keys.lasting,
+            now_ms=adapters.now_ms,
+            clock=trio.current_time,
+            rng=adapters.rng,
+            open_secret=self._integrations.secrets.open,
+            providers=self._integrations.providers,
+        )
+
+    def _is_healthy(self) -> bool:
+        """Whether this host is active, has a leader, serves names and the overlay, and has no part that fails."""
+        host = self._host
+        is_active = host.reporter.is_reported.is_set() and self.consensus.stale_since is None
+        has_overlay = host.overlay is None or host.overlay.ready.is_set()
+        has_fault = self.consensus.problem is not None or bool(self._base.adapters.supervisor.alarms)
+        return is_active and has_overlay and host.names.is_served and not has_fault
+
+    def _on_state(self, state: State, changes: Sequence[Change]) -> None:
+        before, self._woken_for = self._woken_for, state
+        if before is not None and before.feature_level != state.feature_level:
+            self._host.agent.report_again()
+        self.parts.wake(*changed_topics(self._base.me, before, state, changes))
+
+    def _on_member(self, event: Event) -> None:
+        self.link.hint_changed(event.member.node)
+        self.parts.wake("gossip")

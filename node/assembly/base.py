@@ -1,0 +1,202 @@
+"""Builds what talks to other nodes: gossip, the link and consensus.  All other groups of parts get this one."""
+
+from collections.abc import Awaitable, Callable, Collection, Mapping
+from dataclasses import dataclass
+from functools import partial
+
+import trio
+
+from node.adapters import Adapters
+from node.config import FEATURE_LEVEL, VERSION
+from node.consensus.crash_loop import CrashLoopGuard
+from node.consensus.driver import Consensus
+from node.host.local_identity import LocalIdentity
+from node.host.shared_keys import SharedKeys
+from node.joining.probes import ProbeService
+from node.model import Host, host_of_node
+from node.parts import Part, Parts
+from node.peers.credentials import TlsContexts
+from node.peers.gossip import Gossip
+from node.peers.invalid_input import InvalidInputLog
+from node.peers.link import LinkHooks, Streamer
+from node.plan.host.problems import ProblemNotice
+from node.plan.host.recovery import explain_given_up, given_up_alarms
+from node.plan.host.waking import Topic
+from node.ports import ConsensusView
+from node.store.identity import DataFolder, Identity
+from node.store.old_data import keep_old_data
+from protocol.ids import Incarnation, NodeId
+from protocol.swim.messages import Meta
+
+MAX_SEEDS = 64
+
+
+@dataclass(frozen=True, slots=True)
+class LaterParts:
+    """What the base asks of parts that are built after it; none is called before the node runs."""
+
+    parts: Callable[[], Parts]
+    claim: Callable[[], Awaitable[None]]
+    serve_stream: Streamer
+    is_leaving: Callable[[], bool]
+    introduced: Callable[[], Mapping[NodeId, tuple[str, int]]]
+    """The addresses that hosts have told this one after a restore."""
+
+
+class BaseParts:
+    """Who this node is, its adapters, and its connections."""
+
+    def __init__(self, identity: Identity, folder: DataFolder, adapters: Adapters, later: LaterParts) -> None:
+        self.me, self.seal_private = identity.node, identity.seal_private
+        self.folder, self.adapters, self.later = folder, adapters, later
+        self.identity = LocalIdentity(folder, identity, adapters.offload)
+        self.keys = SharedKeys(identity, folder.rotation_file, lambda: self.consensus, adapters.now_ms)
+        self.invalid_inputs = InvalidInputLog()
+        self.credentials = TlsContexts(key_and_certificate=folder.tls_file, ca_pem=identity.ca_pem)
+        self.overlay_port = identity.overlay_port if adapters.overlay else None
+        self.probes = ProbeService(overlay_port=self.overlay_port)
+        self.gossip = self._make_gossip(identity)
+        self.link = adapters.make_link(self.credentials, self._link_hooks(), self.invalid_inputs)
+        self.consensus: Consensus = self._make_consensus(identity)
+
+    def _make_gossip(self, identity: Identity) -> Gossip:
+        adapters, notice = self.adapters, ProblemNotice()
+        return Gossip(
+            self.me,
+            meta_of(identity),
+            self.keys.gossip,
+            probe_keys=self.probes.keys,
+            # Must grow over restarts: other nodes ignore older incarnations than they know.
+            incarnation=Incarnation(adapters.now_ms() // 1000),
+            rng=adapters.rng,
+            timing=adapters.gossip_timing,
+            invalid_inputs=self.invalid_inputs,
+            is_host=lambda node: not self.consensus.has_state or self.consensus.is_host(node),
+            is_refused=lambda node: self._why_given_up(node) is not None,
+            watched=lambda: self.consensus.last_heard(),
+            labels=lambda now: notice.labels(self.later.parts().problem(), now),
+        )
+
+    def _link_hooks(self) -> LinkHooks:
+        return LinkHooks(
+            resolve=self.address_of,
+            may_speak=lambda node: self.consensus.may_speak(node),
+            is_host=lambda node: self.consensus.is_host(node),
+            on_message=lambda node, payload: self.consensus.deliver(node, payload),
+            on_lost=lambda node: self.consensus.peer_lost(node),
+            handler_of=lambda kind: self.later.parts().handlers.get(kind),
+            taker_of=lambda kind: self.consensus.takers.get(kind),
+            streamer=self.later.serve_stream,
+            environment_of=lambda node: f"1a{host.environment_id}" if (host := self.host_of(node)) else None,
+            feature_level=lambda: self.consensus.state.feature_level if self.consensus.has_state else 1,
+            is_leaving=self.later.is_leaving,
+            why_given_up=self._why_given_up,
+            is_large=lambda: self.consensus.is_large,
+        )
+
+    def _make_consensus(self, identity: Identity) -> Consensus:
+        adapters, folder = self.adapters, self.folder
+        # Indexes in another cluster, whose data folder this may have been, mean other entries.
+        release = f"{VERSION} in {identity.cluster_id}"
+        return adapters.make_consensus(
+            self.me,
+            adapters.storage,
+            self.link,
+            members=lambda: self.gossip.members,
+            now_ms=adapters.now_ms,
+            rng=adapters.rng,
+            timing=adapters.timing,
+            limits=adapters.limits,
+            snapshot_every=adapters.snapshot_every,
+            offload=adapters.offload,
+            crash_loop=CrashLoopGuard(adapters.applying, release=release, where=str(folder.applying_file)),
+            supervisor=adapters.supervisor,
+            on_unreadable=self.link.drop,
+            before_part=self.later.claim,
+            keep_old=partial(keep_old_data, folder.log_file),
+        )
+
+    @property
+    def gossip_part(self) -> Part:
+        return Part(
+            "gossip",
+            partial(self.gossip.run, self.adapters.datagrams),
+            wakes_on=("own address",),
+            wake=lambda: self.gossip.update_meta(meta_of(self.identity.current)),
+            is_base=True,
+        )
+
+    @property
+    def link_part(self) -> Part:
+        return Part(
+            "link",
+            partial(self.link.run, self.adapters.peer_listeners),
+            wakes_on=("hosts", "group"),
+            wake=self.link.drop_removed,
+            alarms=self.removal_alarms,
+            is_base=True,
+            is_supervised=False,
+        )
+
+    def waker(self, topic: Topic) -> Callable[[], None]:
+        """Return a function that wakes the parts that wait for a topic."""
+        return lambda: self.later.parts().wake(topic)
+
+    def removal_alarms(self) -> tuple[str, ...]:
+        return given_up_alarms(self.link.refusals) or removal_alarms(self.link.refused_by, self.consensus.consensus)
+
+    def connect_to_voters(self) -> None:
+        voters = set(self.consensus.raft.config.voters)
+        self.link.keep_warm(voters - {self.me} if self.me in voters else ())
+
+    async def join_cluster(self, *, task_status: trio.TaskStatus[None]) -> None:
+        self.join_gossip()
+        await self.consensus.wait_state()
+        task_status.started()
+
+    def join_gossip(self) -> None:
+        """Contact the addresses that are saved in the identity, and those in the state."""
+        hosts = self.consensus.state.hosts.values() if self.consensus.has_state else ()
+        known = [(host.address, host.peer_port) for host in hosts if host.state != "removed" and host.node != self.me]
+        self.gossip.join(tuple(dict.fromkeys((*self.identity.current.seeds, *known)))[:MAX_SEEDS])
+
+    def host_of(self, node: NodeId) -> Host | None:
+        return host_of_node(self.consensus.state, node) if self.consensus.has_state else None
+
+    def address_of(self, node: NodeId) -> tuple[str, int] | None:
+        """Return the address that a node gossips, or has told this one, or else the one in the state."""
+        if (address := self.gossip.address_of(node) or self.later.introduced().get(node)) is not None:
+            return address
+        return (host.address, host.peer_port) if (host := self.host_of(node)) and host.address else None
+
+    def now(self) -> float:
+        """Return the time of day in seconds."""
+        return self.adapters.now_ms() / 1000
+
+    def _why_given_up(self, node: NodeId) -> str | None:
+        return explain_given_up(self.consensus.state, node) if self.consensus.has_state else None
+
+
+def meta_of(identity: Identity) -> Meta:
+    """Return what gossip says about this node."""
+    return Meta(
+        name=identity.name,
+        address=identity.address,
+        port=identity.peer_port,
+        api_port=identity.api_port,
+        feature_level=FEATURE_LEVEL,
+        environment=identity.environment_id,
+        version=VERSION,
+    )
+
+
+def removal_alarms(refused_by: Collection[NodeId], view: ConsensusView) -> tuple[str, ...]:
+    """Tell a host that was removed while it was down: there is no leader for it, and most other voters refuse it.
+
+    Not all: those that it remembers may have been removed too.
+    """
+    others = {*view.voters} - {view.node}
+    if view.stale_since is None or 2 * len(others & {*refused_by}) <= len(others):
+        return ()
+    advice = "`node leave --force` removes what is left of it here; then join again"
+    return (f"THE OTHER HOSTS REFUSE THIS ONE: it was removed from the cluster; {advice}",)

@@ -1,0 +1,35 @@
+"""Builds the parts that look after data: volumes, their backups, and backups of the state."""
+
+from node.assembly.base import BaseParts
+from node.assembly.host import HostParts
+from node.host.backups import StateBackups
+from node.host.repositories import Repositories
+from node.host.restored import RestoredHosts
+from node.host.volume_backups.part import VolumeBackups
+from node.host.volumes import Volumes
+
+
+class DataParts:
+    """What lists, backs up and restores data."""
+
+    def __init__(self, base: BaseParts, host: HostParts) -> None:
+        me, consensus, link, adapters = base.me, base.consensus, base.link, base.adapters
+        self.volumes = Volumes(me, consensus, adapters.engine, link)
+        self.repositories = Repositories(
+            me, base.seal_private, lambda: consensus.state, link, base.folder.path / "restic", adapters.offload
+        )
+        self.volume_backups = VolumeBackups(
+            me,
+            consensus,
+            adapters.engine,
+            host.quiescer,
+            base.seal_private,
+            self.repositories.cache,
+            is_current=lambda: consensus.is_current,
+            now_ms=consensus.time_ms,
+            rng=adapters.rng,
+            offload=adapters.offload,
+        )
+        outside = (adapters.now_ms, adapters.rng, adapters.offload, host.orchestrator.ask)
+        self.backups = StateBackups(base.identity, consensus, link, *outside)
+        self.restored = RestoredHosts(me, consensus, adapters.engine, link, adapters.offload, base.gossip.join)

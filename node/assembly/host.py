@@ -1,0 +1,152 @@
+"""Builds the parts that run containers on this host, with their network, names, images and streams."""
+
+from dns.control import ServerOptions
+from dns.messages import VERSION as DNS_PROTOCOL
+from node.adapters import Options
+from node.api.sockets.feed import Feed
+from node.assembly.base import BaseParts
+from node.config import VERSION
+from node.host.address_guard import AddressGuard
+from node.host.agent import Agent
+from node.host.balancers.part import Balancers
+from node.host.host_reporter import HostReporter
+from node.host.local_images import LocalImages
+from node.host.names import Names
+from node.host.orchestrator import FOLDER, Orchestrator
+from node.host.overlay_loop import OverlayLoop
+from node.host.volume_backups.quiescing import Quiescer
+from node.host.volume_mover import VolumeMover
+from node.installation.container import launcher
+from node.peers.reachability import HostReachability
+from node.peers.streams import Streams
+
+
+class HostParts:
+    """The agent, and the parts that it needs or that need it."""
+
+    def __init__(self, base: BaseParts, options: Options, feed: Feed) -> None:
+        self._base = base
+        me, consensus, link, adapters = base.me, base.consensus, base.link, base.adapters
+        self.overlay = self._make_overlay_loop()
+        self.balancers = self._make_balancers()
+        network = adapters.metadata_network
+        self.guard = None if network is None else AddressGuard(me, consensus, adapters.engine, network)
+        self.quiescer = self._make_quiescer()
+        self.agent: Agent = self._make_agent()
+        self.names: Names = self._make_names(options, feed)
+        self.reporter = HostReporter(
+            base.identity,
+            consensus,
+            adapters.engine,
+            overlay_facts=self.overlay.facts if self.overlay else lambda: ("", 0),
+            machine=adapters.machine,
+            is_leaving=base.later.is_leaving,
+        )
+        outside = (base.folder.path / FOLDER, base.seal_private, adapters.now_ms, adapters.rng, adapters.offload)
+        self.orchestrator = Orchestrator(me, consensus, adapters.engine, link, *outside)
+        self._make_streams()
+
+    def _make_overlay_loop(self) -> OverlayLoop | None:
+        base, identity = self._base, self._base.identity.current
+        if base.adapters.overlay is None:
+            return None
+        return OverlayLoop(
+            base.me,
+            lambda: base.identity.current.address,
+            identity.overlay_private,
+            base.consensus,
+            base.adapters.engine,
+            base.adapters.overlay,
+            on_news=base.waker("overlay"),
+            address_is_own=identity.address_is_own,
+        )
+
+    def _make_balancers(self) -> Balancers:
+        base = self._base
+        return Balancers(
+            base.me,
+            base.consensus,
+            base.adapters.engine,
+            base.adapters.balancers,
+            is_current=lambda: base.consensus.is_current,
+            lost=lambda: self.names.lost,
+            on_problem=base.waker("own containers"),
+            seal_private=base.seal_private,
+            offload=base.adapters.offload,
+        )
+
+    def _make_quiescer(self) -> Quiescer | None:
+        base, adapters = self._base, self._base.adapters
+        if adapters.volume_files is None:
+            return None
+        outside = (adapters.engine, adapters.volume_files, base.folder.path / "quiesced", adapters.offload)
+        return Quiescer(lambda: base.consensus.state, *outside, base.waker("own containers"))
+
+    def _make_agent(self) -> Agent:
+        base, adapters = self._base, self._base.adapters
+        return Agent(
+            base.me,
+            base.consensus,
+            adapters.engine,
+            ready=self.overlay.ready if self.overlay else None,
+            now_ms=adapters.now_ms,
+            seal_private=base.seal_private,
+            host_search=lambda: adapters.resolvers.current().search,
+            is_refused=lambda: bool(base.link.refused_by),
+            balancers=self.balancers,
+            quiesced=self.quiescer.held if self.quiescer else tuple,
+            signing_key=base.keys.lasting,
+            fetch=lambda image: self.images.fetch(image),
+            on_list=self.guard.note if self.guard else lambda containers: None,
+        )
+
+    def _make_names(self, options: Options, feed: Feed) -> Names:
+        base, adapters = self._base, self._base.adapters
+        server = ServerOptions(
+            control=options.folders.dns_socket,
+            listen=options.dns_listen,
+            state=base.folder.zone_file,
+            log=base.folder.path / "dns.log",
+            launcher=launcher("dns", options.folders.dns_socket),
+            # Two builds may have one version, and the folder of the other one is deleted some day.
+            release=f"{VERSION}+{DNS_PROTOCOL}+{adapters.release.name}",
+        )
+        reachability = adapters.host_answers and HostReachability(base.address_of, adapters.host_answers)
+        return Names(
+            base.me,
+            base.consensus,
+            lambda: base.gossip.dead,
+            server,
+            adapters.now_ms,
+            also_allow=() if adapters.overlay else ("127.0.0.0/8",),
+            find_server=adapters.find_dns_server,
+            unreachable=reachability.unreachable if reachability else None,
+            resolvers=adapters.resolvers,
+            bridge_addresses=lambda: self.agent.bridge_addresses,
+            forwarder=adapters.forwarder,
+            heard=lambda: base.gossip.members,
+            on_lost=lambda nodes: feed.note_reach(base.consensus.state, nodes),
+        )
+
+    def _make_streams(self) -> None:
+        base = self._base
+        me, consensus, engine = base.me, base.consensus, base.adapters.engine
+        self.mover: VolumeMover = VolumeMover(
+            me, consensus, engine, self.agent, lambda *to: self.streams.open(*to), base.seal_private
+        )
+        self.streams: Streams = Streams(
+            me,
+            consensus,
+            engine,
+            base.link,
+            receive_volumes=self.mover.receive,
+            serve_images=lambda *what: self.images.serve(*what),
+            connect_orchestrator=self.orchestrator.connect,
+        )
+        self.images: LocalImages = LocalImages(
+            me, consensus, engine.local_images, base.link, self.streams.open, base.adapters.now_ms, base.seal_private
+        )
+
+    async def has_lost_rules(self) -> bool:
+        look = self._base.adapters.has_lost_rules
+        return look is not None and bool(await self._base.adapters.offload(look))

@@ -1,0 +1,22 @@
+"""Builds the parts that call servers outside the cluster: catalogs, login providers, clouds, receivers of alerts."""
+
+from node.assembly.base import BaseParts
+from node.auth.providers.calls import ProviderCalls
+from node.host.alerts import AlertPost
+from node.host.catalogs.part import Catalogs
+from node.host.catalogs.store import ArchiveStore
+from node.host.cluster_secrets import ClusterSecrets
+from node.host.machines import CloudMachines
+
+
+class IntegrationParts:
+    """The callers, and the cluster's secrets with which they log in."""
+
+    def __init__(self, base: BaseParts) -> None:
+        me, consensus, adapters = base.me, base.consensus, base.adapters
+        self.secrets = ClusterSecrets(base.seal_private, consensus, adapters.rng)
+        store = ArchiveStore(base.folder.path / "catalogs", base.link, adapters.offload)
+        self.catalogs = Catalogs(me, consensus, store, self.secrets, adapters.rng)
+        self.providers = ProviderCalls(self.secrets)
+        self.machines = CloudMachines(me, consensus, self.secrets, adapters.now_ms, adapters.rng)
+        self.post = AlertPost(self.secrets, adapters.now_ms)

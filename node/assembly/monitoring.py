@@ -1,0 +1,83 @@
+"""Builds the parts that observe: usage, the doctor, problems, alerts and debug bundles."""
+
+from collections.abc import Awaitable, Callable
+from functools import partial
+
+from node.adapters import Options
+from node.api.derived.problems import ProblemList
+from node.assembly.base import BaseParts
+from node.assembly.host import HostParts
+from node.assembly.membership import MembershipParts
+from node.host.alerts import AlertPost, Alerts
+from node.host.balancers.counters import BalancerCounters
+from node.host.bundles import DebugBundles
+from node.host.cluster_doctor import ClusterDoctor
+from node.host.container_path import ContainerPath
+from node.host.doctor import Doctor
+from node.host.lookups import Lookups
+from node.host.names_check import ask_names
+from node.host.problem_reporter import ProblemReporter, TargetProbes
+from node.host.usage import Usages
+from node.host.usage_history import UsageHistory
+from protocol.join import Finding
+
+
+class MonitoringParts:
+    """What measures this host and finds its problems.  Findings and metrics come from what is built later."""
+
+    def __init__(
+        self,
+        base: BaseParts,
+        host: HostParts,
+        membership: MembershipParts,
+        options: Options,
+        post: AlertPost,
+        *,
+        own_findings: Callable[[], tuple[Finding, ...]],
+        scrape: Callable[[], Awaitable[bytes]],
+    ) -> None:
+        me, consensus, link, adapters = base.me, base.consensus, base.link, base.adapters
+        engine, now_ms, offload = adapters.engine, adapters.now_ms, adapters.offload
+        self.usages = Usages(me, adapters.machine, link, now_ms)
+        outside = (adapters.machine.read_counters, adapters.usage, now_ms, offload)
+        self.history = UsageHistory(me, consensus, engine, link, *outside)
+        self.counters = BalancerCounters(me, host.balancers.status_of, link, offload)
+        stand_in = None if adapters.overlay else options.dns_listen[0]
+        self.lookups = Lookups(me, consensus, engine, link, lambda: adapters.resolvers.current().servers, stand_in)
+        self.doctor = _make_doctor(base, host, membership, options)
+        self.cluster_doctor = ClusterDoctor(self.doctor, own_findings)
+        probes = TargetProbes(host.balancers.targets, adapters.check_health)
+        self.reporter = ProblemReporter(
+            me,
+            consensus,
+            now_ms,
+            lambda: base.later.parts().alarms(),
+            link.unconnected,
+            membership.certificates,
+            probes,
+        )
+        self.problems = ProblemList(consensus, now_ms, lambda: host.names.lost, self.reporter.view)
+        sending = (post.send, link, base.folder.path / "alerts.json", offload)
+        self.alerts = Alerts(consensus, self.problems.current, *sending, lambda: bool(base.removal_alarms()))
+        self.bundles = DebugBundles(self.cluster_doctor, self.problems.current, scrape, offload)
+
+
+def _make_doctor(base: BaseParts, host: HostParts, membership: MembershipParts, options: Options) -> Doctor:
+    adapters, path = base.adapters, None
+    if adapters.stand_in is not None:
+        path = ContainerPath(adapters.stand_in, lambda: base.consensus.state, adapters.find_firewall)
+    return Doctor(
+        lambda: base.identity.current,
+        base.consensus,
+        base.link,
+        base.probes,
+        adapters.engine,
+        host.overlay,
+        overlay_is_probed=adapters.overlay is not None,
+        now=base.now,
+        names_alarms=lambda: host.names.alarms,
+        ask_names=partial(ask_names, options.dns_listen),
+        part_alarms=lambda: (*base.removal_alarms(), *adapters.supervisor.alarms),
+        path=path,
+        describe_firewall=membership.describe_firewall,
+    )
