@@ -26,23 +26,37 @@ def look_up(session: ApiSession, kind: str, external_id: str) -> Json:
         return {"externalIdType": kind, "externalId": external_id, "login": None}
 
 
-def find_identity(session: ApiSession, text: str, first: Sequence[Json] = ()) -> Json:
-    """Return who is meant by a whole login, an account's id or `TYPE:ID`; the logins and ids of `first` go first."""
-    if row := next((row for row in first if row.get("id") == text), None):
+def find_identity(session: ApiSession, text: str, listed: Sequence[Json], *, removes: bool = False) -> Json:
+    """Return who is meant by a whole login, an account's id, `TYPE:ID`, or the id of a row that is `listed`.
+
+    A name gives access only if it means one identity of all, and nobody can choose it for themselves.
+    """
+    if row := next((row for row in listed if row.get("id") == text), None):
         return {**row, "login": row["login"] or text}
     if _ACCOUNT_ID.match(text):
         return session.client.get(f"/v1/identities/rancher_id:{text}")
     if text.startswith(_TYPES) and ":" in text:
         found = look_up(session, *text.split(":", 1))
         return {**found, "login": found["login"] or text}
-    named = _named(first, text) or _named(session.client.list("/v1/identities", name=text), text)
+    named = _named(listed, text)
+    if not (named and removes):
+        named |= _named(session.client.list("/v1/identities", name=text), text)
     if not named:
         why = "the name is mistyped, or it is of a login provider that is off or does not answer"
         try_ = "see `node account ls` and `node status`, or give the ID that `node env members` shows"
         raise CliError(f"no account or group with the name {clean(text[:100])!r} is found", why, try_)
-    if len(named) > 1:
-        raise CliError(f"{clean(text[:100])!r} means several", None, f"name one of {clean(', '.join(named))}")
+    is_chosen = not removes and any(row["externalIdType"] == "oidc_user" for row in named.values())
+    if len(named) > 1 or is_chosen:
+        why = "people of OpenID Connect may choose any name: check the id with their provider" if is_chosen else ""
+        candidates = ", ".join(f"{key} ({_describe(row)})" for key, row in named.items())
+        raise CliError(f"{clean(text[:100])!r} may mean several", why or None, f"name one of {clean(candidates)}")
     return next(iter(named.values()))
+
+
+def _describe(row: Json) -> str:
+    kind = row["externalIdType"]
+    what = "local account" if kind == "rancher_id" else "person" if kind.endswith("_user") else "group"
+    return f"{what} {(row.get('name') or row['login'])[:60]!a}"
 
 
 def _named(rows: Sequence[Json], text: str) -> dict[str, Json]:

@@ -144,7 +144,7 @@ def site_access(session: ApiSession, mode: str | None, allow: tuple[str, ...], r
 
 
 def _allowed_id(session: ApiSession, name: str, allowed: list[Json]) -> str:
-    found = str(find_identity(session, name, allowed)["externalId"])
+    found = str(find_identity(session, name, allowed, removes=True)["externalId"])
     if all(who["externalId"] != found for who in allowed):
         try_ = "to shut one person out, use `node account deactivate`"
         raise CliError(f"{clean(name[:100])} is not among the allowed ones", "nothing has changed", try_)

@@ -194,6 +194,6 @@ def add_member(session: ApiSession, environment_name: str, login: str, role: str
 def rm_member(session: ApiSession, environment_name: str, login: str) -> None:
     """Remove an account, a person or a group from an environment."""
     found = _find(session, environment_name)
-    who = find_identity(session, login, _member_rows(session, found.id))
+    who = find_identity(session, login, _member_rows(session, found.id), removes=True)
     _change_member(session, found.id, who, None)
     click.echo(f"{clean(who['login'])} is not a member of {clean(found.names[0])} any more")

@@ -7,6 +7,8 @@ from pathlib import Path
 
 import pytest
 
+from node.commands import AdmitPerson, DraftProvider
+from node.model import ExternalIdentity
 from tests.node.cli.conftest import Typed
 from tests.node.cli.served import Served
 from tests.node.cli.test_upgrades import QUICK, registry_has
@@ -154,6 +156,32 @@ def test_membership_is_given_changed_and_taken(people: People, served: Served) -
     assert roles() == {"root": "owner"}
     assert "an owner" in people("env", "rm-member", "1a5", "root", *root, code=1)
     assert roles() == {"root": "owner"}
+
+
+def log_in_through_oidc(served: Served, **logins: str) -> None:
+    """The first one turns the provider on."""
+    settings = json.dumps({"issuer": "https://id.example", "clientId": "corral"})
+    draft = DraftProvider(uuid="p", kind="oidcconfig", settings=settings, realm="r", access_mode="unrestricted")
+    served.do(served.replica.apply, draft)
+    for place, (subject, login) in enumerate(logins.items()):
+        who = ExternalIdentity(type="oidc_user", id=subject, login=login, name="Alice")
+        admit = AdmitPerson(uuid=subject, provider_id=1, identity=who, valid_ms=10**7, sets_up=place == 0)
+        served.do(served.replica.apply, admit)
+
+
+def test_name_that_a_person_has_chosen_gives_no_role(people: People, served: Served) -> None:
+    log_in_through_oidc(served, s1="ann", s2="alice")
+
+    def env(*words: str, code: int = 0) -> str:
+        return people("env", words[0], "1a5", *words[1:], "--socket", str(served.socket), code=code)
+
+    env("add-member", "oidc_user:s2", "--role", "readonly")
+    said = env("add-member", "alice", "--role", "owner", code=1)
+    assert "oidc_user:s2 (person 'Alice'), rancher_id:1a7 (local account 'alice')" in said
+    assert "oidc_user:s1" in env("add-member", "ann", code=1), "the real one may not have logged in yet"
+    assert "readonly" in env("members")
+    env("rm-member", "alice")
+    assert "readonly" not in env("members")
 
 
 def test_owner_who_is_no_administrator_manages_members(people: People, config: Path) -> None:

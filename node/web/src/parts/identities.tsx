@@ -23,6 +23,9 @@ export function nameOf(who: Identity): string {
   return `${who.login ?? who.externalId}${more && ` (${more})`}`;
 }
 
+/** People of OpenID Connect may choose any name: only the id tells them apart. */
+const hasChosenName = (who: Named): boolean => who.externalIdType === "oidc_user";
+
 const FEW = 8;
 
 interface Props {
@@ -45,7 +48,7 @@ export function Finder({ label, known, onFound, hasAccounts = true }: Props) {
   const takeOnly = (event: KeyboardEvent) => {
     if (event.key !== "Enter") return;
     event.preventDefault();
-    if (found?.length === 1 && found[0]) take(found[0]);
+    if (found?.length === 1 && found[0] && !hasChosenName(found[0])) take(found[0]);
   };
   return (
     <div class="stack">
@@ -66,7 +69,7 @@ export function Finder({ label, known, onFound, hasAccounts = true }: Props) {
         <div class="line found" role="status">
           {found.slice(0, FEW).map((who) => (
             <button key={who.id} type="button" class="button is-small" onClick={() => take(who)}>
-              + {nameOf(who)}
+              + {hasChosenName(who) ? `${who.externalId}: ${nameOf(who)}` : nameOf(who)}
             </button>
           ))}
           {found.length === 0 && <span class="soft">{words.noMatch(text)}</span>}
