@@ -17,7 +17,7 @@ from node.compose.beside import SECRET_NAME, BesideError, Mounted, Surroundings,
 from node.compose.pinning import ON_LABEL, host_of, pinned, signs_of_one_machine
 from node.compose.project import Project
 from node.model import LaunchConfig, RefusedError, ServiceConfig
-from node.state.resources.volumes import is_folder, is_of_system, local_data
+from node.state.resources.volumes import is_folder, is_of_system, local_data, may_lose_data
 from node.state.tables.secret_files import check_mounts
 from node.state.units import launches_of
 
@@ -106,15 +106,22 @@ def _check_data_stays(project: Project, stack: RemoteStack) -> None:
     moved = [each for each in stack.configs() if wanted.get(each.name.lower(), "") not in ("", host_of(each))]
     for config in moved:
         host, row = wanted[config.name.lower()], stack.require(config.name)
-        data = [name for launch in _launches([config]) for name in local_data(launch)]
+        data = [name for launch in _launches([config]) for name in _data_of(launch, project)]
         data += [f"VOLUME {path}" for path in row.get("anonymousVolumes") or ()]
         if data and (others := _hosts_of(stack).get(config.name, set()) - {host}):
             way = f"`up -d -u -c --anywhere`, `node volume move VOLUME {host}`, and then this again"
             if folder := next(filter(is_folder, data), ""):
-                forget = f"`node volume rm {min(others)}:{folder}`"
-                way = f"`node compose stop`, copy the data to {host}, `node compose rm`, {forget}, and this again"
+                forget = "" if is_of_system(folder) else f" `node volume rm {min(others)}:{folder}`,"
+                way = f"`node compose stop`, copy the data to {host}, `node compose rm`,{forget} and this again"
             why = f"it has {', '.join(data[:5])} on {', '.join(sorted(others))}"
             raise CliError(f"service {config.name} cannot go to host {host} without its data", clean(why), way)
+
+
+def _data_of(launch: LaunchConfig, project: Project) -> list[str]:
+    """What a container writes into the project's folder is data, even where the cluster follows none, as below /run."""
+    mounts = (each.split(":") for each in launch.data_volumes if not may_lose_data(launch))
+    own = (path for path, *rest in mounts if path in project.beside and "ro" not in ",".join(rest[1:]).split(","))
+    return list(dict.fromkeys((*local_data(launch), *own)))
 
 
 def _hosts_of(stack: RemoteStack) -> dict[str, set[str]]:

@@ -44,6 +44,8 @@ _SYSTEM_TREES = (
 )  # fmt: skip
 """Every host has these, and all that is below them."""
 _IN_SYSTEM_TREES = tuple(f"{each}/" for each in _SYSTEM_TREES)
+_REMOVABLE_DISKS = "/run/media/"
+"""Where many distributions mount them."""
 
 T = TypeVar("T")
 DataKind = Literal["volume", "folder", "anonymous"]
@@ -163,7 +165,8 @@ def mounts_with_targets(mounts: Iterable[str]) -> Iterator[tuple[str, str, bool]
 
 def is_of_system(path: str) -> bool:
     """Whether every host has a path for itself, so that it keeps no container there."""
-    return path in _SYSTEM_FOLDERS or path.endswith((".sock", ".socket")) or f"{path}/".startswith(_IN_SYSTEM_TREES)
+    is_in_tree = f"{path}/".startswith(_IN_SYSTEM_TREES) and not path.startswith(_REMOVABLE_DISKS)
+    return is_in_tree or path in _SYSTEM_FOLDERS or path.endswith((".sock", ".socket"))
 
 
 def local_volumes(launch: LaunchConfig) -> list[str]:

@@ -249,9 +249,16 @@ def test_data_on_the_host_that_has_the_project_needs_no_bringing(compose: Compos
 
 
 def test_data_in_a_folder_of_the_system_is_said_to_keep_nothing(compose: Compose) -> None:
-    project("./" + os.path.relpath("/run/media/disk/a") + ":/data")
+    project("./" + os.path.relpath("/run/shop/a") + ":/data")
     assert "start without it" in compose("up --plan").err
     assert "start without it" not in compose("up --plan --on h2").err
+
+
+def test_data_in_a_folder_of_the_system_is_not_left_for_another_host(compose: Compose, served: Served) -> None:
+    project("./" + os.path.relpath("/run/shop/a") + ":/data")
+    lines(compose("up -d --on h2"))
+    assert "it has /run/shop/a on h2" in compose("up -d -u --on h3").err
+    assert hosts(served) == {"h2"}
 
 
 def test_gpus_keep_a_service_on_hosts_that_report_them(compose: Compose, served: Served) -> None:

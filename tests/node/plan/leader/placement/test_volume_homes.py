@@ -135,6 +135,10 @@ def test_paths_of_every_host_and_shared_storage_tie_nothing(volume: str) -> None
     assert (hosts(state), hosts(without_h1(state))) == ([1, 2], [2, 3])
 
 
+def test_folder_on_a_removable_disk_is_data() -> None:
+    assert hosts(after(shop(scale=2, launch=mounting("/run/media/ann/disk:/data")))) == [1, 1]
+
+
 def test_neither_a_folder_beside_another_nor_that_of_a_global_service_draws_containers() -> None:
     state = with_service(shop(scale=1, launch=PG), "beside", launch=mounting("/srv/pg2:/data"))
     state = after(with_service(state, "agent", launch=mounting("/srv:/srv", labels={GLOBAL_LABEL: "true"})))
