@@ -25,6 +25,7 @@ from node.plan.leader.members import drained_nodes, plan_members
 from node.plan.leader.quotas.limits import fitting
 from node.plan.leader.rounds import ClusterView, Planner, Round
 from node.ports import Unavailable
+from node.state.plans import plan_number
 from node.tasks.slices import in_slices
 from node.tasks.wakeup import Wakeup
 from protocol.ids import NodeId
@@ -130,7 +131,7 @@ class LeaderLoop:
         own = (*self._plan_seals(state), *self._plan_upgrade(state))
         commands = fitting(self._consensus.quotas.usage, state, (*own, *planned.commands))
         if commands:
-            await self._submit_round(commands)
+            await self._submit_round(commands, plan_number(state))
             self.wakeup.set()
         elif planned.more:
             return 0
@@ -140,10 +141,10 @@ class LeaderLoop:
             return AT_REST_EVERY
         return min(AT_LEAST_EVERY, max(APART, now + next_down_in(ages, lost) - trio.current_time()))
 
-    async def _submit_round(self, commands: tuple[SingleCommand, ...]) -> None:
+    async def _submit_round(self, commands: tuple[SingleCommand, ...], plan: int | None) -> None:
         """Submit the commands of a round; wait a little if none took effect."""
         try:
-            if not await self._hand_in(commands):
+            if not await self._hand_in(commands, plan):
                 log.warning("none of %d planned changes was possible: %s", len(commands), str(commands[0])[:500])
                 await trio.sleep(RETRY_AFTER)
         except Unavailable as error:
@@ -202,16 +203,17 @@ class LeaderLoop:
         self._errors.note(planned.failures)
         return planned
 
-    async def _hand_in(self, commands: tuple[SingleCommand, ...]) -> int:
+    async def _hand_in(self, commands: tuple[SingleCommand, ...], plan: int | None) -> int:
         """Submit commands and return how many took effect; one that is refused does not stop the others."""
         try:
-            return (await self._consensus.submit(Batch(commands=commands))).id
+            return (await self._consensus.submit(Batch(commands=commands, plan=plan))).id
         except RefusedError as error:
             if len(commands) == 1:
                 log.warning("%s was refused: %s", str(commands[0])[:500], error)
                 return 0
         half = len(commands) // 2
-        return await self._hand_in(commands[:half]) + await self._hand_in(commands[half:])
+        done = await self._hand_in(commands[:half], plan)
+        return done + await self._hand_in(commands[half:], None if plan is None else plan + done)
 
     def _lately_removed(self, config: Config, hosts: Collection[NodeId], now: float) -> set[NodeId]:
         """Return members whose host was just removed: they stay in the group until they know that themselves."""

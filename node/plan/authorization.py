@@ -26,6 +26,8 @@ def authorize_command(command: c.AnyCommand, sender: NodeId, state: State | None
     """
     if not isinstance(command, c.Batch):
         return _refusal(command, sender, state)
+    if command.plan is not None:
+        return "a plan can only come from the leader itself"
     return next((why for each in command.commands if (why := _refusal(each, sender, state)) is not None), None)
 
 

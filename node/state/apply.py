@@ -20,6 +20,7 @@ from node.state.clock import next_time
 from node.state.handlers import HANDLERS
 from node.state.history_events import note_history
 from node.state.indexes import Indexes, is_only_counted
+from node.state.plans import apply_plan
 from node.state.protection import Protection, newly_confined
 from node.state.rules.bounds import BOUNDS_SINCE, check_bounds
 from node.state.tables import (  # Each registers its handlers.
@@ -136,7 +137,7 @@ def apply(state: State | None, command: AnyCommand, *, at: int) -> Applied[State
         results += [results[0]] * (len(singles) - 1)
         return Applied(None, _summary(command, results), tuple(results))
     txn = Txn(state, at)
-    results += [_apply_single(txn, single) for single in singles[len(results) :]]
+    results += _apply_each(txn, Batch(commands=singles[1:]) if results else command)
     return Applied(txn.finish(), _summary(command, results), tuple(results), changes + txn.changes)
 
 
@@ -156,6 +157,8 @@ def _found(command: SingleCommand, at: int) -> tuple[State | None, Result, tuple
 
 def _apply_each(txn: Txn, command: AnyCommand) -> list[Result]:
     if isinstance(command, Batch):
+        if command.plan is not None:
+            return apply_plan(txn, command, _apply_single)
         return [_apply_single(txn, single) for single in command.commands]
     return [_apply_single(txn, command)]
 
@@ -336,4 +339,4 @@ def _without(command: AnyCommand, failed: Sequence[SingleCommand]) -> AnyCommand
     if not isinstance(command, Batch):
         return None
     sound = tuple(each for each in command.commands if not any(each is one for one in failed))
-    return Batch(commands=sound) if sound else None
+    return Batch(commands=sound, plan=command.plan) if sound else None

@@ -251,6 +251,10 @@ class Txn:
         self._replace("_next_ids", {**next_ids, counter: number + 1})
         return number
 
+    def peek_number(self, counter: str) -> int:
+        """Return what `next_number` would."""
+        return (self._next_ids or self._base.next_ids).get(counter, 1)
+
     def new_row(self, kind: type[RowT], command: msgspec.Struct, **others: Any) -> RowT:
         """Return a new row with the command's fields of the same names; `others` override them."""
         shared = {name: getattr(command, name) for name in _shared_fields(type(command), kind)}

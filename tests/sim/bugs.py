@@ -1396,6 +1396,13 @@ BUGS: tuple[Bug, ...] = (
         STATE_AND_SERVICES,
     ),
     Bug(
+        "outdated plan takes effect",
+        "node.state.plans",
+        "if batch.plan != txn.peek_number(_COUNTER):",
+        "if False:",
+        ONLY_STATE,
+    ),
+    Bug(
         "reservations not checked",
         "node.state.tables.containers",
         "    _check_reservation(txn, host, launch, predecessors)\n",

@@ -70,6 +70,10 @@ class StateChecker:
         """Host → what follows its names from state to state, as its daemon does."""
         self.confused: set[str] = set()
         """Proposals of a leader that was out of its mind."""
+        self.planned_after: dict[str, int] = {}
+        """A leader's proposal → how many entries that leader had applied."""
+        self._last_plan = 0
+        """The latest entry in which a plan took effect."""
         self.effective: Counter[str] = Counter()
         """Command → how often it took effect."""
 
@@ -100,6 +104,9 @@ class StateChecker:
         self.states.append(state)
         self._results.append(applied.result)
         check_invariants(state)
+        if proposal.id in self.planned_after and not is_retry and applied.result != Done("batch", 0):
+            self.require(self.planned_after[proposal.id] >= self._last_plan, "a plan does not know the one before it")
+            self._last_plan = len(self.states)
         commands = proposal.command.commands if isinstance(proposal.command, Batch) else (proposal.command,)
         for command, came in zip(commands, applied.results, strict=True):
             if isinstance(came, Done):

@@ -49,6 +49,7 @@ from node.plan.leader.rounds import ClusterView, Planner
 from node.ports import EngineError
 from node.state import apply_proposals, decode_state, encode_state, state_digest
 from node.state.indexes import Indexes
+from node.state.plans import plan_number
 from node.state.tables.members import find_account
 from protocol.ids import NodeId
 from tests.sim.cluster import run_seeded
@@ -269,7 +270,8 @@ class StateStory:
             if planned.commands:
                 is_confused = self.rng.random() < CONFUSED
                 commands = tuple(map(self._wisher().confuse, planned.commands)) if is_confused else planned.commands
-                proposal_id = self._offer("leader", Batch(commands=commands))
+                proposal_id = self._offer("leader", Batch(commands=commands, plan=plan_number(leader.state)))
+                self.check.planned_after[proposal_id] = leader.applied
                 if is_confused:
                     self.check.confused.add(proposal_id)
 

@@ -7,19 +7,39 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from node.commands import Batch, SetContainerDesired, SingleCommand
+from node.commands import (
+    AnyCommand,
+    Batch,
+    CreateService,
+    CreateStack,
+    SetContainerDesired,
+    SetServiceState,
+    SingleCommand,
+    UpgradeService,
+)
 from node.consensus.leader_loop import AT_LEAST_EVERY, AT_REST_EVERY, SILENT, LeaderLoop, missed_since
-from node.model import Done, RefusedError
+from node.model import DEFAULT_ENVIRONMENT_ID, Done, RefusedError
 from node.plan.leader.builder import Steps
 from node.plan.leader.hosts import LOST_AFTER
 from node.plan.leader.members import plan_members
 from node.plan.leader.rounds import ClusterView, Planner
+from node.ports import Unavailable
 from node.tasks.slices import SLICE, in_slices
 from protocol.ids import Index, NodeId
 from protocol.raft.messages import make_config
 from protocol.raft.vocabulary import PeerStatus, ProgressState
-from tests.fakes.consensus import ME, OTHER, Voter, make_consensus, now_ms, running, two_voters
-from tests.fakes.states import grown
+from tests.fakes.consensus import (
+    ME,
+    OTHER,
+    Voter,
+    founded_disk,
+    leading_alone,
+    make_consensus,
+    now_ms,
+    running,
+    two_voters,
+)
+from tests.fakes.states import grown, launch, reports
 from tests.node.host.test_agent import until
 from tests.node.plan.host.test_problems import member
 
@@ -115,6 +135,7 @@ class Picky(Members):
         self.batches += 1
         if self.poison in batch.commands:
             raise RefusedError("ServerError", "it cannot be applied")
+        assert batch.plan == 1 + len(self.taken), "a part of a plan is outdated by the parts before it"
         self.taken += batch.commands
         return Done("batch", len(batch.commands))
 
@@ -122,9 +143,38 @@ class Picky(Members):
 async def test_command_that_is_never_taken_costs_the_others_of_its_batch_nothing() -> None:
     commands = tuple(SetContainerDesired(id=number, desired="stopped", why="test") for number in range(128))
     consensus = Picky(commands[77])
-    assert await make_loop(consensus)._hand_in(commands) == 127
+    assert await make_loop(consensus)._hand_in(commands, 1) == 127
     assert consensus.taken == [*commands[:77], *commands[78:]]
     assert consensus.batches == 1 + 2 * 7
+
+
+@pytest.mark.parametrize(("level", "containers"), [(3, 2), (4, 1)])
+async def test_plan_that_is_committed_after_its_successor_does_nothing(
+    autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch, level: int, containers: int
+) -> None:
+    """An upgrade has begun in between, so the slot and its port would take a second container."""
+    stack = CreateStack(uuid="s", environment_id=DEFAULT_ENVIRONMENT_ID, name="shop")
+    old = launch(ports=("8088:80/tcp",), network_mode="bridge")
+    service = CreateService(uuid="w", stack_id=1, name="web", launch=old, start_on_create=True)
+    async with leading_alone(founded_disk(stack, service, feature_level=level)) as consensus:
+        submit, late = consensus.submit, list[Batch]()
+
+        async def delay_the_first(command: AnyCommand) -> Done:
+            if isinstance(command, Batch) and not late:
+                late.append(command)
+                raise Unavailable("it may still happen")
+            return await submit(command) if isinstance(command, Batch) else Done("cluster", 0)
+
+        monkeypatch.setattr(consensus, "submit", delay_the_first)
+        loop = LeaderLoop(ME, consensus, dead_since=dict, plan_seals=lambda state: (), now_ms=now_ms, rng=Random(1))
+        while not consensus.state.containers:
+            await loop._plan_once()
+            await trio.sleep(1)
+        for command in (*reports(consensus.state), SetServiceState(id=1, state="active")):
+            await submit(command)
+        await submit(UpgradeService(id=1, launch=msgspec.structs.replace(old, image_uuid="docker:new")))
+        await submit(late[0])
+        assert len(consensus.state.containers) == containers
 
 
 async def test_planner_that_fails_is_replaced_and_its_error_logged_once(

@@ -108,3 +108,4 @@ def test_environments_secrets_are_looked_after_by_its_own_hosts() -> None:
 def test_batch_is_no_way_around() -> None:
     assert isinstance(admit(1), AdmitHost)
     assert authorize_command(Batch(commands=(admit(1),)), ME, grown()) is not None
+    assert authorize_command(Batch(commands=(), plan=1), ME, grown()) is not None
