@@ -14,6 +14,7 @@ from node.plan.host.names import render_names
 from node.plan.host.peers import render_overlay
 from node.plan.leader.members import plan_members
 from node.plan.leader.rounds import ClusterView
+from node.plan.problems import undated_problems
 from node.ports import EngineContainer
 from node.state import state_digest
 from node.state.secrets import keys_of
@@ -266,13 +267,17 @@ def _why_copies_differ(state: State, voters: Collection[NodeId]) -> str | None:
 
 
 def _why_hosts_lag(members: list[SimHost], state: State) -> str | None:
-    """Return what the loops of a host still owe: its claim, its facts, its tunnel, its copy of a key."""
+    """Return what the loops of a host still owe: its problems, its claim, its facts, its tunnel, its copy of a key."""
     for host in members:
         row = host_of_node(state, host.node)
         assert row is not None
         assert host.life is not None
         keys = keys_of(state, row.environment_id)
+        view, consensus = host.life.node._monitoring.reporter.view(), host.life.consensus
+        problems = {each.key for each in undated_problems(state, view, consensus.time_ms())}
         is_done = {
+            "noted which problems have begun or ended": not consensus.is_leader or problems == {*state.cluster.onsets},
+            "reported its alarms": len(view.alarms) == len(row.alarms),
             "claimed its start": row.start == host.life.node.claims.start,
             "reported its tunnel": row.facts.mtu > 0,
             "followed the other hosts with its tunnel": host.overlay.applied[-1:]
