@@ -513,8 +513,6 @@ class ConsensusView(msgspec.Struct, frozen=True, kw_only=True):
     last_index: Index
     stale_since: int | None
     """When the last leader was lost, in milliseconds since the epoch; None while there is a leader."""
-    followers: dict[NodeId, FollowerView] = {}
-    """The other members; only on the leader."""
     snapshot_index: Index = Index(0)
     snapshot_at: int | None = None
     """When this process has last saved or received a snapshot, if it has."""
@@ -570,6 +568,9 @@ class Replica(Protocol):
 
     @property
     def consensus(self) -> ConsensusView: ...
+
+    def followers(self) -> Mapping[NodeId, FollowerView]:
+        """Return the other members, if this node leads; that takes long in a large cluster."""
 
     @property
     def stale_since(self) -> int | None:

@@ -26,16 +26,18 @@ VOTE_POLL = 0.02
 log = logging.getLogger("corral.group")
 
 
-def view_of(
-    raft: Raft, applied: Index, now: float, *, stale_since: int | None, snapshot_at: int | None
-) -> ConsensusView:
-    """Return what a node knows of its group, as the API shows it."""
-    followers = {
+def followers_of(raft: Raft, now: float) -> dict[NodeId, FollowerView]:
+    """Return what a leader knows of the other members."""
+    return {
         node: FollowerView(
             match=peer.match, state=peer.state.value, heard_ago=now - peer.heard_at, is_caught_up=peer.is_caught_up
         )
         for node, peer in raft.peers(now).items()
     }
+
+
+def view_of(raft: Raft, applied: Index, *, stale_since: int | None, snapshot_at: int | None) -> ConsensusView:
+    """Return what a node knows of its group, as the API shows it."""
     return ConsensusView(
         node=raft.me,
         role=raft.role.value,
@@ -47,7 +49,6 @@ def view_of(
         applied_index=applied,
         last_index=raft.last_index,
         stale_since=stale_since,
-        followers=followers,
         snapshot_index=raft.snapshot_index,
         snapshot_at=snapshot_at,
     )

@@ -9,12 +9,12 @@ import trio
 
 from node.consensus.caught_up import CaughtUp
 from node.consensus.context import ConsensusContext
-from node.consensus.group import may_speak, view_of
+from node.consensus.group import followers_of, may_speak, view_of
 from node.consensus.ports import Applied
 from node.consensus.snapshots import Snapshots
 from node.consensus.state_machine import StateMachine
 from node.model import Host, State
-from node.ports import ConsensusView, MemberView, Unavailable
+from node.ports import ConsensusView, FollowerView, MemberView, Unavailable
 from protocol.ids import Index, NodeId
 from protocol.raft.core import Raft
 from protocol.raft.vocabulary import Role
@@ -77,7 +77,10 @@ class LocalReplica:
     @property
     def consensus(self) -> ConsensusView:
         since, made_at = self._stale_since, self._snapshots.made_at
-        return view_of(self.raft, self._machine.index, trio.current_time(), stale_since=since, snapshot_at=made_at)
+        return view_of(self.raft, self._machine.index, stale_since=since, snapshot_at=made_at)
+
+    def followers(self) -> Mapping[NodeId, FollowerView]:
+        return followers_of(self.raft, trio.current_time())
 
     @property
     def stale_since(self) -> int | None:

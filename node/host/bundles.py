@@ -117,13 +117,15 @@ class DebugBundles:
                 metrics = await self.scrape()
             consensus, lines, problems = self.examiner.doctor.consensus, RECENT.lines(), await self.problems()
             state, raft, members = consensus.state, consensus.consensus, list(consensus.members.values())
+            followers = consensus.followers()
 
             def render() -> HostFiles:
                 from node.plan.bundle import known_words, redact, redact_line
 
                 known = known_words(state)
                 log = "".join(redact_line(each, known) for each in lines).encode(errors="replace")
-                view = {"python": platform.python_version(), "raft": redact(raft), "gossip": redact(members)}
+                group = redact(raft) | {"followers": redact(followers, is_kept=True)}
+                view = {"python": platform.python_version(), "raft": group, "gossip": redact(members)}
                 return HostFiles(
                     _fit(log, MAX_FILE_BYTES, keeps_end=True),
                     _fit(metrics, MAX_FILE_BYTES),

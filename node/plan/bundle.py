@@ -22,7 +22,7 @@ MAX_ROWS = 5000
 KEPT_TEXTS: Mapping[str, str] = {
     "AuditRow": "event resource_type",
     "Cluster": "id overlay_network",
-    "ConsensusView": "node role leader voters learners followers",
+    "ConsensusView": "node role leader voters learners",
     "Container": "name sidekick address",
     "ContainerStatus": "external_id",
     "Environment": "name kubernetes_version",

@@ -11,7 +11,7 @@ from node.config import FEATURE_LEVEL
 from node.consensus.crash_loop import CrashLoopGuard
 from node.consensus.quota_watch import QuotaWatch
 from node.model import Change, Done, Refused, RefusedError, State
-from node.ports import ConsensusView, MemberView, Unavailable
+from node.ports import ConsensusView, FollowerView, MemberView, Unavailable
 from node.state.apply import apply
 from protocol.ids import Index, NodeId, Term
 
@@ -65,6 +65,9 @@ class FakeReplica:
             last_index=index,
             stale_since=self.leaderless_since,
         )
+
+    def followers(self) -> dict[NodeId, FollowerView]:
+        return {}
 
     @property
     def stale_since(self) -> int | None:

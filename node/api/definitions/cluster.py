@@ -20,6 +20,7 @@ from node.model import Cluster, Host
 from node.plan.problems import undated_problems
 from node.plan.problems.cluster import problems_of_cluster
 from node.plan.problems.hosts import problems_of_alarms
+from node.ports import FollowerView
 from protocol.ids import NodeId
 
 CLUSTER_ID = "cluster"
@@ -29,24 +30,24 @@ def _find(call: Call, text: str) -> Cluster | None:
     return call.state.cluster if text == CLUSTER_ID else None
 
 
-def _progress_values(call: Call, node: NodeId) -> Values:
+def _progress_values(call: Call, node: NodeId, follower: FollowerView | None) -> Values:
     """Return a member's replication progress: the leader knows everyone's, other nodes their own."""
     view = call.consensus
     if node == view.node:
         return {"lag": view.last_index - view.applied_index, "replication": None, "heardAgo": 0}
-    if (follower := view.followers.get(node)) is None:
+    if follower is None:
         return {"lag": None, "replication": None, "heardAgo": None}
     heard_ago = round(follower.heard_ago * 1000)
     return {"lag": view.last_index - follower.match, "replication": follower.state, "heardAgo": heard_ago}
 
 
-def _member_values(call: Call, node: NodeId, host: Host | None) -> Values:
+def _member_values(call: Call, node: NodeId, host: Host | None, follower: FollowerView | None) -> Values:
     heard = call.members.get(node)
     view = call.consensus
     status = None if heard is None else heard.status
     return {
         "type": "clusterMember",
-        **_progress_values(call, node),
+        **_progress_values(call, node, follower),
         "featureLevel": None if heard is None else heard.feature_level,
         "address": heard.address if heard is not None else host.address if host is not None else None,
         "hostId": None if host is None else format_id("host", host.id),
@@ -63,9 +64,9 @@ def _members(call: Call) -> list[Values]:
     """Return all nodes that the state, Raft or gossip knows; an environment's key sees only its own hosts."""
     hosts: Mapping[NodeId, Host] = {host.node: host for host in call.state.hosts.values() if host.removed is None}
     nodes = {*hosts, *call.members, *call.consensus.voters, *call.consensus.learners}
-    is_admin = call.caller.kind == "admin"
+    is_admin, followers = call.caller.kind == "admin", call.node.replica.followers()
     return [
-        _member_values(call, node, hosts.get(node))
+        _member_values(call, node, hosts.get(node), followers.get(node))
         for node in sorted(nodes, key=lambda node: (hosts[node].id if node in hosts else 0, node))
         if is_admin or (node in hosts and call.owns(hosts[node].environment_id))
     ]

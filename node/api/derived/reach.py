@@ -43,8 +43,9 @@ def describe_isolation(call: Call) -> str | None:
 
 
 def _silent_voters(call: Call) -> set[NodeId]:
-    heard = {node for node, member in call.members.items() if member.status in ("alive", "suspect")}
-    return {*call.consensus.voters} - heard - {call.consensus.node}
+    view, members = call.consensus, call.members
+    heard = {node for node in view.voters if node in members and members[node].status in ("alive", "suspect")}
+    return {*view.voters} - heard - {view.node}
 
 
 def describe_absence(call: Call, host: Host) -> str | None:
