@@ -97,12 +97,12 @@ class Gossip:
 
     @property
     def dead(self) -> frozenset[NodeId]:
-        """The members that are dead or have left."""
-        return frozenset(node for node, member in self._swim.members.items() if member.is_gone)
+        """The other members that are dead or have left."""
+        return frozenset(member.node for member in self._swim.gone)
 
     def dead_since(self) -> dict[NodeId, float]:
-        """Return the members that are dead or have left, with the time of that change in trio's clock."""
-        return {node: member.changed_at for node, member in self._swim.members.items() if member.is_gone}
+        """Return the other members that are dead or have left, with the time of that change in trio's clock."""
+        return {member.node: member.changed_at for member in self._swim.gone}
 
     def address_of(self, node: NodeId) -> tuple[str, int] | None:
         """Return the address and peer port of a node."""
@@ -159,7 +159,7 @@ class Gossip:
             except Exception:
                 log.exception("the gossip core failed and is started again")
             broken = self._swim
-            self._swim = self._make_core(broken.members[self._me].meta, broken.incarnation)
+            self._swim, self._views = self._make_core(broken.members[self._me].meta, broken.incarnation), None
             seeds = [broken.members[node].address for node in broken.alive - {self._me}]
             await trio.sleep(RESTART_PAUSE)
             self._swim.join(seeds, trio.current_time())
@@ -189,8 +189,11 @@ class Gossip:
             )
 
     def _notify(self, event: Event) -> None:
-        self._views = None
-        member = event.member
+        member, rows = event.member, self._swim.members
+        if self._views is not None and member.node in rows:
+            self._views = self._views | {node: _view(rows[node]) for node in (self._me, member.node)}
+        else:
+            self._views = None
         if member.node != self._me and not isinstance(event, MemberForgotten):
             log.info("%s (%s) is %s", member.meta.name, member.node[:8], _STATUS[member.state])
         notify(self._listeners, event)

@@ -106,6 +106,11 @@ class Swim:
         return self._group.table.alive
 
     @property
+    def gone(self) -> Sequence[GossipMember]:
+        """The other members that are dead or have left."""
+        return self._group.table.gone()
+
+    @property
     def local_health(self) -> int:
         """0 is healthy; with a higher score this host waits longer before it suspects others."""
         return self._health.score
@@ -286,7 +291,7 @@ class Swim:
             self._reconnect_at = now + self._timing.reconnect_interval * (0.5 + self._rng.random())
             self._sync_with([row for row in self._group.table.gone() if row.state is MemberState.DEAD])
 
-    def _sync_with(self, candidates: list[GossipMember]) -> None:
+    def _sync_with(self, candidates: Sequence[GossipMember]) -> None:
         if candidates:
             peer = self._rng.choice(candidates)
             self._send_table(SyncRequest, self._prober.next_seq(), peer.address, peer.node)

@@ -4,7 +4,7 @@ It includes ourselves.  `claims` decides what follows from a change.  Rules: SWI
 first, then alive < suspect < dead < left), and revival by a higher incarnation as in memberlist.
 """
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from types import MappingProxyType
 from typing import Final
@@ -50,6 +50,8 @@ class MemberTable:
         self._gone: dict[NodeId, None] = {}
         """In the order in which they went."""
         self._alive: frozenset[NodeId] | None = None
+        self._others: list[GossipMember] | None = None
+        self._healthy: set[NodeId] = set()
         self.rows: Mapping[NodeId, GossipMember] = MappingProxyType(self._rows)
 
     @property
@@ -60,18 +62,18 @@ class MemberTable:
     def alive(self) -> frozenset[NodeId]:
         """All members alive or suspect."""
         if self._alive is None:
-            self._alive = frozenset(node for node, row in self._rows.items() if not row.is_gone)
+            self._alive = frozenset(self._rows).difference(self._gone, (self.me,) if self.mine.is_gone else ())
         return self._alive
 
-    def others(self) -> list[GossipMember]:
+    def others(self) -> Sequence[GossipMember]:
         """Return all other members alive or suspect, in a stable order."""
-        return [row for row in self._rows.values() if row.state < MemberState.DEAD and row.node != self.me]
+        if self._others is None:
+            self._others = [row for node, row in self._rows.items() if node not in self._gone and node != self.me]
+        return self._others
 
     def healthy_others(self) -> int:
         """Return how many other members are alive and not suspect."""
-        return sum(row.state is MemberState.ALIVE for row in self._rows.values()) - (
-            self.mine.state is MemberState.ALIVE
-        )
+        return len(self._healthy)
 
     def gone(self) -> list[GossipMember]:
         """Return the dead and departed members, longest gone first."""
@@ -80,7 +82,10 @@ class MemberTable:
     def put(self, member: GossipMember) -> None:
         """Set one row."""
         self._rows[member.node] = member
-        self._alive = None
+        self._alive = self._others = None
+        self._healthy.discard(member.node)
+        if member.state is MemberState.ALIVE and member.node != self.me:
+            self._healthy.add(member.node)
         if not member.is_gone:
             self._gone.pop(member.node, None)
         elif member.node != self.me:
@@ -88,7 +93,7 @@ class MemberTable:
 
     def surplus(self) -> list[GossipMember]:
         """Return members to forget because more than MAX_GONE are gone."""
-        return self.gone()[: max(0, len(self._gone) - MAX_GONE)]
+        return self.gone()[:-MAX_GONE] if len(self._gone) > MAX_GONE else []
 
     def overdue(self, before: float) -> list[GossipMember]:
         """Return members that were gone before `before`."""
@@ -102,4 +107,5 @@ class MemberTable:
         if node != self.me:
             self._rows.pop(node, None)
             self._gone.pop(node, None)
-            self._alive = None
+            self._healthy.discard(node)
+            self._alive = self._others = None

@@ -25,6 +25,9 @@ def test_suspects_count_as_alive_and_the_gone_do_not() -> None:
     table.put(member(C, MemberState.ALIVE, 1))
     assert table.alive == {ME, B, C}
     assert table.gone() == []
+    assert ([row.node for row in table.others()], table.healthy_others()) == ([B, C], 1)
+    table.forget(C)
+    assert ([row.node for row in table.others()], table.healthy_others()) == ([B], 0)
 
 
 def test_surplus_is_what_went_first_beyond_the_bound() -> None:
