@@ -8,7 +8,7 @@ from collections.abc import Collection
 
 import msgspec
 
-from node.model import Host, State
+from node.model import Host, State, host_of_node
 from protocol.ids import NodeId
 
 
@@ -24,8 +24,7 @@ def plan_seals(state: State, voters: Collection[NodeId], me: NodeId, *, leads: b
     holders = state.sealed_ca_keys.keys()
     if me not in holders:
         return Seals()
-    hosts = {host.node: host for host in state.hosts.values() if host.state != "removed"}
-    give = tuple(hosts[node] for node in sorted(voters) if node in hosts and node not in holders)
+    give = tuple(host for node in sorted(voters) if node not in holders and (host := host_of_node(state, node)))
     if give:
         return Seals(give=give)
     if not leads or not set(voters) <= holders:

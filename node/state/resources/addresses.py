@@ -78,10 +78,14 @@ def lowest_free_subnet(network: str, prefix: int, used: set[str]) -> str | None:
     whole = parse_subnet(network)
     size = 1 << (32 - prefix)
     for base in range(whole.base, whole.base + whole.size, size):
-        text = f"{IPv4Address(base)}/{prefix}"
-        if text not in used:
+        if (text := _subnet_text(base, prefix)) not in used:
             return text
     return None
+
+
+@lru_cache(maxsize=2048)
+def _subnet_text(base: int, prefix: int) -> str:
+    return f"{IPv4Address(base)}/{prefix}"
 
 
 def subnet_count(network: str, prefix: int) -> int:

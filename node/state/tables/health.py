@@ -6,7 +6,7 @@ observes the container no more, is dropped.
 
 from bisect import bisect
 from collections.abc import Collection, Iterable, Mapping
-from functools import lru_cache
+from functools import cached_property, lru_cache
 from hashlib import blake2b
 from typing import Literal
 
@@ -38,7 +38,10 @@ class ObserverRing:
 
     def __init__(self, hosts: Iterable[int]) -> None:
         self.hosts = frozenset(hosts)
-        self._points = sorted(point for host in self.hosts for point in _points_of(host))
+
+    @cached_property
+    def _points(self) -> list[tuple[int, int]]:
+        return sorted(point for host in self.hosts for point in _points_of(host))
 
     def observers_of(self, row: Container) -> tuple[int, ...]:
         """Return the hosts that check a container.
@@ -46,8 +49,7 @@ class ObserverRing:
         They are others than its own, so that they see what its users see.  With fewer than two others its own host
         has a say too: a broken connection between two hosts is not the fault of the containers.
         """
-        others = self.hosts - {row.host_id}
-        wanted = min(OBSERVERS, len(others))
+        wanted = min(OBSERVERS, len(self.hosts) - (row.host_id in self.hosts))
         found: dict[int, None] = {}
         position = bisect(self._points, (_hash(row.uuid), 0))
         while len(found) < wanted:
