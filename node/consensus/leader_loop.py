@@ -87,6 +87,8 @@ class LeaderLoop:
         """Hosts that report to be read-only, and since when this leader knows."""
         self._gone_since: dict[NodeId, float] = {}
         self._transfer_at = -inf
+        self._rests_on: object = None
+        self._rests_until = -inf
         self._planner = Planner()
         self._errors = ErrorLog(log)
         self.wakeup = Wakeup()
@@ -110,7 +112,7 @@ class LeaderLoop:
         """Forget what this node knew as a leader; return the seconds until it looks again."""
         self._absent_since.clear()
         self._read_only_since.clear()
-        self._transfer_at = -inf
+        self._transfer_at = self._rests_until = -inf
         self._planner = Planner()
         is_following = self._consensus.is_current and not self._consensus.is_leader
         has_sealed = await self._seal_for_the_leader()
@@ -120,10 +122,7 @@ class LeaderLoop:
         """Run one round; return the seconds until the next, if nothing happens meanwhile."""
         state, now = self._consensus.state, trio.current_time()
         dead_since = self._dead_since()
-        self._note_absent(state, now)
-        self._note_read_only(now)
-        is_group_at_rest = await self._keep_group(state, dead_since, now)
-        is_raising = await self._raise_feature_level(state)
+        is_group_at_rest = await self._look_at_members(state, dead_since, now)
         ages = {node: now - since - JOINING for node, since in self._absent_since.items()}
         ages |= {node: now - since for node, since in dead_since.items()}
         lost = frozenset(ages if self._lost is None else {*self._lost(), *self._absent_since})
@@ -136,7 +135,7 @@ class LeaderLoop:
         elif planned.more:
             return 0
         is_upgrading = state.cluster.upgrade is not None and state.cluster.upgrade.is_moving
-        is_busy = is_raising or is_upgrading or planned.commands or planned.failures or commands
+        is_busy = is_upgrading or planned.commands or planned.failures or commands
         if is_group_at_rest and not is_busy and self._planner.is_at_rest(state, ages, self._now_ms()):
             return AT_REST_EVERY
         return min(AT_LEAST_EVERY, max(APART, now + next_down_in(ages, lost) - trio.current_time()))
@@ -150,6 +149,23 @@ class LeaderLoop:
         except Unavailable as error:
             log.warning("the planned changes were not accepted: %s", error)
             await trio.sleep(RETRY_AFTER)
+
+    async def _look_at_members(self, state: State, dead_since: Mapping[NodeId, float], now: float) -> bool:
+        """Keep the group and the feature level right; return whether both are at rest.
+
+        This reads every host.  So a large cluster does it for changes of other rows only as often as for none.
+        """
+        consensus, raft = self._consensus, self._consensus.raft
+        rows = state.hosts, state.environments, state.cluster, state.sealed_ca_keys
+        facts = *rows, consensus.members, consensus.problem, raft.config
+        if consensus.is_large and now < self._rests_until and facts == self._rests_on:
+            return True
+        self._note_absent(state, now)
+        self._note_read_only(now)
+        is_at_rest = await self._keep_group(state, dead_since, now)
+        is_at_rest &= not await self._raise_feature_level(state)
+        self._rests_on, self._rests_until = facts, now + AT_REST_EVERY if is_at_rest else -inf
+        return is_at_rest
 
     async def _keep_group(self, state: State, dead_since: Mapping[NodeId, float], now: float) -> bool:
         """Change the Raft group or its leader if needed; return whether the group is at rest."""

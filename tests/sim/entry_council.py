@@ -84,6 +84,7 @@ class Seat:
     has_state: bool = True
     is_current: bool = True
     is_config_committed: bool = True
+    is_large: bool = False
     problem: None = None
     quotas: QuotaWatch = field(default_factory=QuotaWatch)
     """Counts nothing: what is played here needs no room."""
