@@ -151,6 +151,7 @@ class Gossip:
 
     async def _next_output(self) -> SwimOutput:
         """Return the core's output; if the core fails, replace it and rejoin through the members that were alive."""
+        seeds: list[Address] = []
         while True:
             try:
                 self._update_labels(trio.current_time())
@@ -160,7 +161,7 @@ class Gossip:
                 log.exception("the gossip core failed and is started again")
             broken = self._swim
             self._swim, self._views = self._make_core(broken.members[self._me].meta, broken.incarnation), None
-            seeds = [broken.members[node].address for node in broken.alive - {self._me}]
+            seeds = [broken.members[node].address for node in broken.alive - {self._me}] or seeds
             await trio.sleep(RESTART_PAUSE)
             self._swim.join(seeds, trio.current_time())
 
