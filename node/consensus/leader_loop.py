@@ -160,7 +160,8 @@ class LeaderLoop:
         facts = *rows, consensus.members, consensus.problem, raft.config
         if consensus.is_large and now < self._rests_until and facts == self._rests_on:
             return True
-        self._note_absent(state, now)
+        peers = raft.peers(now) if consensus.is_large else {}
+        self._note_absent(state, now, heard=peers.keys() - missed_since(peers, {}, now).keys())
         self._note_read_only(now)
         is_at_rest = await self._keep_group(state, dead_since, now)
         is_at_rest &= not await self._raise_feature_level(state)
@@ -247,9 +248,12 @@ class LeaderLoop:
                 log.debug("could not give a voter its copy of the CA key yet: %s", error)
         return bool(seals)
 
-    def _note_absent(self, state: State, now: float) -> None:
-        """Note hosts that were admitted and never started: they count as dead, so nothing is placed on them."""
-        known = self._consensus.members
+    def _note_absent(self, state: State, now: float, heard: Collection[NodeId] = ()) -> None:
+        """Note hosts that were admitted and never started: they count as dead, so nothing is placed on them.
+
+        Not those `heard` by Raft: after a start, gossip takes a minute to learn the last of 1,000 members.
+        """
+        known = {*self._consensus.members, *heard}
         absent = [h.node for h in state.hosts.values() if h.state != "removed" and h.node not in known]
         self._absent_since = {node: self._absent_since.get(node, now) for node in absent}
 

@@ -17,6 +17,7 @@ from node.commands import (
     SingleCommand,
     UpgradeService,
 )
+from node.consensus.driver import Consensus
 from node.consensus.leader_loop import AT_LEAST_EVERY, AT_REST_EVERY, SILENT, LeaderLoop, missed_since
 from node.model import DEFAULT_ENVIRONMENT_ID, Done, RefusedError
 from node.plan.leader.builder import Steps
@@ -27,7 +28,7 @@ from node.ports import Unavailable
 from node.tasks.slices import SLICE, in_slices
 from protocol.ids import Index, NodeId
 from protocol.raft.messages import make_config
-from protocol.raft.vocabulary import PeerStatus, ProgressState
+from protocol.raft.vocabulary import Limits, PeerStatus, ProgressState
 from tests.fakes.consensus import (
     ME,
     OTHER,
@@ -39,7 +40,7 @@ from tests.fakes.consensus import (
     running,
     two_voters,
 )
-from tests.fakes.states import grown, launch, reports
+from tests.fakes.states import admit, grown, launch, node_id, reports
 from tests.node.host.test_agent import until
 from tests.node.plan.host.test_problems import member
 
@@ -51,9 +52,9 @@ class Members:
         self.members = dict.fromkeys(nodes)
 
 
-def make_loop(members: Members) -> LeaderLoop:
+def make_loop(members: Members | Consensus) -> LeaderLoop:
     return LeaderLoop(
-        NodeId("1" * 32),
+        ME,
         members,  # type: ignore[arg-type]
         dead_since=dict,
         plan_seals=lambda state: (),
@@ -225,6 +226,43 @@ async def test_leader_plans_rarely_only_while_nothing_waits_for_a_time(autojump_
         await trio.sleep(30)
         nursery.cancel_scope.cancel()
     assert rounds[-1] - rounds[-2] == pytest.approx(AT_LEAST_EVERY if problem == "dead host" else AT_REST_EVERY)
+
+
+async def test_host_of_a_large_cluster_that_gossip_does_not_know_yet_is_up_while_raft_hears_it(
+    autojump_clock: MockClock,
+) -> None:
+    transport = Voter()
+    transport.consensus = consensus = make_consensus(two_voters(), transport)
+    consensus._limits = Limits(flat_members=1)
+    async with running(consensus), trio.open_nursery() as nursery:
+        await until(lambda: consensus.leads_currently)
+        await consensus.submit(admit(3))
+        nursery.start_soon(make_loop(consensus).run)
+        await trio.sleep(20)
+        nursery.cancel_scope.cancel()
+    assert [host.name for host in consensus.state.hosts.values() if not host.up] == ["h3"], "only h2 answers"
+
+
+async def test_leader_of_a_large_cluster_reads_its_members_for_a_new_host_but_not_for_every_change(
+    autojump_clock: MockClock,
+) -> None:
+    transport = Voter()
+    transport.consensus = consensus = make_consensus(two_voters(), transport)
+    consensus._limits, loop = Limits(flat_members=1), make_loop(consensus)
+    async with running(consensus):
+        await until(lambda: consensus.leads_currently)
+        with trio.fail_after(30):
+            while await loop._plan_once() != AT_REST_EVERY:
+                await trio.sleep(1)
+        until_then = loop._rests_until
+        await trio.sleep(1)
+        await consensus.submit(CreateStack(uuid="stack", environment_id=5, name="web"))
+        await loop._plan_once()
+        assert loop._rests_until == until_then
+        await consensus.submit(admit(3))
+        await loop._plan_once()
+        await trio.sleep(0.1)
+        assert node_id(3) in consensus.raft.config.learners
 
 
 async def test_long_computation_gives_others_their_turn() -> None:
