@@ -8,6 +8,7 @@ from math import inf
 
 from protocol.ids import NodeId
 from protocol.raft.messages import Straggler
+from protocol.raft.relay import silent_ones
 from protocol.raft.vocabulary import IsDown, Limits, PeerStatus, ProgressState, Timing
 
 
@@ -35,7 +36,7 @@ class Guests:
     ) -> list[NodeId]:
         """Return the guests.  One stays while it replies to the leader, and needs it."""
         timeout = self._timing.election_timeout
-        silent = {each.node for each in stragglers if (each.silent_ms or 0) >= timeout * 1000}
+        silent = silent_ones(stragglers, self._timing)
         for guest in self._present(now):
             status = served.get(guest)
             is_in_need = status is not None and (guest in silent or status.state is ProgressState.SNAPSHOT)

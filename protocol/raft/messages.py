@@ -208,7 +208,7 @@ class Straggler(Struct, frozen=True, array_like=True):
     node: _NodeId
     match: _Index = Index(0)
     silent_ms: _Count | None = None
-    """Time since its last reply; None if nobody asks it, since its relay is a straggler itself."""
+    """Time since it or its relay last replied; None if nobody asks it, since its relay lags."""
 
 
 class RelayReply(Struct, frozen=True, array_like=True, tag=10):

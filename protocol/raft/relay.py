@@ -33,7 +33,7 @@ from protocol.raft.vocabulary import IsDown, Limits, PeerStatus, ProgressState, 
 SILENT_ROUNDS = 6
 """Heartbeats without a reply after which a child is replaced.  Not seconds: the pause may have been our own."""
 LAGGING_ROUNDS = 12
-"""The same for a child that replies but lags.  It doubles with each replacement, since all may need a snapshot."""
+"""The same for a child that lags or reaches few.  It doubles with each replacement, since all may need a snapshot."""
 MAX_DOUBLINGS = 8
 EARLY = 0.6
 """The part of the heartbeat interval after which a message of the parent starts the next round."""
@@ -48,6 +48,8 @@ class _Branch:
     members: Sequence[NodeId]
     """Those of the span, with the child."""
     span: Span
+    heard_at: float
+    """When this child or an earlier one last replied."""
     report: RelayReply | None = None
     silent_rounds: int = 0
     lagging_rounds: int = 0
@@ -113,7 +115,7 @@ class Relay(Replication):
             without = tuple(node for node in above if part[0] < node < part[-1])[-MAX_DEPTH:]
             inner = Span(part[0], part[-1], without)
             child = next((node for node in before if node in part), None) or self._best(part)
-            branch = self._branches[child] = before.get(child) or _Branch(part, inner)
+            branch = self._branches[child] = before.get(child) or _Branch(part, inner, now)
             branch.members, branch.span = part, inner
         self._track(self._branches.keys(), now)
 
@@ -125,12 +127,18 @@ class Relay(Replication):
         self._round_at = now
         for child, branch in list(self._branches.items()):
             branch.silent_rounds += 1
-            if self._progress[child].is_caught_up(now, self._timing.election_timeout):
+            if self._progress[child].is_caught_up(now, self._timing.election_timeout) and not self._reaches_few(branch):
                 branch.lagging_rounds = branch.doublings = 0
             else:
                 branch.lagging_rounds += 1
             self._replace_if_failed(child, branch, now)
         self._send_round(now)
+
+    def _reaches_few(self, branch: _Branch) -> bool:
+        """Whether most of a span is silent to its child, though gossip hears them: then the fault is the child's."""
+        silent = silent_ones(branch.report.stragglers if branch.report else (), self._timing)
+        # A few become guests of the leader, which costs the rest of the span nothing.
+        return sum(not self._is_down(node) for node in silent) > max(len(branch.members) / 2, self._limits.guests)
 
     def _replace_if_failed(self, child: NodeId, branch: _Branch, now: float) -> None:
         lags = branch.lagging_rounds > LAGGING_ROUNDS << branch.doublings
@@ -141,7 +149,7 @@ class Relay(Replication):
             self._failed_at[child] = now
             del self._branches[child]
             doublings = min(branch.doublings + lags, MAX_DOUBLINGS)
-            self._branches[successor] = _Branch(branch.members, branch.span, doublings=doublings)
+            self._branches[successor] = _Branch(branch.members, branch.span, branch.heard_at, doublings=doublings)
             self._track(self._branches.keys(), now)
 
     def handle_peer_lost(self, peer: NodeId) -> None:
@@ -154,7 +162,7 @@ class Relay(Replication):
     def handle_reply(self, peer: NodeId, message: RelayReply, now: float) -> None:
         if (branch := self._branches.get(peer)) is None:
             return
-        branch.report, branch.silent_rounds, reply = message, 0, message.reply
+        branch.report, branch.heard_at, branch.silent_rounds, reply = message, now, 0, message.reply
         if not isinstance(reply, AppendReply):
             self.handle_snapshot_reply(peer, reply, now)
         elif reply.ok and reply.index > self._end:  # It has got further with an earlier parent.
@@ -171,8 +179,10 @@ class Relay(Replication):
                 match = min(match, branch.report.match)
                 stragglers += branch.report.stragglers
             else:
-                stragglers.append(Straggler(child, progress.match, max(0, int((now - progress.heard_at) * 1000))))
-                stragglers += (Straggler(node) for node in branch.members if node != child)
+                silent_ms = max(0, int((now - branch.heard_at) * 1000))
+                behind = silent_ms if now - branch.heard_at >= self._timing.election_timeout else None
+                stragglers.append(Straggler(child, progress.match, silent_ms))
+                stragglers += (Straggler(node, silent_ms=behind) for node in branch.members if node != child)
         return match, tuple(stragglers[:MAX_LEARNERS])
 
     def status(self, now: float) -> dict[NodeId, PeerStatus]:
@@ -182,6 +192,11 @@ class Relay(Replication):
             if branch.report is not None and children[child].is_caught_up:
                 known |= _reported(branch.members, branch.report, children[child].heard_at)
         return known | children
+
+
+def silent_ones(stragglers: Sequence[Straggler], timing: Timing) -> set[NodeId]:
+    """Return those that the tree has not reached for an election timeout."""
+    return {each.node for each in stragglers if (each.silent_ms or 0) >= timing.election_timeout * 1000}
 
 
 def _divide(members: Sequence[NodeId], most: int) -> list[Sequence[NodeId]]:

@@ -201,6 +201,16 @@ def test_the_leader_serves_a_learner_that_reaches_nobody_else_and_only_for_as_lo
     assert leaf not in group.callees()[leader]
 
 
+def test_a_relay_that_reaches_only_the_leader_is_replaced() -> None:
+    group = LargeGroup(60)
+    leader = group.leader.me
+    relay = group.children_of(leader)[0]
+    group.cut = {frozenset((relay, other)) for other in group.cores if other != leader}
+    group.run(8)
+    assert group.write() == set()
+    assert not group.callees()[relay]
+
+
 def test_a_new_leader_is_known_to_all_and_the_tree_keeps_its_shape() -> None:
     group = LargeGroup(60)
     old = group.cores.pop(group.leader.me).me
