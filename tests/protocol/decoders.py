@@ -97,6 +97,12 @@ def _raft_samples() -> tuple[bytes, ...]:
         raft.SnapshotReply(Term(3), Index(5), 4, False),
         raft.TimeoutNow(Term(3)),
     ]
+    span, stragglers = raft.Span(NODE, NodeId("c" * 32), config.learners), (raft.Straggler(NODE, Index(2), 1500),)
+    for each in tuple(said):
+        if isinstance(each, raft.AppendRequest | raft.SnapshotChunk):
+            said.append(raft.Relayed(each, NODE, Index(5), span))
+        elif isinstance(each, raft.AppendReply | raft.SnapshotReply):
+            said.append(raft.RelayReply(each, Index(4), stragglers))
     return tuple(raft.encode_message(each) for each in said)
 
 

@@ -32,9 +32,64 @@ DISK, STATE, LIES = ("disk", "cluster"), ("state", "cluster"), ("lies",)
 LIMITS, RELEASES, COPIES, ONLY_STATE = ("limits",), ("releases",), ("copies",), ("state",)
 SERVICES, STATE_AND_SERVICES = ("services",), ("services", "state")
 UPGRADES, RECOVERY = "node.plan.leader.services.upgrades", "node.plan.leader.services.recovery"
+RELAY, TREE = "protocol.raft.relay", ("tree",)
 SELF_UPGRADE, LOST_MAJORITY = ("self-upgrade",), ("recovery",)
 
 BUGS: tuple[Bug, ...] = (
+    # Relays.
+    Bug(
+        "relays pass on what is not committed",
+        RELAY,
+        "        return self._log.commit_index\n",
+        "        return self._log.last_index\n",
+        TREE,
+    ),
+    Bug("relays serve those above them", RELAY, "above = (*span.without, self._me)", "above = (self._me,)", TREE),
+    Bug(
+        "relays name themselves as the leader",
+        RELAY,
+        "Relayed(request, self._leader,",
+        "Relayed(request, self._me,",
+        TREE,
+    ),
+    Bug(
+        "relays are never replaced",
+        RELAY,
+        "if len(branch.members) == 1 or not (",
+        "if True or not (",
+        TREE,
+    ),
+    Bug("relays that reach nobody stay", RELAY, " and not self._reaches_few(branch):", ":", TREE),
+    Bug("relays keep the children that they replace", RELAY, "            del self._branches[child]\n", "", TREE),
+    Bug("relays keep stragglers to themselves", RELAY, "stragglers += branch.report.stragglers", "pass", TREE),
+    Bug(
+        "learners behind relays never miss the leader",
+        CORE,
+        "self.wake_at = now + self._timing.relay_timeout",
+        "self.wake_at = inf",
+        ("tree", "cluster"),
+    ),
+    Bug(
+        "guests never go back to their relays",
+        "protocol.raft.guests",
+        "if status is not None and is_in_need and",
+        "if status is not None and",
+        TREE,
+    ),
+    Bug(
+        "relays before all hosts know of them",
+        "node.consensus.driver",
+        "self.has_state and self.state.feature_level >= RELAYS_SINCE",
+        "self.has_state",
+        RELEASES,
+    ),
+    Bug(
+        "a recovery does not get past relays",
+        "node.consensus.generations",
+        "isinstance(unwrap(message), AppendRequest | SnapshotChunk)",
+        "isinstance(message, AppendRequest | SnapshotChunk)",
+        LOST_MAJORITY,
+    ),
     # Recovery of a lost majority.
     Bug(
         "a recovery starts from any log",

@@ -47,6 +47,7 @@ from tests.sim.cluster_parts import (
 )
 from tests.sim.cluster_watch import RaftWatch, Seat
 from tests.sim.nodes import START_MS, admission_of, founding, kernel_of, make_node, write_identity
+from tests.sim.raft_parts import limits_of
 from tests.sim.sim_disk import StoreDisk
 
 PEER_PORT = 8090
@@ -299,7 +300,7 @@ class Cluster:
             make_link=partial(SimLink, host.node, self.network, partial(self._saw_message, host)),
             make_consensus=partial(WatchedConsensus, self.raft_watch, host.pace),
             timing=host.timing,
-            limits=LIMITS,
+            limits=limits_of(self.seed, LIMITS),
             snapshot_every=SNAPSHOT_EVERY,
         )
         self.raft_watch.starts(host.node)

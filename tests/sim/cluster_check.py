@@ -20,6 +20,7 @@ from node.state import state_digest
 from node.state.secrets import keys_of
 from node.state.service_states import STAGES
 from protocol.ids import Index, NodeId
+from protocol.raft.core import Raft
 from protocol.raft.voters import wanted_voters
 from tests.fakes.invariants import check_invariants, newest_of_slots
 from tests.fakes.planning import plan
@@ -79,6 +80,8 @@ class Checker(Watcher):
     digests: Digests = field(default_factory=Digests)
     keys: KeyWatch = field(default_factory=KeyWatch)
     _last_at: dict[Life, int] = field(default_factory=dict)
+    _had: dict[SimHost, int] = field(default_factory=dict)
+    """The last entry that a host has applied in any of its lives."""
     _digests: dict[str, str] = field(default_factory=dict)
     _by_index: dict[Index, str] = field(default_factory=dict)
     _known: set[str] = field(default_factory=set)
@@ -155,6 +158,8 @@ class Checker(Watcher):
                 for one in held:
                     place = self._places.setdefault(one.uuid, host.name)
                     self.require(place == host.name, f"{one.name} is on {place} and on {host.name}")
+                if host.disk.is_damaged:
+                    self._had.pop(host, None)
                 self._check_index(host)
                 self._check_leads(cluster, host)
             await trio.sleep(0.05)
@@ -163,6 +168,10 @@ class Checker(Watcher):
         if host.life is not None and host.life.consensus._context.raft is not None:
             is_even = host.pace.is_even and host.disk.slowness < 0.01
             cluster.raft_watch.check_leads(host.node, host.life.consensus._context.raft, is_even=is_even)
+            is_marked = host.life.consensus.stale_since is not None
+            cluster.raft_watch.check_stale(
+                host.node, is_marked=is_marked, is_even=is_even and not host.life.consensus.is_leader
+            )
             self.require(host.life.consensus._core.failures == 0, f"the Raft core of {host.name} broke")
 
     def _check_index(self, host: SimHost) -> None:
@@ -170,6 +179,9 @@ class Checker(Watcher):
         if life is None or not life.consensus.has_state:
             return
         index = life.consensus.applied_index
+        had = self._had.get(host, 0)
+        self.require(index >= had or not life.consensus.is_current, f"{host.name} is current at {index}, and had {had}")
+        self._had[host] = max(had, index)
         if index % DIGEST_ONE_IN == 0:
             digest = self.digests.of(life.consensus.state)
             self.require(self._by_index.setdefault(index, digest) == digest, f"{host.name} differs at {index}")
@@ -202,7 +214,7 @@ class Checker(Watcher):
         if commands:
             return f"still planned: {commands[:3]}"
         differing = self._why_engines_differ(cluster, state) or self._why_names_differ(members, state)
-        differing = differing or why_keys_differ(members, state)
+        differing = differing or why_keys_differ(members, state) or _why_unaware(members, raft)
         return differing or _why_copies_differ(state, raft.config.voters) or _why_hosts_lag(members, state)
 
     def _why_engines_differ(self, cluster: Cluster, state: State) -> str | None:
@@ -259,6 +271,22 @@ class Checker(Watcher):
             is_gone = service.state in ("removing", "removed")
             self.require(is_gone or not wanted.is_removed, f"{service.name} was removed and is {service.state}")
             self.require(not is_gone or wanted.may_be_removed, f"{service.name} is gone and nobody asked for it")
+
+
+def _why_unaware(members: list[SimHost], leader: Raft) -> str | None:
+    """Return who does not know yet that a host has caught up."""
+    peers = leader.peers(trio.current_time())
+    known = {
+        leader.me,
+        *(node for node, peer in peers.items() if peer.is_caught_up and peer.match == leader.last_index),
+    }
+    for host in members:
+        assert host.life is not None
+        if not host.life.consensus.is_current or host.life.consensus.stale_since is not None:
+            return f"{host.name} does not know that it has caught up"
+        if host.node not in known:
+            return f"the leader does not know that {host.name} has caught up"
+    return None
 
 
 def _why_copies_differ(state: State, voters: Collection[NodeId]) -> str | None:

@@ -19,6 +19,8 @@ from protocol.raft.messages import (
     Entry,
     EntryKind,
     RaftMessage,
+    Relayed,
+    RelayReply,
     VoteReply,
     VoteRequest,
 )
@@ -51,6 +53,8 @@ class Seat:
     """When each other node's answers arrived here last."""
     led_since: float | None = None
     led_with: tuple[NodeId, ...] = ()
+    uneven_at: float = 0.0
+    """When it last started, stood still or had a slow disk."""
 
 
 @dataclass(eq=False)
@@ -67,6 +71,8 @@ class RaftWatch:
     _claimed: dict[Term, Index] = field(default_factory=dict)
     _proposals: dict[str, Index] = field(default_factory=dict)
     checks: int = 0
+    relayed: int = 0
+    """Messages that learners have passed on."""
 
     # A life of a node.
 
@@ -74,6 +80,7 @@ class RaftWatch:
         seat = self.seats[node]
         seat.applied, seat.is_restored, seat.heard, seat.led_since = 0, False, None, None
         seat.replies.clear()
+        seat.uneven_at = trio.current_time()
 
     def doubts(self, node: NodeId, lost: NodeId) -> None:
         """The core of `node` is told that its link to `lost` broke."""
@@ -155,6 +162,10 @@ class RaftWatch:
                 self._check_vote(node, message.term, node)
             case AppendReply(ok=True):
                 self._check_acknowledged(node, message)
+            case RelayReply(reply=AppendReply(ok=True) as reply):
+                self._check_acknowledged(node, reply)
+            case Relayed():
+                self._check_relayed(node, message)
             case AppendRequest():
                 self._check_leader(node, message)
                 if raft is not None:
@@ -177,6 +188,16 @@ class RaftWatch:
         held = max(last, saved.snapshot.index if saved.snapshot else 0)
         durable = saved.hard.term > reply.term or held >= reply.index
         self.require(durable, f"3.5: {seat.name} acknowledges {reply.index}, and its disk ends at {held}")
+
+    def _check_relayed(self, node: NodeId, message: Relayed) -> None:
+        """A relay speaks for the leader of its term, and passes on only what is committed."""
+        name, request = self.seats[node].name, message.request
+        self.relayed += node != message.leader
+        leader = self._leaders.setdefault(message.term, node)
+        self.require(leader == message.leader, f"{name} names another leader of term {message.term}")
+        for entry in request.entries if isinstance(request, AppendRequest) else ():
+            is_committed = self.committed[entry.index - 1 : entry.index] == [entry]
+            self.require(is_committed, f"{name} passes on entry {entry.index}, which is not committed")
 
     def _check_content(self, seat: Seat, raft: Raft, output: Output) -> None:
         """4.2.3: whoever hears a leader does not help to replace it.
@@ -244,6 +265,15 @@ class RaftWatch:
             return
         heard = sum(voter == node or seat.replies.get(voter, 0.0) > since for voter in voters)
         self.require(heard >= majority(len(voters)), f"6.2: {seat.name} leads without a majority since {since:.1f}")
+
+    def check_stale(self, node: NodeId, *, is_marked: bool, is_even: bool) -> None:
+        """A follower that hears nobody marks its reads as stale; to be called again and again."""
+        seat, now = self.seats[node], trio.current_time()
+        if not is_even:
+            seat.uneven_at = now
+        silent = now - max((seat.uneven_at, *seat.replies.values()))
+        holds = is_marked or silent < 2 * seat.timing.relay_timeout
+        self.require(holds, f"{seat.name} has heard nobody for {silent:.1f} s, and does not mark its reads as stale")
 
     def describe(self, after: int) -> str:
         """What was committed after an index; rows that are purged when their time has come do not count."""

@@ -12,7 +12,7 @@ from functools import partial
 from protocol.errors import DecodeError
 from protocol.ids import NodeId
 from protocol.raft.core import Raft
-from protocol.raft.messages import AppendReply, Config, RaftMessage, decode_message, make_config
+from protocol.raft.messages import AppendReply, Config, RaftMessage, decode_message, make_config, unwrap
 from protocol.raft.voters import HostView
 from tests.sim.mangling import mangle
 from tests.sim.raft_check import Checker
@@ -34,7 +34,7 @@ class StrictChecker(Checker):
 
     def check_send(self, sender: Member, receiver: NodeId, message: RaftMessage, target: Member | None = None) -> None:
         super().check_send(sender, receiver, message, target)
-        if isinstance(message, AppendReply) and message.ok and sender.raft is not None:
+        if isinstance(reply := unwrap(message), AppendReply) and reply.ok and sender.raft is not None:
             is_fit = message.term >= sender.raft.term
             self.require(is_fit, f"3.3: {sender.name[0]} takes entries of term {message.term} in {sender.raft.term}")
 
@@ -55,6 +55,10 @@ class BoldStory(Story):
 
     def run(self) -> None:
         super().run()
+        self._end()
+
+    def _end(self) -> None:
+        """When all is well again, a voter may lose its disk, and one may become read-only."""
         leader = self.cluster.leader()
         others = [voter for voter in leader.config.voters if voter != leader.me] if leader is not None else []
         if len(others) > 1 and self.rng.random() < WIPED:

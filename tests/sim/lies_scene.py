@@ -20,13 +20,18 @@ from protocol.raft.core import Raft
 from protocol.raft.election import TERM_RISE
 from protocol.raft.messages import (
     LARGEST,
+    MAX_DEPTH,
     AppendReply,
     AppendRequest,
     PreVoteRequest,
     RaftMessage,
+    Relayed,
+    RelayReply,
     SnapshotChunk,
     SnapshotMeta,
     SnapshotReply,
+    Span,
+    Straggler,
     TimeoutNow,
     VoteReply,
     VoteRequest,
@@ -34,6 +39,7 @@ from protocol.raft.messages import (
     encode_message,
     make_config,
 )
+from protocol.raft.relay import EVERYONE
 from protocol.raft.snapshots import OutgoingSnapshot
 from protocol.raft.vocabulary import Snapshot
 from protocol.swim.claims import MAX_STRANGERS
@@ -52,8 +58,10 @@ from protocol.swim.messages import (
 )
 from tests.sim.gossip_scene import GossipStory
 from tests.sim.group_scene import BoldStory
+from tests.sim.raft_parts import has_relays
 from tests.sim.raft_story import RECOVERY, TROUBLE
 from tests.sim.swim_cluster import Host
+from tests.sim.tree_scene import TreeStory
 
 EXTREMES = (0, 1, 1 << 31, 1 << 53, (1 << 62) - 1, 1 << 62, (1 << 62) + 1, LARGEST - 1, LARGEST)
 INVENTED = 100
@@ -71,6 +79,7 @@ class LyingMember(BoldStory):
         self._lies = Random(f"{seed} lies")
         self._liar = max(self.cluster.members)
         self._all_vote = False
+        self.cluster.check.has_liar = True
         # It may say that it has lost its log, and is then treated as one that has.
         self.cluster.wiped.add(self._liar)
 
@@ -119,6 +128,45 @@ class LyingMember(BoldStory):
             TimeoutNow(term),
         )
         return rng.choice(lies)
+
+
+class LyingRelay(LyingMember, TreeStory):
+    """A large group, in which it also lies about spans, leaders, and how far others are."""
+
+    def _draw_names(self) -> list[NodeId]:
+        return super()._draw_names()[:10]
+
+    def _lie(self) -> None:
+        super()._lie()
+        raft = self.cluster.members[self._liar].raft
+        if self._is_troubled and raft is not None and raft.parent not in (None, self._liar):
+            self.cluster.act_on(raft.parent, lambda parent: self._tell(parent, self._report(parent)))
+
+    def _message(self, raft: Raft) -> RaftMessage:
+        rng, lie = self._lies, super()._message(raft)
+        if isinstance(lie, AppendRequest | SnapshotChunk) and rng.random() < 0.8:
+            span = Span(
+                self._anybody(), self._anybody(), tuple(self._anybody() for _ in range(rng.choice([0, MAX_DEPTH])))
+            )
+            leader = rng.choice([raft.leader or raft.me, self._anybody()])
+            return Relayed(lie, leader, Index(rng.choice(EXTREMES)), rng.choice([span, EVERYONE]))
+        if isinstance(lie, AppendReply | SnapshotReply) and rng.random() < 0.5:
+            return replace(self._report(raft), reply=lie)
+        return lie
+
+    def _report(self, parent: Raft) -> RelayReply:
+        def index() -> Index:
+            return Index(rng.choice([*EXTREMES, parent.commit_index]))
+
+        rng = self._lies
+        stragglers = [
+            Straggler(self._anybody(), index(), rng.choice([None, *EXTREMES])) for _ in range(rng.choice([0, 20]))
+        ]
+        reply = AppendReply(parent.term, rng.random() < 0.5, index(), index(), Term(index()), index())
+        return RelayReply(reply, index(), tuple(stragglers))
+
+    def _anybody(self) -> NodeId:
+        return self._lies.choice([*sorted(self.cluster.members), EVERYONE.first, EVERYONE.last])
 
 
 class LyingGossip(GossipStory):
@@ -214,7 +262,8 @@ class LiesStory:
 
     def __init__(self, seed: int, show: Callable[[str], None]) -> None:
         self._show = show
-        self._group, self._gossip, self._clocks = LyingMember(seed), LyingGossip(seed), LyingClocks(seed)
+        self._group = LyingRelay(seed) if has_relays(seed) else LyingMember(seed)
+        self._gossip, self._clocks = LyingGossip(seed), LyingClocks(seed)
 
     @property
     def trace(self) -> str:

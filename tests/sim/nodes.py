@@ -105,11 +105,11 @@ def admission_of(identity: Identity) -> AdmitHost:
     )
 
 
-def founding(identity: Identity, rng: Random) -> list[SingleCommand]:
+def founding(identity: Identity, rng: Random, level: int = FEATURE_LEVEL) -> list[SingleCommand]:
     """Return the first commands of a cluster with this host."""
     ca, ca_key = authority()
     return [
-        InitCluster(cluster_id=CLUSTER_ID, ca=certificate_to_der(ca), feature_level=FEATURE_LEVEL),
+        InitCluster(cluster_id=CLUSTER_ID, ca=certificate_to_der(ca), feature_level=level),
         admission_of(identity),
         SealCaKey(node=identity.node, sealed=seal_ca_key(key_to_pem(ca_key), public_of(identity.seal_private), rng)),
     ]

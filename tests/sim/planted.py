@@ -19,7 +19,7 @@ PATIENCE = 120.0
 """Seconds for one scenario with a bug in it: some of them never end."""
 CHEAP_FIRST = (
     *("self-upgrade", "moves", "copies", "recovery", "disk", "entry", "services", "state", "limits"),
-    *("gossip", "lies", "group", "releases", "cluster"),
+    *("gossip", "lies", "group", "tree", "releases", "cluster"),
 )
 
 _planted: dict[str, Bug] = {}

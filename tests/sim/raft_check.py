@@ -11,6 +11,7 @@ from protocol.raft.messages import (
     Entry,
     EntryKind,
     RaftMessage,
+    Relayed,
     SnapshotChunk,
     TimeoutNow,
     VoteReply,
@@ -31,6 +32,7 @@ class Checker:
 
     def __init__(self, seed: int) -> None:
         self.seed = seed
+        self.has_liar = False
         self._leaders: dict[Term, NodeId] = {}
         self._votes: dict[tuple[NodeId, Term], NodeId] = {}
         self._last_of: dict[tuple[NodeId, Term], tuple[Term, Index]] = {}
@@ -85,6 +87,8 @@ class Checker:
             self.require(has_all, f"3.10: {sender.name[0]} hands over to {target.name[0]}, which lacks entries")
             is_voter = receiver in sender.disk.config().voters
             self.require(is_voter, f"3.10: {sender.name[0]} hands over to {receiver[0]}, which has no vote")
+        if isinstance(message, Relayed):
+            self._check_relayed(sender, message)
         if isinstance(message, VoteRequest):
             self.note_asked(sender.name, message)
         if isinstance(message, VoteReply) and message.granted and not message.pre:
@@ -96,6 +100,17 @@ class Checker:
             own = (sender.raft.term_at(sender.raft.last_index) or Term(0), sender.raft.last_index)
             is_fit = self._last_of[receiver, message.term] >= own
             self.require(is_fit, f"{sender.name[0]} votes for {receiver[0]}, whose log is older")
+
+    def _check_relayed(self, sender: Member, message: Relayed) -> None:
+        """A relay passes on only what is committed, and speaks only for the leader that it follows."""
+        raft, request, name = sender.raft, message.request, sender.name[:4]
+        assert raft is not None
+        last = request.prev_index + len(request.entries) if isinstance(request, AppendRequest) else request.meta.index
+        self.require(last <= raft.commit_index, f"{name} passes on entry {last}, which is not committed")
+        self.require(message.term == raft.term, f"{name} relays for term {message.term} in term {raft.term}")
+        if not self.has_liar:
+            leader = self._leaders.setdefault(message.term, sender.name)
+            self.require(message.leader == leader, f"{name} names another leader of term {message.term}")
 
     def note_asked(self, candidate: NodeId, request: VoteRequest) -> None:
         """Remember what a candidate said of its log."""

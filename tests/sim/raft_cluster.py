@@ -23,6 +23,7 @@ from protocol.raft.messages import (
     SnapshotChunk,
     decode_message,
     encode_message,
+    unwrap,
 )
 from protocol.raft.quorum import has_quorum
 from protocol.raft.vocabulary import (
@@ -74,8 +75,8 @@ class Cluster:
         self.acknowledged: dict[bytes, Index] = {}
         self.on_lead: Callable[[Raft], None] = lambda raft: None
         """What happens soon after a member has become leader."""
-        self._timing = timing
-        self._limits = limits
+        self.timing = timing
+        self.limits = limits
         self._reading: dict[tuple[NodeId, int, int], int] = {}
         self._waiting: dict[Index, tuple[NodeId, Term, bytes]] = {}
         self._queue: list[tuple[float, int, Callable[[], None]]] = []
@@ -114,13 +115,19 @@ class Cluster:
         if member.disk.snapshot is not None:
             member.machine.load(member.disk.snapshot)
         saved = member.disk.saved
-        member.raft = Raft(name, saved=saved, timing=self._timing, limits=self._limits, rng=rng, now=self.now)
+        member.raft = Raft(
+            name, saved=saved, timing=self.timing, limits=self.limits, rng=rng, now=self.now, is_down=self._is_down
+        )
         member.life += 1
         member.alarm_at = inf
         member.seen_commit = member.machine.index
         member.lonely_since, member.heard = inf, None
         self._note_contacts()
         self._schedule(member)
+
+    def _is_down(self, node: NodeId) -> bool:
+        """What gossip says of a member; here there is none."""
+        return False
 
     def kill(self, name: NodeId, *, is_noticed: bool = True) -> None:
         member = self.members[name]
@@ -242,7 +249,7 @@ class Cluster:
             return
         for envelope in output.send:
             self.check.check_send(member, envelope.to, envelope.message, self.members.get(envelope.to))
-            self.check.check_promise(member, envelope.message, self.now, self._timing.election_timeout)
+            self.check.check_promise(member, envelope.message, self.now, self.timing.election_timeout)
             self._transmit(member, envelope.to, envelope.message)
         if has_written and self._crashes(member, "after send", self.faults.crash_after_send):
             return
@@ -253,7 +260,7 @@ class Cluster:
         self._apply(member, output)
         self.check.check_member(member, self.members)
         self._note_contact(member)
-        self.check.check_contact(member, self.now, 2 * self._timing.election_timeout + 4.0)
+        self.check.check_contact(member, self.now, 2 * self.timing.election_timeout + 4.0)
         if output.load_snapshot and member.disk.snapshot is not None:
             snapshot = member.disk.snapshot
             self._later(member, 0.01, lambda r: r.handle_snapshot_loaded(snapshot, self.now))
@@ -284,8 +291,11 @@ class Cluster:
         for _ in range(copies):
             if self.rng.random() < self.faults.loss or to not in self.members:
                 continue
-            if isinstance(message, SnapshotChunk) and self.rng.random() < self.faults.spoil:
-                encoded = encode_message(self._spoil(message))
+            if isinstance(chunk := unwrap(message), SnapshotChunk) and self.rng.random() < self.faults.spoil:
+                spoilt = self._spoil(chunk)
+                encoded = encode_message(
+                    spoilt if message is chunk else msgspec.structs.replace(message, request=spoilt)
+                )
             delay = self.rng.uniform(0.2, 1.0) * self.faults.delay + member.slowness
             self.at(self.now + delay, self._arrival(member.name, to, encoded))
 
@@ -316,13 +326,12 @@ class Cluster:
             self._check_idle(raft)
         else:
             raft.handle_message(sender, message, self.now)
-        self.check.check_heard(member, sender, message, before, self.now, self._timing.election_timeout)
+        self.check.check_heard(member, sender, message, before, self.now, self.timing.election_timeout)
 
     def _check_idle(self, raft: Raft) -> None:
         """A driver takes no output after an idle reply, so nothing may be in it, and no entry may wait for it."""
         output, leadership = raft.take_output(), raft._leadership
-        assert leadership is not None
-        index = leadership.quorum_index()
+        index = Index(0) if leadership is None else leadership.quorum_index()
         may_commit = index > raft.commit_index and raft.term_at(index) == raft.term
         assert not any((output.send, output.reads, output.events, may_commit)), f"{raft.me} overlooks a reply"
 

@@ -1,6 +1,6 @@
 """What a simulated member of a Raft group consists of: a state machine, a disk that survives crashes, a core."""
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from hashlib import sha256
 from math import inf
 
@@ -13,7 +13,17 @@ from protocol.raft.messages import (
     EntryKind,
     decode_config,
 )
-from protocol.raft.vocabulary import Output, SavedState, Snapshot
+from protocol.raft.vocabulary import Limits, Output, SavedState, Snapshot
+
+
+def has_relays(seed: int) -> bool:
+    """Whether the few hosts of this seed count as a large cluster; so do half of the even and of the odd seeds."""
+    return seed % 4 >= 2
+
+
+def limits_of(seed: int, usual: Limits) -> Limits:
+    """Return limits under which two learners already need a relay, if the seed has relays."""
+    return replace(usual, flat_members=2, fan_out=2 if seed % 3 == 0 else 1, guests=1) if has_relays(seed) else usual
 
 
 class Machine:

@@ -55,12 +55,12 @@ class Story:
     """The group and those who trouble it."""
 
     recovery = RECOVERY
+    propose_every = 0.06
 
     def __init__(self, seed: int) -> None:
         self.rng = Random(seed)
-        self.cluster = Cluster(seed, self.rng, draw_timing(self.rng), draw_limits(self.rng))
-        for number in range(self.rng.choice([1, 2, 3, 3, 4, 5, 5, 5])):
-            name = node_id("abcde"[number])
+        self.cluster = self._make_cluster(seed)
+        for number, name in enumerate(self._draw_names()):
             self.cluster.add_host(name, bootstrap(name) if number == 0 else None)
         self._is_troubled = True
         self._spoils = self.rng.random() < 0.3
@@ -73,10 +73,16 @@ class Story:
             *(self._transfer, self._transfer, self._strand_leader),
         )
 
+    def _make_cluster(self, seed: int) -> Cluster:
+        return Cluster(seed, self.rng, draw_timing(self.rng), draw_limits(self.rng))
+
+    def _draw_names(self) -> list[NodeId]:
+        return [node_id(letter) for letter in "abcde"[: self.rng.choice([1, 2, 3, 3, 4, 5, 5, 5])]]
+
     def run(self) -> None:
         """Live through it; raises SafetyBroken, or AssertionError if the group does not recover."""
         cluster = self.cluster
-        self._every(0.06, 0.06, self._propose)
+        self._every(self.propose_every, self.propose_every, self._propose)
         self._every(0.02, 0.5, self._keep_members)
         self._every(0.05, self.rng.choice([0.3, 1.0]), self._trouble)
         self._every(0.1, self.rng.choice([0.3, 2.0]), self._make_snapshot)

@@ -1,4 +1,4 @@
-"""The scene of a lost majority: the real consensus driver, leader loop and recovery on two to seven hosts.
+"""The scene of a lost majority: the real consensus driver, leader loop and recovery on two to nine hosts.
 
 Most voters die or are cut off under load, and come back at any moment.  One or two people recover the cluster, and
 daemons are killed meanwhile.  The network delivers the Raft messages of hosts that were given up, too: the generations
@@ -35,6 +35,7 @@ from tests.fakes.states import admit, node_id
 from tests.sim.cluster import run_seeded
 from tests.sim.cluster_parts import SimDisk
 from tests.sim.nodes import LoudErrors, Unforgiving, run_here
+from tests.sim.raft_parts import has_relays, limits_of
 
 SETTLE_WITHIN = 60.0
 WATCH_EVERY = 0.05
@@ -139,7 +140,7 @@ class RecoveringHost:
             members=self.members,
             now_ms=now_ms,
             rng=rng,
-            limits=Limits(keep_entries=10),
+            limits=limits_of(self.world.seed, Limits(keep_entries=10)),
             snapshot_every=40,
             offload=run_here,
             supervisor=Unforgiving(),
@@ -221,7 +222,7 @@ class RecoveryStory:
     # What happens.
 
     async def _live(self) -> None:
-        size = self.rng.choice((2, 3, 3, 4, 5, 5, 7))
+        size = self.rng.choice((5, 6, 6, 9) if has_relays(self.seed) else (2, 3, 3, 4, 5, 5, 7))
         first = founded_disk(*(admit(number, feature_level=FEATURE_LEVEL) for number in range(2, size + 1)))
         async with trio.open_nursery() as self.nursery:
             for number in range(1, size + 1):

@@ -7,6 +7,7 @@ import logging
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cache, partial
+from math import inf
 from pathlib import Path
 from random import Random
 from typing import Any, Literal, cast
@@ -29,10 +30,12 @@ from node.store.log import LogStore
 from protocol.errors import ProtocolError
 from protocol.ids import Index, NodeId
 from protocol.messages import Kind
+from protocol.raft.messages import Relayed, decode_message
 from protocol.raft.vocabulary import Limits, Output, SavedState, Snapshot, Timing
 from protocol.wire import Frame, encode_frame
 from tests.sim.cluster_parts import ZoneKeeper
 from tests.sim.nodes import make_node
+from tests.sim.raft_parts import limits_of
 from tests.sim.release_wires import Datagrams, Place, Port, Wire, Wires
 
 SNAPSHOT_EVERY = 12
@@ -52,6 +55,7 @@ class Seat:
     place: Place
     folder: Path
     applying: memoryview
+    seed: int
 
 
 class Disk:
@@ -89,6 +93,11 @@ class WiredLink(Link):
         async with trio.open_nursery() as self._nursery:
             task_status.started()
             await trio.sleep_forever()
+
+    def send(self, node: NodeId, payload: bytes) -> None:
+        if self._wires.relayed_at == inf and isinstance(decode_message(payload), Relayed):
+            self._wires.relayed_at = trio.current_time()
+        super().send(node, payload)
 
     async def _connect(self, node: NodeId) -> Channel | None:
         return cast("Channel | None", await self._wires.connect(self._me, node))
@@ -146,7 +155,7 @@ class Run:
             rng=self.rng,
             make_link=partial(WiredLink, self.seat.node, self.wires),
             timing=Timing(),
-            limits=LIMITS,
+            limits=limits_of(self.seat.seed, LIMITS),
             snapshot_every=SNAPSHOT_EVERY,
         )
         self._consensus, self._link = self._node.consensus, cast("WiredLink", self._node.link)

@@ -8,6 +8,7 @@ from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field
+from math import inf
 from random import Random
 
 import trio
@@ -90,6 +91,8 @@ class Wires:
     """By node: which daemons run."""
     cut: list[str] = field(default_factory=list)
     """Connections that ended although both daemons went on."""
+    relayed_at: float = inf
+    """When the first message for a relay was sent."""
 
     def latency(self) -> float:
         return self.rng.uniform(0.0005, 0.004)

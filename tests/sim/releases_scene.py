@@ -19,6 +19,7 @@ import trio
 
 from node.commands import Proposal, encode_proposal
 from node.consensus.crash_loop import RECORD_BYTES
+from node.consensus.driver import RELAYS_SINCE
 from node.store.log import LogStore
 from protocol.ids import Index, NodeId, Term, new_node_id
 from protocol.raft.messages import Entry, EntryKind, encode_config, make_config
@@ -26,6 +27,7 @@ from protocol.raft.vocabulary import HardState, SavedState
 from tests.sim.cluster import run_seeded
 from tests.sim.later import LEVEL, load_later
 from tests.sim.nodes import START_MS, admission_of, founding, write_identity
+from tests.sim.raft_parts import has_relays
 from tests.sim.release_host import Answer, Run, Seat
 from tests.sim.release_wires import Wires
 from tests.sim.sim_disk import in_memory_folder
@@ -72,6 +74,7 @@ class ReleasesStory:
         self.raised_at: int | None = None
         """The entry from which on the cluster uses what is new."""
         self._raised_time = inf
+        self._may_relay = False
         self._trace = sha256()
         self._folder = in_memory_folder()
         self._wires = Wires(Random(self.rng.getrandbits(64)))
@@ -102,8 +105,10 @@ class ReleasesStory:
     async def _live(self) -> None:
         async with trio.open_nursery() as nursery:
             self._nursery = nursery
-            self._found(self.rng.choice([3, 3, 4]))
+            self._found(5 if has_relays(self.seed) else self.rng.choice([3, 3, 4]))
             for host in self._hosts:
+                if host is self._hosts[-1] and has_relays(self.seed):
+                    await trio.sleep(HEARD / 2)  # Until it is there, the cluster stays at a level without relays.
                 self._start(host, "this")
             for _ in range(2):
                 nursery.start_soon(self._write)
@@ -131,12 +136,19 @@ class ReleasesStory:
         """Give each host the disk of a cluster that they have been together in."""
         nodes = [new_node_id(self.rng) for _ in range(size)]
         seats = [
-            Seat(f"h{n}", node, (f"192.0.2.{n}", 8090), self._folder / node, memoryview(bytearray(RECORD_BYTES)))
+            Seat(
+                f"h{n}",
+                node,
+                (f"192.0.2.{n}", 8090),
+                self._folder / node,
+                memoryview(bytearray(RECORD_BYTES)),
+                self.seed,
+            )
             for n, node in enumerate(nodes, 1)
         ]
         hosts = [write_identity(each.folder, NodeId(each.node), each.name, each.place, self.rng) for each in seats]
         commands = [
-            *founding(hosts[0], self.rng),
+            *founding(hosts[0], self.rng, RELAYS_SINCE - 1 if has_relays(self.seed) else LEVEL - 1),
             *(admission_of(each) for each in hosts[1:]),
         ]
         entries = [Entry(Index(1), Term(1), EntryKind.CONFIG, encode_config(make_config(nodes[:3], nodes[3:])))]
@@ -367,6 +379,8 @@ class ReleasesStory:
         if known != state:
             parts = [part for part in {**known, **state} if known.get(part) != state.get(part)]
             raise AssertionError(f"{host} has another state than others after entry {index}: {parts}")
+        self._require(self._may_relay or self._wires.relayed_at == inf, "relays before all hosts know of them")
+        self._may_relay |= state["feature_level"] >= RELAYS_SINCE
         is_raised = state["feature_level"] >= LEVEL
         if is_raised and self.raised_at is None:
             old = [str(each) for each in self._hosts if self._is_old(each, HEARD)]
@@ -391,6 +405,7 @@ class ReleasesStory:
         await self._wait(PATIENCE, lambda: len({run.index for _, run in self._running()}) == 1)
         indexes = {str(host): run.index for host, run in self._running()}
         self._require(len(set(indexes.values())) == 1, f"not all hosts have caught up: {indexes}")
+        self._require((self._wires.relayed_at < inf) == has_relays(self.seed), "relays are for large clusters")
         stacks = {each["name"]: each for each in self._seen[max(self._seen)]["stacks"].values()}
         self._require(not self._refused & stacks.keys(), f"made though refused: {self._refused & stacks.keys()}")
         for name, stack in self._stacks.items():

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from tests.sim.faults import Scenario
 
 SCENES = (
-    *("cluster", "group", "gossip", "disk", "state", "services"),
+    *("cluster", "group", "tree", "gossip", "disk", "state", "services"),
     *("entry", "limits", "noise", "lies", "releases", "copies", "self-upgrade", "recovery", "moves"),
 )
 
@@ -30,6 +30,7 @@ def play(scenario: Scenario, *, show: Callable[[str], None] | None = None) -> Ou
     players = {
         "cluster": _play_cluster,
         "group": _play_group,
+        "tree": _play_group,
         "gossip": _play_gossip,
         "disk": _play_disk,
         "state": _play_state,
@@ -72,8 +73,9 @@ def _play_cluster(scenario: Scenario, show: Callable[[str], None]) -> Outcome:
 
 def _play_group(scenario: Scenario, show: Callable[[str], None]) -> Outcome:
     from tests.sim.group_scene import BoldStory
+    from tests.sim.tree_scene import TreeStory
 
-    story = BoldStory(scenario.seed)
+    story = (TreeStory if scenario.scene == "tree" else BoldStory)(scenario.seed)
     failure = _failure_of(story.run)
     show(f"{dict(story.cluster.check.events)}")
     return Outcome(scenario, story.cluster.trace, story.cluster.now, failure)

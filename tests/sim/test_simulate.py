@@ -18,6 +18,7 @@ from protocol.ids import Index, NodeId, Term
 from protocol.raft.messages import Entry, EntryKind
 from protocol.raft.vocabulary import HardState, Output, SavedState, bootstrap
 from tests.sim import bugs, covered, planted, simulate
+from tests.sim.cluster_story import Story
 from tests.sim.faults import PROFILES, RATES, Scenario
 from tests.sim.mangling import mangle
 from tests.sim.scenes import SCENES, Outcome, play, quiet
@@ -47,6 +48,18 @@ def short(seed: int, profile: str = "rough", scene: str = "cluster") -> Scenario
 def test_cluster_stays_safe_and_settles_whatever_happens(seed: int, profile: str) -> None:
     outcome = played(short(seed, profile))
     assert outcome.failure is None, outcome.scenario.command()
+
+
+def test_cluster_with_relays_stays_safe_and_settles() -> None:
+    story = Story(Scenario(2, "rough", (5, 5), 0.15))
+    with quiet("corral", "trio"):
+        story.run()
+    assert story.cluster.raft_watch.relayed > 0
+
+
+@pytest.mark.parametrize("seed", range(8))
+def test_large_group_stays_safe_and_its_tree_heals(seed: int) -> None:
+    assert played(short(seed, scene="tree")).failure is None
 
 
 @pytest.mark.parametrize("seed", range(5))
