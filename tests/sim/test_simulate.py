@@ -170,7 +170,7 @@ QUICK = {
     "majority off by one": 0,
     "stale incarnation wins": 0,
     "entry read without its checksum": 0,
-    "port given twice": 20,
+    "port given twice": 25,
     "secret of a token not compared": 25,
     "defaults written into commands": 2,
 }
