@@ -5,7 +5,7 @@ in the order that Output states: persist, send, apply.  So the core counts what 
 inputs give equal outputs; randomness comes only from `rng`.  Section numbers are those of Ongaro's dissertation.
 """
 
-from collections.abc import Callable, Mapping
+from collections.abc import Collection, Mapping
 from math import inf
 from random import Random
 from typing import assert_never
@@ -215,16 +215,18 @@ class Raft:
 
     def handle_message(self, sender: NodeId, message: RaftMessage, now: float) -> None:
         """Handle a message.  Messages may come late, twice, in any order, and from former members."""
-        if isinstance(message, PreVoteRequest):
-            self._answer_pre_vote(sender, message, now)
-            return
         # 3.10: a transferee may campaign although the others still hear the leader.
         if isinstance(message, VoteRequest) and not message.is_transfer and self._is_content(now):
             return
         is_promise = isinstance(message, VoteReply) and message.pre and message.granted
-        if message.term > self.term and not is_promise and not self._follow_term(message.term, now):
-            return
+        has_begun = not is_promise and not isinstance(message, PreVoteRequest)  # 9.6: these name a term to come.
+        if message.term <= self.term or not has_begun or self._follow_term(message.term, now):
+            self._dispatch(sender, message, now)
+
+    def _dispatch(self, sender: NodeId, message: RaftMessage, now: float) -> None:
         match message:
+            case PreVoteRequest():
+                self._answer_pre_vote(sender, message, now)
             case VoteRequest():
                 self._answer_vote(sender, message, now)
             case VoteReply():
@@ -233,10 +235,10 @@ class Raft:
                 self._answer_append(sender, message, now)
             case SnapshotChunk():
                 self._answer_chunk(sender, message, now)
-            case AppendReply() | SnapshotReply():
-                self._note_reply(sender, message, now)
             case Relayed():
                 self._answer_relayed(sender, message, now)
+            case AppendReply() | SnapshotReply():
+                self._note_reply(sender, message, now)
             case RelayReply():
                 self._note_report(sender, message, now)
             case TimeoutNow():
@@ -558,14 +560,15 @@ class Raft:
 
     def _follow_config(self, now: float) -> None:
         """Decide which learners we serve as we do voters: all, or in a large group only guests."""
-        leadership, learners = self._require_leader(), self.config.learners
+        leadership = self._require_leader()
+        learners: Collection[NodeId] = self.config.learners
         if self.may_relay and self.is_large:
             relay = self._need_relay()
             relay.lead(now)
-            leadership.follow_config(self._guests.choose(learners, relay.report(now)[1], leadership.status(now), now), now)
+            learners = self._guests.choose(learners, relay.report(now)[1], leadership.status(now), now)
         else:
             self._relay = None
-            leadership.follow_config(learners, now)
+        leadership.follow_config(learners, now)
 
     def _invite(self, learner: NodeId, now: float) -> None:
         if self._relay is not None:

@@ -4,13 +4,13 @@ Lives for one term of leadership.  Never changes role, term or commit index: cor
 Section numbers are those of Ongaro's dissertation.
 """
 
-from collections.abc import Callable, Collection
+from collections.abc import Collection
 from math import inf
 from typing import TypeVar
 
 from protocol.ids import Index, NodeId, Term
 from protocol.raft.log import Log
-from protocol.raft.messages import AppendReply, AppendRequest, RaftMessage, SnapshotChunk, TimeoutNow
+from protocol.raft.messages import AppendReply, AppendRequest, SnapshotChunk, TimeoutNow
 from protocol.raft.progress import Progress
 from protocol.raft.quorum import quorum_value
 from protocol.raft.replication import Replication
