@@ -151,7 +151,7 @@ def _raw(*, is_wanted: bool) -> Iterator[None]:
 
     before = termios.tcgetattr(sys.stdin)
     try:
-        tty.setraw(sys.stdin)
+        tty.setraw(sys.stdin, termios.TCSADRAIN)  # The default would drop what was typed ahead.
         yield
     finally:
         termios.tcsetattr(sys.stdin, termios.TCSADRAIN, before)

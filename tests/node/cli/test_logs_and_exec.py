@@ -358,6 +358,23 @@ def test_exec_with_a_terminal_gives_it_back_as_it_was(
         os.close(theirs)
 
 
+def test_exec_with_a_terminal_keeps_what_was_typed_ahead(served: Served, box: Typed) -> None:
+    ours, theirs = pty.openpty()
+    os.write(ours, b"early\n")
+    assert os.read(ours, 100).startswith(b"early")  # The terminal's own echo.
+    process = start(served, "exec", "-it", "box", "cat", stdin=theirs, stdout=theirs)
+    try:
+        shown = b""
+        while b"early" not in shown:
+            assert select.select([ours], [], [], PATIENCE)[0]
+            shown += os.read(ours, 100)
+    finally:
+        process.kill()
+        process.communicate()
+        os.close(ours)
+        os.close(theirs)
+
+
 def test_exec_with_a_terminal_needs_one(served: Served, box: Typed) -> None:
     process = start(served, "exec", "-it", "box", "cat", stdin=subprocess.DEVNULL)
     _, err = process.communicate(timeout=PATIENCE)
