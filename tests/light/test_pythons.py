@@ -73,7 +73,8 @@ def test_short_day(program: Path, light: LightCluster) -> None:
         corral(second, "compose", "-p", "shop", "up", "-d", *flags)
     assert "nginx:1.9" in corral(first, "service", "ls")
     assert "hello" in corral(second, "logs", "shop_web_1")
-    eventually(lambda: "10.42." in corral(second, "dns", "lookup", "web.shop", "--from", "shop_web_1"), "it resolves")
+    lookup = ("dns", "lookup", "tasks.web.shop", "--from", "shop_web_1")
+    eventually(lambda: "10.42." in corral(second, *lookup), "it resolves")
     assert "peer port" in corral(second, "doctor")
     assert second.ask("GET", "/v1/schemas").status == 200
 
