@@ -119,8 +119,10 @@ class StateChecker:
                     is_same = _privileged(before) == _privileged(state)
                     self.require(is_same, f"a restricted member's {type(command).__name__} changed what has privileges")
                 if before is not None and proposal.id not in self.confused:
+                    known_entries = self.planned_after.get(proposal.id)
+                    seen = self.states[known_entries - 1] if known_entries else before
                     wrong = (
-                        why_wrong_removal(command, before)
+                        why_wrong_removal(command, before, seen)
                         or why_data_is_lost(command, before)
                         or why_wrong_stack(command, before, state)
                         or why_wrong_rollback(command, before, state)

@@ -13,8 +13,8 @@ _MAY_GIVE_UP = ("scale of", "a person", "exclude", "has moved to", "stays on")
 _OPEN = ("upgrading", "upgraded", "canceling-upgrade", "canceled-upgrade")
 
 
-def why_wrong_removal(command: SingleCommand, before: State) -> str | None:
-    """Return what is wrong with the removal of a container, as a leader in its right mind has planned it."""
+def why_wrong_removal(command: SingleCommand, before: State, seen: State) -> str | None:
+    """Return what is wrong with the removal of a container, as a leader in its right mind has planned it in `seen`."""
     if not isinstance(command, SetContainerDesired) or command.desired != "removed":
         return None
     row = before.containers[command.id]
@@ -25,7 +25,8 @@ def why_wrong_removal(command: SingleCommand, before: State) -> str | None:
         return f"{row.title} moves without its data"
     if "has moved to" in command.why and not _has_successor(before, row):
         return f"{row.title} leaves its host before another one runs in its place"
-    service = before.services[row.service_id]
+    # An upgrade that has begun since does not save an unhealthy one: a rollback fills its slot again.
+    service = (seen if command.why.startswith("unhealthy") else before).services[row.service_id]
     is_open = service.upgrade is not None and service.state in ("upgrading", "upgraded", "canceled-upgrade")
     is_old = service.upgrade is not None and not service.upgrade.made(row.create_index)
     if is_open and is_old and not is_moved and not any(each in command.why for each in _MAY_GIVE_UP):
