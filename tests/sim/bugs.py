@@ -83,13 +83,6 @@ BUGS: tuple[Bug, ...] = (
         "self.has_state",
         RELEASES,
     ),
-    Bug(
-        "a recovery does not get past relays",
-        "node.consensus.generations",
-        "isinstance(unwrap(message), AppendRequest | SnapshotChunk)",
-        "isinstance(message, AppendRequest | SnapshotChunk)",
-        LOST_MAJORITY,
-    ),
     # Recovery of a lost majority.
     Bug(
         "a recovery starts from any log",

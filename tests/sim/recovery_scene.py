@@ -186,6 +186,8 @@ class RecoveryStory:
         self.seed, self.rng = seed, Random(f"{seed} recovery")
         self.lived, self.is_busy = 0.0, False
         self.hosts: dict[NodeId, RecoveringHost] = {}
+        self.moved_by_relays = 0
+        """Hosts that got the state of a later group from another than its leader."""
         self._numbers = count()
         self._acknowledged: dict[str, int] = {}
         """With the generation that has acknowledged each write."""
@@ -336,6 +338,8 @@ class RecoveryStory:
             self._require(number in host.copies, f"{host.name} has kept no copy of its data")
             self._require(host.node not in record.given_up, f"{host.name} was given up, and is in the new group")
             self._require(self._is_disturbed or len(self._founded) == 1, "two groups, though no daemon was killed")
+        if number > host.generation and host.consensus is not None:
+            self.moved_by_relays += host.consensus.raft.parent not in (None, host.consensus.raft.leader)
         host.generation = max(host.generation, number)
 
     def check_leader(self, host: RecoveringHost, consensus: Consensus) -> None:

@@ -21,6 +21,8 @@ from tests.sim import bugs, covered, planted, simulate
 from tests.sim.cluster_story import Story
 from tests.sim.faults import PROFILES, RATES, Scenario
 from tests.sim.mangling import mangle
+from tests.sim.raft_parts import has_relays
+from tests.sim.recovery_scene import RecoveryStory
 from tests.sim.scenes import SCENES, Outcome, play, quiet
 from tests.sim.shrink import shrink
 from tests.sim.sim_disk import StoreDisk
@@ -125,6 +127,16 @@ def test_copied_host_is_one_host(seed: int) -> None:
 @pytest.mark.parametrize("seed", range(4))
 def test_hosts_that_are_left_become_one_group_whenever_the_old_majority_returns(seed: int) -> None:
     assert played(short(seed, scene="recovery")).failure is None
+
+
+def test_relays_bring_the_state_of_a_recovered_cluster_to_its_hosts() -> None:
+    for seed in filter(has_relays, range(31, 200)):
+        story = RecoveryStory(seed, lambda line: None)
+        with quiet("corral", "trio"):
+            story.run()
+        if story.moved_by_relays:
+            return
+    pytest.fail("the leader has had to serve each host itself")
 
 
 @pytest.mark.parametrize("scene", sorted({*SCENES} - {"cluster", "group", "gossip"}))
