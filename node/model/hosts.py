@@ -139,6 +139,11 @@ class Host(StatefulRow, frozen=True, kw_only=True, forbid_unknown_fields=True):
     alarms: Annotated[tuple[HostAlarm, ...], Since(4)] = ()
 
     @property
+    def is_placeholder(self) -> bool:
+        """Whether the row only stands for the data on a host that a recovery or a restore has given up."""
+        return self.removed is None and not self.address and not self.up
+
+    @property
     def all_labels(self) -> dict[str, str]:
         """The labels that users set, and those that follow from the facts, under Rancher's names."""
         facts = self.facts

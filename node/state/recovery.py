@@ -57,7 +57,7 @@ def recovered_state(
             state = apply(state, RemoveHost(id=host.id, who="node recover"), at=at).state
     txn = Txn(state, at)
     for host in list(txn.table(Host).values()):
-        if host.removed is None and (host.node in lost or is_placeholder(host)):
+        if host.removed is None and (host.node in lost or host.is_placeholder):
             txn.put(_placeholder(host, rng))
     for node in sorted(lost):
         txn.note_removed_node(node, REMEMBER_REMOVED_MS)
@@ -74,11 +74,6 @@ def recovered_state(
     record = ClusterRecovery(generation=generation, founder=founder, given_up=given_up)
     txn.set_cluster(replace(txn.cluster, recovery=record))
     return replace(txn.finish(), last_at=at)
-
-
-def is_placeholder(host: Host) -> bool:
-    """Whether a row only stands for the data on a host that was given up."""
-    return host.removed is None and not host.address and not host.up
 
 
 def _placeholder(host: Host, rng: Random) -> Host:

@@ -50,6 +50,8 @@ def _silent_voters(call: Call) -> set[NodeId]:
 
 def describe_absence(call: Call, host: Host) -> str | None:
     """Return what is known of a host that does not answer, None if it does."""
+    if host.is_placeholder:
+        return "it was given up, and is listed for its data"
     if host.removed is not None or (host.up and is_reachable(call, host)):
         return None
     since = "" if host.up or host.since is None else f" since {format_time(host.since)}"

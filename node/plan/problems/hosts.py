@@ -31,6 +31,10 @@ def outage_of(state: State, view: LocalView, host: Host, now: int) -> Problem | 
     name, upgrade = host.name, state.cluster.upgrade
     if host.removed is not None or (upgrade is not None and upgrade.is_moving and upgrade.turn == host.id):
         return None
+    if host.is_placeholder:
+        advice = f"keep it off; restore its data: `node volume rescue {name} --to HOST`"
+        advice += f"; or give that up: `node host rm {name} --lose-data`"
+        return _problem(host, "host-down", "critical", f"{name} was given up", advice, host.since or host.created)
     severity: Severity = "critical" if host.state == "active" else "warning"
     if not host.up or host.node in view.silent:
         since = (view.stale_since if host.up else host.since) or host.created

@@ -177,6 +177,8 @@ def _explain(
     """Return the kind, what is wrong and what to try; `row` is a container that fails."""
     why = _describe(row) if row is not None else service.message or "it waits"
     advice = f"`node service explain {name}` says more" if row is None else f"see `node logs {name}`"
+    if row is not None and not row.seen.starts:  # It has no log.
+        advice = f"`node history {name}` says more"
     is_old = row is not None and service.upgrade is not None and not service.upgrade.made(row.create_index)
     if service.state in ("upgrading", "upgraded") and (service.is_stuck or (row is not None and not is_old)):
         return "upgrade-stuck", f"is stuck in its upgrade: {why}", f"{advice}, or `node service rollback {name}`"

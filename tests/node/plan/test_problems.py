@@ -1,5 +1,7 @@
 """The list of problems: what is one, since when, because of what, and for whom."""
 
+from random import Random
+
 import pytest
 from msgspec.structs import replace
 
@@ -11,7 +13,9 @@ from node.plan.problems.cluster import DAY_MS
 from node.plan.problems.problem import LocalView, key_of_text
 from node.plan.problems.services import AT_ONCE, SLOW_MS
 from node.state.jobs import ONE_OFF_LABEL
+from node.state.recovery import recovered_state
 from node.state.tables.health import RELAPSE_MS
+from protocol.ids import Index
 from tests.fakes.problems import problems_in
 from tests.fakes.states import carried_out, done, grown, launch, node_id, with_service, with_stack
 from tests.node.plan.leader.services.test_lifecycle import settled
@@ -55,6 +59,22 @@ def test_dead_host_is_the_cause_of_what_suffers_only_from_it() -> None:
     assert state.containers[1].host_id != 2
     crashed = with_seen(state, 60_000, "exited", status="exited", exit_code=1)
     assert [each.cause for each in problems_in(crashed)] == [None, None]
+
+
+def test_host_that_is_kept_for_its_data_after_a_recovery_is_not_to_be_started() -> None:
+    data = launch(data_volumes=("db:/db",))
+    state = settled(with_service(with_stack(grown(3)), launch=data, start_on_create=True))
+    host = state.hosts[state.containers[1].host_id or 0]
+    founder = next(each for each in VOTERS if each != host.node)
+    found = problems_in(recovered_state(state, founder, Index(99), [host.node], 1, Random(1)), node=founder)[0]
+    assert (found.what, found.severity) == (f"{host.name} was given up", "critical")
+    assert f"`node volume rescue {host.name} --to HOST`" in found.advice
+
+
+def test_advice_leads_to_a_log_only_if_there_is_one() -> None:
+    for starts, command in ((0, "history"), (1, "logs")):
+        state = with_seen(serving(1), 10_000, None, status="pulling", starts=starts)
+        assert f"`node {command} shop/web`" in problems_in(state, 10_001 + SLOW_MS)[0].advice
 
 
 def test_crashes_in_a_row_are_one_problem_with_the_time_of_the_first() -> None:
