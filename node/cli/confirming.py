@@ -89,7 +89,8 @@ def name_lost_data(
     named = clean(", ".join(data["volumes"])) + (f" and {more} more" if more else "")
     if not lose_data:
         try_ = (
-            f"keep {name}, or bring it back if it is down; or move its data first (Volumes in docs/services.md); "
+            f"keep {name}, or bring it back if it is down; or move its data first: `node host drain {name} --with-data`"
+            f"; if it is dead, `node volume rescue {name} --to HOST` restores its backups; "
             "with --lose-data its services start elsewhere, empty"
         )
         raise CliError(f"{name} holds data that no other host has", named, try_)

@@ -150,7 +150,7 @@ def drain(session: ApiSession, /, hosts: Sequence[str], deadline: float | None, 
             session.printer.one(each.row, f"draining {each.names[0]}")
         return
     for each, row in zip(found, wait_for_drains(session, found, deadline), strict=True):
-        _print_rest(session, each.names[0], row)
+        _print_rest(session, each.names[0], row, with_data=with_data)
         session.printer.one(row, f"drained {each.names[0]}")
 
 
@@ -172,7 +172,7 @@ def _move_data(session: ApiSession, found: Sequence[NamedRow], *, overwrite: boo
     return True
 
 
-def _print_rest(session: ApiSession, name: str, row: Json) -> None:
+def _print_rest(session: ApiSession, name: str, row: Json, *, with_data: bool) -> None:
     """Name what is still on a drained host."""
     rest = drain_of(row)["containers"]
     for progress, one, several in (("staying", "still runs", "still run"), ("stopped", "stopped", "stopped")):
@@ -182,4 +182,6 @@ def _print_rest(session: ApiSession, name: str, row: Json) -> None:
             session.note(f"{count(len(named), 'container')} {verb} on {clean(name)}:")
             for each in named:
                 session.note(f"  {_describe(each)}")
+    if not with_data and any("it has data there" in (each["why"] or "") for each in rest):
+        session.note(f"`node host drain {clean(name)} --with-data` moves volumes too")
     session.note(f"next: `node host activate {clean(name)}` lets it run containers again")

@@ -101,8 +101,8 @@ def describe_plan(plan: Json) -> list[str]:
 def next_steps(plan: Json) -> list[str]:
     """Return what is left to a person after a recovery."""
     steps = [
-        f"Services with data on {clean(name)} wait: restore their volumes, or give the data up with "
-        f"`node host rm {clean(name)} --lose-data`."
+        f"Services with data on {clean(name)} wait: restore it with `node volume rescue {clean(name)} --to HOST`, "
+        f"or give it up with `node host rm {clean(name)} --lose-data`."
         for name in plan["strandedData"]
     ]
     if plan["lostSecrets"]:

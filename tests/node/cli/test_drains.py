@@ -27,6 +27,8 @@ def test_drained_host_names_what_still_runs_there_and_why(typed: Typed) -> None:
     assert "shop_db_2: it has data there in db;" in drained.err
     assert "box: it belongs to no service" in drained.err
     assert "`node host activate h2`" in drained.err
+    assert "`node host drain h2 --with-data`" in drained.err
+    assert "`node volume rescue h2 --to HOST`" in typed("host", "rm", "h2", "--yes").err
     line = next(each for each in typed("host", "ls").out.splitlines() if " h2 " in each)
     assert " drained " in line
     assert "containers: 2 staying" in line
