@@ -100,3 +100,9 @@ def all_containers(session: ApiSession, named: Selection) -> list[NamedRow]:
     """Return all containers that match now, without duplicates."""
     own = (each for service in named.services for each in containers_of(session, service))
     return list({each.id: each for each in (*named.containers, *own)}.values())
+
+
+def replaced_among(containers: Sequence[NamedRow]) -> set[str]:
+    """Return the ids of those that an upgrade keeps: they are stopped, and one of the same name runs."""
+    running = {each.names[0] for each in containers if each.row.get("state") == "running"}
+    return {each.id for each in containers if each.row.get("state") == "stopped" and each.names[0] in running}

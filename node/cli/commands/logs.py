@@ -16,7 +16,7 @@ import click
 
 from node.cli.completing import complete_names
 from node.cli.errors import FAILED, WHERE_TO_LOOK, CliError, Interrupted
-from node.cli.finding import Selection, all_containers, find_named
+from node.cli.finding import Selection, all_containers, find_named, replaced_among
 from node.cli.lazy import CliCommand
 from node.cli.options import reach_options
 from node.cli.output import parse_span
@@ -75,8 +75,11 @@ def print_logs(session: ApiSession, named: Selection, body: Json, *, prefixed: b
         is_wanted=len(containers) > 1 or bool(follow and named.services) if prefixed is None else prefixed,
     )
     ids = {"instanceIds": [each.id for each in named.containers], "serviceIds": [each.id for each in named.services]}
+    replaced = replaced_among(containers)
+    frames = _frames(session, {**body, **ids})
+    frames = (each for each in frames if each.get("event") != "ended" or each.get("id") not in replaced)
     try:
-        _print(session, _frames(session, {**body, **ids}), prefixes, timestamps, follow)
+        _print(session, frames, prefixes, timestamps, follow)
     except KeyboardInterrupt:
         raise Interrupted("stopped reading; the containers keep running") from None
 

@@ -15,7 +15,7 @@ import click
 
 from node.cli.completing import complete_names
 from node.cli.errors import CliError, Interrupted
-from node.cli.finding import all_containers, find_named
+from node.cli.finding import all_containers, find_named, replaced_among
 from node.cli.lazy import CliCommand
 from node.cli.names import NamedRow
 from node.cli.options import reach_options
@@ -52,8 +52,9 @@ def command(session: ApiSession, names: tuple[str, ...], is_once: bool, as_json:
     named = find_named(session, names)
     found = all_containers(session, named)
     running = [each for each in found if each.row.get("state") == "running"]
+    replaced = replaced_among(found)
     for each in found:
-        if each not in running:
+        if each not in running and each.id not in replaced:
             session.note(f"{each.names[0]} is {each.row['state']} and uses nothing")
     if not running:
         raise CliError("none of these containers is running", None, "see `node container ls`")

@@ -135,6 +135,21 @@ def test_stats_go_on_until_ctrl_c(served: Served, typed: Typed) -> None:
         assert ended(process) == (130, "interrupted: stopped watching\n")
 
 
+def test_stats_and_logs_do_not_call_a_container_stopped_whose_successor_runs(served: Served, typed: Typed) -> None:
+    typed("host", "deactivate", "h2", "h3")
+    typed("service", "create", "web/nginx", "nginx:1", "--create-stack")
+    assert typed("service", "upgrade", "web/nginx", "nginx:2").code == 0
+    result = typed("stats", "web/nginx", "--no-stream")
+    assert (result.code, result.err) == (0, "")
+    with started(served, "logs", "--follow", "web/nginx") as process:
+        assert process.stdout is not None
+        for _ in range(3):
+            served.replica.now += 1000
+            served.do(served.engine.say, "docker-2", b"up")
+            assert process.stdout.readline() == b"web_nginx_1 | up\n"
+        assert "the log ended" not in ended(process)[1]
+
+
 def test_stats_of_what_does_not_run_are_an_error(typed: Typed) -> None:
     typed("container", "create", "box", "alpine:3", "--host", "h1")
     typed("container", "stop", "box")
