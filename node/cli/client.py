@@ -239,7 +239,7 @@ def failure_of(status: int, found: Mapping[str, Any], target: Target) -> ApiFail
     if status == 401:
         what, try_ = (
             f"{target.place} needs a key",
-            "use --access-key and --secret-key, or run this as root on a host of the cluster",
+            "use --access-key and --secret-key, or `node login`, or run this as root on a host of the cluster",
         )
         if target.access_key is not None:
             what = f"{target.place} does not accept this key"

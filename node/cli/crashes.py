@@ -120,7 +120,15 @@ def describe_end(row: Json) -> str:
     how = f"exited with code {row['exitCode']}" if is_ended(row) else "has ended by itself"
     how += ": out of memory" if row.get("exitCause") == "out-of-memory" else ""
     starts = int(row.get("startCount") or 0)
-    return f"{clean(str(row.get('name')))} {how}" + (f", after {starts} starts" if starts > 1 else "")
+    how += f", after {starts} starts" if starts > 1 else ""
+    how += "; it may have been stopped for failing its health check" if _may_be_unhealthy(row) else ""
+    return f"{clean(str(row.get('name')))} {how}"
+
+
+def _may_be_unhealthy(row: Json) -> bool:
+    """Whether it ended as on a signal, and has a check: an unhealthy container with data is restarted in its place."""
+    is_checked = any(row.get(name) for name in ("healthCheck", "healthCmd", "healthState"))
+    return is_checked and not runs_once(row) and row.get("exitCause") == "exited" and row["exitCode"] in (0, 137, 143)
 
 
 def last_lines(session: ApiSession, row: Json) -> tuple[str, ...]:

@@ -20,6 +20,8 @@ from node.installation import unit
 from node.installation.layout import find_place, installed_by
 
 ACTIVE_TIMEOUT = 300.0
+TELL_AFTER = 30.0
+"""A host that has no leader, or that the others refuse, is not active for the whole time-out."""
 POLL = 0.25
 LOG_LINES = 12
 LOG_FILE = "daemon.log"
@@ -121,10 +123,12 @@ def start_process(argv: Sequence[str], variables: Mapping[str, str], folders: Fo
 
 def _wait_until_active(look: Callable[[], str | None], read_log: Callable[[], str], log: str, then: str) -> None:
     """`look` waits a moment, and returns the daemon's status, or None if it has ended."""
-    give_up_at = time.monotonic() + ACTIVE_TIMEOUT
+    give_up_at, tell_at = time.monotonic() + ACTIVE_TIMEOUT, time.monotonic() + TELL_AFTER
     try:
         while (status := look()) not in (None, ACTIVE_STATUS) and time.monotonic() < give_up_at:
-            pass
+            if time.monotonic() >= tell_at:
+                say("this host is not active yet: `node status` says why; Ctrl-C stops only this wait")
+                tell_at = give_up_at
     except KeyboardInterrupt:
         raise Interrupted("stopped waiting; the node goes on starting", try_=f"see {log}") from None
     if status == ACTIVE_STATUS:

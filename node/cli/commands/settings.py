@@ -1,5 +1,6 @@
 """`setting`: settings of the cluster, those set and the defaults."""
 
+from difflib import get_close_matches
 from typing import IO
 
 import click
@@ -79,5 +80,9 @@ def set_(session: ApiSession, name: str, value: str | None, file: IO[str] | None
         session.client.delete(f"{SETTINGS}/{row['name']}")
         session.printer.one(row, f"{clean(name)} has its default again")
         return
+    known = [str(row["name"]) for row in session.client.list(SETTINGS)]
     made = session.client.post(SETTINGS, {"name": name, "value": value})
+    if name not in known and (near := get_close_matches(name, known, n=1)):  # Clients may keep settings of their own.
+        undo = f"`node setting set {clean(name)} --default` removes it"
+        session.note(f"warning: {clean(name)} is a new name; did you mean {clean(near[0])}? {undo}")
     session.printer.one(made, f"{clean(name)} is set")

@@ -159,7 +159,8 @@ def render_status(
         "May fail": _may_fail(cluster),
         **({} if cluster.get("backups") is None else {"Backup": _last_backup(cluster["backups"])}),
     }
-    lines = [f"{name:<12} {clean(value)}" for name, value in named.items()]
+    hidden = () if members else ("Environment", "This node", "Address", "Engine")  # From most members.
+    lines = [f"{name:<12} {clean(value)}" for name, value in named.items() if name not in hidden]
     lines += _render_problems(cluster, colour=colour)
     columns = [
         Column("MEMBER", lambda row: row.get("hostName") or row["nodeId"][:8]),
@@ -169,4 +170,4 @@ def render_status(
         Column("ROLE", lambda row: "leader" if row["nodeId"] == cluster.get("leader") else row.get("role")),
         Column("VERSION", lambda row: row.get("version")),
     ]
-    return "\n".join([*lines, "", render_table(columns, members, colour=colour, width=width)])
+    return "\n".join([*lines, "", render_table(columns, members, colour=colour, width=width)] if members else lines)

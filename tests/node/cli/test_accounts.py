@@ -66,6 +66,13 @@ def test_session_is_kept_for_the_owner_only_and_never_shown(people: People, conf
     assert "you are not logged in" in people("logout")
 
 
+def test_status_leaves_out_what_a_member_may_not_see(people: People, config: Path) -> None:
+    log_in(people, "alice", config)
+    status = people("status")
+    assert "Leader" in status
+    assert not any(word in status for word in ("None", "(-)", "MEMBER"))
+
+
 def test_session_that_is_over_says_so_and_is_forgotten_by_logout(people: People, config: Path, served: Served) -> None:
     log_in(people, "alice", config)
     people("account", "deactivate", "alice", "--socket", str(served.socket))

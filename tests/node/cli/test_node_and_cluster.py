@@ -232,6 +232,7 @@ def test_url_without_a_key_is_told_to_bring_one(typed: Typed, served: Served) ->
     assert result.code == 1
     assert "needs a key" in result.err
     assert "--access-key" in result.err
+    assert "`node login`" in result.err
 
 
 def test_api_prints_the_answer_and_its_head_without_secrets(typed: Typed, served: Served) -> None:
@@ -381,3 +382,9 @@ def test_promote_and_demote_set_the_label_that_the_leader_goes_by(typed: Typed) 
     assert "corral.vote=yes" in typed("cluster", "promote", "h2").out
     assert typed("host", "label", "h2", "x=y").out == "h2  corral.vote=yes,x=y,zone=a\n"
     assert "corral.vote=no" in typed("cluster", "demote", "h2").out
+
+
+def test_setting_with_a_mistyped_name_is_warned_of(typed: Typed) -> None:
+    assert "did you mean backup.every?" in typed("setting", "set", "backup.evry", "6h").err
+    assert typed("setting", "set", "backup.evry", "--default").code == 0
+    assert typed("setting", "set", "backup.every", "6h").err == ""

@@ -244,6 +244,12 @@ def test_end_for_lack_of_memory_is_named() -> None:
     assert describe_end(row) == "box exited with code 137: out of memory, after 2 starts"
 
 
+@pytest.mark.parametrize(("check", "code", "is_named"), [(["true"], 0, True), (["true"], 3, False), (None, 0, False)])
+def test_end_as_on_a_signal_points_to_the_health_check(check: list[str] | None, code: int, is_named: bool) -> None:
+    row = {"name": "db", "state": "starting", "healthCmd": check, **exited(code)}
+    assert ("health check" in describe_end(row)) == is_named
+
+
 def test_wait_counts_containers_once_a_second_and_at_the_end(capsys: pytest.CaptureFixture[str]) -> None:
     node = Node(active_at=4.0)
     wait_for(session_of(node), [GOAL], clock=lambda: node.now, sleep=node.sleep)
