@@ -4,6 +4,7 @@ import os
 import shutil
 import subprocess
 import sys
+import zipfile
 from pathlib import Path
 
 import pytest
@@ -59,6 +60,22 @@ def test_link_yields_to_a_node_js_that_came_later(tmp_path: Path) -> None:
     assert (version("node"), version("corral")) == ("v18", f"Corral {VERSION}")
 
 
+def test_unit_of_release_0_3_starts_the_node_beside_node_js(tmp_path: Path) -> None:
+    place, folder, usual = faked_release(tmp_path), tmp_path / "local", tmp_path / "usr"
+    (place.path / "pyvenv.cfg").touch()
+    folder.mkdir()
+    (folder / "node").symlink_to(program(place.path / "bin" / "node"))
+    program(usual / "node")
+    link_commands(place, folder, f"{folder}:{usual}")
+
+    def said(word: str, **more: str) -> str:
+        variables = {"PATH": f"{folder}:{usual}", **more}
+        return subprocess.check_output([folder / "node", word, "--help"], env=variables, text=True)
+
+    assert "Usage: node start" in said("start", INVOCATION_ID="1")
+    assert said("start") == said("server.js", INVOCATION_ID="1") == "v18\n"
+
+
 def install(tmp_path: Path, *words: str, **more: str) -> "subprocess.CompletedProcess[str]":
     """Run scripts/install as a release file, with no index, and with no need for apt-get."""
     for name in PACKAGES:
@@ -76,6 +93,13 @@ def test_folder_with_other_files_is_refused(tmp_path: Path) -> None:
     done = install(tmp_path)
     assert (done.returncode, "has other files" in done.stderr) == (1, True), done.stderr
     assert os.listdir(tmp_path / "corral") == ["notes"]
+
+
+def test_wheel_without_an_installer_is_refused(tmp_path: Path) -> None:
+    with zipfile.ZipFile(tmp_path / "old.whl", "w") as wheel:
+        wheel.writestr("node/__init__.py", "")
+    done = install(tmp_path, str(tmp_path / "old.whl"))
+    assert (done.returncode, "is no wheel of Corral 0.4 or later" in done.stderr) == (1, True), done.stderr
 
 
 @pytest.mark.tier(4)
