@@ -3,6 +3,7 @@
 The earlier release is built from this repository's history.
 """
 
+import subprocess
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -107,3 +108,36 @@ def test_cluster_of_the_previous_release_is_upgraded_host_by_host(light: LightCl
     assert late.process is not None
     ran = Ran(late.process.wait(PATIENCE), "", late.log())
     says(ran, 1, "release 0.3.0 (level 3) is older than the cluster", f"install release {VERSION} on this host")
+
+
+def spoken_to(light: LightCluster, node: LightNode) -> int:
+    """Return how many hosts a daemon has its own connection to."""
+    lines = subprocess.run(["ss", "-Htnp"], capture_output=True, text=True, check=True).stdout.splitlines()
+    ends = {line.split()[4] for line in lines if f"pid={node.pid}," in line}
+    return sum(f"{other.address}:{other.peer_port}" in ends for other in light.nodes)
+
+
+def reaches_all(light: LightCluster, name: str) -> None:
+    """Make a stack through the last host, and wait until each host has it."""
+    stack = ask(light.nodes[-1], "POST", STACKS, {"name": name})["id"]
+    for node in light.nodes:
+        eventually(partial(shows, node, f"{STACKS}/{stack}"), f"{node.name} knows {name}")
+
+
+def test_large_cluster_has_relays_only_after_its_last_host_is_upgraded(light: LightCluster, previous: Path) -> None:
+    light.found(release=previous)
+    *_, last = (light.join(release=previous) for _ in range(12))
+    for node in light.nodes[:-1]:
+        run_release(light, node, ROOT)
+    assert light.leader() is not last
+    reaches_all(light, "before")
+    assert all_at(light, 3)
+    assert not last.cluster()["refused"], "the earlier release cannot read what a relay sends"
+    eventually(lambda: spoken_to(light, light.leader()) == 12, "the leader speaks to each host")
+    run_release(light, last, ROOT)
+    eventually(lambda: all_at(light, FEATURE_LEVEL), "the feature level rises")
+    eventually(lambda: spoken_to(light, light.leader()) < 12, "the leader leaves some hosts to relays", timeout=180)
+    reaches_all(light, "after")
+    for node in light.nodes:
+        assert not any("cannot read" in log.read_text() for log in node.logs)
+        assert not node.cluster()["alarms"]
