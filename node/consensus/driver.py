@@ -271,8 +271,11 @@ class Consensus(LocalReplica):
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Load the disk and drive the core until cancelled; start again after each failure of the disk or the core."""
+        began = trio.current_time()
         raft = await self._make_core()
         await self._before_part()
+        if trio.current_time() - began > self._timing.election_timeout:
+            self._inbox = Inbox()  # A heartbeat that has waited so long would pass for proof that there is a leader.
         if self.crash_loop.bars():
             self._stay_read_only(raft)
         task_status.started()

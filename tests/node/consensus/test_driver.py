@@ -353,6 +353,19 @@ async def test_follower_stays_current_when_its_leader_is_lost(autojump_clock: Mo
         assert consensus.is_current
 
 
+@pytest.mark.parametrize(("wait", "is_stale"), [(0.2, False), (4.0, True)])
+async def test_heartbeat_from_long_before_the_driver_began_is_no_sign_of_a_leader(
+    autojump_clock: MockClock, wait: float, is_stale: bool
+) -> None:
+    follower = Follower(two_voters())
+    last = follower.disk.disk.saved.entries[-1]
+    follower.consensus._before_part = lambda: trio.sleep(wait)
+    await follower.append(last, (), last.index)
+    async with running(follower.consensus) as consensus:
+        await trio.sleep(0.1)
+        assert (consensus.stale_since is not None) == is_stale
+
+
 async def test_snapshot_of_ours_does_not_replace_a_newer_one_of_the_leaders(autojump_clock: MockClock) -> None:
     follower = Follower(two_voters())
     last = follower.disk.disk.saved.entries[-1]
