@@ -7,10 +7,10 @@ In a large cluster the voters are asked each time, and the learners in turns.
 
 import logging
 import re
-from bisect import bisect_right
 from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
+from math import ceil
 
 import trio
 
@@ -67,8 +67,7 @@ class StateCheck:
     compared: Index = Index(0)  # noqa: RUF009
     """The last index at which all answers agreed."""
     _compared_at: float = 0.0
-    _asked_upto: str = ""
-    """The learner whose turn was last."""
+    _turn: int = 0
     _wanted: dict[Index, PendingDigest] = field(default_factory=dict)
 
     def cut(self, entries: Sequence[Entry]) -> Sequence[Entry]:
@@ -121,9 +120,10 @@ class StateCheck:
 
     def _choose(self, config: Config) -> list[NodeId]:
         """Return the voters, the members that differed last time, and the learners whose turn it is."""
-        start = bisect_right(config.learners, self._asked_upto)
-        learners = (*config.learners[start:], *config.learners[:start])[:LEARNERS_AT_ONCE]
-        self._asked_upto = learners[-1] if learners else ""
+        # Not neighbours: they may have one wrong state from the same relay, and would outvote the voters.
+        stride = ceil(len(config.learners) / LEARNERS_AT_ONCE) or 1
+        learners = config.learners[self._turn % stride :: stride]
+        self._turn += 1
         return sorted({*config.voters, *learners, *(self.alarms.keys() & config.learners)})
 
     async def _judge(self, index: Index, digests: Mapping[NodeId, str]) -> None:

@@ -135,7 +135,7 @@ async def test_member_whose_answer_is_no_digest_is_not_judged(autojump_clock: Mo
 
 async def test_learners_of_a_large_cluster_are_asked_in_turns_and_one_that_differed_each_time() -> None:
     check = make_consensus(founded_disk())._group.state_check
-    config = make_config([A], [node_id(number) for number in range(10, 35)])
+    config = make_config([A], [node_id(number) for number in range(10, 40)])
     check.alarms[config.learners[15]] = "differs"
     turns = [set(check._choose(config)) for _ in range(3)]
     assert set.union(*turns) == set(config.members)

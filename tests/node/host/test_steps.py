@@ -78,7 +78,8 @@ class Cluster:
     def __init__(self, state: State) -> None:
         self.clock, self.hosts = StepClock(), Hosts()
         self.consensus = make_consensus(founded_disk(), self.hosts, snapshot_every=10**6)
-        self.consensus._context.members = lambda: {node: view(node, "alive") for node in (ME, *OTHERS)}
+        members = {node: view(node, "alive") for node in (ME, *OTHERS)}
+        self.consensus._context.members = lambda: members
         self.consensus._group.state_check.offload = self.consensus._snapshots.offload = self.in_thread
         self._state = state
 
@@ -157,17 +158,18 @@ async def test_usage(cluster: Cluster, autojump_clock: MockClock) -> None:
     assert usages.latest(HOSTS) is not None
 
 
-@pytest.mark.parametrize("differ", [0, HOSTS // 2 - 1, HOSTS - 1])
+@pytest.mark.parametrize("differ", [0, HOSTS // 3, HOSTS - 1])
 async def test_digests(cluster: Cluster, autojump_clock: MockClock, differ: int) -> None:
+    """Neighbours with one wrong state, as the span of a relay can have, do not outvote the leader."""
     consensus, check = cluster.consensus, cluster.consensus._group.state_check
     consensus.propose_config(make_config([ME], OTHERS))
     await until(lambda: len(consensus.raft.config.learners) == len(OTHERS))
     right = state_digest(consensus.state)
-    cluster.hosts.digests = {
-        node: f"{DIGEST_FORMAT}:{n:064x}" if n < differ else right for n, node in enumerate(OTHERS)
-    }
+    wrong = {node: f"{DIGEST_FORMAT}:{'0' * 64}" for node in sorted(OTHERS)[:differ]}
+    cluster.hosts.digests = dict.fromkeys(OTHERS, right) | wrong
     check._compared_at = -EVERY
     with cluster.clock.measuring("digests"):
         await trio.sleep(LOOK_EVERY + 1)
     assert (check.compared > 0) == (differ == 0)
-    assert len(check.alarms) == (differ if differ < HOSTS // 2 else HOSTS)
+    assert bool(check.alarms) == bool(differ)
+    assert check.alarms.keys() <= (wrong.keys() if differ < HOSTS // 2 else {ME})
