@@ -9,6 +9,7 @@ from zlib import crc32
 import trio
 
 from dns.zone import NAMESERVER_ADDRESS, Zone
+from node.consensus.clocks import Clocks
 from node.model import Container, Service, State, host_of_node
 from node.plan.host.names import render_names
 from node.plan.host.peers import render_overlay
@@ -303,9 +304,12 @@ def _why_hosts_lag(members: list[SimHost], state: State) -> str | None:
         keys = keys_of(state, row.environment_id)
         view, consensus = host.life.node._monitoring.reporter.view(), host.life.consensus
         problems = {each.key for each in undated_problems(state, view, consensus.time_ms())}
+        clock = (host.node, *consensus._times())
+        heard_of = {*consensus._clocks.alarms(*clock)} - {*Clocks().alarms(*clock)}
         is_done = {
             "noted which problems have begun or ended": not consensus.is_leader or problems == {*state.cluster.onsets},
             "reported its alarms": len(view.alarms) == len(row.alarms),
+            "forgotten the wrong clocks that it heard while it led": consensus.is_leader or not heard_of,
             "claimed its start": row.start == host.life.node.claims.start,
             "reported its tunnel": row.facts.mtu > 0,
             "followed the other hosts with its tunnel": host.overlay.applied[-1:]
