@@ -54,7 +54,7 @@ ODD: Mapping[str, Draw] = {
     **dict.fromkeys(
         ("UpdateAccount.id", "SetAccountState.id"), lambda wisher: wisher.rng.choice([99, *wisher.state.accounts])
     ),
-    "external_id": one_of("1a1", "1a99"),
+    "external_id": one_of("1a1", "1a99", "1a" + "9" * 5000),
     "value": one_of("x" * 70_000),
     "CreateService.scale": one_of(0, 200),
     "UpdateService.scale": one_of(None, 0, 200),
