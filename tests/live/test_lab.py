@@ -289,7 +289,8 @@ def test_every_stand_in_is_in_every_engine(lab: Lab) -> None:
 @pytest.mark.parametrize("image", sorted(STAND_INS))
 def test_stand_in_has_a_shell_ping_and_nslookup(lab: Lab, image: str) -> None:
     script = "ping -c1 -W1 outside.example && nslookup outside.example && wget -qO- http://outside.example/"
-    assert "outside sees 10.99.0.11" in in_container(lab, "h1", image, "sh", "-c", script)
+    as_root = ["docker", "run", "--rm", "--user", "0", image, "sh", "-c", script]  # For ping.
+    assert "outside sees 10.99.0.11" in lab.exec("h1", as_root).stdout
 
 
 @pytest.mark.parametrize(
