@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal
 
-VERSION = "0.4.0.dev0"
+VERSION = "0.4.0"
 FEATURE_LEVEL = 4
 """The feature level of this release; all that is new since the last release has it: see node/model/features.py."""
 
