@@ -80,7 +80,9 @@ class Checker(Watcher):
     raft_watch: RaftWatch | None = None
     digests: Digests = field(default_factory=Digests)
     keys: KeyWatch = field(default_factory=KeyWatch)
-    _last_at: dict[Life, int] = field(default_factory=dict)
+    _applied: dict[Life, Index] = field(default_factory=dict)
+    _times: dict[int, int] = field(default_factory=dict)
+    """Index → the time of that entry."""
     _had: dict[SimHost, int] = field(default_factory=dict)
     """The last entry that a host has applied in any of its lives."""
     _digests: dict[str, str] = field(default_factory=dict)
@@ -104,9 +106,12 @@ class Checker(Watcher):
         self.states += 1
         self.keys.saw_state(host, state, self.require)
         if host.life is not None:
-            before = self._last_at.get(host.life, 0)
+            # A snapshot can skip the entries of a wrong clock, from which time has come back.
+            index = host.life.consensus.applied_index
+            had = self._applied.get(host.life, index)
+            before = max(self._times.get(each, 0) for each in (had, *range(had, index)))
             self.require(goes_on(before, state.last_at), f"time runs backwards on {host.name}")
-            self._last_at[host.life] = state.last_at
+            self._applied[host.life], self._times[index] = index, state.last_at
         key = next(reversed(state.recent[-1]), "") if state.recent else ""
         if crc32(key.encode()) % DIGEST_ONE_IN == 0:
             digest = self.digests.of(state)
