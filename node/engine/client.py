@@ -1,4 +1,4 @@
-"""A client of Docker for a few blocking calls, outside the Engine."""
+"""Where Docker listens, and a client for a few blocking calls, outside the Engine."""
 
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
@@ -6,8 +6,12 @@ from contextlib import closing, contextmanager
 import docker
 import docker.errors
 
-from node.engine.dockerd import CALL_TIMEOUT, DEFAULT_URL
 from node.engine.errors import engine_error
+from node.installation.container import DOCKER_SOCKET, on_host
+
+DEFAULT_URL = f"unix://{on_host(DOCKER_SOCKET)}"
+"""In the image not the mounted socket, which is dead once Docker has restarted with live-restore."""
+CALL_TIMEOUT = 120
 
 
 @contextmanager

@@ -22,6 +22,7 @@ from docker.transport.unixconn import UnixHTTPConnection
 
 from node.engine.anonymous_volumes import AnonymousMount, VolumeContents, anonymous_mounts
 from node.engine.cgroups import Cgroups
+from node.engine.client import CALL_TIMEOUT, DEFAULT_URL
 from node.engine.creating import create_container
 from node.engine.errors import engine_error
 from node.engine.image_store import DockerImages
@@ -36,7 +37,7 @@ from node.engine.secret_folder import SecretFolder
 from node.engine.streaming import Streaming
 from node.engine.volumes import list_volumes, measure_volumes, remove_volume
 from node.error_groups import first_error
-from node.installation.container import DOCKER_SOCKET, HOST_ROOT, on_host
+from node.installation.container import HOST_ROOT, on_host
 from node.model import ImageBuild
 from node.plan.host.spec import CLUSTER_LABEL, UUID_LABEL
 from node.ports import (
@@ -62,9 +63,6 @@ from node.ports import (
 )
 from node.store.files import write_private
 
-DEFAULT_URL = f"unix://{on_host(DOCKER_SOCKET)}"
-"""In the image not the mounted socket, which is dead once Docker has restarted with live-restore."""
-CALL_TIMEOUT = 120
 CALLS_AT_ONCE = 8
 PULLS_AT_ONCE = 3
 STOPS_AT_ONCE = 64

@@ -13,7 +13,7 @@ import docker
 import docker.errors
 import msgspec
 
-from node.engine.dockerd import CALL_TIMEOUT, DEFAULT_URL
+from node.engine.client import CALL_TIMEOUT, DEFAULT_URL
 from node.engine.errors import engine_error
 from node.engine.inspecting import never_started
 from node.plan.host.spec import CLUSTER_LABEL, DOCKER_NAME_PREFIX

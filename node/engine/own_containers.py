@@ -17,8 +17,7 @@ from typing import Any
 import docker
 import docker.errors
 
-from node.engine.client import open_docker
-from node.engine.dockerd import DEFAULT_URL
+from node.engine.client import DEFAULT_URL, open_docker
 from node.installation.container import LEFT, MEMBERSHIP
 from node.plan.host.spec import CLUSTER_LABEL
 from node.ports import EngineError

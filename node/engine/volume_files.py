@@ -9,8 +9,7 @@ from pathlib import Path
 import docker
 import docker.errors
 
-from node.engine.client import open_docker
-from node.engine.dockerd import DEFAULT_URL
+from node.engine.client import DEFAULT_URL, open_docker
 from node.engine.volumes import OWNER_LABEL
 from node.installation.container import IS_IMAGE, on_host
 from node.plan.host.volume_backups import overlap

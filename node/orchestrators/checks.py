@@ -6,7 +6,7 @@ from functools import partial
 import trio
 
 from node.config import KUBELET_MARK
-from node.engine.dockerd import DEFAULT_URL
+from node.engine.client import DEFAULT_URL
 from node.engine.raw import connect_raw
 from node.engine.swarm import DockerSwarm
 from node.joining.preflight import check_port
