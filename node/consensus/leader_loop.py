@@ -14,7 +14,7 @@ import trio
 from node.commands import Batch, SealCaKey, SingleCommand
 from node.consensus.driver import Consensus
 from node.consensus.errors import ErrorLog
-from node.model import RefusedError, State
+from node.model import RefusedError, State, host_of_node
 from node.parts import Part
 from node.plan.host.problems import nodes_with_problems, read_only_nodes
 from node.plan.leader.builder import Failure
@@ -121,7 +121,7 @@ class LeaderLoop:
     async def _plan_once(self) -> float:
         """Run one round; return the seconds until the next, if nothing happens meanwhile."""
         state, now = self._consensus.state, trio.current_time()
-        dead_since = self._dead_since()
+        dead_since = self._find_dead(state, now)
         is_group_at_rest = await self._look_at_members(state, dead_since, now)
         ages = {node: now - since - JOINING for node, since in self._absent_since.items()}
         ages |= {node: now - since for node, since in dead_since.items()}
@@ -139,6 +139,16 @@ class LeaderLoop:
         if is_group_at_rest and not is_busy and self._planner.is_at_rest(state, ages, self._now_ms()):
             return AT_REST_EVERY
         return min(AT_LEAST_EVERY, max(APART, now + next_down_in(ages, lost) - trio.current_time()))
+
+    def _find_dead(self, state: State, now: float) -> Mapping[NodeId, float]:
+        """Return the dead nodes, and since when.
+
+        A removed host that still votes may be elected.  Nobody gossips with it, so it goes by replies to heartbeats.
+        """
+        if host_of_node(state, self._me) is not None:
+            return self._dead_since()
+        peers = self._consensus.raft.peers(now)
+        return {node: peers[node].heard_at for node in missed_since(peers, {}, now)}
 
     async def _submit_round(self, commands: tuple[SingleCommand, ...], plan: int | None) -> None:
         """Submit the commands of a round; wait a little if none took effect."""
@@ -160,7 +170,7 @@ class LeaderLoop:
         facts = *rows, consensus.members, consensus.problem, raft.config
         if consensus.is_large and now < self._rests_until and facts == self._rests_on:
             return True
-        peers = raft.peers(now) if consensus.is_large else {}
+        peers = raft.peers(now) if consensus.is_large or host_of_node(state, self._me) is None else {}
         self._note_absent(state, now, heard=peers.keys() - missed_since(peers, {}, now).keys())
         self._note_read_only(now)
         is_at_rest = await self._keep_group(state, dead_since, now)
@@ -251,7 +261,8 @@ class LeaderLoop:
     def _note_absent(self, state: State, now: float, heard: Collection[NodeId] = ()) -> None:
         """Note hosts that were admitted and never started: they count as dead, so nothing is placed on them.
 
-        Not those `heard` by Raft: after a start, gossip takes a minute to learn the last of 1,000 members.
+        Not those `heard` by Raft: after a start, gossip takes a minute to learn the last of 1,000 members, and on a
+        removed host it learns none.
         """
         known = {*self._consensus.members, *heard}
         absent = [h.node for h in state.hosts.values() if h.state != "removed" and h.node not in known]

@@ -6,10 +6,11 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from node.commands import SetHostState
-from node.consensus.leader_loop import LeaderLoop
+from node.commands import RemoveHost, SealCaKey, SetHostState
+from node.consensus.leader_loop import AT_REST_EVERY, LeaderLoop
 from node.model import RefusedError, host_of_node
 from node.peers.link import PeerCaller
+from node.plan.leader.hosts import DOWN_AFTER
 from node.ports import Unavailable
 from protocol.errors import DecodeError
 from protocol.ids import NodeId
@@ -138,4 +139,30 @@ async def test_drained_leader_without_a_replacement_still_takes_changes(
             await trio.sleep(0.1)
             closed += consensus.raft.transferee is not None
         assert 5 < closed < 50, "tenths of a second of twenty seconds"
+        nursery.cancel_scope.cancel()
+
+
+@pytest.mark.parametrize("dead_since", [{}, {OTHER: 0.0}], ids=["never heard of", "dead"])
+async def test_removed_leader_leaves_although_gossip_shuts_it_out(
+    autojump_clock: MockClock, dead_since: dict[NodeId, float]
+) -> None:
+    """A removed host that still votes can win an election.  The others answer its heartbeats, but not its gossip."""
+    transport = Voter(is_willing=False)
+    transport.consensus = consensus = make_consensus(two_voters(), transport)
+    leader_loop = LeaderLoop(
+        ME, consensus, dead_since=lambda: dead_since, plan_seals=lambda state: (), now_ms=now_ms, rng=Random(1)
+    )
+    async with running(consensus), trio.open_nursery() as nursery:
+        with trio.fail_after(10):
+            while not consensus.leads_currently:
+                await trio.sleep(0.01)
+        await consensus.submit(SetHostState(id=1, state="inactive"))
+        await consensus.submit(RemoveHost(id=1))
+        nursery.start_soon(leader_loop.run)
+        await trio.sleep(2 * DOWN_AFTER)
+        assert consensus.is_leader, "it alone has the CA key"
+        assert consensus.state.hosts[2].up
+        await consensus.submit(SealCaKey(node=OTHER, sealed=b"key"))
+        await trio.sleep(2 * AT_REST_EVERY)
+        assert consensus.raft.config.members == (OTHER,)
         nursery.cancel_scope.cancel()
