@@ -69,9 +69,9 @@ class LocalReplica:
 
     @property
     def raft(self) -> Raft:
-        """The core; callers only read it."""
+        """The core; callers only read it.  Raises Unavailable until the disk is read: requests may come earlier."""
         if self._context.raft is None:
-            raise RuntimeError("consensus is not running")
+            raise Unavailable("this host is still starting")
         return self._context.raft
 
     @property

@@ -1,6 +1,7 @@
 """The list of a node's parts, and the loops over it."""
 
 import ast
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -17,8 +18,9 @@ from node.engine.memory import MemoryEngine
 from node.parts import Part, Parts
 from node.peers.link import PeerCaller
 from node.plan.host.waking import Topic
-from node.ports import ConsensusView
+from node.ports import ConsensusView, Unavailable
 from node.tasks.supervisor import Supervisor
+from protocol.errors import ProtocolError
 from protocol.ids import Index, NodeId, Term
 from protocol.messages import Kind
 from tests.fakes.consensus import founded_disk, now_ms
@@ -77,6 +79,13 @@ async def test_topic_wakes_the_parts_that_need_it(tmp_path: Path, topic: Topic, 
 async def test_each_kind_of_request_is_answered(tmp_path: Path) -> None:
     node = new_node(tmp_path)
     assert {*Kind} - {*node.parts.handlers, *node.consensus.takers} == {Kind.RAFT, Kind.REPLY, Kind.FAILED, Kind.STREAM}
+
+
+async def test_request_that_comes_before_the_disk_is_read_is_answered_or_refused(tmp_path: Path) -> None:
+    """The port is open by then.  Any other error would be logged as a fault of this node."""
+    for handler in new_node(tmp_path).parts.handlers.values():
+        with trio.move_on_after(0.01), suppress(ProtocolError, Unavailable):
+            await handler(PeerCaller(B, "192.0.2.2"), b"")
 
 
 async def test_parts_start_in_order_and_each_when_the_one_before_has_started() -> None:
