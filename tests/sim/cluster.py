@@ -13,6 +13,7 @@ from pathlib import Path
 from random import Random
 from typing import Any, Literal
 
+import pytest
 import trio
 from msgspec.structs import replace
 from trio._core import _run as trio_run
@@ -61,14 +62,16 @@ LIMITS = Limits(keep_entries=20)
 
 
 def run_seeded(seed: int, main: Callable[[], Awaitable[None]]) -> None:
-    """Run `main` in virtual time, every choice of the scheduler drawn from `seed`."""
-    before = trio_run._ALLOW_DETERMINISTIC_SCHEDULING
-    setattr(trio_run, "_ALLOW_DETERMINISTIC_SCHEDULING", True)  # noqa: B010
+    """Run `main` in virtual time, every choice of the scheduler drawn from `seed`.  It may use no thread."""
     trio_run._r.seed(seed)
-    try:
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(trio_run, "_ALLOW_DETERMINISTIC_SCHEDULING", True)
+        patch.setattr("trio._threads.start_thread_soon", _refuse_thread)
         trio.run(main, clock=MockClock(autojump_threshold=0))
-    finally:
-        setattr(trio_run, "_ALLOW_DETERMINISTIC_SCHEDULING", before)  # noqa: B010
+
+
+def _refuse_thread(work: object, deliver: object, name: str | None = None) -> None:
+    raise AssertionError(f"{name} uses a thread, which ends at another virtual time in each run of a seed")
 
 
 class WatchedConsensus(Consensus):

@@ -25,6 +25,7 @@ from node.host.names import ZoneServer
 from node.host.resolvers import HostResolvers
 from node.joining.admission import ROLE, seal_ca_key
 from node.model import DEFAULT_ENVIRONMENT_ID, HealthCheck
+from node.plan.host.machine import Usage
 from node.plan.leader.builder import Failure
 from node.store.identity import DataFolder, Identity
 from node.tasks.supervisor import Supervisor
@@ -153,11 +154,15 @@ class Unforgiving(Supervisor):
 
 
 class PlainMachine(Machine):
-    """The same hardware on every host."""
+    """The same hardware on every host, and no load."""
 
     async def hardware(self) -> Hardware:
         await trio.lowlevel.checkpoint()
         return Hardware("simulated", 1000, has_kvm=False, file_systems={})
+
+    async def usage(self) -> Usage:
+        await trio.lowlevel.checkpoint()
+        return Usage(load=(0.0, 0.0, 0.0), cores=(), memory={}, disks={})
 
 
 def make_node(folder: Path, seeds: Sequence[tuple[str, int]], zones: ZoneServer, **adapters: Any) -> Node:

@@ -11,6 +11,7 @@ from typing import get_args
 
 import msgpack
 import pytest
+import trio
 
 from node.commands import SingleCommand
 from node.store.errors import CorruptStoreError
@@ -18,6 +19,7 @@ from protocol.ids import Index, NodeId, Term
 from protocol.raft.messages import Entry, EntryKind
 from protocol.raft.vocabulary import HardState, Output, SavedState, bootstrap
 from tests.sim import bugs, covered, planted, simulate
+from tests.sim.cluster import run_seeded
 from tests.sim.cluster_story import Story
 from tests.sim.faults import PROFILES, RATES, Scenario
 from tests.sim.mangling import mangle
@@ -275,3 +277,8 @@ async def test_disk_refuses_or_gives_back_what_was_promised_after_bits_flipped(t
     except CorruptStoreError:
         return
     assert saved == disk.shadow.saved != SavedState()
+
+
+def test_scene_may_use_no_thread() -> None:
+    with pytest.raises(AssertionError, match="uses a thread"):
+        run_seeded(0, lambda: trio.to_thread.run_sync(print))
