@@ -23,10 +23,9 @@ GROW_WITHIN = 20.0
 CLIENTS = 2
 REGISTER_CLIENTS = 3
 IDLE = 15.0
-LATEST = 35.0
+LATEST = 20.0
 """Seconds after faults after which nothing is under way any more that began before: a message in bad weather takes up
-to 10, a step of a slow engine as long, and whoever began it has something to say when it ends.  A host whose
-disk has failed says for 20 more that it is in trouble, and the leader notes the end of that within 5."""
+to 10, a step of a slow engine as long, and whoever began it has something to say when it ends."""
 
 
 class Story:
