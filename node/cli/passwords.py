@@ -49,6 +49,19 @@ def post_with_code(client: "Client", path: str, body: dict[str, str]) -> dict[st
     return client.post(path, {**body, "secondFactor": read_code()})
 
 
+def post_until_code_fits(client: "Client", path: str, body: dict[str, str]) -> dict[str, Any]:
+    """Send the first code of a new key.  A terminal is asked again after a wrong one: the app has that key already."""
+    from node.cli.client import ApiFailure
+
+    while True:
+        try:
+            return client.post(path, {**body, "secondFactor": read_code("Code that the app shows")})
+        except ApiFailure as failure:
+            if failure.code != "SecondFactorWrong" or not sys.stdin.isatty():
+                raise
+            click.echo(failure.why, err=True)
+
+
 def read_login(login: str | None, prompt: str = "Login") -> str:
     """Return the login; ask for it if it was not given."""
     if login is None:

@@ -11,7 +11,7 @@ from node.cli.lazy import CliGroup
 from node.cli.names import NamedRow, pick
 from node.cli.options import list_options, one_options, reach_options, wait_options
 from node.cli.output import Column, age_column, clean
-from node.cli.passwords import STDIN_HELP, post_with_code, read_code, read_login, read_password
+from node.cli.passwords import STDIN_HELP, post_until_code_fits, post_with_code, read_code, read_login, read_password
 from node.cli.session import ApiSession, pass_session
 
 Json = dict[str, Any]
@@ -207,8 +207,7 @@ def enable(session: ApiSession, password_stdin: bool) -> None:
     setup = session.client.post(f"{path}prepare")
     click.echo(f"Give your authenticator app this key: {clean(setup['secret'])}", err=True)
     click.echo(f"or this address: {clean(setup['uri'])}", err=True)
-    body = {"password": password, "secret": setup["secret"], "secondFactor": read_code("Code that the app shows")}
-    made = session.client.post(f"{path}enable", body)
+    made = post_until_code_fits(session.client, f"{path}enable", {"password": password, "secret": setup["secret"]})
     session.note("the second factor is on. Keep these recovery codes: each works once, and they are not shown again")
     session.printer.one(made, "\n".join(map(clean, made["recoveryCodes"])))
 

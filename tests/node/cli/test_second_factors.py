@@ -1,5 +1,6 @@
 """`node account totp`, and `node login` with a code or through the browser, against the real API."""
 
+import io
 import re
 from pathlib import Path
 
@@ -38,6 +39,22 @@ def test_second_factor_is_enabled_asked_for_disabled_and_reset(
     people("account", "totp", "enable", "--password-stdin", password=proofs)
     people("account", "totp", "reset", "alice", "--yes", *root)
     log_in(people, "alice", config)
+
+
+def test_mistyped_code_does_not_cost_the_key_that_the_app_has(
+    people: People, config: Path, served: Served, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    served.do(served.replica.apply, replace(admit(4), seal_key=public_of(PRIVATE)))
+    monkeypatch.setattr(totp, "new_key", lambda rng: KEY)
+    log_in(people, "alice", config)
+    enable = ("account", "totp", "enable", "--password-stdin")
+    typed = f"{SECRET}\n00000\n{totp.code_at(KEY, served.replica.now // totp.STEP_MS)}\n"
+    assert "the code is wrong" in people(*enable, password=typed, code=1), "a script is not asked again"
+    terminal = io.StringIO(typed)
+    monkeypatch.setattr(terminal, "isatty", lambda: True)
+    monkeypatch.setattr("sys.stdin", terminal)
+    result = people.typed(*enable)
+    assert (result.code, result.err.count("the code is wrong"), result.err.count("this key")) == (0, 1, 1)
 
 
 def test_login_waits_for_the_approval_of_the_address_that_it_prints(
