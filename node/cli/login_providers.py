@@ -1,5 +1,6 @@
 """`access-control enable openldap` and its siblings: one command for each provider, made from its Settings struct."""
 
+import re
 import time
 from collections.abc import Callable
 from typing import Any
@@ -124,11 +125,21 @@ def _wait_for_browser(session: ApiSession, kind: ProviderKind, draft: Json) -> s
     )
 
 
+def _with_flags(text: str, kind: ProviderKind) -> str:
+    """Put options in the place of the API's fields; a field of one word may be just that word, and stays."""
+    names = {each.encode_name: each.name for each in msgspec.structs.fields(KINDS[kind].settings) if "_" in each.name}
+    return re.sub(r"\w+", lambda word: f"--{names[word[0]].replace('_', '-')}" if word[0] in names else word[0], text)
+
+
 def _command(kind: ProviderKind) -> click.Command:
     word, title, example = _COMMANDS[kind]
 
     def run(session: ApiSession, /, **options: Any) -> None:
-        _enable(session, kind, options)
+        try:
+            _enable(session, kind, options)
+        except CliError as error:
+            error.why = error.why and _with_flags(error.why, kind)
+            raise
 
     lines = "the service account's password, then yours" if kind in DIRECTORIES else "the client secret"
     options = [

@@ -40,7 +40,9 @@ def test_directory_is_turned_on_gives_roles_ends_access_and_locks_no_one_out(
         untrusted += ("--service-account-username", str(settings["serviceAccountUsername"]))
         trusted = (*untrusted, "--certificate-authority", str(authority))
         node("access-control", "enable", "--login", "root", "--password-stdin", lines=("secret of root",))
-        assert "step certificate" in node(*untrusted, lines=(SERVICE_PASSWORD, PASSWORD), code=1)
+        told = node(*untrusted, lines=(SERVICE_PASSWORD, PASSWORD), code=1)
+        assert "step certificate" in told
+        assert "as --certificate-authority" in told
         assert "step bind" in node(*trusted, lines=("wrong", PASSWORD), code=1)
         assert "refuses the login" in node(*trusted, lines=(SERVICE_PASSWORD, "wrong"), code=1)
         assert "localauthconfig" in node("access-control", "status")
