@@ -52,10 +52,11 @@ def _explain_no_leader(state: State, view: LocalView) -> tuple[str, str]:
     effect = "containers go on, and changes wait"
     if 2 * count > len(view.voters):
         return f"{what}: {effect}", "wait a few seconds for the election; if none comes, see `node doctor`"
+    first = "this host's alarms may say why; if not, " if any(each.kind == "alarm" for each in view.alarms) else ""
     return (
         f"{what}, which hears {count} of {len(view.voters)} voters: the others are down, or it is cut off; {effect}",
-        "ask another host first: if that has a leader, mend the network. Otherwise bring most voters back; if "
-        "addresses have changed, `node cluster contact ADDRESS` names a new one; only if those hosts are lost for "
+        f"{first}ask another host first: if that has a leader, mend the network. Otherwise bring most voters back; "
+        "if addresses have changed, `node cluster contact ADDRESS` names a new one; only if those hosts are lost for "
         "good, run `node recover` on one that is left",
     )
 

@@ -185,3 +185,9 @@ def test_host_without_a_leader_says_only_what_it_knows() -> None:
     assert "there is no leader for h3, which hears 1 of 3 voters: the others are down, or it is cut off" in found.what
     assert found.advice.startswith("ask another host first")
     assert (other.what, "host rm" in other.advice) == ("h1 does not answer", False)
+
+
+def test_host_that_is_locked_out_points_to_its_alarm_before_it_speaks_of_a_recovery() -> None:
+    alarm = HostAlarm(kind="alarm", text="THIS HOST HAS NO VALID CERTIFICATE")
+    found, *_ = problems_in(grown(3), node=node_id(3), voters=VOTERS, stale_since=5, alarms=(alarm,))
+    assert found.advice.startswith("this host's alarms may say why")
