@@ -313,7 +313,7 @@ def _why_hosts_lag(members: list[SimHost], state: State) -> str | None:
         heard_of = {*consensus._clocks.alarms(*clock)} - {*Clocks().alarms(*clock)}
         is_done = {
             "noted which problems have begun or ended": not consensus.is_leader or problems == {*state.cluster.onsets},
-            "got over its fault": f"host-{row.id}-fault" not in problems,
+            "heard that all faults are over": not any(key.endswith("-fault") for key in problems),
             "reported its alarms": len(view.alarms) == len(row.alarms),
             "forgotten the wrong clocks that it heard while it led": consensus.is_leader or not heard_of,
             "claimed its start": row.start == host.life.node.claims.start,
