@@ -554,7 +554,7 @@ class Consensus(LocalReplica):
                 state = await self._snapshots.read(output.install)
                 await self._save(output, late, raft.commit_index)
                 failpoint("consensus.mid-install")
-                self._install(output.install.meta.index, state)
+                self._install(output.install.meta.index, state, replaces=output.install.replaces)
         await self._machine.apply(output.apply)
         if output.load_snapshot:
             self._snapshots.begin_loading(nursery, self.supervisor)
@@ -613,10 +613,12 @@ class Consensus(LocalReplica):
         await self._machine.apply([entry for entry in saved.entries if entry.index <= commit])
         self._commit_on_disk = commit
 
-    def _install(self, index: Index, state: State) -> None:
+    def _install(self, index: Index, state: State, *, replaces: bool = False) -> None:
+        """Only a wrong state goes back.  After a start the core does not know how much has been applied."""
         self._snapshots.note_installed(index)
-        self._machine.install(index, state)
-        self._proposals.note_installed(state)
+        if replaces or index > self._machine.index:
+            self._machine.install(index, state)
+            self._proposals.note_installed(state)
 
 
 def replacing_all(snapshot: Snapshot) -> Output:

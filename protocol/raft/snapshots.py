@@ -55,7 +55,8 @@ class IncomingSnapshot:
         if self.offset < chunk.size:
             return None
         # `getvalue` makes no copy; a copy would take a second for the largest state.
-        whole = Snapshot(chunk.meta, self._pieces.getvalue(), self._crc) if self._crc == chunk.crc else None
+        is_whole = self._crc == chunk.crc
+        whole = Snapshot(chunk.meta, self._pieces.getvalue(), self._crc, chunk.replaces) if is_whole else None
         self.spoilt_wholes += whole is None
         self._forget()
         return whole

@@ -169,6 +169,8 @@ class Snapshot:
     state: bytes
     crc: int | None = field(default=None, compare=False)
     """CRC-32 of the state if it is known: for a large state it takes too long in the event loop."""
+    replaces: bool = field(default=False, compare=False)
+    """It was sent because the receiver's state differs from that of the others."""
 
     @property
     def checksum(self) -> int:

@@ -409,6 +409,29 @@ async def test_state_that_differs_is_replaced_by_the_leaders_and_what_followed_i
         assert state_digest(consensus.state) == state_digest(after)
 
 
+@pytest.mark.parametrize("replaces", [False, True])
+async def test_snapshot_behind_what_was_applied_from_the_disk_takes_back_only_a_wrong_state(
+    autojump_clock: MockClock, replaces: bool
+) -> None:
+    follower = Follower(two_voters())
+    last = follower.disk.disk.saved.entries[-1]
+    proposal = encode_proposal(Proposal(id="e" * 32, at=10**12, command=stack("shop")))
+    noop, more = (Entry(Index(last.index + n), Term(2), EntryKind.NOOP, b"") for n in (1, 3))
+    entry = Entry(Index(last.index + 2), Term(2), EntryKind.COMMAND, proposal)
+    async with running(follower.consensus) as consensus:
+        await follower.append(last, (noop,), noop.index)
+        state = encode_state(consensus.state)
+        await follower.append(noop, (entry, more), entry.index)
+    meta = SnapshotMeta(noop.index, noop.term, make_config([ME, OTHER]))
+    async with running(make_consensus(follower.disk)) as consensus:
+        assert consensus.raft.commit_index < noop.index < consensus.consensus.applied_index
+        chunk = SnapshotChunk(Term(2), meta, len(state), crc32(state), 0, state, crc32(state), replaces)
+        consensus.deliver(OTHER, encode_message(chunk))
+        await trio.sleep(0.1)
+        assert consensus.raft.snapshot_index == noop.index
+        assert any(each.name == "shop" for each in consensus.state.stacks.values()) != replaces
+
+
 async def test_snapshot_of_a_state_that_is_replaced_does_not_outlive_it(autojump_clock: MockClock) -> None:
     follower = Follower(two_voters())
     last = follower.disk.disk.saved.entries[-1]
