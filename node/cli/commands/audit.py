@@ -83,8 +83,10 @@ def _resource(row: Json) -> str:
 
 
 def _change(row: Json) -> str:
-    """What became of which field, then what else was sent."""
+    """What became of which field, then what else was sent; of a failed login, why it has failed."""
     old, sent, new = (_object(row, name) for name in ("previousObject", "requestObject", "responseObject"))
+    if row["eventType"] == "account.login" and "detail" in new:
+        return _word(new["detail"])
     said = [f"{name} {_word(value)} → {_word(new.get(name))}" for name, value in old.items()]
     return ", ".join(said + [f"{name} {_word(value)}" for name, value in sent.items() if name not in old])
 

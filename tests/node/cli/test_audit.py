@@ -53,6 +53,13 @@ def test_log_is_a_table_with_the_newest_last(log: Served, typed: Typed) -> None:
     assert "service.delete" in lines[3]
 
 
+def test_failed_login_through_the_browser_says_why(log: Served, typed: Typed) -> None:
+    why = json.dumps({"reason": "forbidden", "detail": "site access is restricted"})
+    entry = AuditEntry(created=log.replica.now, event="account.login", who="eve", code=403, response=why)
+    log.replica.apply(RecordAudit(node=ME, entries=(entry,)))
+    assert typed("audit").out.splitlines()[-1].endswith("site access is restricted")
+
+
 @pytest.mark.parametrize(
     ("words", "found"),
     [
