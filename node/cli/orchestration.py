@@ -1,5 +1,6 @@
 """What `swarm` and `kubernetes` share: the check of the choice, `status`, and the leaving of a control host."""
 
+import shlex
 import time
 from collections.abc import Sequence
 from typing import Any
@@ -49,6 +50,15 @@ def lacking(rows: Sequence[Json]) -> str:
         return "the environment has no hosts"
     waiting = [f"{clean(row['host'])}: {row['phase']}" for row in rows if row["phase"] != "ready"]
     return ", ".join(waiting) or ("" if any(row["api"] for row in rows) else "no host serves its API")
+
+
+def _advice(rows: Sequence[Json], name: str, environment: str) -> str:
+    where = f"--env {shlex.quote(environment)}"
+    if not rows:
+        return f"`node token create {where}` prints the line that adds one"
+    if any(row["phase"] == "down" for row in rows):
+        return f"`node problems {where}` says what to do about a host that is down; with a majority the others go on"
+    return f"do what the messages say, or `node {name} status {where} --wait`"
 
 
 def _look(session: ApiSession, name: str) -> list[Json]:
@@ -121,7 +131,7 @@ def status_command(name: str) -> click.Command:
         rows = _wait(session, name, seconds) if waits else _look(session, name)
         session.printer.rows(COLUMNS, rows)
         if why := lacking(rows):
-            try_ = f"do what the messages say, or `node {name} status --wait`" if rows else "`node token create`"
+            try_ = _advice(rows, name, clean(session.environment["name"]))
             raise (NotConverged if waits else CliError)(f"{name} is not ready", why, try_)
 
     return status

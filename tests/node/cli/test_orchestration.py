@@ -54,6 +54,13 @@ def test_status_tells_roles_and_problems_and_fails_until_all_is_ready(swarm: Typ
     assert "no host serves its API" in swarm("swarm", "status").err
 
 
+def test_status_gives_advice_that_fits_the_environment_and_a_dead_host(swarm: Typed, served: Served) -> None:
+    swarm("env", "create", "ci", "--orchestration", "swarm")
+    assert "token create --env ci`" in swarm("swarm", "status", "--env", "ci").err
+    served.replica.apply(MarkHostDown(id=2, why="test"))
+    assert "problems --env Default`" in swarm("swarm", "status").err
+
+
 def test_only_manager_is_removed_only_with_a_word_on_its_data(swarm: Typed, served: Served) -> None:
     assert "all objects of Swarm" in swarm("host", "rm", "h1", "--force", "--yes").err
     assert "all objects of Swarm" in swarm("leave", "--force", "--yes").err
