@@ -12,6 +12,7 @@ from node.cli.session import ApiSession
 Json = dict[str, Any]
 _ACCOUNT_ID = re.compile(r"1a[1-9][0-9]{0,18}\Z")
 _TYPES = ("rancher_id:", "openldap_", "ldap_", "github_", "oidc_")
+_ANY_NAME = "with OpenID Connect any name may be a group or a person: a person is oidc_user:SUB, by their provider's id"
 
 
 def look_up(session: ApiSession, kind: str, external_id: str) -> Json:
@@ -45,9 +46,9 @@ def find_identity(session: ApiSession, text: str, listed: Sequence[Json], *, rem
         why = "the name is mistyped, or it is of a login provider that is off or does not answer"
         try_ = "see `node account ls` and `node status`, or give the ID that `node env members` shows"
         raise CliError(f"no account or group with the name {clean(text[:100])!r} is found", why, try_)
-    is_chosen = not removes and any(row["externalIdType"] == "oidc_user" for row in named.values())
+    is_chosen = not removes and any(row["externalIdType"].startswith("oidc_") for row in named.values())
     if len(named) > 1 or is_chosen:
-        why = "people of OpenID Connect may choose any name: check the id with their provider" if is_chosen else ""
+        why = _ANY_NAME if is_chosen else ""
         candidates = ", ".join(f"{key} ({_describe(row)})" for key, row in named.items())
         raise CliError(f"{clean(text[:100])!r} may mean several", why or None, f"name one of {clean(candidates)}")
     return next(iter(named.values()))

@@ -2,6 +2,7 @@
 
 import json
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -11,8 +12,9 @@ from playwright.sync_api import Page
 
 from node.auth.providers.oidc import Oidc, OidcSettings
 from node.auth.providers.provider import LoginRefused, ProviderError, Redirect
-from scripts.lightlib.cluster import LightCluster, LightNode, eventually
+from scripts.lightlib.cluster import LightCluster, LightNode, eventually, run_node
 from tests.fakes.oauth_servers import CLIENT, SECRET, GitHubStandIn, json_server, oidc_provider
+from tests.light.conftest import says
 from tests.ui.conftest import NETWORK, address_of, other_site
 
 ANN = {"preferred_username": "ann", "name": "Ann", "groups": ["ops"]}
@@ -66,6 +68,9 @@ def test_a_login_at_a_real_provider_begins_on_one_host_and_ends_on_another(
         assert who_is_in(page) == ("ann", "admin")
 
         wait_for_provider(hosts, "oidcconfig")
+        add = partial(run_node, "env", "add-member", "Default", "--socket", str(first.run / "api.sock"))
+        says(add("bob"), 1, "oidc_user:SUB")  # He has not logged in yet, and is not taken for a group.
+        says(add("oidc_group:dev"), 0)
         page.context.clear_cookies()
         page.goto(address_of(first, "/v1/login?next=/settings/env"))
         consent(page, "2")
