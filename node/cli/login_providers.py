@@ -118,7 +118,7 @@ def _wait_for_browser(session: ApiSession, kind: ProviderKind, draft: Json) -> s
             if failure.status not in (401, 404):
                 raise
             if session.client.get("/v1/token")["data"][0]["authProvider"] == kind:
-                return "who has logged in"
+                return "the person who has just logged in"
             break
     raise CliError(
         "nobody has logged in through the provider", "it is not turned on", "see `node audit`, and try again"
