@@ -9,12 +9,12 @@ from random import Random
 
 from msgspec.structs import replace
 
-from node.commands import RemoveHost
+from node.commands import MarkHostDown, RemoveHost
 from node.model import ClusterRecovery, Host, State
 from node.state.apply import apply
 from node.state.clock import next_time
 from node.state.codec import encode_state
-from node.state.resources.volumes import data_on_host
+from node.state.host_removal import describe_host_data
 from node.state.secrets import drop_lost
 from node.state.tables.hosts import KEY_BYTES, REMEMBER_REMOVED_MS
 from node.state.tables.key_rotations import make_keys_due
@@ -52,9 +52,12 @@ def recovered_state(
     """
     at, before = next_time(state.last_at, now_ms), state.cluster.recovery
     hosts = [host for host in state.hosts.values() if host.removed is None]
-    for host in hosts:
-        if host.node in lost and not data_on_host(state, host.id):
-            state = apply(state, RemoveHost(id=host.id, who="node recover"), at=at).state
+    gone = [host for host in hosts if host.node in lost]
+    for host in gone:  # Otherwise each would count on the others for the objects of Swarm or Kubernetes.
+        state = apply(state, MarkHostDown(id=host.id, why="it was given up"), at=at).state
+    for host in gone:
+        if not describe_host_data(state, host):  # An orchestrator's majority is lost with or without its row.
+            state = apply(state, RemoveHost(id=host.id, lose_data=True, who="node recover"), at=at).state
     txn = Txn(state, at)
     for host in list(txn.table(Host).values()):
         if host.removed is None and (host.node in lost or host.is_placeholder):

@@ -199,4 +199,5 @@ def test_both_majorities_are_lost_and_recovered_in_the_order_that_is_told(swarm:
     assert "h2 becomes the only manager" in lab.exec("h2", recover, timeout=PATIENCE).stderr
     swarm.wait_for_managers("h2")
     swarm.docker("service", "scale", "--detach", "shop_box=2")
+    cluster.node("h2", "swarm", "status", "--wait")
     swarm.wait_for("shop_box", "2/2")

@@ -6,6 +6,7 @@ One cluster for the file; each test goes on from where the one before has ended.
 import json
 import subprocess
 from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass
 
 import pytest
@@ -132,9 +133,9 @@ class Kube:
         eventually(lambda: PAGE in self.sh("h1", f"curl -sSm 3 {url}"), f"h1 reaches {url}")
 
 
-@pytest.fixture(scope="module")
-def kube() -> Iterator[Kube]:
-    with own_lab("kube", len(HOSTS), with_kubernetes=True) as lab:
+@contextmanager
+def kubernetes_in_lab(name: str) -> Iterator[Kube]:
+    with own_lab(name, len(HOSTS), with_kubernetes=True) as lab:
         made = Kube(cluster := Cluster(lab), traces(lab, "h2"))
         cluster.start("h1")
         cluster.node("h1", "env", "update", "Default", "--orchestration", "kubernetes")
@@ -143,6 +144,12 @@ def kube() -> Iterator[Kube]:
             cluster.join(host, "h1", token)
         made.wait_until_ready()
         made.sh("h1", "node kubernetes config >/etc/owner.conf")
+        yield made
+
+
+@pytest.fixture(scope="module")
+def kube() -> Iterator[Kube]:
+    with kubernetes_in_lab("kube") as made:
         yield made
 
 

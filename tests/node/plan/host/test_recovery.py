@@ -6,11 +6,12 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from node.model import DEFAULT_ENVIRONMENT_ID, EnvironmentKey, SealedSecret, Secret, State
+from node.commands import ReportOrchestrator, UpdateEnvironment
+from node.model import DEFAULT_ENVIRONMENT_ID, EnvironmentKey, OrchestratorStatus, SealedSecret, Secret, State
 from node.plan.host.recovery import LogReport, describe_recovery, host_names, pick_founder, why_no_recovery
 from node.state.recovery import MAX_GIVEN_UP, recovered_state
 from protocol.ids import Index, NodeId
-from tests.fakes.states import grown, node_id
+from tests.fakes.states import done, grown, node_id
 
 H1, H2, H3, H4 = map(node_id, (1, 2, 3, 4))
 NAMES = host_names(grown(4))
@@ -66,6 +67,19 @@ def test_plan_names_the_keys_that_only_the_lost_voters_had(holders: tuple[int, .
     plan = describe_recovery(before, after, {H3: report()}, H3, 0)
     assert plan.lost_secrets == (("secret password of Default",) if is_lost else ())
     assert (plan.is_ca_key_lost, plan.give_up, plan.absent) == (is_lost, {H1: "h1", H2: "h2"}, ("h4",))
+
+
+@pytest.mark.parametrize(("managers", "kept"), [((1, 2, 3), set()), ((1, 2), {"h1", "h2"})])
+def test_lost_managers_stay_only_if_none_survives_and_the_plan_names_those_that_stay(
+    managers: tuple[int, ...], kept: set[str]
+) -> None:
+    before = done(grown(3), UpdateEnvironment(id=DEFAULT_ENVIRONMENT_ID, orchestration="swarm"))
+    for number in managers:
+        status = OrchestratorStatus(phase="ready", is_control=True, serves_api=True)
+        before = done(before, ReportOrchestrator(node=node_id(number), status=status))
+    after = recovered_state(before, H3, Index(99), (H1, H2), 1, Random(1))
+    assert {host.name for host in after.hosts.values() if host.is_placeholder} == kept
+    assert describe_recovery(before, after, {H3: report()}, H3, 0).stranded_data.keys() == kept
 
 
 def test_state_remembers_only_the_latest_hosts_that_were_given_up() -> None:
