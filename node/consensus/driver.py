@@ -616,7 +616,7 @@ class Consensus(LocalReplica):
     def _install(self, index: Index, state: State, *, replaces: bool = False) -> None:
         """Only a wrong state goes back.  After a start the core does not know how much has been applied."""
         self._snapshots.note_installed(index)
-        if replaces or index > self._machine.index:
+        if replaces or index >= self._machine.index:
             self._machine.install(index, state)
             self._proposals.note_installed(state)
 
