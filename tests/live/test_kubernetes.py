@@ -6,7 +6,6 @@ One cluster for the file; each test goes on from where the one before has ended.
 import json
 import subprocess
 from collections.abc import Iterator
-from contextlib import contextmanager
 from dataclasses import dataclass
 
 import pytest
@@ -133,9 +132,9 @@ class Kube:
         eventually(lambda: PAGE in self.sh("h1", f"curl -sSm 3 {url}"), f"h1 reaches {url}")
 
 
-@contextmanager
-def kubernetes_in_lab(name: str) -> Iterator[Kube]:
-    with own_lab(name, len(HOSTS), with_kubernetes=True) as lab:
+@pytest.fixture(scope="module")
+def kube() -> Iterator[Kube]:
+    with own_lab("kube", len(HOSTS), with_kubernetes=True) as lab:
         made = Kube(cluster := Cluster(lab), traces(lab, "h2"))
         cluster.start("h1")
         cluster.node("h1", "env", "update", "Default", "--orchestration", "kubernetes")
@@ -144,12 +143,6 @@ def kubernetes_in_lab(name: str) -> Iterator[Kube]:
             cluster.join(host, "h1", token)
         made.wait_until_ready()
         made.sh("h1", "node kubernetes config >/etc/owner.conf")
-        yield made
-
-
-@pytest.fixture(scope="module")
-def kube() -> Iterator[Kube]:
-    with kubernetes_in_lab("kube") as made:
         yield made
 
 
