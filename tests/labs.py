@@ -2,7 +2,7 @@
 
 import os
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 
 import pytest
@@ -16,7 +16,7 @@ def lab_name(purpose: str) -> str:
 
 
 @contextmanager
-def own_lab(purpose: str, hosts: int, *, with_kubernetes: bool = False) -> Iterator[Lab]:
+def own_lab(purpose: str, hosts: int, *, engines: Sequence[str] = (), with_kubernetes: bool = False) -> Iterator[Lab]:
     """Bring up a lab, after those that ended runs have left; labs of runs that go on are not touched."""
     if with_kubernetes and (reason := kubernetes.obstacle()):
         pytest.skip(reason)
@@ -24,7 +24,7 @@ def own_lab(purpose: str, hosts: int, *, with_kubernetes: bool = False) -> Itera
         Lab(name).down()
     made = Lab(lab_name(purpose))
     try:
-        made.up(hosts, with_kubernetes=with_kubernetes)
+        made.up(hosts, engines=engines, with_kubernetes=with_kubernetes)
         yield made
     finally:
         made.down()

@@ -21,7 +21,9 @@ _EXAMPLES = """\
 examples:
   scripts/lab check                        checks whether this machine can run a lab
   scripts/lab up 3                         three hosts h1 h2 h3, each with a real Docker engine
-  scripts/lab up 3 --engine-bin ~/docker   the same with the release of Docker whose programs are in that folder
+  scripts/lab up 3 --engines trixie sid:containerd    h1 with Debian 13's Docker, the others with unstable's and
+                                           the containerd image store
+  scripts/lab engine h1 sid                upgrade Docker on h1
   scripts/lab up 3 --kubernetes            the same with kubelet, kubectl, helm and the images of Kubernetes
   scripts/lab exec h1 docker ps            a command on a host; its exit code is passed on
   scripts/lab exec -d h1 node start        the same in the background; then: scripts/lab logs h1 node
@@ -40,7 +42,8 @@ The images in every engine (busybox, nginx, redis, memcached, haproxy, corral-te
 packages.
 Environment: LAB_PATH goes in front of PATH on hosts (default: the repository's .venv/bin), CORRAL_LAB_ROOT is the
 folder of all labs (/var/tmp/corral-lab), CORRAL_LAB_CACHE that of the built images (/var/cache/corral-lab).
-CORRAL_LAB_ENGINE_BIN is the default of --engine-bin, also for tests.
+CORRAL_LAB_ENGINES is the default of --engines, also for tests.  An engine is `machine`, `trixie`, `sid` or a folder
+with dockerd and what it starts, optionally followed by `:containerd`.
 """
 
 
@@ -90,10 +93,7 @@ def _parser() -> argparse.ArgumentParser:
     command = add("up", _up, "start hosts h1 … hN; run it again to repair them")
     command.add_argument("count", type=int)
     command.add_argument(
-        "--engine-bin",
-        type=Path,
-        metavar="FOLDER",
-        help="with another release of Docker, from this folder",
+        "--engines", nargs="+", default=(), metavar="ENGINE", help="Docker of h1, h2 …; the last counts for the rest"
     )
     command.add_argument("--kubernetes", action="store_true", help="with what Kubernetes needs; takes micromamba")
     add("down", _down, "remove the lab completely")
@@ -114,6 +114,7 @@ def _parser() -> argparse.ArgumentParser:
     command.add_argument("--daemon", action="store_true", help="only Corral's daemon (SIGKILL)")
     add("start", _start, "boot a host after kill, or start its engine after stop", "host")
     add("stop", _stop, "shut down a host's Docker engine", "host")
+    add("engine", _engine, "replace a host's Docker by another release, and keep its data", "host", "engine")
     add("pause", _pause, "pause Corral's daemon on a host", "host")
     add("resume", _resume, "resume a paused daemon", "host")
     command = add("logs", _logs, "print a program's log: node, docker or another name", "host")
@@ -132,7 +133,7 @@ def _check(lab: Lab, arguments: argparse.Namespace) -> int:
 
 def _up(lab: Lab, arguments: argparse.Namespace) -> int:
     started_at = time.monotonic()
-    lab.up(arguments.count, engine_bin=arguments.engine_bin, with_kubernetes=arguments.kubernetes)
+    lab.up(arguments.count, engines=arguments.engines, with_kubernetes=arguments.kubernetes)
     _say(f"lab {lab.layout.name} is up after {time.monotonic() - started_at:.1f} s")
     _say("images are stand-ins made from Debian packages, loaded under the public names")
     return _print_table(lab.status())
@@ -228,6 +229,11 @@ def _start(lab: Lab, arguments: argparse.Namespace) -> int:
 
 def _stop(lab: Lab, arguments: argparse.Namespace) -> int:
     lab.stop_engine(arguments.host)
+    return 0
+
+
+def _engine(lab: Lab, arguments: argparse.Namespace) -> int:
+    lab.change_engine(arguments.host, arguments.engine)
     return 0
 
 

@@ -92,10 +92,10 @@ def install(programs: Mapping[str, str], say: Callable[[str], None]) -> None:
         raise LabError(f"installed, but their programs are not there: {', '.join(still)}")
 
 
-def apt(arguments: Sequence[str]) -> None:
+def apt(arguments: Sequence[str], *, cwd: Path | None = None) -> None:
     """Run apt-get; failing is an error with its last words."""
     env = {**os.environ, "DEBIAN_FRONTEND": "noninteractive"}
-    done = subprocess.run(["apt-get", "-qq", *arguments], env=env, capture_output=True, text=True, check=False)
+    done = subprocess.run(["apt-get", "-qq", *arguments], env=env, cwd=cwd, capture_output=True, text=True, check=False)
     if done.returncode:
         raise LabError(f"apt-get {' '.join(arguments)} failed:\n{done.stderr.strip()}")
 

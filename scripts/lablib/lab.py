@@ -95,21 +95,20 @@ class Lab:
 
     # Bringing up and taking down
 
-    def up(self, count: int, *, engine_bin: Path | None = None, with_kubernetes: bool = False) -> None:
+    def up(self, count: int, *, engines: Sequence[str] = (), with_kubernetes: bool = False) -> None:
         """Make sure that hosts h1 … hN run, each with an engine and the stand-in images.
 
-        `engine_bin` is a folder with another release of dockerd and what it starts; the lab keeps to it.
+        `engines` are those of h1, h2 and so on, as `choose_engine` reads them; the last one counts for the rest.
         `with_kubernetes` gives the hosts what Kubernetes needs (see kubernetes.py), from now on.
         """
         wanted = names.host_names(count)
-        engine_bin = engine_bin or _engine_bin_given()
-        if engine_bin is not None and shutil.which("dockerd", path=engine_bin) is None:
-            raise LabError(f"{engine_bin} has no program dockerd", code=2)
+        engines = engines or os.environ.get("CORRAL_LAB_ENGINES", "").split()
         ground.prepare(self._say)
         archive = images.ensure(self._say)
+        choices = [engine.choose_engine(each, self._say) for each in engines]
         with self._locked():
-            if engine_bin is not None:
-                self._use_engine(engine_bin.resolve())
+            for host, choice in zip(wanted, choices + choices[-1:] * count, strict=False):
+                self._use_engine(host, choice)
             hosts = sorted({*wanted, *self.hosts()}, key=names.host_number)
             self._open_switch()
             if with_kubernetes:
@@ -125,6 +124,12 @@ class Lab:
         archive = images.ensure(self._say)
         with self._locked():
             self._boot(host, archive)
+
+    def change_engine(self, host: str, release: str) -> None:
+        """Stop a host's Docker and start another release on the same data; Corral's daemon keeps running."""
+        self._known(host)
+        self._use_engine(host, engine.choose_engine(release, self._say))
+        self.start(host)
 
     def down(self) -> None:
         """End everything of this lab and remove every trace of it."""
@@ -254,12 +259,10 @@ class Lab:
         ours = {key: value for key, value in os.environ.items() if not key.startswith(_FOREIGN_ENV)}
         ours = {key: value for key, value in ours.items() if not key.lower().endswith("_proxy")}
         front = os.environ.get("LAB_PATH", str(names.REPO / ".venv" / "bin"))
-        if self.layout.engine_bin.exists():
-            front += f":{self.layout.engine_bin}"
         home = str(self.layout.home(host))
         return {
             **ours,
-            "PATH": f"{front}:{_SYSTEM_PATH}",
+            "PATH": f"{front}:{self.layout.engine_bin(host)}:{_SYSTEM_PATH}",
             "HOME": home,
             "HOSTNAME": host,
             "LAB_NAME": self.layout.name,
@@ -328,14 +331,11 @@ class Lab:
 
     # Below: how it is done
 
-    def _use_engine(self, folder: Path) -> None:
-        link = self.layout.engine_bin
-        if link.exists() and link.resolve() == folder:
-            return
-        if self.hosts():
-            raise LabError(f"lab {self.layout.name} runs another engine: scripts/lab --name {self.layout.name} down")
-        link.unlink(missing_ok=True)
-        link.symlink_to(folder)
+    def _use_engine(self, host: str, choice: engine.EngineChoice) -> None:
+        if choice != engine.installed_engine(self.layout, host):
+            if self.is_powered(host):
+                self.stop_engine(host)
+            engine.install_engine(self.layout, host, choice)
 
     def _signal_some(self, host: str, number: signal.Signals) -> list[int]:
         found = self.signal_daemon(host, number)
@@ -426,12 +426,6 @@ class Lab:
                     return
             finally:
                 os.close(handle)
-
-
-def _engine_bin_given() -> Path | None:
-    """Return the folder that the environment names, for tests and scripts that bring up labs themselves."""
-    given = os.environ.get("CORRAL_LAB_ENGINE_BIN")
-    return Path(given) if given else None
 
 
 def _log_name(argv: Sequence[str]) -> str:

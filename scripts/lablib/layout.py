@@ -55,11 +55,6 @@ class Layout:
         return f"corral-lab-{self.name}"
 
     @property
-    def engine_bin(self) -> Path:
-        """Link to the folder of the engine's programs, if the lab uses others than the machine's."""
-        return self.folder / "engine-bin"
-
-    @property
     def kubernetes_mark(self) -> Path:
         """File that is there if the hosts have what Kubernetes needs."""
         return self.folder / "with-kubernetes"
@@ -67,6 +62,14 @@ class Layout:
     def host_folder(self, host: str) -> Path:
         """Folder that holds a host's disks."""
         return self.folder / host
+
+    def engine_bin(self, host: str) -> Path:
+        """Link to the folder with the programs of a host's engine, if they are not the machine's."""
+        return self.host_folder(host) / "engine-bin"
+
+    def containerd_mark(self, host: str) -> Path:
+        """File that is there if a host's engine uses the containerd image store."""
+        return self.host_folder(host) / "with-containerd-store"
 
     def home(self, host: str) -> Path:
         """HOME of commands run on a host."""

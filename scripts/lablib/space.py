@@ -126,7 +126,7 @@ def find_space(layout: Layout, host: str) -> Space | None:
 def mount_private(space: Space) -> None:
     """Give the host file systems of its own, where everything expects them."""
     folder = space.layout.host_folder(space.host)
-    for name in ("etc", "etc-work", "lib", "lib-work", "docker", "corral", "home", "log"):
+    for name in ("etc", "etc-work", "lib", "lib-work", "docker", "containerd", "corral", "home", "log"):
         (folder / name).mkdir(parents=True, exist_ok=True)
     space.script(_MOUNTS.format(folder=shlex.quote(str(folder))))
 
@@ -145,7 +145,8 @@ umount -l /run/sys
 rmdir /run/sys
 mount -t overlay -o lowerdir=/etc,upperdir={folder}/etc,workdir={folder}/etc-work overlay /etc
 mount -t overlay -o lowerdir=/var/lib,upperdir={folder}/lib,workdir={folder}/lib-work overlay /var/lib
-mkdir -p /var/lib/docker /var/lib/corral /etc/corral
+mkdir -p /var/lib/docker /var/lib/containerd /var/lib/corral /etc/corral
 mount --bind {folder}/docker /var/lib/docker
+mount --bind {folder}/containerd /var/lib/containerd
 mount --bind {folder}/corral /var/lib/corral
 """

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from scripts.lablib import Lab, LabError, Layout, ground, layout
+from scripts.lablib.engine import EngineChoice, choose_engine, install_engine, installed_engine
 from scripts.lablib.imagetar import Image, write_archive
 from scripts.lablib.procs import is_daemon
 
@@ -98,10 +99,11 @@ def test_programs_of_another_engine_come_before_those_of_the_machine(
     monkeypatch.setenv("CORRAL_LAB_ROOT", str(tmp_path))
     lab, engine = Lab("other"), tmp_path / "docker-28"
     engine.mkdir()
-    with pytest.raises(LabError, match="has no program dockerd"):
-        lab.up(1, engine_bin=engine)
+    with pytest.raises(LabError, match="or a folder with dockerd"):
+        choose_engine(str(engine), print)
     (engine / "dockerd").touch(0o755)
-    lab.layout.folder.mkdir()
-    lab._use_engine(engine)
+    install_engine(lab.layout, "h1", choose_engine(f"{engine}:containerd", print))
+    assert installed_engine(lab.layout, "h1") == EngineChoice(engine, has_containerd_store=True)
+    assert installed_engine(lab.layout, "h2") == choose_engine("machine", print)
     found = shutil.which("dockerd", path=lab.environment("h1")["PATH"])
     assert Path(found or "").resolve() == (engine / "dockerd").resolve()

@@ -1,0 +1,75 @@
+"""Programs of other Debian suites than the machine's, such as unstable's Docker, unpacked into the lab's cache.
+
+Nothing is installed: apt runs with lists of its own, against the machine's mirror, and checks Debian's signatures.
+Dependencies are not fetched, so this suits programs that need little more than the C library.
+"""
+
+import fcntl
+import os
+import subprocess
+import tempfile
+from collections.abc import Callable, Sequence
+from pathlib import Path
+
+from scripts.lablib import ground
+from scripts.lablib.errors import LabError
+
+SUITES = ("trixie", "sid")
+_KEYRING = "/usr/share/keyrings/debian-archive-keyring.gpg"
+_PROGRAM_FOLDERS = ("usr/bin", "usr/sbin", "usr/libexec/docker/cli-plugins")
+
+
+def fetch_programs(suite: str, packages: Sequence[str], say: Callable[[str], None]) -> Path:
+    """Return one folder with the programs of these packages.  They are downloaded once; delete the folder to update."""
+    cache = Path(os.environ.get("CORRAL_LAB_CACHE", "/var/cache/corral-lab")) / "suites"
+    cache.mkdir(parents=True, exist_ok=True)
+    folder = cache / "+".join((suite, *packages))
+    with (cache / "lock").open("w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not folder.exists():
+            say(f"fetching {', '.join(packages)} of Debian {suite} (once)")
+            with tempfile.TemporaryDirectory(dir=cache) as work:
+                _download(suite, packages, Path(work))
+                _unpack(Path(work)).rename(folder)
+    return folder
+
+
+def _download(suite: str, packages: Sequence[str], work: Path) -> None:
+    (work / "lists" / "partial").mkdir(parents=True)
+    (work / "sources.list").write_text(f"deb [signed-by={_KEYRING}] {_find_mirror()} {suite} main\n")
+    settings = {
+        "Dir::Etc::sourcelist": work / "sources.list",
+        "Dir::Etc::sourceparts": os.devnull,
+        "Dir::State::lists": work / "lists",
+        "Dir::State::status": os.devnull,
+        "Dir::Cache": work,
+        "APT::Sandbox::User": "root",
+        "Acquire::Languages": "none",
+        "Acquire::Retries": 3,
+    }
+    options = [f"-o{name}={value}" for name, value in settings.items()]
+    ground.apt([*options, "update"])
+    ground.apt([*options, "download", *packages], cwd=work)
+
+
+def _find_mirror() -> str:
+    ground.refresh_lists()
+    query = ["apt-get", "indextargets", "--format=$(REPO_URI)", "Label: Debian"]
+    mirrors = subprocess.run(query, capture_output=True, text=True, check=False).stdout.split()
+    if not mirrors:
+        raise LabError(
+            "apt knows no mirror of Debian: run `apt-get update`, or give the lab a folder with the programs"
+        )
+    return mirrors[0]
+
+
+def _unpack(work: Path) -> Path:
+    tree, programs = work / "tree", work / "programs"
+    programs.mkdir()
+    for package in work.glob("*.deb"):
+        subprocess.run(["dpkg-deb", "--extract", str(package), str(tree)], check=True)
+    for folder in _PROGRAM_FOLDERS:
+        for program in (tree / folder).glob("*"):
+            if not program.is_symlink():
+                program.rename(programs / program.name)
+    return programs
