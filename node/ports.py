@@ -325,6 +325,12 @@ class Engine(Protocol):
     async def find_image(self, image: str, platform: str | None = None) -> ImageBuild | None:
         """Return the build that this host has under a name or an id; error `other-platform` if it is for another."""
 
+    async def verify_origin(self, image: str, login: Login | None = None) -> None:
+        """Have `find_image` report the digest of an image that somebody else has pulled to this host.
+
+        An engine that does not record where its images came from asks the registry, and raises its refusal.
+        """
+
     async def ask_registry(self, image: str, login: Login | None = None) -> str:
         """Return the digest that the registry has for an image, without a pull."""
 
@@ -393,7 +399,7 @@ class ImageStore(Protocol):
     """The local images of an engine: see node.model.local_images.  Each call may raise EngineError."""
 
     async def find(self, name: str = "") -> HostImages:
-        """List them; with a tag or an id, only the image that has it, if that came from no registry."""
+        """List them; with an id, only that image; with a tag, only its image, if that came from no registry."""
 
     async def build(self, options: BuildOptions, logins: Mapping[str, Login], read: ReadBytes, say: WriteBytes) -> str:
         """Build from a tar archive, with logins by registry; return the id of the image, which has no name yet."""

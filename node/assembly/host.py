@@ -132,7 +132,13 @@ class HostParts:
         base = self._base
         me, consensus, engine = base.me, base.consensus, base.adapters.engine
         self.mover: VolumeMover = VolumeMover(
-            me, consensus, engine, self.agent, lambda *to: self.streams.open(*to), base.seal_private
+            me,
+            consensus,
+            engine,
+            self.agent,
+            lambda *to: self.streams.open(*to),
+            base.seal_private,
+            fetch=lambda image: self.images.fetch(image),
         )
         self.streams: Streams = Streams(
             me,

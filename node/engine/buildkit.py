@@ -39,22 +39,28 @@ def build_arguments(options: BuildOptions) -> list[str] | None:
     values += [("add-host", each) for each in options.extra_hosts]
     values += [("no-cache", "true" if options.no_cache else ""), ("pull", "true" if options.pull else "")]
     words = [f"--{name}={value}" for name, value in values if value]
-    return ["--progress=plain", "--iidfile=id", *words, options.remote or "-"]
+    return ["--progress=plain", *words, options.remote or "-"]
 
 
-async def has_buildkit(url: str) -> bool:
-    """Whether the program can use BuildKit: from Docker 23 on only with the plugin buildx."""
+async def find_id_option(url: str) -> str | None:
+    """Return the option with which `docker build` reports the engine's id of its image; None without BuildKit.
+
+    From Docker 23 on BuildKit needs the plugin buildx.  Before buildx 0.36, `--iidfile` gives an id that the containerd
+    image store does not know; the client of Docker 20.10 has no other option.
+    """
     # A snap sees neither our folder nor our logins.
     if (shutil.which("docker") or "/snap/").startswith("/snap/"):
-        return False
+        return None
     with trio.move_on_after(PROBE_TIMEOUT), suppress(OSError):
         async with _docker_build(url, ["--help"], {}) as (process, _):
-            return b"--progress" in await relay_output(process, None) and process.returncode == 0
-    return False
+            usage = await relay_output(process, None)
+            if b"--progress" in usage and process.returncode == 0:
+                return "--metadata-file=metadata" if b"--metadata-file" in usage else "--iidfile=id"
+    return None
 
 
 async def run_build(url: str, words: list[str], auths: Mapping[str, object], read: ReadBytes, say: WriteBytes) -> str:
-    """Build, and return the id of the image.  Raises EngineError, and what `read` and `say` raise."""
+    """Build, and return the engine's id of the image.  Raises EngineError, and what `read` and `say` raise."""
     try:
         async with _docker_build(url, words, auths) as (process, folder):
             try:
@@ -66,8 +72,10 @@ async def run_build(url: str, words: list[str], auths: Mapping[str, object], rea
                 raise first_error(errors) from None
             if process.returncode != 0:
                 raise EngineError("failed", _reason(output) or f"`docker build` has ended with {process.returncode}")
+            if (folder / "metadata").exists():
+                return str(json.loads((folder / "metadata").read_bytes())["containerimage.digest"])
             return (folder / "id").read_text().strip()
-    except (OSError, ValueError) as error:
+    except (OSError, ValueError, KeyError) as error:
         raise EngineError("failed", f"`docker build` cannot be run: {error}") from None
 
 

@@ -19,14 +19,16 @@ import docker.errors
 import trio
 from docker.constants import DEFAULT_DOCKER_API_VERSION, MINIMUM_DOCKER_API_VERSION
 from docker.transport.unixconn import UnixHTTPConnection
+from msgspec.structs import replace
 
 from node.engine.anonymous_volumes import AnonymousMount, VolumeContents, anonymous_mounts
 from node.engine.cgroups import Cgroups
 from node.engine.client import CALL_TIMEOUT, DEFAULT_URL
 from node.engine.creating import create_container
 from node.engine.errors import engine_error
+from node.engine.image_identity import ImageIdentities
 from node.engine.image_store import DockerImages
-from node.engine.images import ask_digest, find_build, pull_image
+from node.engine.images import ask_digest, pull_image, verify_origin
 from node.engine.inspecting import NAME_LABEL, inspect_container, is_in_state, network_of, never_started
 from node.engine.log_limits import LogLimits
 from node.engine.networks import ensure_network, find_address_holder, remove_network
@@ -116,6 +118,7 @@ class DockerEngine:
         """Container → its anonymous volumes without data.  Others may write to those of one that has ended."""
         self._url = url
         self._pulled = PulledImages(resolv_dir.with_name("pulled-images"))
+        self._identities = ImageIdentities(resolv_dir.with_name("image-ids"))
         self._log_limits = LogLimits()
         self._root: tuple[docker.APIClient, str] | None = None
         """Docker's data folder, and the client that has asked for it."""
@@ -127,7 +130,7 @@ class DockerEngine:
         self._stops = trio.CapacityLimiter(STOPS_AT_ONCE)
         self._streams = trio.CapacityLimiter(8)
         self._streaming = Streaming(url, self._call, (CLUSTER_LABEL, cluster_id))
-        self.local_images = DockerImages(url, self._call)
+        self.local_images = DockerImages(url, self._call, self._identities)
         self._has_swept = False
         self._cgroups = Cgroups()
         """Whether files of containers that were removed while no daemon ran are gone."""
@@ -184,15 +187,20 @@ class DockerEngine:
                 if container.external_id not in self._touched:
                     self._known[container.external_id] = container
         self._unwritten = {each: mounts for each, mounts in self._unwritten.items() if mounts and each in listed}
-        return tuple(found[external_id] for external_id in listed if external_id in found)
+        containers = (found[external_id] for external_id in listed if external_id in found)
+        return tuple(replace(each, image_id=self._identities.cached_id(each.image_id)) for each in containers)
 
     async def has_image(self, image: str) -> bool:
         """Return whether the image is on this host."""
-        return await self.find_image(image) is not None
+        return await self._call(lambda client: self._identities.inspect(client, image)) is not None
 
     async def find_image(self, image: str, platform: str | None = None) -> ImageBuild | None:
         """Return the build that this host has under a name or an id."""
-        return await self._call(lambda client: find_build(client, image, platform))
+        return await self._call(lambda client: self._identities.find_build(client, image, platform))
+
+    async def verify_origin(self, image: str, login: Login | None = None) -> None:
+        """Ask the registry whether it has this host's build of an image, if the image store does not record that."""
+        await self._call(lambda client: verify_origin(client, self._identities, image, login), limiter=self._questions)
 
     async def ask_registry(self, image: str, login: Login | None = None) -> str:
         """Return the digest that the registry has for an image."""
@@ -203,7 +211,7 @@ class DockerEngine:
 
         def pull(client: docker.APIClient) -> None:
             with self._pulled.pulling(client, image):
-                pull_image(client, image, login, platform)
+                pull_image(client, self._identities, image, login, platform)
 
         try:
             await self._call(pull, limiter=self._pulls)
@@ -252,6 +260,8 @@ class DockerEngine:
 
     async def create(self, spec: ContainerSpec) -> str:
         """Create a container."""
+        if image := spec.image:
+            spec = replace(spec, image=await self._call(lambda client: self._identities.engine_name(client, image)))
         return await self._call(
             lambda client: create_container(
                 client,

@@ -6,16 +6,17 @@ A local image has two tags: its id, and its origin.  Builds use the classic buil
 import base64
 import json
 import re
-from collections.abc import AsyncGenerator, Mapping
+from collections.abc import AsyncGenerator, Iterator, Mapping
 from contextlib import aclosing, suppress
 from typing import Any
 from urllib.parse import urlencode
 
 import docker.errors
 
-from node.engine.images import find_build
+from node.engine.image_identity import ImageIdentities, inspect_image
 from node.engine.raw import ask_raw, post_raw
 from node.engine.streaming import ClientCall
+from node.model import ImageBuild
 from node.model.images import DOCKER_HUB
 from node.model.local_images import (
     COPY,
@@ -25,6 +26,7 @@ from node.model.local_images import (
     HostImages,
     LocalImage,
     Origin,
+    is_local,
     local_reference,
 )
 from node.ports import EngineError, Login, ReadBytes, WriteBytes
@@ -37,22 +39,47 @@ _LOADED = re.compile(r"Loaded image ID: (sha256:[0-9a-f]{64})")
 class DockerImages:
     """The local images of one Docker daemon."""
 
-    def __init__(self, url: str, call: ClientCall) -> None:
+    def __init__(self, url: str, call: ClientCall, identities: ImageIdentities) -> None:
         self._url = url
         self._call = call
+        self._identities = identities
 
     async def find(self, name: str = "") -> HostImages:
-        found: HostImages = await self._call(lambda client: _look_up(client, name) if name else _list(client))
+        def find(client: Any) -> HostImages:
+            images = self._look_up(client, name) if name else self._list(client)
+            return HostImages(client.version()["Arch"], tuple(images))
+
+        found: HostImages = await self._call(find)
         return found
+
+    def _list(self, client: Any) -> Iterator[LocalImage]:
+        for row in client.images():
+            tags = row.get("RepoTags") or []
+            for tag in filter(is_local, tags):
+                name = tag.removeprefix(PREFIX).rpartition(":")[0]
+                # Release 0.4 has named images by the engine's id.
+                for image_id in {self._identities.identify(client, row["Id"]), row["Id"]}:
+                    if tag == local_reference(name, image_id):
+                        origin = max(_origins(tags, name).values(), default=Origin())
+                        yield LocalImage(name=name, id=image_id, size_bytes=row["Size"], origin=origin)
+
+    def _look_up(self, client: Any, name: str) -> Iterator[LocalImage]:
+        if ImageBuild(id=name).is_valid:
+            if self._identities.inspect(client, name):
+                yield LocalImage(name=COPY, id=name)
+        elif (build := self._identities.find_build(client, name)) and not build.digest:
+            yield LocalImage(name=COPY, id=build.id)
 
     async def build(self, options: BuildOptions, logins: Mapping[str, Login], read: ReadBytes, say: WriteBytes) -> str:
         from node.engine import buildkit
 
-        if (words := buildkit.build_arguments(options)) is not None and await buildkit.has_buildkit(self._url):
-            return await buildkit.run_build(self._url, words, client_logins(logins), read, say)
-        if options.needs_buildkit:
+        if (words := buildkit.build_arguments(options)) and (id_option := await buildkit.find_id_option(self._url)):
+            engine_id = await buildkit.run_build(self._url, [id_option, *words], client_logins(logins), read, say)
+        elif options.needs_buildkit:
             raise EngineError("failed", NO_BUILDKIT)
-        return await self._build_classic(options, logins, read, say)
+        else:
+            engine_id = await self._build_classic(options, logins, read, say)
+        return await self._identify(engine_id)
 
     async def _build_classic(
         self, options: BuildOptions, logins: Mapping[str, Login], read: ReadBytes, say: WriteBytes
@@ -84,8 +111,9 @@ class DockerImages:
         return image_id
 
     async def save(self, image_id: str, write: WriteBytes) -> None:
+        engine_id = await self._find_engine_id(image_id)
         # Docker answers when it has written the whole archive to its own disk.
-        async with ask_raw(self._url, f"{await self._version()}/images/{image_id}/get", {}, patient=True) as answer:
+        async with ask_raw(self._url, f"{await self._version()}/images/{engine_id}/get", {}, patient=True) as answer:
             while data := await answer.receive(PIECE_BYTES):
                 await write(data)
 
@@ -94,13 +122,20 @@ class DockerImages:
             found = [match[1] async for each in messages if (match := _LOADED.match(each.get("stream", "")))]
         if not found:
             raise EngineError("invalid", "the archive has no image")
-        return found[0]
+        return await self._identify(found[0])
 
     async def keep(self, image: LocalImage) -> None:
-        await self._call(lambda client: _keep(client, image))
+        engine_id = await self._find_engine_id(image.id)
+        await self._call(lambda client: _keep(client, image, engine_id))
 
     async def remove(self, image: LocalImage) -> None:
         await self._call(lambda client: _remove(client, image))
+
+    async def _identify(self, engine_id: str) -> str:
+        return str(await self._call(lambda client: self._identities.identify(client, engine_id)))
+
+    async def _find_engine_id(self, image_id: str) -> str:
+        return str(await self._call(lambda client: self._identities.engine_name(client, image_id)))
 
     async def _version(self) -> str:
         return f"/v{await self._call(lambda client: client.api_version)}"
@@ -141,37 +176,18 @@ def _origins(tags: list[str], name: str) -> dict[str, Origin]:
     return {each[0]: Origin(int(each[2]), int(each[3])) for each in matches if each[1] == name}
 
 
-def _list(client: Any) -> HostImages:
-    found = []
-    for row in client.images():
-        tags = row.get("RepoTags") or []
-        for tag in tags:
-            name = tag.removeprefix(PREFIX).rpartition(":")[0]
-            if tag == local_reference(name, row["Id"]):
-                origin = max(_origins(tags, name).values(), default=Origin())
-                found.append(LocalImage(name=name, id=row["Id"], size_bytes=row["Size"], origin=origin))
-    return HostImages(client.version()["Arch"], tuple(found))
-
-
-def _look_up(client: Any, name: str) -> HostImages:
-    build = find_build(client, name, None)
-    # With containerd's store every image has its id as a digest.
-    found = (LocalImage(name=COPY, id=build.id),) if build and build.digest in ("", build.id) else ()
-    return HostImages(client.version()["Arch"], found)
-
-
-def _keep(client: Any, image: LocalImage) -> None:
-    found, own = client.inspect_image(image.id), client.version()["Arch"]
+def _keep(client: Any, image: LocalImage, engine_id: str) -> None:
+    found, own = client.inspect_image(engine_id), client.version()["Arch"]
     if found["Architecture"] != own:
         if not found.get("RepoTags"):
             with suppress(docker.errors.APIError):
-                client.remove_image(image.id)
+                client.remove_image(engine_id)
         advice = f"build it with `--platform linux/{own}`"
         raise EngineError("other-platform", f"the image is for {found['Architecture']}, the host is {own}: {advice}")
     origin = f"{PREFIX}{image.name}:built-{image.origin.at}-on-{image.origin.host_id}"
     # The reference comes last: the agent takes it as the sign that the image has arrived.
     for tag in (origin, image.reference):
-        client.tag(image.id, *tag.rsplit(":", 1))
+        client.tag(engine_id, *tag.rsplit(":", 1))
     for tag, earlier in _origins(found.get("RepoTags") or [], image.name).items():
         if earlier < image.origin:
             client.remove_image(tag)
@@ -179,7 +195,9 @@ def _keep(client: Any, image: LocalImage) -> None:
 
 def _remove(client: Any, image: LocalImage) -> None:
     """Docker removes the image with its last tag, so one that has a tag from someone else stays."""
-    if any(each["ImageID"] == image.id for each in client.containers(all=True)):
+    if (found := inspect_image(client, image.reference)) is None:
+        return
+    if any(each["ImageID"] == found["Id"] for each in client.containers(all=True)):
         raise EngineError("failed", "a container has it")
-    for tag in (*_origins(client.inspect_image(image.id)["RepoTags"], image.name), image.reference):
+    for tag in (*_origins(found["RepoTags"], image.name), image.reference):
         client.remove_image(tag)

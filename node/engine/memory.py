@@ -149,6 +149,9 @@ class MemoryEngine:
             return build_with(image.partition("@")[2] or first_digest(image))
         return ImageBuild(id=build_with(first_digest(image)).id) if image in self.images else None
 
+    async def verify_origin(self, image: str, login: Login | None = None) -> None:
+        """Do nothing: like Docker's classic store, this engine knows where its images came from."""
+
     async def ask_registry(self, image: str, login: Login | None = None) -> str:
         await self._reach()
         return self._digest_of(image, login)

@@ -14,7 +14,7 @@ import docker
 import docker.errors
 import msgspec
 
-from node.engine.images import inspect_image
+from node.engine.image_identity import inspect_image
 from node.model.images import split_image
 from node.ports import PulledImage
 from node.store.files import write_private

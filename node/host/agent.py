@@ -437,8 +437,11 @@ async def pull_image(engine: Engine, action: Pull, seal_private: bytes, fetch: F
         if fetch is not None:
             await fetch(action.image)
         return None
+    if action.build is not None and action.build.id and not action.build.digest:
+        await copy_build(action.image, action.build, fetch)
+        return None
     try:
-        return None if await copy_build(action.build, fetch) else await _pull(engine, action, seal_private)
+        return await _pull(engine, action, seal_private)
     except EngineError:
         is_open = action.build == UNRESOLVED and not await engine.has_image(action.image)
         if is_open and fetch is not None and await fetch(action.image):

@@ -2,12 +2,16 @@
 
 import logging
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from functools import partial
+from typing import TypeVar
 
 import trio
 
 from node.model import ImageBuild
 from node.model.local_images import is_local
 from node.plan.host.agent_steps import Resolve
+from node.plan.host.logins import explain_pull
 from node.ports import Engine, EngineError, Login
 
 REGISTRY_TIMEOUT = 5.0
@@ -19,6 +23,8 @@ Fetch = Callable[[str], Awaitable[str | None]]
 Returns its id, or None if there was nothing to get.  Raises EngineError.
 """
 
+T = TypeVar("T")
+
 log = logging.getLogger("corral.images")
 
 
@@ -27,7 +33,11 @@ async def resolve(engine: Engine, step: Resolve, login: Login | None, fetch: Fet
 
     If the registry does not answer, this host's build counts.  So does one that came from no registry.
     """
-    image, here = step.image, await engine.find_image(step.image, step.platform)
+    image = step.image
+    if step.asks and not is_local(image):
+        with suppress(EngineError):  # What no registry vouches for counts as built on this host.
+            await _ask_registry(partial(engine.verify_origin, image), login)
+    here = await engine.find_image(image, step.platform)
     if here is None:
         # Right after a pull: then that has failed, and has copied another host's image, without the tag.
         if fetch and not step.asks and (image_id := await fetch(image)):
@@ -35,47 +45,60 @@ async def resolve(engine: Engine, step: Resolve, login: Login | None, fetch: Fet
         raise EngineError("image-missing", f"no such image: {image}")
     if is_local(image):
         return ImageBuild(id=here.id)
-    if not step.asks or not (here.digest or step.always) or "@" in image:
-        return here
-    newest = await _ask(engine, image, login)
-    if newest is None:
-        # With containerd's store every image has its id as a digest, also one that no registry has.
-        return ImageBuild(id=here.id) if here.digest == here.id else here
-    if newest != here.digest:
+    if (
+        step.asks
+        and (here.digest or step.always)
+        and "@" not in image
+        and await _is_outdated(engine, step, login, here)
+    ):
         raise EngineError("outdated", f"the registry has another build of {image}")
     return here
 
 
-async def _ask(engine: Engine, image: str, login: Login | None) -> str | None:
-    why = f"no answer within {REGISTRY_TIMEOUT:g} s"
-    with trio.move_on_after(REGISTRY_TIMEOUT):
-        # A registry that refuses a login refuses public images, too.
-        for each in dict.fromkeys((login, None)):
-            try:
-                return await engine.ask_registry(image, each)
-            except EngineError as error:
-                why = str(error)
-    log.warning("%s is used as this host has it, since its registry cannot be asked: %s", image, why)
-    return None
-
-
-async def copy_build(build: ImageBuild | None, fetch: Fetch | None) -> bool:
-    """Get a build without a digest from another host, and return whether that has worked."""
+async def _is_outdated(engine: Engine, step: Resolve, login: Login | None, here: ImageBuild) -> bool:
     try:
-        return bool(fetch and build and build.id and not build.digest and await fetch(build.id))
+        return await _ask_registry(partial(engine.ask_registry, step.image), login) != here.digest
     except EngineError as error:
-        log.warning("%s", error)
+        why = explain_pull(step.image, step.login, str(error))
+        log.warning("%s is used as this host has it, since its registry cannot be asked: %s", step.image, why)
         return False
 
 
+async def _ask_registry(ask: Callable[[Login | None], Awaitable[T]], login: Login | None) -> T:
+    """Ask with the login and then without it: a registry that refuses a login refuses public images, too."""
+    with trio.move_on_after(REGISTRY_TIMEOUT):
+        if login is not None:
+            with suppress(EngineError):
+                return await ask(login)
+        return await ask(None)
+    raise EngineError("failed", f"no answer within {REGISTRY_TIMEOUT:g} s")
+
+
+async def copy_build(image: str, build: ImageBuild, fetch: Fetch | None) -> None:
+    """Get a build without a digest from another host, or raise EngineError.
+
+    The registry is never asked: what it has under the tag is another build, and may be a stranger's.
+    """
+    if not (fetch and await fetch(build.id)):
+        what = f"no host of this environment and architecture that answers has the build {build.short_id} of {image}"
+        advice = "bring back the host that has it, or upgrade the service to take what the tag stands for now"
+        raise EngineError("failed", f"{what}, which came from no registry: {advice}")
+
+
 async def name_of(engine: Engine, image: str, build: ImageBuild, fetch: Fetch | None = None) -> str:
-    """Return the name from which to create a container of this build; the engine may lack it."""
+    """Return the name from which to create a container of this build; the engine may lack it.  Raises EngineError."""
     reference = build.reference(image)
     here = await engine.find_image(reference)
     if here is not None and (build.digest or here.id == build.id):
         return reference
     # It came by `docker load`, or its tag has moved on.
-    if await engine.find_image(build.id) is not None:
+    if await engine.has_image(build.id):
         return build.id
+    if here is None:
+        return reference
     # With another build under the tag no pull follows, which would copy the right one.
-    return build.id if here is not None and await copy_build(build, fetch) else reference
+    if here.digest:
+        await copy_build(image, build, fetch)
+        return build.id
+    # Hosts of different architectures each have their own build; the service warns of that.
+    return build.id if fetch and await fetch(build.id) else reference

@@ -186,9 +186,9 @@ class LocalImages:
         return None
 
     async def _load_copy(self, image: LocalImage, stream: StreamEnd) -> None:
-        if (loaded := await self.store.load(_untagged(partial(_receive, stream)))) != image.id:
-            why = "hosts must have the same kind of image store, see `docker info`"
-            raise EngineError("failed", f"it has arrived with the id {loaded[:19]}: {why}")
+        loaded = await self.store.load(_untagged(partial(_receive, stream)))
+        if not (await self.store.find(image.id)).images:
+            raise EngineError("failed", f"it has arrived with the id {loaded[:19]}, so it is another image")
 
     async def _talk(self, host: Host, request: ImageRequest, talk: Callable[[StreamEnd], Awaitable[object]]) -> None:
         problem = None

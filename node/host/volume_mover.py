@@ -18,7 +18,7 @@ import trio
 from node.commands import ReleaseVolumes, ReportVolumeMove
 from node.error_groups import first_error
 from node.host.agent import pull_image
-from node.host.builds import name_of
+from node.host.builds import Fetch, name_of
 from node.host.image_puller import PullerReplica
 from node.model import UNRESOLVED, Hold, Host, RefusedError, VolumeMove, host_of_node
 from node.parts import Part
@@ -64,6 +64,7 @@ class VolumeMover:
     agent: KeepsHolds
     open_stream: Callable[[int, StreamRequest], AbstractAsyncContextManager[StreamEnd]]
     seal_private: bytes = b""
+    fetch: Fetch | None = None
     _wakeup: Wakeup = field(default_factory=Wakeup)
     _working: dict[str, trio.CancelScope] = field(default_factory=dict)
     """What this host sends or receives now, by the uuid of the move."""
@@ -259,11 +260,11 @@ class VolumeMover:
         """A pull must not add to the downtime, or fail when there is no way back."""
         rows = (row for unit in replaced_units(cargo) for row in unit)
         for (image, build), row in {(row.launch.image, row.build or UNRESOLVED): row for row in rows}.items():
-            name = image if build == UNRESOLVED else await name_of(self.engine, image, build)
+            name = image if build == UNRESOLVED else await name_of(self.engine, image, build, self.fetch)
             if not await self.engine.has_image(name):
-                login = pull_login(self.replica.state, row, host)
-                step = Pull(key=row.uuid, image=name, platform=row.launch.platform, login=login, why="it moves here")
-                await pull_image(self.engine, step, self.seal_private)
+                login, platform = pull_login(self.replica.state, row, host), row.launch.platform
+                step = Pull(key=row.uuid, image=name, platform=platform, login=login, build=build, why="it moves here")
+                await pull_image(self.engine, step, self.seal_private, self.fetch)
 
 
 async def _next_input(stream: StreamEnd) -> bytes:

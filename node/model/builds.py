@@ -13,7 +13,7 @@ class ImageBuild(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unk
     """One build of an image; without any field, one that is not known yet."""
 
     id: str = ""
-    """Docker's image id, which differs between platforms."""
+    """The image id, which differs between platforms.  Without a digest it is the same for both of Docker's stores."""
     digest: str = ""
     """That of its manifest, by which any host can pull it; empty if it came from no registry."""
 

@@ -9,14 +9,17 @@ from node.engine.dockerd import DockerEngine
 from scripts.lablib import Lab
 from tests.labs import own_lab
 from tests.node.engine.contract import EngineContract
+from tests.tiers import variants
 
 HOST = "h1"
+ENGINES = variants(["machine"], ["trixie", "sid:containerd"])
+"""The engines on which the contracts run."""
 
 
 @contextmanager
-def one_host(name: str) -> Iterator[Lab]:
+def one_host(name: str, engine: str = "machine") -> Iterator[Lab]:
     """Bring up a lab of one host."""
-    with own_lab(name, 1) as made:
+    with own_lab(name, 1, engines=[engine]) as made:
         yield made
     # The client library leaves the sockets of broken conversations to the garbage collector.
     with warnings.catch_warnings():

@@ -21,7 +21,7 @@ from node.state.resources.addresses import gateway_of
 from node.untrusted_files import HEAD_BYTES
 from scripts.lablib import Lab
 from tests.fakes.states import done, grown, launch, node_id
-from tests.live.engine_lab import client_of, close, one_host
+from tests.live.engine_lab import ENGINES, client_of, close, one_host
 from tests.node.engine.contract import EngineContract, spec_of
 from tests.node.engine.given import REFUSED, TAKEN, VALUES, lost_fields
 from tests.node.engine.streams_contract import read_log
@@ -31,9 +31,9 @@ CLUSTER = EngineContract.cluster
 NETWORK = NetworkSpec(name="corral-contract", bridge="cc0", subnet="10.43.7.0/24", gateway="10.43.7.1", mtu=1370)
 
 
-@pytest.fixture(scope="module")
-def lab() -> Iterator[Lab]:
-    with one_host("engine") as made:
+@pytest.fixture(scope="module", params=ENGINES)
+def lab(request: pytest.FixtureRequest) -> Iterator[Lab]:
+    with one_host("engine", request.param) as made:
         yield made
 
 

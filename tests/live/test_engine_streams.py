@@ -10,13 +10,13 @@ import pytest
 import trio
 
 from node.engine.build_context import DOCKERFILE, pack_context
-from node.engine.buildkit import has_buildkit
+from node.engine.buildkit import find_id_option
 from node.engine.dockerd import CALLS_AT_ONCE, DockerEngine
 from node.model.local_images import BuildOptions
 from node.ports import ERR, OUT, EngineError, ExecSpec, StreamingEngine
 from scripts.lablib import Lab
 from scripts.lablib.procs import command_line
-from tests.live.engine_lab import HOST, client_of, one_host
+from tests.live.engine_lab import ENGINES, HOST, client_of, one_host
 from tests.node.engine.images_contract import ImagesContract, Written, build, reader
 from tests.node.engine.streams_contract import PATIENCE, StreamsContract, read_log
 
@@ -24,9 +24,9 @@ LISTENS = "while read -r kind line; do if [ $kind = 2 ]; then echo $line >&2; el
 """Passes on what is written to a pipe in the container: so tests say when it writes, and with a terminal too."""
 
 
-@pytest.fixture(scope="module")
-def lab() -> Iterator[Lab]:
-    with one_host("streams") as made:
+@pytest.fixture(scope="module", params=ENGINES)
+def lab(request: pytest.FixtureRequest) -> Iterator[Lab]:
+    with one_host("streams", request.param) as made:
         yield made
 
 
@@ -122,10 +122,10 @@ class TestClassicBuilder(ImagesContract):
 class TestBuildKit(ImagesContract):
     @pytest.fixture(autouse=True)
     def _program(self, lab: Lab, monkeypatch: pytest.MonkeyPatch) -> None:
-        url = f"unix://{lab.docker_socket(HOST)}"
-        if not trio.run(has_buildkit, url):
-            monkeypatch.setenv("PATH", f"/usr/bin:{os.environ['PATH']}")  # The one that came with the lab's engine.
-        if not trio.run(has_buildkit, url):
+        # The client and the plugin that came with the host's engine.
+        monkeypatch.setenv("PATH", f"{lab.layout.engine_bin(HOST)}:/usr/bin:{os.environ['PATH']}")
+        monkeypatch.setenv("HOME", str(lab.layout.home(HOST)))
+        if not trio.run(find_id_option, f"unix://{lab.docker_socket(HOST)}"):
             pytest.skip("`docker` lacks the plugin buildx")
 
     async def test_mounts_and_modes_work_and_the_same_files_give_the_same_id(

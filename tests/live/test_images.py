@@ -8,15 +8,15 @@ import pytest
 
 from scripts.demolib.cluster import eventually
 from scripts.lablib import Lab
-from tests.live.engine_lab import client_of, one_host
+from tests.live.engine_lab import ENGINES, client_of, one_host
 from tests.node.engine.contract import EngineContract, spec_of
 
 REGISTRY = "127.0.0.1:5000"
 
 
-@pytest.fixture(scope="module")
-def lab() -> Iterator[Lab]:
-    with one_host("images") as made:
+@pytest.fixture(scope="module", params=ENGINES)
+def lab(request: pytest.FixtureRequest) -> Iterator[Lab]:
+    with one_host("images", request.param) as made:
         config = made.layout.folder / "registry.yml"
         storage = {"filesystem": {"rootdirectory": str(made.layout.folder / "registry")}}
         config.write_text(json.dumps({"version": "0.1", "storage": storage, "http": {"addr": REGISTRY}}))

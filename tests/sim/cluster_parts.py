@@ -133,6 +133,9 @@ class SimEngine:
     async def find_image(self, image: str, platform: str | None = None) -> ImageBuild | None:
         return await self.memory.find_image(image, platform)
 
+    async def verify_origin(self, image: str, login: Login | None = None) -> None:
+        await self.memory.verify_origin(image, login)
+
     async def ask_registry(self, image: str, login: Login | None = None) -> str:
         return await self._call(lambda: self.memory.ask_registry(image, login))
 

@@ -23,6 +23,8 @@ _REFUSED = (
     "invalid credentials",
 )
 """Words in a registry's answer that mean "access denied" or "no such image, or access denied"."""
+_RATE_LIMITED = ("toomanyrequests", "too many requests")
+"""How Docker's two image stores report the status 429."""
 
 
 class SealedLogin(msgspec.Struct, frozen=True):
@@ -80,9 +82,11 @@ def warn_of_login(login: SealedLogin) -> str:
 
 def explain_pull(image: str, login: SealedLogin | None, reason: str) -> str:
     """Return why an image could not be pulled and, if a login would help, the command to type."""
+    address = registry_of(image)
+    if login is None and any(words in reason.lower() for words in _RATE_LIMITED):
+        return f"{reason}; registries allow more pulls with a login: {how_to_log_in(address, '…')}"
     if CANNOT_READ in reason or not is_refusal(reason):
         return reason
-    address = registry_of(image)
     if login is None:
         return f"{reason}; if it is private, give the environment a login: {how_to_log_in(address, '…')}"
     if login.secret is None:

@@ -1,12 +1,14 @@
 """The contract of all engines for local images; it runs on the one in memory and, in the live tests, on Docker."""
 
 import io
+import json
 import tarfile
 from uuid import uuid4
 
 import pytest
 from msgspec.structs import replace
 
+from node.model import ImageBuild
 from node.model.local_images import BuildOptions, LocalImage, Origin
 from node.plan.host.image_archives import Untagger
 from node.ports import EngineError, ImageStore, ReadBytes, StreamingEngine
@@ -56,6 +58,12 @@ class ImagesContract:
         assert [replace(each, size_bytes=0) for each in (await store.find()).images] == [image]
         assert await engine.has_image(image.reference)
         await store.save(image.id, archive.write)
+        with tarfile.open(fileobj=io.BytesIO(archive)) as saved:
+            assert (manifest := saved.extractfile("manifest.json"))
+            assert image.id.removeprefix("sha256:") in json.load(manifest)[0]["Config"], (
+                "the id is the same in all stores"
+            )
+        assert await engine.find_image(image.reference) == ImageBuild(id=image.id), "no registry has served it"
         await store.remove(image)
         assert not await engine.has_image(image.reference)
         assert await store.load(reader(Untagger().feed(bytes(archive)))) == image.id

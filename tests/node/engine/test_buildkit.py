@@ -19,6 +19,6 @@ def test_context_that_may_be_a_path_is_not_for_the_program(remote: str) -> None:
 def test_no_value_is_a_word_of_its_own_or_is_taken_from_the_environment() -> None:
     options = BuildOptions(target="--ssh", args={"HTTPS_PROXY": ""}, labels={"-o": "/"}, extra_hosts=("-q",), pull=True)
     assert build_arguments(options) == [
-        *("--progress=plain", "--iidfile=id", "--file=Dockerfile", "--target=--ssh", "--build-arg=HTTPS_PROXY="),
+        *("--progress=plain", "--file=Dockerfile", "--target=--ssh", "--build-arg=HTTPS_PROXY="),
         *("--label=-o=/", "--add-host=-q", "--pull=true", "-"),
     ]

@@ -16,6 +16,7 @@ from node.model import UNRESOLVED, ContainerStatus, ImageBuild, Sidekick, State
 from node.model.images import registry_of, split_image
 from node.plan.host.agent import plan_host
 from node.plan.host.agent_steps import AgentMemory, Resolve
+from node.plan.host.logins import explain_pull
 from node.ports import EngineError, Login
 from node.state.builds import MAX_PINNED
 from node.state.launch_history import versions_of
@@ -131,6 +132,22 @@ async def test_image_from_no_registry_counts_unless_the_label_says_always(
     world = Shop()
     world.load(1, V2)
     assert await world.create(1, launch=replace(LAUNCH, labels=labels)) == [build.id]
+
+
+@pytest.mark.parametrize("has_pulled", [False, True])
+async def test_build_from_no_registry_is_never_replaced_by_the_registrys(has_pulled: bool) -> None:
+    world = Shop()
+    world.load(1, V2)
+    await world.create(1, launch=replace(LAUNCH, labels={"corral.move": "no"}))
+    if has_pulled:
+        await world.machines[1].engine.pull(IMAGE)
+    assert await world.do(c.UpdateService(id=1, scale=2)) == [V2.id]
+    assert any("which came from no registry" in (row.seen.message or "") for row in world.rows())
+
+
+@pytest.mark.parametrize("reason", ["toomanyrequests: You have reached your limit", "429 Too Many Requests"])
+def test_rate_limit_is_explained_with_a_login(reason: str) -> None:
+    assert "node registry add" in explain_pull(IMAGE, None, reason)
 
 
 class SilentRegistry(MemoryEngine):

@@ -166,9 +166,9 @@ async def test_build_without_a_digest_is_copied_by_id_whatever_the_tag_stands_fo
 async def test_other_environment_does_not_learn_what_a_tag_stands_for(hosts: Hosts) -> None:
     made = await hosts.build_by_hand()
     hosts.change_host(THERE, environment_id=6)
-    for wanted in (UNRESOLVED, made):
+    for wanted, words in ((UNRESOLVED, "manifest for myapp not found"), (made, "no host of this environment")):
         step = Pull(key="", why="", image="myapp", build=wanted)
-        with pytest.raises(EngineError, match="manifest for myapp not found"):
+        with pytest.raises(EngineError, match=words):
             await pull_image(hosts.both.runner.engine, step, b"", hosts.there.fetch)
     with pytest.raises(DecodeError, match="only hosts of the environment"):
         await hosts.request(hosts.both.asker.me, Kind.IMAGES, b"myapp", timeout=1)
