@@ -414,7 +414,13 @@ class ImageStore(Protocol):
         """Give an image its name and origin; `other-platform` if this host cannot run it."""
 
     async def remove(self, image: LocalImage) -> None:
-        """Remove an image, unless a container has it."""
+        """Remove an image and its backup, unless a container has it."""
+
+    async def back_up(self, references: Collection[str]) -> Mapping[str, str]:
+        """Keep just these images safe from the engine's own pruning; return the reason of each failure, by reference.
+
+        If the engine loses one of them, `find` still lists it, and `keep` and `save` bring it back.
+        """
 
 
 STACK_LABEL = "com.docker.stack.namespace"

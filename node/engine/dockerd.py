@@ -130,7 +130,7 @@ class DockerEngine:
         self._stops = trio.CapacityLimiter(STOPS_AT_ONCE)
         self._streams = trio.CapacityLimiter(8)
         self._streaming = Streaming(url, self._call, (CLUSTER_LABEL, cluster_id))
-        self.local_images = DockerImages(url, self._call, self._identities)
+        self.local_images = DockerImages(url, self._call, self._identities, resolv_dir.with_name("images"))
         self._has_swept = False
         self._cgroups = Cgroups()
         """Whether files of containers that were removed while no daemon ran are gone."""

@@ -1,19 +1,24 @@
-"""The ImageStore port for Docker.  Archives pass through sockets of the event loop, and are never kept.
+"""The ImageStore port for Docker.  Archives of other hosts and clients pass through sockets of the event loop.
 
 A local image has two tags: its id, and its origin.  Builds use the classic builder only where BuildKit cannot be used.
+An image that Docker has lost counts as present while it has a backup, and is loaded from there when it is needed.
 """
 
 import base64
 import json
 import re
-from collections.abc import AsyncGenerator, Iterator, Mapping
-from contextlib import aclosing, suppress
+import threading
+from collections.abc import AsyncGenerator, Collection, Iterator, Mapping
+from contextlib import aclosing, closing, suppress
+from pathlib import Path
 from typing import Any
 from urllib.parse import urlencode
 
 import docker.errors
+import trio
 
-from node.engine.image_identity import ImageIdentities, inspect_image
+from node.engine.image_backups import ImageBackups
+from node.engine.image_identity import ImageIdentities, export_image, inspect_image
 from node.engine.raw import ask_raw, post_raw
 from node.engine.streaming import ClientCall
 from node.model import ImageBuild
@@ -39,15 +44,17 @@ _LOADED = re.compile(r"Loaded image ID: (sha256:[0-9a-f]{64})")
 class DockerImages:
     """The local images of one Docker daemon."""
 
-    def __init__(self, url: str, call: ClientCall, identities: ImageIdentities) -> None:
+    def __init__(self, url: str, call: ClientCall, identities: ImageIdentities, backups_dir: Path) -> None:
         self._url = url
         self._call = call
         self._identities = identities
+        self._backups = ImageBackups(backups_dir)
+        self._backups_lock = threading.Lock()
 
     async def find(self, name: str = "") -> HostImages:
         def find(client: Any) -> HostImages:
-            images = self._look_up(client, name) if name else self._list(client)
-            return HostImages(client.version()["Arch"], tuple(images))
+            images = self._look_up(client, name) if name else (*self._backups.find(), *self._list(client))
+            return HostImages(client.version()["Arch"], tuple({each.reference: each for each in images}.values()))
 
         found: HostImages = await self._call(find)
         return found
@@ -65,7 +72,7 @@ class DockerImages:
 
     def _look_up(self, client: Any, name: str) -> Iterator[LocalImage]:
         if ImageBuild(id=name).is_valid:
-            if self._identities.inspect(client, name):
+            if self._identities.inspect(client, name) or any(each.id == name for each in self._backups.find()):
                 yield LocalImage(name=COPY, id=name)
         elif (build := self._identities.find_build(client, name)) and not build.digest:
             yield LocalImage(name=COPY, id=build.id)
@@ -129,12 +136,51 @@ class DockerImages:
         await self._call(lambda client: _keep(client, image, engine_id))
 
     async def remove(self, image: LocalImage) -> None:
-        await self._call(lambda client: _remove(client, image))
+        def remove(client: Any) -> None:
+            with self._backups_lock:
+                _remove(client, image)
+                self._backups.delete(image)
+
+        await self._call(remove)
+
+    async def back_up(self, references: Collection[str]) -> Mapping[str, str]:
+        failures: Mapping[str, str] = await self._call(lambda client: self._back_up(client, references))
+        return failures
+
+    def _back_up(self, client: Any, references: Collection[str]) -> dict[str, str]:
+        failures = {}
+        with self._backups_lock:
+            saved = {each.reference: each.origin for each in self._backups.find()}
+            # Only what Docker has: the backup of an image that it has lost may be the last copy.
+            for image in sorted(self._list(client), key=lambda each: each.reference in references):
+                try:
+                    if image.reference not in references and image.reference in saved:
+                        self._backups.delete(image)
+                    elif image.reference in references and saved.get(image.reference) != image.origin:
+                        with export_image(client, self._identities.engine_name(client, image.id)) as archive:
+                            self._backups.write(image, archive)
+                except (OSError, EngineError) as error:
+                    failures[image.reference] = str(error)
+        return failures
+
+    async def _restore(self, image: LocalImage) -> None:
+        pieces = self._backups.read(image)
+        try:
+            with closing(pieces):
+                await self.load(lambda: trio.to_thread.run_sync(lambda: next(pieces, b"")))
+        except OSError as error:
+            raise EngineError("failed", f"the backup of {image.reference} cannot be read: {error}") from None
+        await self._call(lambda client: _keep(client, image, self._identities.engine_name(client, image.id)))
 
     async def _identify(self, engine_id: str) -> str:
         return str(await self._call(lambda client: self._identities.identify(client, engine_id)))
 
     async def _find_engine_id(self, image_id: str) -> str:
+        """Return the engine's id of an image, which is first restored from its backup if Docker has lost it."""
+        if await self._call(lambda client: self._identities.inspect(client, image_id)) is None:
+            for image in await self._call(lambda client: self._backups.find()):
+                if image.id == image_id:
+                    await self._restore(image)
         return str(await self._call(lambda client: self._identities.engine_name(client, image_id)))
 
     async def _version(self) -> str:
@@ -197,7 +243,9 @@ def _remove(client: Any, image: LocalImage) -> None:
     """Docker removes the image with its last tag, so one that has a tag from someone else stays."""
     if (found := inspect_image(client, image.reference)) is None:
         return
-    if any(each["ImageID"] == found["Id"] for each in client.containers(all=True)):
+    tags = (*_origins(found["RepoTags"], image.name), image.reference)
+    is_used = any(each["ImageID"] == found["Id"] for each in client.containers(all=True))
+    if is_used and (image.name != COPY or set(tags) == set(found["RepoTags"])):
         raise EngineError("failed", "a container has it")
-    for tag in (*_origins(found["RepoTags"], image.name), image.reference):
+    for tag in tags:
         client.remove_image(tag)

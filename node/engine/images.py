@@ -1,6 +1,5 @@
 """Docker's images: pulls, and questions to registries.  All functions block, and raise the client's errors."""
 
-
 import docker
 
 from node.engine.errors import pull_error

@@ -4,7 +4,7 @@ import hashlib
 import io
 import json
 import tarfile
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
 
 import trio
@@ -73,6 +73,11 @@ class MemoryImages:
         if self.is_used(image.id):
             raise EngineError("failed", "a container has it")
         self.kept.pop(image.reference, None)
+
+    async def back_up(self, references: Collection[str]) -> Mapping[str, str]:
+        """Do nothing: nobody can prune this engine."""
+        await trio.lowlevel.checkpoint()
+        return {}
 
     def _add(self, config: bytes) -> str:
         image_id = f"sha256:{hashlib.sha256(config).hexdigest()}"

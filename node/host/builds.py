@@ -20,7 +20,7 @@ REGISTRY_TIMEOUT = 5.0
 Fetch = Callable[[str], Awaitable[str | None]]
 """Gets an image that came from no registry from another host of the environment, by its name or id, unless it is here.
 
-Returns its id, or None if there was nothing to get.  Raises EngineError.
+It is a local image from then on.  Returns its id, or None if there was nothing to get.  Raises EngineError.
 """
 
 T = TypeVar("T")
@@ -52,6 +52,10 @@ async def resolve(engine: Engine, step: Resolve, login: Login | None, fetch: Fet
         and await _is_outdated(engine, step, login, here)
     ):
         raise EngineError("outdated", f"the registry has another build of {image}")
+    if fetch and not here.digest:
+        # That makes it a local image at once: the containerd store deletes a build when its tag moves to the next.
+        with suppress(EngineError):
+            await fetch(here.id)
     return here
 
 

@@ -1,7 +1,8 @@
 """Builds and receives local images, and copies them between the hosts of an environment.
 
 A host that lacks an image asks the others what they have, and loads it from one of them.  A host that has the only copy
-of an image that is needed, or new, has another host fetch it.  Nothing of this is in the Raft log.
+of an image that is needed, or new, has another host fetch it, and each host keeps a backup of such images outside
+Docker.  Nothing of this is in the Raft log.
 """
 
 import logging
@@ -18,7 +19,7 @@ from node.error_groups import first_error
 from node.host.agent import open_login
 from node.model import Host, ImageBuild, State, host_of_node
 from node.model.images import find_fault
-from node.model.local_images import COPY, HostImages, LocalImage, Origin, is_local
+from node.model.local_images import COPY, HostImages, LocalImage, Origin, is_local, local_reference
 from node.parts import Part
 from node.peers.link import LinkDownError, PeerCaller, RequestFailedError
 from node.peers.stream_ends import StreamClosed, StreamEnd
@@ -36,10 +37,17 @@ from node.peers.stream_messages import (
 )
 from node.peers.streams import StreamFailed
 from node.plan.host.image_archives import Untagger
-from node.plan.host.local_images import find_image_users, other_hosts, pick_sources, pick_spares
+from node.plan.host.local_images import (
+    describe_lost_images,
+    find_image_users,
+    find_unpullable_builds,
+    other_hosts,
+    pick_protected,
+    pick_sources,
+    pick_spares,
+)
 from node.plan.host.logins import find_login
 from node.ports import BOTH, OUT, AsksPeers, EngineError, HasState, ImageStore, Login, ReadBytes
-from node.state.units import launches_of
 from node.tasks.slices import in_slices
 from node.tasks.wakeup import Wakeup
 from protocol.errors import DecodeError
@@ -48,7 +56,9 @@ from protocol.messages import Kind
 
 SPARES_EVERY = 60.0
 AFTER_FAILURE = 900.0
-"""Seconds until a second copy is tried again, unless there is a new image: each try may send all of it."""
+"""Seconds until a backup or second copy is tried again, unless there is a new image: each try may read all of it."""
+MAX_ALARMS = 3
+"""A host reports a limited number of alarms, and other parts need room for theirs."""
 REPLY_TIMEOUT = 10.0
 SILENCE = 900.0
 """Seconds without data after which a transfer is given up; Docker packs a large image for minutes."""
@@ -75,31 +85,48 @@ class LocalImages:
     _wakeup: Wakeup = field(default_factory=Wakeup)
     _has_new: bool = False
     _has_failed: bool = False
+    _alarms: tuple[str, ...] = ()
     _adding: trio.CapacityLimiter = field(default_factory=lambda: trio.CapacityLimiter(MAX_AT_ONCE))
     _fetching: WeakValueDictionary[str, trio.Lock] = field(default_factory=WeakValueDictionary)
 
     @property
     def part(self) -> Part:
-        return Part("local images", self.run, handlers={Kind.IMAGES: self.answer_list})
+        return Part("local images", self.run, handlers={Kind.IMAGES: self.answer_list}, alarms=lambda: self._alarms)
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """See to second copies, until cancelled."""
+        """Protect the images that cannot be pulled again, until cancelled."""
         task_status.started()
+        unpullable: set[str] = set()
         while True:
             await self._wakeup.wait(at_most=AFTER_FAILURE if self._has_failed else SPARES_EVERY)
-            services = self.replica.state.services.values()
-            images = (launch.image for each in services for launch in launches_of(each.launch, each.sidekicks))
-            if (self._has_new or any(map(is_local, images))) and not self.replica.state.cluster.is_paused:
-                self._has_new = self._has_failed = False
-                with suppress(EngineError):
-                    await self._copy_spares(self._host())
+            with suppress(EngineError):
+                state, host, before = self.replica.state, self._host(), unpullable
+                unpullable = await in_slices(find_unpullable_builds(state, host.environment_id))
+                if (self._has_new or unpullable or before) and not state.cluster.is_paused:
+                    self._has_new = self._has_failed = False
+                    await self._protect(state, host, unpullable)
 
-    async def _copy_spares(self, host: Host) -> None:
-        if not (own := await self.store.find()).images:
-            return
-        state = self.replica.state
+    async def _protect(self, state: State, host: Host, unpullable: Collection[str]) -> None:
+        """Make backups and second copies.  The environment's first host also reports the images that all have lost."""
+        listed = {each.reference for each in (await self.store.find()).images}
+        for image_id in sorted(unpullable):
+            if not is_local(image_id) and local_reference(COPY, image_id) not in listed:
+                with suppress(EngineError):  # It is for another architecture.
+                    await self._adopt(image_id)
+        own, others = await self.store.find(), other_hosts(state, host)
+        is_first = all(host.id < each.id for each in others)
         users = await in_slices(find_image_users(state, host.environment_id))
-        for image, other in pick_spares(state, own, await self.ask(other_hosts(state, host)), users):
+        failures = await self.store.back_up(pick_protected((own,), users))
+        alarms = [
+            f"{name} has no backup, so `docker system prune` can delete it: {why}" for name, why in failures.items()
+        ]
+        found = await self.ask(others) if own.images or is_first else {}
+        if is_first and len(found) == len(others):
+            alarms += describe_lost_images(state, host.environment_id, (own, *found.values()))
+        self._alarms = tuple(alarms[:MAX_ALARMS])
+        if failures:
+            self._has_new = self._has_failed = True
+        for image, other in pick_spares(state, own, found, users):
             try:
                 await self.request(other, FetchImage(image.reference))
             except EngineError as error:
@@ -150,40 +177,58 @@ class LocalImages:
         lock = self._fetching.setdefault(reference, trio.Lock())
         async with lock:
             host, own = self._host(), await self.store.find()
-            state, is_here = self.replica.state, any(each.reference == reference for each in own.images)
-            found = await self.ask(other_hosts(state, host))
+            found = await self.ask(other_hosts(state := self.replica.state, host))
+            here = [(host, each) for each in own.images if each.reference == reference]
             problems = []
-            for source, image in pick_sources(state, host, own, found, reference):
+            for source, image in pick_sources(state, host, own, found, reference) or here:
                 try:
-                    if not is_here:
-                        await self._talk(source, SendImage(reference), partial(self._load_copy, image))
-                    await self.store.keep(image)
+                    await self._obtain(image, source, reference)
                     return image.id
                 except EngineError as error:
                     problems.append(f"from {source.name}: {error}")
-        if problems:
-            raise EngineError("failed", f"{reference} cannot be copied {'; '.join(problems[:3])}")
-        return None
+        raise EngineError("failed", f"{reference} cannot be copied {'; '.join(problems[:3])}")
 
     async def _copy(self, name: str) -> str | None:
         async with self._fetching.setdefault(name, trio.Lock()):
+            with suppress(EngineError):  # Another host may still have it.
+                if ImageBuild(id=name).is_valid and await self._adopt(name):
+                    return name
             state, host, problem = self.replica.state, self._host(), None
             for key, found in (await self.ask(other_hosts(state, host), name)).items():
-                for image in found.images[:1]:
-                    if (own := await self.store.find(image.id)).images:
-                        return image.id
-                    if own.architecture != found.architecture:
-                        continue
-                    try:
-                        await self._talk(state.hosts[key], SendImage(image.id), partial(self._load_copy, image))
-                        await self.store.keep(LocalImage(name=COPY, id=image.id, origin=Origin(self.now_ms(), key)))
-                    except EngineError as error:
-                        problem = f"{name} cannot be copied from {state.hosts[key].name}: {error}"
-                    else:
-                        return image.id
+                if not found.images or found.architecture != (await self.store.find(name)).architecture:
+                    continue
+                image = LocalImage(name=COPY, id=found.images[0].id, origin=Origin(self.now_ms(), key))
+                try:
+                    await self._obtain(image, state.hosts[key], image.id)
+                    return image.id
+                except EngineError as error:
+                    problem = f"{name} cannot be copied from {state.hosts[key].name}: {error}"
         if problem is not None:
             raise EngineError("failed", problem)
         return None
+
+    async def _adopt(self, image_id: str) -> bool:
+        """Make a build of this host's own Docker a local image, and return whether the host has that build."""
+        if not (await self.store.find(image_id)).images:
+            return False
+        image = LocalImage(name=COPY, id=image_id, origin=Origin(self.now_ms(), self._host().id))
+        known = (each for each in (await self.store.find()).images if each.reference == image.reference)
+        await self._keep(next(known, image))
+        return True
+
+    async def _obtain(self, image: LocalImage, source: Host, name_there: str) -> None:
+        """Keep an image; load it from `source` first, unless this host has it in Docker or in a sound backup."""
+        with suppress(EngineError):
+            if (await self.store.find(image.id)).images:
+                await self._keep(image)
+                return
+        await self._talk(source, SendImage(name_there), partial(self._load_copy, image))
+        await self._keep(image)
+
+    async def _keep(self, image: LocalImage) -> None:
+        await self.store.keep(image)
+        self._has_new = True
+        self._wakeup.set()
 
     async def _load_copy(self, image: LocalImage, stream: StreamEnd) -> None:
         loaded = await self.store.load(_untagged(partial(_receive, stream)))
@@ -249,11 +294,7 @@ class LocalImages:
                     request.build, open_logins(self.replica.state, host, self.seal_private), read, say
                 )
             nursery.cancel_scope.cancel()
-        await self.store.keep(
-            image := LocalImage(name=request.name, id=image_id, origin=Origin(self.now_ms(), host.id))
-        )
-        self._has_new = True
-        self._wakeup.set()
+        await self._keep(image := LocalImage(name=request.name, id=image_id, origin=Origin(self.now_ms(), host.id)))
         await stream.send(ExecOutput(BOTH, image.reference.encode()))
 
     def _host(self) -> Host:

@@ -12,8 +12,8 @@ PREFIX = "corral.internal/"
 UNBUILT = "unbuilt"
 """Stands for the id while there is none."""
 COPY = "copies/by-id"
-"""The name for copies of images that someone has built or loaded with a host's own Docker.  A copy does not get the
-tag of its original: it would still have it when the original has been built again."""
+"""The name for images that someone has built or loaded with a host's own Docker, once a service uses them.  A copy on
+another host does not get the tag of its original: it would still have it when the original has been built again."""
 NO_BUILDKIT = "the Dockerfile needs BuildKit, for which the host needs the program `docker` with its plugin buildx"
 MAX_NAME = 200
 NAME = re.compile(r"[a-z0-9]+(?:(?:[._/]|__|-+)[a-z0-9]+)*")

@@ -6,10 +6,12 @@ from collections.abc import Iterator
 
 import pytest
 
+from node.model.local_images import LocalImage
 from scripts.demolib.cluster import eventually
 from scripts.lablib import Lab
 from tests.live.engine_lab import ENGINES, client_of, one_host
 from tests.node.engine.contract import EngineContract, spec_of
+from tests.node.engine.images_contract import build
 
 REGISTRY = "127.0.0.1:5000"
 
@@ -65,6 +67,23 @@ async def test_build_is_pulled_by_its_digest_after_its_tag_has_moved(lab: Lab) -
         assert build is not None
         assert build.digest == digest
         assert await engine.remove_pulled(build.id)
+
+
+async def test_local_image_with_a_backup_outlives_its_removal_from_docker(lab: Lab) -> None:
+    async with client_of(lab) as engine:
+        store = engine.local_images
+        saved, unsaved = [LocalImage(name="web", id=await build(store, f"RUN echo {n} >/page")) for n in "12"]
+        for image in (saved, unsaved):
+            await store.keep(image)
+        for references in ([saved.reference, unsaved.reference], [saved.reference]):
+            assert await store.back_up(references) == {}
+        sh(lab, "docker rmi -f $(docker images -q corral.internal/web | sort -u)")
+        await store.back_up([])  # An outdated state must not cost the last copy.
+        assert [each.id for each in (await store.find()).images] == [saved.id]
+        await store.keep(saved)
+        assert sh(lab, f"docker run --rm {saved.reference} cat /page") == "1"
+        await store.remove(saved)
+        assert (await store.find()).images == ()
 
 
 async def test_log_has_a_limit(lab: Lab) -> None:

@@ -62,8 +62,8 @@ class Untagger:
         is_content = _CONTENT.fullmatch(member.name) is not None
         self._left, self._passes = _padded(member.size), is_content and member.isreg()
         if is_content and member.issym() and _LAYER_LINK.fullmatch(member.linkname):
-            return _header(member.name, 0, member.linkname)
-        return _header(member.name, member.size) if self._passes else b""
+            return tar_header(member.name, 0, member.linkname)
+        return tar_header(member.name, member.size) if self._passes else b""
 
     def _rewrite(self, member: tarfile.TarInfo, content: bytes) -> bytes:
         self._member = None
@@ -74,7 +74,7 @@ class Untagger:
             text = json.dumps(_without_tags(member.name, content[: member.size])).encode()
         except (ValueError, LookupError, TypeError, RecursionError):
             raise ValueError(f"{member.name} in the archive does not describe exactly one image") from None
-        return _header(member.name, len(text)) + text.ljust(_padded(len(text)), b"\0")
+        return tar_header(member.name, len(text)) + text.ljust(_padded(len(text)), b"\0")
 
 
 def _without_tags(name: str, content: bytes) -> object:
@@ -86,7 +86,8 @@ def _without_tags(name: str, content: bytes) -> object:
     return {"schemaVersion": 2, "manifests": kept}
 
 
-def _header(name: str, size: int, link: str = "") -> bytes:
+def tar_header(name: str, size: int, link: str = "") -> bytes:
+    """Return the header of a file, or of a symbolic link to `link`."""
     member = tarfile.TarInfo(name)
     member.size, member.linkname, member.type = size, link, tarfile.SYMTYPE if link else tarfile.REGTYPE
     return member.tobuf(tarfile.GNU_FORMAT)

@@ -7,6 +7,10 @@ from node.model.local_images import COPY, HostImages, LocalImage, is_local, loca
 from node.plan.host.disk import image_uses
 from node.plan.leader.builder import Steps
 from node.ports import EngineError
+from node.state.launch_history import versions_of
+from node.state.units import launches_of
+
+_REMAKE = "make it again with `node compose up --build` or `node image push`"
 
 
 def find_image_users(state: State, environment_id: int) -> Steps[dict[str, set[str]]]:
@@ -22,6 +26,35 @@ def find_image_users(state: State, environment_id: int) -> Steps[dict[str, set[s
     return users
 
 
+def find_unpullable_builds(state: State, environment_id: int) -> Steps[set[str]]:
+    """Return what the versions of services need and no registry has: references of local images, and ids of others."""
+    found: set[str] = set()
+    for service in state.services.values():
+        if service.environment_id == environment_id and service.removed is None:
+            for version in versions_of(service):
+                found |= {each.image for each in launches_of(version.launch, version.sidekicks) if is_local(each.image)}
+                found |= {build.id for image, build in version.builds.items() if not (build.digest or is_local(image))}
+        yield
+    return found
+
+
+def describe_lost_images(state: State, environment_id: int, held: Collection[HostImages]) -> Iterator[str]:
+    """Yield an alarm for each built image that a service needs to start or to roll back, and that no host holds."""
+    references = {image.reference for each in held for image in each.images}
+    for service in state.services.values():
+        if service.environment_id == environment_id and service.removed is None:
+            images = {*service.builds, *(service.upgrade.previous_builds if service.upgrade else ())}
+            for image in sorted(filter(is_local, images - references)):
+                user = f"{state.stacks[service.stack_id].name}/{service.name}"
+                yield f"no host has {image}, which {user} needs: {_REMAKE}"
+
+
+def pick_protected(held: Collection[HostImages], needed: Collection[str]) -> set[str]:
+    """Return the references that get backups and second copies: the needed ones, and the newest of each name."""
+    newest = {image.name: image.reference for image in _oldest_first(held) if image.name != COPY}
+    return {*needed, *newest.values()}
+
+
 def other_hosts(state: State, host: Host) -> list[Host]:
     """Return the hosts with which a host exchanges images."""
     alike = (each for each in state.hosts.values() if each.environment_id == host.environment_id)
@@ -34,12 +67,12 @@ def pick_sources(
     """Return the hosts to try, in order; EngineError says what to do if the host lacks the image and cannot get it."""
     held = [(key, image) for key, each in others.items() for image in each.images if image.reference == reference]
     if any(each.reference == reference for each in own.images):
-        return [(state.hosts[key], image) for key, image in held]
+        # Only the origin is to be taken over, so the latest comes first.
+        return [(state.hosts[key], image) for key, image in sorted(held, key=lambda each: each[1].origin, reverse=True)]
     if not held:
         silent = ", ".join([each.name for each in other_hosts(state, host) if each.id not in others][:5])
         back = f"bring back {silent}, or " if silent else ""
-        again = "make it again with `node compose up --build` or `node image push`"
-        raise EngineError("image-missing", f"no host of this environment that answers has {reference}: {back}{again}")
+        raise EngineError("image-missing", f"no host of this environment that answers has {reference}: {back}{_REMAKE}")
     if (theirs := others[held[0][0]].architecture) != own.architecture:
         advice = f"keep the service on hosts with {theirs} by a host label, or use a registry"
         raise EngineError("failed", f"{reference} is for {theirs}, and {host.name} is {own.architecture}: {advice}")
@@ -54,10 +87,10 @@ def pick_spares(
     fitting = (state.hosts[key] for key, each in others.items() if each.architecture == own.architecture)
     spare = next((each for each in fitting if each.state == "active" and not each.disk_is_full), None)
     copies = {image.reference: image.origin for image in _oldest_first(others.values())}
-    newest = {image.name: image.reference for image in _oldest_first((own, *others.values()))}
-    for image in (each for each in own.images if each.name != COPY):
+    protected = pick_protected((own, *others.values()), needed)
+    for image in own.images:
         is_copied = image.reference in copies and copies[image.reference] >= image.origin
-        if spare is not None and not is_copied and (image.reference in needed or newest[image.name] == image.reference):
+        if spare is not None and not is_copied and image.reference in protected:
             yield image, spare
 
 

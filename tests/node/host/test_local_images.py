@@ -7,6 +7,7 @@ from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Any, cast
 
 import pytest
 import trio
@@ -16,18 +17,21 @@ from msgspec.structs import replace
 from node.engine.memory import MemoryEngine
 from node.host.agent import carry_out, pull_image
 from node.host.builds import name_of
-from node.host.local_images import MAX_AT_ONCE, LocalImages
+from node.host.local_images import MAX_AT_ONCE, SPARES_EVERY, LocalImages
 from node.model.builds import UNRESOLVED, ImageBuild
-from node.model.local_images import COPY, BuildOptions, local_reference
+from node.model.local_images import COPY, BuildOptions, LocalImage, local_reference
 from node.peers.link import PeerCaller
 from node.peers.stream_messages import AddImage, Ended, ExecOutput, Input, InputEnd, SendImage
 from node.peers.streams import StreamFailed
 from node.plan.host.agent_steps import Pull, Resolve
 from node.plan.host.image_archives import MAX_LIST_BYTES, Untagger
 from node.ports import EngineError
+from node.state.launch_history import with_builds
 from protocol.errors import DecodeError
 from protocol.ids import NodeId
 from protocol.messages import Kind
+from tests.fakes.replica import FakeReplica
+from tests.fakes.states import grown, launch, node_id, with_service, with_stack
 from tests.node.engine.images_contract import build, packed
 from tests.node.peers.test_streams import HERE, THERE, Both, rest_of, two_nodes
 
@@ -100,6 +104,32 @@ async def test_new_image_gets_a_second_copy(hosts: Hosts) -> None:
         with trio.fail_after(20):
             while not await hosts.both.runner.engine.has_image(image):
                 await trio.sleep(0.01)
+        nursery.cancel_scope.cancel()
+
+
+@pytest.mark.tier(2)
+async def test_build_by_hand_becomes_a_local_image_when_a_version_gets_it(hosts: Hosts) -> None:
+    made, asker = await hosts.build_by_hand(), hosts.both.asker
+    await carry_out(asker.engine, Resolve(key="", why="", image="myapp"), b"", hosts.parts[asker.me].fetch)
+    assert list(asker.engine.local_images.kept) == [local_reference(COPY, made.id)]
+
+
+async def test_image_that_a_service_needs_is_an_alarm_while_no_host_has_it(
+    autojump_clock: trio.testing.MockClock,
+) -> None:
+    store = MemoryEngine(lambda: 1).local_images
+    image = LocalImage(name="web", id=await build(store, ""))
+    state = with_service(with_stack(grown(1)), launch=launch(image_uuid=f"docker:{image.reference}"))
+    service = with_builds(state.services[1], {image.reference: ImageBuild(id=image.id)})
+    replica = FakeReplica(replace(state, services={1: service}))
+    images = LocalImages(node_id(1), replica, store, cast(Any, None), cast(Any, None), lambda: 1)
+    async with trio.open_nursery() as nursery:
+        await nursery.start(images.run)
+        await trio.sleep(SPARES_EVERY + 1)
+        assert [image.reference in alarm for alarm in images.part.alarms()] == [True]
+        await store.keep(image)
+        await trio.sleep(SPARES_EVERY)
+        assert not images.part.alarms()
         nursery.cancel_scope.cancel()
 
 

@@ -1,0 +1,118 @@
+"""Backups of local images outside Docker, where `docker system prune` and a change of the image store cannot reach.
+
+A backup is the archive of `docker save`, taken apart: an index `KEY.json`, and each file in `blobs/` under its SHA-256,
+so that the versions of an image share their layers.  The index is written last, and makes the backup exist.
+All methods block, and raise OSError; the caller runs one change at a time.
+"""
+
+import hashlib
+import json
+import os
+import shutil
+import tarfile
+from collections.abc import Generator
+from contextlib import suppress
+from pathlib import Path
+from typing import IO
+
+import msgspec
+
+from node.model.local_images import LocalImage
+from node.plan.host.disk import is_nearly_full
+from node.plan.host.image_archives import BLOCK, tar_header
+from node.ports import DiskSpace
+from node.store.files import sync_directory, write_private
+
+PIECE_BYTES = 256 * 1024
+
+
+class _BackupIndex(msgspec.Struct, frozen=True):
+    image: LocalImage
+    blobs: dict[str, str] = {}
+    """The name of each file's blob, by the file's path in the archive."""
+    links: dict[str, str] = {}
+    """The target of each symbolic link, by its path in the archive."""
+
+
+class ImageBackups:
+    """A folder with backups of images."""
+
+    def __init__(self, folder: Path) -> None:
+        self._folder = folder
+        self._blobs = folder / "blobs"
+
+    def find(self) -> list[LocalImage]:
+        """Return the images that have a backup."""
+        return [each.image for each in self._read_indexes()]
+
+    def write(self, image: LocalImage, archive: tarfile.TarFile) -> None:
+        """Store an image's archive, unless that would nearly fill the disk, which also holds the cluster's state."""
+        self._folder.mkdir(mode=0o700, exist_ok=True)
+        self._blobs.mkdir(exist_ok=True)
+        index = _BackupIndex(image)
+        try:
+            for member in archive:
+                if member.issym():
+                    index.links[member.name] = member.linkname
+                elif member.isreg() and (file := archive.extractfile(member)):
+                    index.blobs[member.name] = self._write_blob(file, member.size)
+            self._check_complete(index)
+            sync_directory(self._blobs)
+            write_private(self._index_path(image), msgspec.json.encode(index))
+        finally:
+            self._delete_unused_blobs()
+
+    def read(self, image: LocalImage) -> Generator[bytes]:
+        """Yield an image's archive, in pieces that are never empty."""
+        index = msgspec.json.decode(self._index_path(image).read_bytes(), type=_BackupIndex)
+        for path, blob in index.blobs.items():
+            with (self._blobs / blob).open("rb") as file:
+                yield tar_header(path, os.fstat(file.fileno()).st_size)
+                while piece := file.read(PIECE_BYTES):
+                    yield piece + bytes(-len(piece) % BLOCK)
+        yield from (tar_header(path, 0, target) for path, target in index.links.items())
+        yield bytes(2 * BLOCK)
+
+    def delete(self, image: LocalImage) -> None:
+        """Delete an image's backup, if it has one."""
+        self._index_path(image).unlink(missing_ok=True)
+        self._delete_unused_blobs()
+
+    def _write_blob(self, source: IO[bytes], size_bytes: int) -> str:
+        disk = shutil.disk_usage(self._folder)
+        if is_nearly_full(DiskSpace(total_bytes=disk.total, free_bytes=disk.free - size_bytes), was=True):
+            raise OSError(f"the disk of {self._folder} has too little room")
+        digest, partial = hashlib.sha256(), self._blobs / "partial"
+        with partial.open("wb") as file:
+            while piece := source.read(PIECE_BYTES):
+                digest.update(piece)
+                file.write(piece)
+            if not (blob := self._blobs / digest.hexdigest()).exists():
+                file.flush()
+                os.fsync(file.fileno())
+                partial.rename(blob)
+        return blob.name
+
+    def _check_complete(self, index: _BackupIndex) -> None:
+        """The containerd store leaves layers that it has only unpacked out of an archive, and reports no error."""
+        with suppress(LookupError, TypeError):
+            manifest = json.loads((self._blobs / index.blobs["manifest.json"]).read_bytes())[0]
+            if {manifest["Config"], *(manifest["Layers"] or ())} <= {*index.blobs, *index.links}:
+                return
+        raise OSError("`docker save` has left out parts of it: pull its base image, and build it again")
+
+    def _delete_unused_blobs(self) -> None:
+        used = {blob for index in self._read_indexes() for blob in index.blobs.values()}
+        for path in self._blobs.glob("*"):
+            if path.name not in used:
+                path.unlink()
+
+    def _read_indexes(self) -> list[_BackupIndex]:
+        found = []
+        for path in sorted(self._folder.glob("*.json")):
+            with suppress(FileNotFoundError, msgspec.DecodeError):  # A damaged backup is written again.
+                found.append(msgspec.json.decode(path.read_bytes(), type=_BackupIndex))
+        return found
+
+    def _index_path(self, image: LocalImage) -> Path:
+        return self._folder / f"{hashlib.sha256(image.reference.encode()).hexdigest()}.json"
