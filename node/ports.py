@@ -73,6 +73,8 @@ class NetworkSpec(msgspec.Struct, frozen=True, kw_only=True):
     subnet: str
     gateway: str
     mtu: int
+    addresses: Mapping[str, str] = {}
+    """The addresses of the containers that belong on it, by the engine's id of each container."""
 
 
 class ContainerSpec(msgspec.Struct, frozen=True, kw_only=True):

@@ -1,5 +1,6 @@
 """Creates, replaces and removes the overlay's bridge network.  All functions block, and raise the client's errors."""
 
+import logging
 from collections.abc import Mapping
 from typing import Any
 
@@ -14,20 +15,62 @@ from node.ports import (
 )
 
 MTU_OPTION = "com.docker.network.driver.mtu"
+GATEWAY_MODE_OPTION = "com.docker.network.bridge.gateway_mode_ipv4"
+
+log = logging.getLogger("corral.engine")
 
 
 def ensure_network(client: docker.APIClient, spec: NetworkSpec, cluster_id: str) -> str:
-    """Create or replace the network; return its MTU."""
-    for network in client.networks(names=[spec.name]):
-        if network["Name"] != spec.name:
-            continue
-        if (network.get("Labels") or {}).get(CLUSTER_LABEL) != cluster_id:
-            raise EngineError("invalid", f"another Docker network is called {spec.name}: remove or rename it")
-        mtu = _mtu_of(network)
-        # Stopped containers count as well: they could not start on a new network with the same name.
-        if _fits(network, spec) and (mtu == str(spec.mtu) or _is_used(client, network["Id"])):
-            return mtu
-        client.remove_network(network["Id"])
+    """Create or replace the network, connect the containers that have lost it, and return its MTU.
+
+    Docker cannot change the options of a network.  So when an upgrade of Docker calls for another gateway mode, the
+    containers are moved to a new network while they run.  The next call completes a move that was interrupted.
+    """
+    # Since Docker 28, packets from other hosts to a container's address are dropped in the default mode.
+    gateway_mode = "nat-unprotected" if _engine_major(client) >= 28 else None
+    networks = [each for each in client.networks(names=[spec.name]) if each["Name"] == spec.name]
+    if any((each.get("Labels") or {}).get(CLUSTER_LABEL) != cluster_id for each in networks):
+        raise EngineError("invalid", f"another Docker network is called {spec.name}: remove or rename it")
+    moved: dict[str, str | None] = {}
+    try:
+        for network in networks:
+            mtu = _mtu_of(network)
+            if _fits(network, spec) and network["Options"].get(GATEWAY_MODE_OPTION) != gateway_mode:
+                log.warning("this release of Docker needs other options for the network %s: replacing it", spec.name)
+                _disconnect_all(client, spec.name, moved)
+            # Stopped containers count as well: they could not start on a new network with the same name.
+            elif _fits(network, spec) and (mtu == str(spec.mtu) or _is_used(client, network["Id"])):
+                return mtu
+            client.remove_network(network["Id"])
+        _create(client, spec, cluster_id, gateway_mode)
+        return str(spec.mtu)
+    finally:
+        _connect_missing(client, spec, moved)
+
+
+def _disconnect_all(client: docker.APIClient, name: str, moved: dict[str, str | None]) -> None:
+    """Disconnect all containers, also the user's own, and enter their addresses into `moved`."""
+    for row in client.containers(all=True, filters={"network": [name]}):
+        endpoint = row["NetworkSettings"]["Networks"][name]
+        moved[row["Id"]] = (endpoint.get("IPAMConfig") or {}).get("IPv4Address") or endpoint.get("IPAddress") or None
+        client.disconnect_container_from_network(row["Id"], name)
+
+
+def _connect_missing(client: docker.APIClient, spec: NetworkSpec, moved: Mapping[str, str | None]) -> None:
+    """Connect containers that belong on the network.  One that fails does not keep the others from it."""
+    addresses = {**moved, **spec.addresses}
+    for row in client.containers(all=True) if addresses else ():
+        belongs = row["Id"] in moved or (row["Id"] in addresses and row["HostConfig"]["NetworkMode"] == spec.name)
+        if belongs and spec.name not in (row["NetworkSettings"]["Networks"] or ()):
+            try:
+                client.connect_container_to_network(row["Id"], spec.name, ipv4_address=addresses[row["Id"]])
+            except docker.errors.APIError as error:
+                log.warning(
+                    "the container %s is not on the network %s: %s", row["Id"][:12], spec.name, error.explanation
+                )
+
+
+def _create(client: docker.APIClient, spec: NetworkSpec, cluster_id: str, gateway_mode: str | None) -> None:
     options = {
         "com.docker.network.bridge.name": spec.bridge,
         # Docker would hide the sender behind the host's address; our rules masquerade only traffic that leaves the
@@ -35,9 +78,8 @@ def ensure_network(client: docker.APIClient, spec: NetworkSpec, cluster_id: str)
         "com.docker.network.bridge.enable_ip_masquerade": "false",
         MTU_OPTION: str(spec.mtu),
     }
-    if _engine_major(client) >= 28:
-        # Since Docker 28, packets from other hosts to a container's address are dropped without this option.
-        options["com.docker.network.bridge.gateway_mode_ipv4"] = "nat-unprotected"
+    if gateway_mode:
+        options[GATEWAY_MODE_OPTION] = gateway_mode
     pool = docker.types.IPAMPool(subnet=spec.subnet, gateway=spec.gateway)
     client.create_network(
         spec.name,
@@ -47,7 +89,6 @@ def ensure_network(client: docker.APIClient, spec: NetworkSpec, cluster_id: str)
         labels={CLUSTER_LABEL: cluster_id},
         check_duplicate=True,
     )
-    return str(spec.mtu)
 
 
 def remove_network(client: docker.APIClient, name: str) -> None:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 import trio
 
 from node.consensus.driver import Consensus
-from node.model import Host, host_of_node
+from node.model import Host, State, host_of_node
 from node.parts import Part
 from node.plan.host.overlay_model import OverlayReport, gateway_of
 from node.plan.host.peers import render_overlay
@@ -151,7 +151,7 @@ class OverlayLoop:
         report = await self.overlay.apply(config)
         if report.mtu is not None:
             # Docker creates the bridge, with the tunnel's MTU; then the rest of the plan can follow.
-            await self.engine.ensure_network(_network_of(host, report.mtu))
+            await self.engine.ensure_network(_network_of(state, host, report.mtu))
             report = await self.overlay.apply(config) if report.failures else report
         before, self.report = self.facts(), report
         if self.facts() != before:
@@ -162,5 +162,14 @@ class OverlayLoop:
         self.ready.set()
 
 
-def _network_of(host: Host, mtu: int) -> NetworkSpec:
-    return NetworkSpec(name=NETWORK_NAME, bridge=BRIDGE, subnet=host.subnet, gateway=gateway_of(host.subnet), mtu=mtu)
+def _network_of(state: State, host: Host, mtu: int) -> NetworkSpec:
+    rows = (row for row in state.containers.values() if row.host_id == host.id and row.removed is None)
+    addresses = {row.seen.external_id: row.address for row in rows if row.seen.external_id and row.address}
+    return NetworkSpec(
+        name=NETWORK_NAME,
+        bridge=BRIDGE,
+        subnet=host.subnet,
+        gateway=gateway_of(host.subnet),
+        mtu=mtu,
+        addresses=addresses,
+    )

@@ -441,6 +441,22 @@ async def test_network_that_differs_is_replaced(engine: DockerEngine, lab: Lab) 
         await engine.remove_network(NETWORK.name)
 
 
+async def test_container_that_an_interrupted_move_has_left_off_the_network_is_connected(
+    engine: DockerEngine, lab: Lab
+) -> None:
+    await engine.ensure_network(NETWORK)
+    spec = spec_of("corral-test/musl:latest", "r-moved", CLUSTER)
+    made = await engine.create(replace(spec, network=NETWORK.name, address="10.43.7.9"))
+    try:
+        await engine.start(made)
+        docker(lab, "network", "disconnect", NETWORK.name, made)
+        await engine.ensure_network(replace(NETWORK, addresses={made: "10.43.7.9"}))
+        lab.exec("h1", ["ping", "-c1", "-W5", "10.43.7.9"])
+    finally:
+        await engine.remove(made)
+        await engine.remove_network(NETWORK.name)
+
+
 async def test_network_of_somebody_else_is_neither_used_nor_removed(engine: DockerEngine, lab: Lab) -> None:
     docker(lab, "network", "create", NETWORK.name)
     try:
