@@ -3,7 +3,7 @@
 node.overlay.bridge_probe sends the packets.  Where that cannot be done, a warning says so.
 """
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
@@ -12,7 +12,7 @@ import trio
 from dns.control import LISTEN
 from node.host.names_check import ask_names
 from node.logs import describe_error
-from node.model import Host, State
+from node.model import Container, Host, State
 from node.plan.host.bridge_frames import pick_probe_address
 from node.plan.host.firewall_advice import Firewall, advise_bridge
 from node.plan.host.overlay_model import TUNNELS
@@ -20,6 +20,7 @@ from protocol.join import Finding
 
 CHECK = "containers"
 TIMEOUT = 4.0
+MAX_PROBED_CONTAINERS = 5
 
 
 class StandIn(Protocol):
@@ -64,14 +65,38 @@ class ContainerPath:
         return Finding("names", "fail", detail, await self.advise())
 
     async def reach(self, me: Host, other: Host) -> Finding:
-        """Send from this host's bridge to that of another, whose stand-in must be there."""
+        """Send from this host's bridge to that of another, whose stand-in must be there, and then to containers there.
+
+        Docker 28 and later has firewall rules for the address of each container, which the stand-in does not meet.
+        """
         began, address = trio.current_time(), self._address_on(other)
         if address is None:
             return Finding(CHECK, "warn", f"their path is not tried, since {other.name} has no free address")
-        with trio.move_on_after(TIMEOUT):
+        if not await self._reaches_any([address]):
+            return Finding(CHECK, "fail", f"those of {me.name} cannot reach those of {other.name}")
+        seconds, rows = trio.current_time() - began, self._running_on(other)[:MAX_PROBED_CONTAINERS]
+        # One answer is enough: a container may have a firewall of its own.
+        if rows and not await self._reaches_any([row.address for row in rows if row.address]):
+            names = ", ".join(row.title for row in rows)
+            detail = f"those of {me.name} reach the bridge of {other.name}, but get no answer from {names}"
+            return Finding(CHECK, "fail", detail[:1000])
+        return Finding(CHECK, "ok", f"{me.name} → {other.name}, {seconds * 1000:.1f} ms")
+
+    async def _reaches_any(self, addresses: Sequence[str]) -> bool:
+        async def probe(address: str) -> None:
             await self.stand_in.echo(address)
-            return Finding(CHECK, "ok", f"{me.name} → {other.name}, {(trio.current_time() - began) * 1000:.1f} ms")
-        return Finding(CHECK, "fail", f"those of {me.name} cannot reach those of {other.name}")
+            nursery.cancel_scope.cancel()
+
+        with trio.move_on_after(TIMEOUT):
+            async with trio.open_nursery() as nursery:
+                for address in addresses:
+                    nursery.start_soon(probe, address)
+            return True
+        return False
+
+    def _running_on(self, host: Host) -> list[Container]:
+        rows = (row for row in self.state().containers.values() if row.host_id == host.id and row.address)
+        return [row for row in rows if row.desired == row.seen.status == "running" and row.removed is None]
 
     async def advise(self) -> str:
         """Return what to do on this host if its firewall is in the way of containers."""

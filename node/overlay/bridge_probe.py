@@ -18,7 +18,7 @@ from pyroute2 import IPRoute, NetlinkError
 
 from node.installation.container import on_host
 from node.overlay import netlink
-from node.plan.host.bridge_frames import UdpPacket, answer_arp, parse_datagram, render_datagram
+from node.plan.host.bridge_frames import UdpPacket, answer_arp, parse_datagram, parse_refusal, render_datagram
 
 TUN = on_host("/dev/net/tun")
 LINK = "vethcorral"
@@ -95,7 +95,7 @@ class BridgeProbe:
         return answers[0]
 
     async def echo(self, address: str) -> None:
-        """Return when the stand-in of another host has answered; the caller limits the time."""
+        """Return when another host's stand-in has answered, or a container has refused; the caller limits the time."""
         await self.ask((address, ECHO_PORT), b"corral doctor")
 
     async def _serve(self, plugged: _Plugged) -> None:
@@ -114,6 +114,9 @@ class BridgeProbe:
     def _take(self, plugged: _Plugged, frame: bytes) -> None:
         if reply := answer_arp(frame, plugged.address):
             os.write(plugged.fd, reply)
+        elif (refused := parse_refusal(frame)) and refused.target[1] == ECHO_PORT:
+            if take := self._waiting.get(refused.source[1]):
+                take(b"")
         elif (got := parse_datagram(frame)) is None or got.target[0] != plugged.address:
             return
         elif got.target[1] == ECHO_PORT != got.source[1]:

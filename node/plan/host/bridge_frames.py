@@ -14,7 +14,9 @@ MAC = bytes.fromhex("0a44636f7272")
 ARP_REQUEST = bytes.fromhex("0806 0001 0800 0604 0001")
 ARP_REPLY = bytes.fromhex("0806 0001 0800 0604 0002")
 IP_WITHOUT_OPTIONS = bytes.fromhex("0800 45")
-UDP = 17
+ICMP, UDP = 1, 17
+PORT_UNREACHABLE = bytes((3, 3))
+"""Type and code of the ICMP message (RFC 792)."""
 HEADERS_BYTES = 42
 """Ethernet, IP and UDP; an ARP frame has the same length."""
 
@@ -55,6 +57,17 @@ def parse_datagram(frame: bytes) -> UdpPacket | None:
     source, target, source_port, target_port, length = struct.unpack_from("!4s4sHHH", frame, 26)
     payload = frame[HEADERS_BYTES : HEADERS_BYTES - 8 + length]
     return UdpPacket((str(IPv4Address(source)), source_port), (str(IPv4Address(target)), target_port), payload)
+
+
+def parse_refusal(frame: bytes) -> UdpPacket | None:
+    """Return the datagram that its target refuses in this frame, because the port is closed; else None.
+
+    A firewall on the way may reject with the same message, but from an address of its own.
+    """
+    if frame[12:15] != IP_WITHOUT_OPTIONS or frame[34:36] != PORT_UNREACHABLE or frame[23] != ICMP:
+        return None
+    refused = parse_datagram(frame[:14] + frame[HEADERS_BYTES:])
+    return refused if refused and refused.target[0] == str(IPv4Address(frame[26:30])) else None
 
 
 def render_datagram(datagram: UdpPacket, next_hop: bytes) -> bytes:

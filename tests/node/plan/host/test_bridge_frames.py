@@ -10,6 +10,7 @@ from node.plan.host.bridge_frames import (
     UdpPacket,
     answer_arp,
     parse_datagram,
+    parse_refusal,
     pick_probe_address,
     render_datagram,
 )
@@ -40,8 +41,19 @@ def test_arp_is_answered_only_for_the_own_address() -> None:
     assert answer_arp(request, "10.42.1.253") is None
 
 
+def refusal_from(address: str) -> bytes:
+    outer = render_datagram(UdpPacket((address, 0x0303), DATAGRAM.source, b""), MAC)
+    return outer[:23] + b"\x01" + outer[24:] + render_datagram(DATAGRAM, GATEWAY_MAC)[14:]
+
+
+def test_refusal_counts_only_if_the_target_has_sent_it() -> None:
+    assert parse_refusal(refusal_from(DATAGRAM.target[0])) == DATAGRAM
+    assert parse_refusal(refusal_from("10.42.1.1")) is None
+
+
 @given(st.integers(0, 50), st.binary(max_size=60))
 def test_no_frame_of_a_container_raises(kept: int, rest: bytes) -> None:
     frame = render_datagram(DATAGRAM, GATEWAY_MAC)[:kept] + rest
     parse_datagram(frame)
+    parse_refusal(refusal_from("10.42.1.1")[:kept] + rest)
     answer_arp(frame, "10.42.1.254")
