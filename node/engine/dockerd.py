@@ -7,7 +7,6 @@ Only containers with this cluster's label are listed or changed.  A list needs o
 import hashlib
 import logging
 import math
-import shutil
 import socket
 from collections.abc import AsyncIterator, Callable, Collection, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, closing, suppress
@@ -25,6 +24,7 @@ from node.engine.anonymous_volumes import AnonymousMount, VolumeContents, anonym
 from node.engine.cgroups import Cgroups
 from node.engine.client import CALL_TIMEOUT, DEFAULT_URL
 from node.engine.creating import create_container
+from node.engine.data_folders import find_folders, measure_fullest
 from node.engine.errors import engine_error
 from node.engine.image_identity import ImageIdentities
 from node.engine.image_store import DockerImages
@@ -39,7 +39,7 @@ from node.engine.secret_folder import SecretFolder
 from node.engine.streaming import Streaming
 from node.engine.volumes import list_volumes, measure_volumes, remove_volume
 from node.error_groups import first_error
-from node.installation.container import HOST_ROOT, on_host
+from node.installation.container import HOST_ROOT
 from node.model import ImageBuild
 from node.plan.host.spec import CLUSTER_LABEL, UUID_LABEL
 from node.ports import (
@@ -120,8 +120,8 @@ class DockerEngine:
         self._pulled = PulledImages(resolv_dir.with_name("pulled-images"))
         self._identities = ImageIdentities(resolv_dir.with_name("image-ids"))
         self._log_limits = LogLimits()
-        self._root: tuple[docker.APIClient, str] | None = None
-        """Docker's data folder, and the client that has asked for it."""
+        self._folders: tuple[docker.APIClient, list[str]] | None = None
+        """The client that has asked for Docker's data folders, and the folders."""
         self._client: docker.APIClient | None = None
         self._calls = trio.CapacityLimiter(CALLS_AT_ONCE)
         self._pulls = trio.CapacityLimiter(PULLS_AT_ONCE)
@@ -233,21 +233,13 @@ class DockerEngine:
         return await self._call(lambda client: self._pulled.remove(client, image_id))
 
     async def disk_space(self) -> DiskSpace | None:
-        """Return the space in Docker's data folder."""
-        if self._root is None or self._root[0] is not self._client:
-            # A Docker that has restarted may have another folder.  While it is down, the last one counts.
+        """Return the space in the fullest of Docker's data folders."""
+        if self._folders is None or self._folders[0] is not self._client:
+            # A Docker that has restarted may have other folders.  While it is down, the last ones count.
             with suppress(EngineError):
-                self._root = await self._call(lambda client: (client, str(client.info()["DockerRootDir"])))
-        if self._root is None:
-            return None
-        folder = self._root[1]
-        try:
-            found = await trio.to_thread.run_sync(
-                lambda: shutil.disk_usage(on_host(folder, self._host_root)), abandon_on_cancel=True
-            )
-        except OSError:
-            return None
-        return DiskSpace(total_bytes=found.total, free_bytes=found.free)
+                self._folders = await self._call(lambda client: (client, find_folders(client.info(), self._host_root)))
+        folders = self._folders[1] if self._folders else []
+        return await trio.to_thread.run_sync(measure_fullest, folders, self._host_root, abandon_on_cancel=True)
 
     async def write_secrets(self, uuid: str, secrets: SecretFiles) -> None:
         """Write the files that a container has mounted."""

@@ -17,7 +17,11 @@ WORDS: Mapping[EngineProblem, tuple[str, str]] = {
     ),
 }
 """What is wrong, and what to do."""
-FULL_DISK = ("Docker's disk is nearly full", "free some space there, see `docker system df`; it gets no new containers")
+FULL_DISK = (
+    "Docker's disk is nearly full",
+    "free some space there, see `docker system df` and `df /var/lib/docker /var/lib/containerd`;"
+    " it gets no new containers",
+)
 
 
 def answers(host: Host) -> bool:

@@ -19,10 +19,14 @@ KEPT_WHEN_FULL = 300.0
 ImageUse = tuple[Container | Service, LaunchConfig, ImageBuild | None]
 
 
+def least_free_bytes(space: DiskSpace) -> float:
+    """Return the free space below which a disk counts as nearly full."""
+    return min(LEAST_FREE_BYTES, space.total_bytes * LEAST_FREE_SHARE)
+
+
 def is_nearly_full(space: DiskSpace, *, was: bool) -> bool:
     """Whether the disk is nearly full; if it `was`, it takes half as much space again to end that."""
-    least = min(LEAST_FREE_BYTES, space.total_bytes * LEAST_FREE_SHARE)
-    return space.free_bytes < least * (1.5 if was else 1)
+    return space.free_bytes < least_free_bytes(space) * (1.5 if was else 1)
 
 
 def find_unneeded(state: State, environment_id: int, pulled: Sequence[PulledImage]) -> Steps[list[str]]:
