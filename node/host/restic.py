@@ -5,6 +5,7 @@ Each run has a time limit, and its output has a bound.
 """
 
 import os
+import re
 import subprocess
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
@@ -30,6 +31,9 @@ GRACE = 5.0
 """Seconds that it gets to remove its lock."""
 SIGINT = 2
 MISSING = "restic is not installed on this host: `apt-get install restic`"
+_NO_REPOSITORY_YET = ("unable to open config file", "bucket does not exist")
+"""restic 0.18 tries a missing bucket again and again, so only its last words before the time limit say so."""
+_RETRY_PREFIX = re.compile(r"^.* returned error, retrying after \S+: ")
 _INHERITED = ("PATH", "HOME", "TMPDIR", "SSL_CERT_FILE", "SSL_CERT_DIR", "HTTPS_PROXY", "HTTP_PROXY", "NO_PROXY")
 
 
@@ -76,7 +80,7 @@ class Restic:
         try:
             await self.run("--no-lock", "cat", "config", timeout=CHECK_TIMEOUT)
         except ResticError as error:
-            if not may_create or "unable to open config file" not in str(error):
+            if not may_create or not any(words in str(error) for words in _NO_REPOSITORY_YET):
                 raise
             await self.run("init", timeout=CHECK_TIMEOUT)
 
@@ -92,14 +96,16 @@ class Restic:
         """Return the output, or give it to `on_line`; raises ResticError.  It waits while another one has the lock."""
         with trio.move_on_after(timeout):
             while True:
+                output = _ResticOutput(on_line, most_bytes)
                 try:
-                    return await self._run_once(words, stdin, cwd, _ResticOutput(on_line, most_bytes))
+                    return await self._run_once(words, stdin, cwd, output)
                 except ResticError as error:
                     if "repository is already locked" not in str(error):
                         raise
                 await self._run_once(("unlock",), b"", None, _ResticOutput())  # Only the locks of dead processes.
                 await trio.sleep(LOCK_RETRY)
-        raise ResticError(f"restic has not finished in {timeout:.0f} s: is {self.location} reachable, and not locked?")
+        reason = _reason(bytes(output.errors)) or f"is {self.location} reachable, and not locked?"
+        raise ResticError(f"restic has not finished in {timeout:.0f} s: {reason}")
 
     async def _run_once(
         self, words: tuple[str, ...], stdin: bytes, cwd: WorkFolder | None, out: "_ResticOutput"
@@ -222,7 +228,7 @@ def _in_memory(text: str, files: ExitStack) -> str:
 
 def _reason(errors: bytes) -> str:
     """Return the lines that say what went wrong, without the trace of Go's stack."""
-    lines = [each for each in errors.decode(errors="replace").splitlines() if each.strip()]
+    lines = [_RETRY_PREFIX.sub("", each) for each in errors.decode(errors="replace").splitlines() if each.strip()]
     told = [each for each in lines if not each.startswith(("\t", "github.com/", "main.", "runtime."))]
     return "; ".join(dict.fromkeys(told[-4:]))[:MAX_REASON]
 

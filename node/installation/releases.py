@@ -119,8 +119,9 @@ def _run(work: Path, *words: str | Path) -> str:
             words, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
             errors="replace", env={**os.environ, "TMPDIR": str(work)}, umask=0o022, timeout=STEP_TIMEOUT, check=False,
         )  # fmt: skip
-    except subprocess.TimeoutExpired:
-        return f"not done after {STEP_TIMEOUT:.0f} s"
+    except subprocess.TimeoutExpired as error:
+        last_line = (error.stdout or b"").decode(errors="replace").strip().rpartition("\n")[2][:300]
+        return f"not done after {STEP_TIMEOUT:.0f} s: {last_line or 'it has printed nothing'}"
     if done.returncode == 0:
         return ""
     return done.stdout.strip().rpartition("\n")[2][:300] or f"exit code {done.returncode}"

@@ -10,6 +10,7 @@ import pytest
 
 from scripts.demolib.cluster import Cluster, eventually
 from scripts.lablib import Lab
+from scripts.lablib.suites import fetch_programs
 from tests.labs import own_lab
 
 SERVICE, BOX = "ledger/db", "ledger_db_1"
@@ -98,6 +99,19 @@ def s3_server(weed: str, lab: Lab, host: str) -> Iterator[str]:
     finally:
         server.kill()
         server.wait()
+
+
+@pytest.mark.tier(4)
+def test_restic_of_debian_13_names_a_wrong_key_and_creates_a_missing_bucket(weed: str) -> None:
+    """That release tries both again for 15 minutes, where earlier ones failed at once."""
+    with own_lab("restic", 1) as lab, s3_server(weed, lab, "h1") as location:
+        path = f"{fetch_programs('trixie', ['restic'], print)}:{lab.environment('h1')['PATH']}"
+        Cluster(lab).launch("h1", ["env", f"PATH={path}", "node", "start"])
+        words = ["env", "AWS_ACCESS_KEY_ID=id", "node", "volume", "repository", "set", location]
+        refused = lab.exec("h1", words, env={"AWS_SECRET_ACCESS_KEY": "wrong"}, check=False, timeout=90)
+        assert refused.returncode != 0
+        assert "has not finished in 20 s: Stat: The request signature" in refused.stderr
+        lab.exec("h1", words, env={"AWS_SECRET_ACCESS_KEY": "secret"}, timeout=90)
 
 
 @pytest.mark.tier(4)

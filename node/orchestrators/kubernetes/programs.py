@@ -131,7 +131,10 @@ def call(words: Sequence[str], text: str = "") -> str:
     """Return what a command prints; raises OrchestratorError."""
     try:
         ran = subprocess.run(words, input=text, capture_output=True, text=True, timeout=CALL_TIMEOUT, check=False)
-    except (OSError, subprocess.TimeoutExpired) as error:
+    except subprocess.TimeoutExpired as error:
+        last_words = (error.stderr or b"").decode(errors="replace").strip()[-600:] or "it has printed nothing"
+        raise OrchestratorError(f"{words[0]} has not finished in {CALL_TIMEOUT:g} s: {last_words}") from None
+    except OSError as error:
         raise OrchestratorError(f"{words[0]}: {error}") from None
     if ran.returncode:
         raise OrchestratorError(f"{words[0]}: {ran.stderr.strip()[-600:] or ran.returncode}")
