@@ -29,18 +29,14 @@ def run(*argv: str | Path) -> str:
     return done.stdout
 
 
-@pytest.fixture(scope="module")
-def wheel(tmp_path_factory: pytest.TempPathFactory) -> str:
+@pytest.fixture(params=PYTHONS)
+def program(request: pytest.FixtureRequest, tmp_path: Path) -> Path:
+    """`corral` in a virtual environment of that Python, built as scripts/install does, without the lock's libraries."""
     if shutil.which("micromamba") is None:
         pytest.skip("micromamba fetches other Pythons from conda-forge: install it")
-    return run(ROOT / "scripts/build", "wheel", tmp_path_factory.mktemp("wheel")).strip()
-
-
-@pytest.fixture(params=PYTHONS)
-def program(request: pytest.FixtureRequest, wheel: str, tmp_path: Path) -> Path:
-    """`corral` in a virtual environment of that Python, installed without the lock file."""
     base, venv = tmp_path / "python", tmp_path / "venv"
     run("micromamba", "create", "--yes", "--quiet", "-p", base, "-c", "conda-forge", f"python={request.param}")
+    wheel = run(ROOT / "scripts/build", "wheel", "--python", base / "bin/python", tmp_path).strip()
     run(base / "bin/python", "-m", "venv", venv)
     run(venv / "bin/pip", "install", "--quiet", wheel)
     assert run(venv / "bin/python", "--version").startswith(f"Python {request.param}.")
