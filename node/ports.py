@@ -36,6 +36,11 @@ class EngineVersion(msgspec.Struct, frozen=True, kw_only=True):
     build: str = ""
     """The commit that it was built from."""
     storage_driver: str = ""
+    architecture: str = ""
+    """As Docker names it, such as `amd64`."""
+    has_memory_cgroup: bool = True
+    has_selinux: bool = False
+    """Whether the engine confines containers with SELinux."""
 
 
 class DiskSpace(msgspec.Struct, frozen=True, kw_only=True):

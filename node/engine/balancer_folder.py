@@ -16,6 +16,7 @@ from typing import Any
 import msgspec
 
 from node.engine.secret_folder import check_in_memory
+from node.engine.selinux import label_for_containers
 from node.plan.host.spec import BALANCER_CONFIG, BALANCER_SOCKET
 
 
@@ -50,6 +51,7 @@ class BalancerFolder(msgspec.Struct, frozen=True):
         for folder, mode in ((self.path.parent, 0o700), (self.path, 0o700), (self.config, 0o755), (self.run, 0o777)):
             folder.mkdir(mode=0o700, exist_ok=True)
             folder.chmod(mode)
+            label_for_containers(folder)
 
     def write(self, files: Mapping[str, bytes]) -> None:
         """Write files of the configuration, in order; none is ever seen half."""

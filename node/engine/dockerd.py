@@ -36,6 +36,7 @@ from node.engine.processes import find_containers
 from node.engine.pulled import PulledImages
 from node.engine.raw import ask_raw, connect_raw, reach_port
 from node.engine.secret_folder import SecretFolder
+from node.engine.selinux import label_for_containers
 from node.engine.streaming import Streaming
 from node.engine.volumes import list_volumes, measure_volumes, remove_volume
 from node.error_groups import first_error
@@ -516,6 +517,7 @@ class DockerEngine:
         path = self._resolv_conf_of(spec.launch.labels)
         _delete(path)
         self._resolv_dir.mkdir(mode=0o755, parents=True, exist_ok=True)
+        label_for_containers(self._resolv_dir)
         write_private(path, spec.resolv_conf.encode())
         path.chmod(0o644)
         return path
@@ -540,6 +542,9 @@ def _version(client: docker.APIClient) -> EngineVersion:
         memory_bytes=int(info.get("MemTotal", 0)),
         build=str(version.get("GitCommit", "")),
         storage_driver=str(info.get("Driver", "")),
+        architecture=str(version.get("Arch", "")),
+        has_memory_cgroup=bool(info.get("MemoryLimit", True)),
+        has_selinux="name=selinux" in (info.get("SecurityOptions") or ()),
     )
 
 

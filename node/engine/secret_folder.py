@@ -15,6 +15,7 @@ from typing import Any
 import msgspec
 
 from node.archive import ArchiveEntry, read_archive
+from node.engine.selinux import label_for_containers
 from node.model import SecretMount
 from node.ports import EngineError, SecretFiles
 
@@ -36,6 +37,7 @@ class SecretFolder(msgspec.Struct, frozen=True):
             self.path.mkdir(mode=0o700, exist_ok=True)
             shutil.rmtree(folder, ignore_errors=True)
             folder.mkdir(mode=0o700)
+            label_for_containers(folder)
             for number, (mount, value) in enumerate(secrets.files):
                 file = folder / _name(number, mount)
                 if mount.kind == "folder":

@@ -17,6 +17,7 @@ from node.consensus.driver import Consensus, Transport
 from node.host import container_path
 from node.host.container_path import ContainerPath
 from node.host.overlay_loop import OverlayLoop
+from node.joining.capabilities import check_capabilities
 from node.joining.preflight import (
     ProbeTarget,
     ask_docker,
@@ -191,6 +192,7 @@ class Doctor:
         findings += [Finding("daemon", "fail", alarm, "see the daemon's log") for alarm in self.part_alarms()]
         if self.overlay_loop is not None:
             findings += await self._examine_overlay(self.overlay_loop)
+            findings += await check_capabilities(version)
         return [*findings, *await self.describe_firewall()]
 
     def _examine_others(self) -> list[Finding]:

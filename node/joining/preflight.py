@@ -19,6 +19,7 @@ import trio
 from dns.control import ControlClient, ControlError
 from dns.listen import bind_socket
 from dns.upstream import parse_server
+from node.joining.capabilities import check_capabilities
 from node.joining.probes import Reached, probe_path_mtu, probe_tcp, probe_udp
 from node.logs import describe_error
 from node.plan.host.firewall_advice import CONTROL_PORTS, Firewall, describe_firewall, ports_for
@@ -80,7 +81,7 @@ class Local:
 
 async def check_local(local: Local, ask_version: AskVersion) -> tuple[Finding, ...]:
     """Run the checks that need no other host."""
-    docker, _ = await ask_docker(ask_version)
+    docker, version = await ask_docker(ask_version)
     findings = [
         check_root(local.euid),
         docker,
@@ -91,6 +92,7 @@ async def check_local(local: Local, ask_version: AskVersion) -> tuple[Finding, .
     ]
     if local.overlay_port is not None:
         findings += [
+            *await check_capabilities(version),
             _check_overlay_port(local, local.overlay_port),
             check_overlay(local.kernel, local.overlay_mode),
             check_firewall(local.kernel),
