@@ -6,7 +6,6 @@ All methods block, and raise OSError; the caller runs one change at a time.
 """
 
 import hashlib
-import json
 import os
 import shutil
 import tarfile
@@ -17,6 +16,7 @@ from typing import IO
 
 import msgspec
 
+from node.engine.image_identity import find_config
 from node.model.local_images import LocalImage
 from node.plan.host.disk import is_nearly_full
 from node.plan.host.image_archives import BLOCK, tar_header
@@ -46,7 +46,10 @@ class ImageBackups:
         return [each.image for each in self._read_indexes()]
 
     def write(self, image: LocalImage, archive: tarfile.TarFile) -> None:
-        """Store an image's archive, unless that would nearly fill the disk, which also holds the cluster's state."""
+        """Store an image's archive, unless that would nearly fill the disk, which also holds the cluster's state.
+
+        Raises EngineError if the archive is incomplete.
+        """
         self._folder.mkdir(mode=0o700, exist_ok=True)
         self._blobs.mkdir(exist_ok=True)
         index = _BackupIndex(image)
@@ -56,7 +59,8 @@ class ImageBackups:
                     index.links[member.name] = member.linkname
                 elif member.isreg() and (file := archive.extractfile(member)):
                     index.blobs[member.name] = self._write_blob(file, member.size)
-            self._check_complete(index)
+            manifest = (self._blobs / name).read_bytes() if (name := index.blobs.get("manifest.json")) else b""
+            find_config(manifest, {*index.blobs, *index.links})
             sync_directory(self._blobs)
             write_private(self._index_path(image), msgspec.json.encode(index))
         finally:
@@ -92,14 +96,6 @@ class ImageBackups:
                 os.fsync(file.fileno())
                 partial.rename(blob)
         return blob.name
-
-    def _check_complete(self, index: _BackupIndex) -> None:
-        """The containerd store leaves layers that it has only unpacked out of an archive, and reports no error."""
-        with suppress(LookupError, TypeError):
-            manifest = json.loads((self._blobs / index.blobs["manifest.json"]).read_bytes())[0]
-            if {manifest["Config"], *(manifest["Layers"] or ())} <= {*index.blobs, *index.links}:
-                return
-        raise OSError("`docker save` has left out parts of it: pull its base image, and build it again")
 
     def _delete_unused_blobs(self) -> None:
         used = {blob for index in self._read_indexes() for blob in index.blobs.values()}

@@ -12,8 +12,8 @@ import json
 import logging
 import tarfile
 import threading
-from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Collection, Iterator, Mapping
+from contextlib import contextmanager, suppress
 from pathlib import Path, PurePosixPath
 from typing import IO, Any, cast
 
@@ -77,12 +77,15 @@ class ImageIdentities:
         return image if found is None else str(found["Id"])
 
     def identify(self, client: docker.APIClient, engine_id: str) -> str:
-        """Return the image id for an id of the engine.  On the containerd store the first call reads the image."""
+        """Return the image id for an id of the engine.  On the containerd store the first call reads the image.
+
+        An image that Docker cannot export keeps the engine's id.
+        """
         if engine_id not in self._records.image_ids and self._has_containerd_store(client):
             try:
                 image_id = _read_config_digest(client, engine_id)
             except EngineError as error:
-                log.warning("the image %s can run only on this host: %s", engine_id, error)
+                log.warning("the image %s cannot be copied to other hosts: %s", engine_id, error)
             else:
                 self._record(_IdentityRecords(image_ids={engine_id: image_id}))
         return self.cached_id(engine_id)
@@ -154,11 +157,24 @@ def export_image(client: docker.APIClient, engine_id: str) -> Iterator[tarfile.T
             raise EngineError("failed", f"`docker save` has broken off: {error}") from None
 
 
+def find_config(manifest: bytes, paths: Collection[str]) -> str:
+    """Return the path of the configuration in an archive with this manifest.json; EngineError if a file is missing.
+
+    The containerd store does not download a layer that it has unpacked before from another compression.  It then
+    leaves files out of the image's archive, and reports no error.
+    """
+    with suppress(LookupError, TypeError, ValueError):
+        image = json.loads(manifest)[0]
+        if all(path in paths for path in (image["Config"], *(image["Layers"] or ()))):
+            return str(image["Config"])
+    raise EngineError("failed", "`docker save` leaves out parts of it: upgrade its service to a new build or pull")
+
+
 def _read_config_digest(client: docker.APIClient, engine_id: str) -> str:
     """Read the digest from the image's archive, which is the only place where Docker's API has it."""
+    manifest = b""
     with export_image(client, engine_id) as archive:
         for member in archive:
             if member.name == "manifest.json" and (file := archive.extractfile(member)):
-                for manifest in json.load(file) or ():
-                    return f"sha256:{PurePosixPath(manifest['Config']).stem}"
-    raise EngineError("failed", "`docker save` has written no manifest for this platform")
+                manifest = file.read()
+        return f"sha256:{PurePosixPath(find_config(manifest, archive.getnames())).stem}"

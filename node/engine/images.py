@@ -1,10 +1,12 @@
 """Docker's images: pulls, and questions to registries.  All functions block, and raise the client's errors."""
 
 import docker
+import docker.errors
 
 from node.engine.errors import pull_error
 from node.engine.image_identity import ImageIdentities
 from node.model.images import split_image
+from node.plan.host.logins import is_rate_limited
 from node.ports import Login
 
 
@@ -17,7 +19,13 @@ def ask_digest(client: docker.APIClient, image: str, login: Login | None) -> str
 def verify_origin(client: docker.APIClient, identities: ImageIdentities, image: str, login: Login | None) -> None:
     """Implement `Engine.verify_origin`."""
     if reference := identities.find_unverified_digest(client, image):
-        ask_digest(client, reference, login)
+        try:
+            ask_digest(client, reference, login)
+        except docker.errors.APIError as error:
+            # Under a rate limit the image is copied by its id, unless it lacks files, as pulled images do.
+            engine_id = split_image(reference)[2]
+            if not is_rate_limited(str(error)) or identities.identify(client, engine_id) != engine_id:
+                raise
         identities.note_in_registry(client, reference)
 
 

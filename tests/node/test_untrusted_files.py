@@ -16,7 +16,10 @@ OWN_FILES = {
     "rsync.py": 1,
     "secret_folder.py": 3,
     "build_context.py": 2,
-    "buildkit.py": 1,
+    "buildkit.py": 2,
+    "data_folders.py": 1,
+    "image_backups.py": 5,
+    "image_identity.py": 2,
     "memory_images.py": 2,
 }
 """How often modules of the engine read files that no container can write."""

@@ -73,6 +73,11 @@ def is_refusal(reason: str) -> bool:
     return CANNOT_READ in reason or any(word in reason.lower() for word in _REFUSED)
 
 
+def is_rate_limited(reason: str) -> bool:
+    """Whether a registry has refused a request because there were too many."""
+    return any(words in reason.lower() for words in _RATE_LIMITED)
+
+
 def warn_of_login(login: SealedLogin) -> str:
     """Return the message of a container whose image came without the login of its registry."""
     who = f"{login.username} (1c{login.credential_id}) at {login.registry}"
@@ -83,7 +88,7 @@ def warn_of_login(login: SealedLogin) -> str:
 def explain_pull(image: str, login: SealedLogin | None, reason: str) -> str:
     """Return why an image could not be pulled and, if a login would help, the command to type."""
     address = registry_of(image)
-    if login is None and any(words in reason.lower() for words in _RATE_LIMITED):
+    if login is None and is_rate_limited(reason):
         return f"{reason}; registries allow more pulls with a login: {how_to_log_in(address, '…')}"
     if CANNOT_READ in reason or not is_refusal(reason):
         return reason

@@ -10,6 +10,7 @@ import pytest
 from node.engine.image_backups import PIECE_BYTES, ImageBackups
 from node.model.local_images import LocalImage
 from node.plan.host.image_archives import tar_header
+from node.ports import EngineError
 from tests.node.engine.images_contract import packed
 
 FIRST, SECOND = (LocalImage(name="web", id=f"sha256:{digit * 64}") for digit in "12")
@@ -49,7 +50,7 @@ def test_versions_share_a_layer_until_the_last_is_deleted(tmp_path: Path) -> Non
 
 @pytest.mark.parametrize("lacking", files_of(b"1"))
 def test_incomplete_archive_is_no_backup(tmp_path: Path, lacking: str) -> None:
-    with pytest.raises(OSError, match="has left out parts"):
+    with pytest.raises(EngineError, match="leaves out parts"):
         write(tmp_path, FIRST, packed({name: data for name, data in files_of(b"1").items() if name != lacking}))
     assert not ImageBackups(tmp_path).find()
     assert not list(tmp_path.glob("blobs/*"))
