@@ -28,6 +28,7 @@ from node.failpoints import entries_per_snapshot
 from node.host.address_guard import MetadataNetwork
 from node.host.claims import Place, find_place
 from node.host.container_path import StandIn
+from node.host.dialing import Dial, dial_any, dial_loopback
 from node.host.health_checks import check_health
 from node.host.machine import Machine
 from node.host.names import Forwarder, ZoneServer
@@ -116,6 +117,8 @@ class Adapters:
     volume_files: VolumeFiles | None = None
     metadata_network: MetadataNetwork | None = None
     find_dns_server: Callable[[ServerOptions], Awaitable[ZoneServer]] = ensure_server
+    dial: Dial = dial_loopback
+    """Opens sockets to containers and to the DNS server.  Only a host with an overlay dials beyond loopback."""
     check_health: Callable[[str, HealthCheck], Awaitable[str | None]] = check_health
     internet: Internet | None = None
     """Checks domains and orders their certificates; None where no balancer could answer a challenge."""
@@ -196,6 +199,8 @@ def _with_overlay(adapters: Adapters) -> Adapters:
         metadata_network=KernelMetadataNetwork(overlay, BRIDGE),
         find_address=_find_address,
         host_answers=answers,
+        dial=dial_any,
+        check_health=partial(check_health, dial=dial_any),
         has_lost_rules=has_lost_rules,
         find_firewall=find_firewall,
         stand_in=BridgeProbe(BRIDGE),

@@ -15,7 +15,7 @@ from node.host.cluster_doctor import ClusterDoctor
 from node.host.container_path import ContainerPath
 from node.host.doctor import Doctor
 from node.host.lookups import Lookups
-from node.host.names_check import ask_names
+from node.host.names_check import ask_by_datagram, ask_names
 from node.host.problem_reporter import ProblemReporter, TargetProbes
 from node.host.usage import Usages
 from node.host.usage_history import UsageHistory
@@ -43,7 +43,9 @@ class MonitoringParts:
         self.history = UsageHistory(me, consensus, engine, link, *outside)
         self.counters = BalancerCounters(me, host.balancers.status_of, link, offload)
         stand_in = None if adapters.overlay else options.dns_listen[0]
-        self.lookups = Lookups(me, consensus, engine, link, lambda: adapters.resolvers.current().servers, stand_in)
+        self.lookups = Lookups(
+            me, consensus, engine, link, lambda: adapters.resolvers.current().servers, stand_in, adapters.dial
+        )
         self.doctor = _make_doctor(base, host, membership, options)
         self.cluster_doctor = ClusterDoctor(self.doctor, own_findings)
         probes = TargetProbes(host.balancers.targets, adapters.check_health)
@@ -76,7 +78,7 @@ def _make_doctor(base: BaseParts, host: HostParts, membership: MembershipParts, 
         overlay_is_probed=adapters.overlay is not None,
         now=base.now,
         names_alarms=lambda: host.names.alarms,
-        ask_names=partial(ask_names, options.dns_listen),
+        ask_names=partial(ask_names, options.dns_listen, ask=partial(ask_by_datagram, dial=adapters.dial)),
         part_alarms=lambda: (*base.removal_alarms(), *adapters.supervisor.alarms),
         path=path,
         describe_firewall=membership.describe_firewall,

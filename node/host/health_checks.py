@@ -3,7 +3,6 @@
 One loop starts all checks; each is a short connection, and their number at any time has a limit.
 """
 
-import errno
 import logging
 import os
 import socket
@@ -15,6 +14,7 @@ import trio
 
 from node.commands import ReportHealth
 from node.consensus.driver import Consensus
+from node.host.dialing import Dial, dial_loopback
 from node.model import HealthCheck, RefusedError
 from node.parts import Part
 from node.plan.host.health_checks import FIRST_WAIT, CheckTarget, Schedule
@@ -38,27 +38,22 @@ MAX_LINE = 256
 log = logging.getLogger("corral.health")
 
 
-async def check_health(address: str, check: HealthCheck) -> str | None:
+async def check_health(address: str, check: HealthCheck, dial: Dial = dial_loopback) -> str | None:
     """Connect to a container, and ask if the check has a request; return what is wrong, or None."""
-    family = socket.AF_INET6 if ":" in address else socket.AF_INET
     with trio.move_on_after(check.answers_within):
         try:
             # A plain socket: trio's yields to the scheduler in each call, which costs processor time.
-            with socket.socket(family, socket.SOCK_STREAM | socket.SOCK_NONBLOCK) as connection:
-                await _connect(connection, address, check.port)
+            with dial((address, check.port), socket.SOCK_STREAM) as connection:
+                await _wait_connected(connection)
                 return await _ask(connection, address, check.request_line) if check.request_line else None
         except OSError as error:
-            return os.strerror(error.errno).lower() if error.errno else "no connection"
+            return (error.strerror or "no connection").lower()
     return f"no answer within {check.answers_within:g} s"
 
 
-async def _connect(connection: socket.socket, address: str, port: int) -> None:
-    """Connect without blocking, as connect(2) describes it; `address` is an IP address, so no name is looked up."""
-    code = connection.connect_ex((address, port))
-    if code == errno.EINPROGRESS:
-        await trio.lowlevel.wait_writable(connection)
-        code = connection.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
-    if code:
+async def _wait_connected(connection: socket.socket) -> None:
+    await trio.lowlevel.wait_writable(connection)
+    if code := connection.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
         raise OSError(code, os.strerror(code))
 
 

@@ -17,6 +17,7 @@ import trio
 from dns.foreign import is_answer_to
 from dns.upstream import Address, parse_server
 from dns.zone import NAMESERVER_ADDRESS
+from node.host.dialing import Dial, dial_loopback
 from node.host.resolvers import parse_resolv_conf
 from node.logs import describe_error
 from node.model import Container, host_of_node
@@ -62,6 +63,7 @@ class Lookups:
     """Returns the resolvers of this host."""
     stand_in: str | None = None
     """Where the DNS server listens if containers are only in memory, and have no network with its address."""
+    dial: Dial = dial_loopback
 
     @property
     def part(self) -> Part:
@@ -102,7 +104,7 @@ class Lookups:
         tries: list[Try] = []
         for server in parse_resolv_conf(network.resolv_conf).servers[:MAX_SERVERS]:
             where = self.stand_in if self.stand_in and server == NAMESERVER_ADDRESS else server
-            tries.append(await _try(network.pid, server, where, query))
+            tries.append(await _try(network.pid, server, where, query, self.dial))
             if tries[-1].answer:
                 break
         return Lookup(network.resolv_conf, tuple(tries), self._forwards_to(row))
@@ -112,13 +114,13 @@ class Lookups:
         return row.launch.dns if row.launch.dns and row.launch.network_mode != "host" else self.forwards_to()
 
 
-async def _try(pid: int, server: str, where: str, query: bytes) -> Try:
+async def _try(pid: int, server: str, where: str, query: bytes, dial: Dial) -> Try:
     began = trio.current_time()
     answer, error = b"", f"no answer within {TRY_TIMEOUT:.0f} s"
     with trio.move_on_after(TRY_TIMEOUT):
         try:
             address = parse_server(where)
-            sock = await trio.to_thread.run_sync(open_socket_in, pid, address)
+            sock = await trio.to_thread.run_sync(open_socket_in, pid, address, dial)
             answer, error = await _ask(trio.socket.from_stdlib_socket(sock), query), ""
         except (OSError, ValueError) as failed:
             error = describe_error(failed)
@@ -134,13 +136,13 @@ async def _ask(sock: trio.socket.SocketType, query: bytes) -> bytes:
                 return received
 
 
-def open_socket_in(pid: int, server: Address) -> socket.socket:
+def open_socket_in(pid: int, server: Address, dial: Dial = dial_loopback) -> socket.socket:
     """Return a datagram socket to `server`, in the network namespace of a process; raise OSError."""
     results: list[socket.socket | OSError] = []
 
     def enter() -> None:
         try:
-            results.append(_open_in(pid, server))
+            results.append(_open_in(pid, server, dial))
         except OSError as error:
             results.append(error)
 
@@ -153,7 +155,7 @@ def open_socket_in(pid: int, server: Address) -> socket.socket:
     return results[0]
 
 
-def _open_in(pid: int, server: Address) -> socket.socket:
+def _open_in(pid: int, server: Address, dial: Dial) -> socket.socket:
     descriptor = os.open(f"/proc/{pid}/ns/net", os.O_RDONLY | os.O_CLOEXEC)
     try:
         # setns(2); `os` has it from Python 3.12 on.  The host's own network needs no rights.
@@ -163,11 +165,4 @@ def _open_in(pid: int, server: Address) -> socket.socket:
             raise OSError(number, os.strerror(number))
     finally:
         os.close(descriptor)
-    sock = socket.socket(socket.AF_INET6 if ":" in server[0] else socket.AF_INET, socket.SOCK_DGRAM)
-    try:
-        sock.setblocking(False)
-        sock.connect(server)
-    except OSError:
-        sock.close()
-        raise
-    return sock
+    return dial(server, socket.SOCK_DGRAM)

@@ -14,6 +14,7 @@ from dns.foreign import is_answer_to, question_for, rcode_of
 from dns.upstream import parse_server
 from dns.wire import AA, HEADER, NOERROR, RD, SERVFAIL, A
 from dns.zone import NAMESERVER_ADDRESS, Zone
+from node.host.dialing import Dial, dial_loopback
 from node.logs import describe_error
 from protocol.join import Finding
 
@@ -32,7 +33,7 @@ async def ask_names(listen: Sequence[str], *, timeout: float = ANSWER_TIMEOUT, a
     slowest = 0.0
     for text in listen:
         began = trio.current_time()
-        if (failed := await _ask(text, timeout, ask or _ask_by_datagram)) is not None:
+        if (failed := await _ask(text, timeout, ask or ask_by_datagram)) is not None:
             return failed
         slowest = max(slowest, trio.current_time() - began)
     return Finding("names", "ok", f"{', '.join(listen)} answers in {slowest * 1000:.1f} ms")
@@ -52,10 +53,9 @@ async def _ask(text: str, timeout: float, ask: Ask) -> Finding | None:
     return None if _is_ours(received) else _judge_other(text, received)
 
 
-async def _ask_by_datagram(server: tuple[str, int], sent: bytes) -> bytes:
-    family = trio.socket.AF_INET6 if ":" in server[0] else trio.socket.AF_INET
-    with trio.socket.socket(family, trio.socket.SOCK_DGRAM) as sock:
-        await sock.connect(server)
+async def ask_by_datagram(server: tuple[str, int], sent: bytes, dial: Dial = dial_loopback) -> bytes:
+    """Send a DNS query from the host itself, and return the answer."""
+    with trio.socket.from_stdlib_socket(dial(server, trio.socket.SOCK_DGRAM)) as sock:
         await sock.send(sent)
         while True:
             received = await sock.recv(MAX_ANSWER)

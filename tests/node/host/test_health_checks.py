@@ -9,6 +9,7 @@ import trio
 from trio.testing import MockClock
 
 from node.consensus.driver import Consensus
+from node.host.dialing import dial_any
 from node.host.health_checks import COMPARE_EVERY, MAX_AT_ONCE, HealthChecks, check_health
 from node.model import HealthCheck
 from node.state.tables.health import container_health
@@ -63,7 +64,7 @@ async def test_check_without_a_request_wants_a_connection_only() -> None:
 
 
 async def test_check_that_the_kernel_refuses_at_once_says_why() -> None:
-    assert await check_health("224.0.0.1", HealthCheck(port=80)) == "network is unreachable"
+    assert await check_health("224.0.0.1", HealthCheck(port=80), dial_any) == "network is unreachable"
 
 
 class Ward:
