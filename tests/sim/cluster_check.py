@@ -1,7 +1,7 @@
 """What must hold in a cluster: always, after each state and zone that any node shows, and once faults have ended."""
 
 from collections import Counter, OrderedDict
-from collections.abc import Collection, Hashable, Iterable
+from collections.abc import Collection, Hashable, Iterable, Sequence
 from dataclasses import dataclass, field
 from random import Random
 from zlib import crc32
@@ -9,6 +9,7 @@ from zlib import crc32
 import trio
 
 from dns.zone import NAMESERVER_ADDRESS, Zone
+from node.commands import decode_proposal
 from node.consensus.clocks import Clocks
 from node.model import Container, Service, State, host_of_node
 from node.plan.host.names import render_names
@@ -18,17 +19,18 @@ from node.plan.leader.rounds import ClusterView
 from node.plan.problems import undated_problems
 from node.ports import EngineContainer
 from node.state import state_digest
+from node.state.clock import MAX_BACK_MS
 from node.state.secrets import keys_of
 from node.state.service_states import STAGES
 from protocol.ids import Index, NodeId
 from protocol.raft.core import Raft
+from protocol.raft.messages import EntryKind
 from protocol.raft.voters import wanted_voters
 from tests.fakes.invariants import check_invariants, newest_of_slots
 from tests.fakes.planning import plan
 from tests.sim.cluster import Cluster, Life, SimHost, Watcher
 from tests.sim.cluster_keys import KeyWatch, why_keys_differ
 from tests.sim.cluster_watch import RaftWatch
-from tests.sim.state_check import goes_on
 
 MAX_KNOWN = 64
 DIGEST_ONE_IN = 4
@@ -80,9 +82,8 @@ class Checker(Watcher):
     raft_watch: RaftWatch | None = None
     digests: Digests = field(default_factory=Digests)
     keys: KeyWatch = field(default_factory=KeyWatch)
-    _applied: dict[Life, Index] = field(default_factory=dict)
-    _times: dict[int, int] = field(default_factory=dict)
-    """Index → the time of that entry."""
+    _applied: dict[Life, tuple[Index, int]] = field(default_factory=dict)
+    """The index and the time of the last state that a daemon has shown."""
     _had: dict[SimHost, int] = field(default_factory=dict)
     """The last entry that a host has applied in any of its lives."""
     _digests: dict[str, str] = field(default_factory=dict)
@@ -106,12 +107,7 @@ class Checker(Watcher):
         self.states += 1
         self.keys.saw_state(host, state, self.require)
         if host.life is not None:
-            # A snapshot can skip the entries of a wrong clock, from which time has come back.
-            index = host.life.consensus.applied_index
-            had = self._applied.get(host.life, index)
-            before = max(self._times.get(each, 0) for each in (had, *range(had, index)))
-            self.require(goes_on(before, state.last_at), f"time runs backwards on {host.name}")
-            self._applied[host.life], self._times[index] = index, state.last_at
+            self._check_time(host.name, host.life, state.last_at)
         key = next(reversed(state.recent[-1]), "") if state.recent else ""
         if crc32(key.encode()) % DIGEST_ONE_IN == 0:
             digest = self.digests.of(state)
@@ -126,6 +122,17 @@ class Checker(Watcher):
                 self._given_up.add(row.uuid)
             if row.removed is None and row.seen.status == "running" and row.address:
                 self._ran.add((row.name.lower(), row.address))
+
+    def _check_time(self, name: str, life: Life, at: int) -> None:
+        """Judge a daemon's time by the committed entries since its last state: it may apply or skip many at once."""
+        index = life.consensus.applied_index
+        had, before = self._applied.get(life, (index, at))
+        self._applied[life] = index, at
+        if at < before:
+            assert self.raft_watch is not None
+            entries = (each for each in self.raft_watch.committed[had:index] if each.kind is EntryKind.COMMAND)
+            dates = [decode_proposal(each.data).at for each in entries]
+            self.require(may_go_back(before, dates, at), f"time runs backwards on {name}")
 
     def _check_taken(self, state: State) -> None:
         rows = [row for row in state.containers.values() if row.removed is None]
@@ -277,6 +284,18 @@ class Checker(Watcher):
             is_gone = service.state in ("removing", "removed")
             self.require(is_gone or not wanted.is_removed, f"{service.name} was removed and is {service.state}")
             self.require(not is_gone or wanted.may_be_removed, f"{service.name} is gone and nobody asked for it")
+
+
+def may_go_back(before: int, dates: Sequence[int], after: int) -> bool:
+    """Whether log entries with these dates may take the state's time from `before` back to `after`.
+
+    Only an entry that is more than MAX_BACK_MS behind resets the time.  Later entries then advance it by any amount.
+    """
+    for place, date in enumerate(dates):
+        if date < before - MAX_BACK_MS:
+            return after in dates[place:]
+        before = max(before, date)
+    return False
 
 
 def _why_unaware(members: list[SimHost], leader: Raft) -> str | None:

@@ -20,6 +20,7 @@ from protocol.raft.messages import Entry, EntryKind
 from protocol.raft.vocabulary import HardState, Output, SavedState, bootstrap
 from tests.sim import bugs, covered, planted, simulate
 from tests.sim.cluster import run_seeded
+from tests.sim.cluster_check import may_go_back
 from tests.sim.cluster_story import Story
 from tests.sim.faults import PROFILES, RATES, Scenario
 from tests.sim.mangling import mangle
@@ -52,6 +53,21 @@ def short(seed: int, profile: str = "rough", scene: str = "cluster") -> Scenario
 def test_cluster_stays_safe_and_settles_whatever_happens(seed: int, profile: str) -> None:
     outcome = played(short(seed, profile))
     assert outcome.failure is None, outcome.scenario.command()
+
+
+@pytest.mark.tier(4)
+def test_host_may_apply_at_once_the_entries_of_a_leader_whose_clock_was_an_hour_behind() -> None:
+    assert play(Scenario(77120413, "hell", (3, 9), 2.0)).failure is None
+
+
+@pytest.mark.parametrize(
+    ("minutes", "after", "is_allowed"),
+    [([-60, -1], -1, True), ([60, -1], -1, True), ([-1], -1, False), ([], -60, False), ([-60, -1], -2, False)],
+)
+def test_time_may_go_back_only_through_an_entry_that_resets_it(
+    minutes: list[int], after: int, is_allowed: bool
+) -> None:
+    assert may_go_back(0, [each * 60_000 for each in minutes], after * 60_000) == is_allowed
 
 
 def test_cluster_with_relays_stays_safe_and_settles() -> None:
