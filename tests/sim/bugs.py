@@ -1444,6 +1444,13 @@ BUGS: tuple[Bug, ...] = (
         STATE_AND_SERVICES,
     ),
     Bug(
+        "late plan fills a slot that is taken",
+        "node.state.plans",
+        "txn.next_number(_COUNTER)",
+        "pass",
+        SERVICES,
+    ),
+    Bug(
         "outdated plan takes effect",
         "node.state.plans",
         "if batch.plan != txn.peek_number(_COUNTER):",

@@ -426,6 +426,25 @@ class ServicesStory:
         await self._until(lambda: len(self._serving()) == self.scale + 2, "it does not start on another host")
         for each in (first, second):
             self._ask(c.RemoveService(id=each))
+        await self._rest()
+        await self._plan_twice()
+
+    async def _plan_twice(self) -> None:
+        """A late plan gets neither the slot nor the port that another has taken, even if an upgrade may share both."""
+        world = self.world
+        other = self._create_other(
+            ports=("8099:80/tcp",), network_mode="bridge", requested_host_id=1, health_check=None
+        )
+        self._ask(c.UpdateService(id=other, scale=1))
+        late = world.make_plan()
+        world.commit_plan(world.make_plan())
+        await self._until(lambda: world.state.services[other].state == "active", "the other service does not start")
+        launch = replace(world.state.services[other].launch, image_uuid=f"docker:{IMAGES[1]}")
+        self._ask(c.UpgradeService(id=other, launch=launch))
+        world.commit_plan(late)
+        holders = [row for row in world.rows() if row.service_id == other]
+        self._require(len(holders) == 1, "a late plan takes the slot and the port of another container")
+        self._ask(c.RemoveService(id=other))
 
     async def _return(self) -> None:
         """A host that returns has new containers at once; it removes the replaced ones first, as the world checks."""

@@ -11,7 +11,15 @@ from random import Random
 
 from msgspec.structs import replace
 
-from node.commands import AddEnvironmentKey, HealthVerdict, ReportContainers, ReportHealth, ReportHost, SingleCommand
+from node.commands import (
+    AddEnvironmentKey,
+    Batch,
+    HealthVerdict,
+    ReportContainers,
+    ReportHealth,
+    ReportHost,
+    SingleCommand,
+)
 from node.engine.memory import MemoryEngine, first_digest
 from node.host.agent import carry_out
 from node.model import DEFAULT_ENVIRONMENT_ID, Container, Done, HostFacts, State
@@ -30,6 +38,7 @@ from node.plan.leader.rounds import ClusterView, Planner
 from node.ports import ContainerSpec, EngineContainer, EngineError
 from node.sealing import copy_key, draw_key
 from node.state import apply
+from node.state.plans import plan_number
 from node.state.tables.health import ObserverRing, health_now, observing_hosts
 from protocol.seal import new_private_key, public_of
 from tests.fakes.invariants import check_invariants
@@ -151,6 +160,20 @@ class World:
             self.versions.note(command, self.state)
         self.note(command, "" if isinstance(applied.result, Done) else applied.result)
         return isinstance(applied.result, Done)
+
+    def make_plan(self) -> Batch:
+        """Return what a new leader would propose now."""
+        commands = Planner().round(self.state, ClusterView(), self.now, self.rng).commands
+        return Batch(commands=commands, plan=plan_number(self.state))
+
+    def commit_plan(self, plan: Batch) -> None:
+        """Apply a plan as one entry of the log."""
+        applied = apply(self.state, plan, at=self.now)
+        self.state = applied.state
+        for command, result in zip(plan.commands, applied.results, strict=True):
+            if isinstance(result, Done):
+                self.versions.note(command, self.state)
+            self.note(command, result)
 
     def rows(self) -> list[Container]:
         return [row for row in self.state.containers.values() if row.removed is None]
