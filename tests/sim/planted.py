@@ -17,6 +17,8 @@ from tests.sim.bugs import BUGS, ROOT, Bug
 
 PATIENCE = 120.0
 """Seconds for one scenario with a bug in it: some of them never end."""
+MAX_ABORTED = 3
+"""Scenarios that may time out or crash before a bug counts as missed."""
 CHEAP_FIRST = (
     *("self-upgrade", "moves", "copies", "recovery", "disk", "entry", "services", "state", "limits"),
     *("gossip", "lies", "group", "tree", "releases", "cluster"),
@@ -84,7 +86,7 @@ class Catch:
 
     def __str__(self) -> str:
         if self.scene is None:
-            return f"{self.bug.name}: MISSED by {self.seeds} seeds"
+            return f"{self.bug.name}: MISSED by {self.seeds} seeds{self.failure and f': {self.failure}'}"
         plural = "" if self.seeds == 1 else "s"
         return f"{self.bug.name}: caught after {self.seeds} seed{plural} ({self.scene}): {self.failure[:110]}"
 
@@ -101,24 +103,30 @@ def hunt(only: str | None, seeds: range, jobs: int, scenes: Sequence[str]) -> in
     return int(bool(missed))
 
 
-def look_for(bug: Bug, seeds: Sequence[int], scenes: Sequence[str]) -> Catch:
-    """Run seeds in one process with the bug in it until one fails; the quick scenes first."""
+def look_for(bug: Bug, seeds: Sequence[int], scenes: Sequence[str], *, patience: float = PATIENCE) -> Catch:
+    """Run seeds in one process with the bug in it until a check fails; the quick scenes first.
+
+    A time-out or a crash of the process catches nothing: a busy machine can cause it, too.
+    """
     from tests.sim.faults import Scenario
     from tests.sim.workers import Worker
 
-    worker, sound = Worker(plant=bug.name, patience=PATIENCE), Worker()
-    tried = 0
+    worker, sound = Worker(plant=bug.name, patience=patience), Worker()
+    tried = aborted = 0
     try:
         for scene in (each for each in CHEAP_FIRST if each in bug.scenes and each in scenes):
             for seed in seeds:
                 tried += 1
                 scenario = Scenario(seed, "hell" if seed % 2 else "rough", (3, 5), 0.4, scene=scene)
                 outcome = worker.play(scenario)
+                if outcome.is_aborted:
+                    aborted += 1
+                    if aborted == MAX_ABORTED:
+                        return Catch(bug, None, tried, f"{aborted} timed out or crashed")
+                    worker = Worker(plant=bug.name, patience=patience)
                 # What fails without the bug too does not show it.
-                if outcome.failure is not None and sound.play(scenario).failure is None:
+                elif outcome.failure is not None and sound.play(scenario).failure is None:
                     return Catch(bug, scene, tried, outcome.failure)
-                if not worker.is_alive:
-                    worker = Worker(plant=bug.name, patience=PATIENCE)
     finally:
         worker.end()
         sound.end()

@@ -23,6 +23,8 @@ class Outcome:
     lived: float
     """Seconds of virtual time."""
     failure: str | None = None
+    is_aborted: bool = False
+    """Whether the process timed out or crashed, so that no check has judged the scenario."""
 
 
 def play(scenario: Scenario, *, show: Callable[[str], None] | None = None) -> Outcome:

@@ -215,6 +215,12 @@ def test_planted_bug_is_found(name: str) -> None:
     assert catch.scene is not None, str(catch)
 
 
+@pytest.mark.tier(2)
+def test_planted_bug_that_ends_in_a_time_out_is_not_caught() -> None:
+    catch = planted.look_for(bugs.by_name("majority off by one"), range(9), ("group",), patience=0.0)
+    assert str(catch) == "majority off by one: MISSED by 3 seeds: 3 timed out or crashed"
+
+
 def test_planted_bugs_are_looked_for_in_two_hundred_seeds_unless_asked_otherwise() -> None:
     assert simulate._parse(["--planted"]).seeds == range(200)
     assert simulate._parse(["--planted", "--seeds", "3..4"]).seeds == range(3, 5)

@@ -56,12 +56,16 @@ class Worker:
             timer.cancel()
         if not line:
             self.end()
-            return Outcome(scenario, "", 0.0, f"the process hung for {self._patience:.0f} s, or crashed")
+            return Outcome(
+                scenario, "", 0.0, f"the process hung for {self._patience:.0f} s, or crashed", is_aborted=True
+            )
         told = json.loads(line)
         return Outcome(scenario, told["trace"], told["lived"], told["failure"])
 
     def end(self) -> None:
         """Have it end by itself, so that it can write what it measured, or end it."""
+        if self._process.stdin is not None and self._process.stdin.closed:
+            return
         try:
             self._process.communicate(timeout=FAREWELL)
         except subprocess.TimeoutExpired:
