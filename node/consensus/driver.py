@@ -492,12 +492,17 @@ class Consensus(LocalReplica):
         """Give the core its input and return its output; BrokenCoreError if it raises an unexpected error."""
         try:
             self._feed(raft)
-            return raft.take_output()
+            output = raft.take_output()
         except (BrokenCoreError, MemoryError):
             raise
         except Exception as error:
             self._core.note_other(trio.current_time())
             raise BrokenCoreError("the core failed by itself") from error
+        # Readers see the core's leader at once, so the stale time must not wait for the write to the disk.
+        for event in output.events:
+            if isinstance(event, LeaderChanged):
+                self._stale_since = None if event.leader else self._now_ms()
+        return output
 
     def _feed(self, raft: Raft) -> None:
         """Give the core what has arrived: messages before the timer, so that a late loop suspects no sound leader."""
@@ -595,7 +600,6 @@ class Consensus(LocalReplica):
             match event:
                 case LeaderChanged(leader, term):
                     log.info("term %d: %s", term, f"{leader[:8]} leads" if leader else "no leader")
-                    self._stale_since = None if leader else self._now_ms()
                     self._proposals.note_leader()
                 case ConfigChanged(config, _, True):
                     log.info("Raft group: voters %d, learners %d", len(config.voters), len(config.learners))

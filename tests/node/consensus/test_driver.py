@@ -353,6 +353,16 @@ async def test_follower_stays_current_when_its_leader_is_lost(autojump_clock: Mo
         assert consensus.is_current
 
 
+async def test_view_has_either_a_leader_or_a_stale_time_also_while_the_disk_writes(autojump_clock: MockClock) -> None:
+    follower = Follower(two_voters())
+    last = follower.disk.disk.saved.entries[-1]
+    async with running(follower.consensus) as consensus:
+        follower.disk.slowness = 1000.0
+        await follower.append(last, (), last.index)
+        assert follower.disk.disk.saved.hard.term == 1, "the new term is still being written"
+        assert (consensus.consensus.leader, consensus.consensus.stale_since) == (OTHER, None)
+
+
 @pytest.mark.parametrize(("wait", "is_stale"), [(0.2, False), (4.0, True)])
 async def test_heartbeat_from_long_before_the_driver_began_is_no_sign_of_a_leader(
     autojump_clock: MockClock, wait: float, is_stale: bool
