@@ -12,12 +12,12 @@ from random import Random
 import msgspec
 
 from node.commands import AnyCommand, CreateStack, UpdateStack, encode_command
-from node.consensus.proposals import decode_result
-from node.model import Done
+from node.model import Done, Result
 from node.peers.credentials import TlsContexts, server_name
 from node.store.identity import Identity
-from protocol.messages import Kind, Submit, decode_execute_reply, encode
+from protocol.messages import Kind, Submit, encode
 from protocol.wire import Frame, FrameReader, encode_frame
+from scripts.benchlib.commit_handler import COMMIT
 from scripts.benchlib.etcd import ResponseReader
 from scripts.benchlib.load import LoadError
 from scripts.lightlib.cluster import LightCluster, LightNode
@@ -25,6 +25,8 @@ from scripts.lightlib.cluster import LightCluster, LightNode
 STACKS = 100
 AT_ONCE = 200
 ENVIRONMENT = 5
+
+_results: msgspec.msgpack.Decoder[Result] = msgspec.msgpack.Decoder(Result)
 
 
 def identity_of(node: LightNode) -> Identity:
@@ -34,18 +36,19 @@ def identity_of(node: LightNode) -> Identity:
 
 
 class Commits:
-    """A client of one cluster's leader that shows the certificate of another host, as every host may."""
+    """A client of the leader or of a follower; the daemons need scripts.benchlib.commit_handler."""
 
-    def __init__(self, cluster: LightCluster) -> None:
+    def __init__(self, cluster: LightCluster, *, at_follower: bool = False) -> None:
         self.leader = cluster.leader()
-        other = next(node for node in cluster.nodes if node is not self.leader)
-        self._target = identity_of(self.leader)
+        other, follower = (node for node in cluster.nodes if node is not self.leader)
+        self._asked = follower if at_follower else self.leader
+        self._target = identity_of(self._asked)
         self._context = TlsContexts(key_and_certificate=other.data / "node.pem", ca_pem=self._target.ca_pem).client
         self._rng = Random(os.urandom(16))
 
     def open(self) -> ssl.SSLSocket:
-        """Open a connection to the leader's peer port."""
-        sock = socket.create_connection((self.leader.address, self.leader.peer_port))
+        """Open a connection to the peer port."""
+        sock = socket.create_connection((self._asked.address, self._asked.peer_port))
         return self._context.wrap_socket(sock, server_hostname=server_name(self._target.node))
 
     def make_stacks(self) -> list[int]:
@@ -61,8 +64,7 @@ class Commits:
         reader = FrameReader()
         with self.open() as sock:
             for piece in _pieces(enumerate(commands)):
-                submits = [(n, Submit(f"{self._rng.getrandbits(128):032x}", encode_command(each))) for n, each in piece]
-                sock.sendall(b"".join(encode_frame(Frame(Kind.EXECUTE, n + 1, encode(each))) for n, each in submits))
+                sock.sendall(b"".join(encode_frame(Frame(COMMIT, n + 1, encode_command(each))) for n, each in piece))
                 wanted = len(ids) + len(piece)
                 while len(ids) < wanted:
                     ids |= {frame.number - 1: _done(frame).id for frame in reader.feed(sock.recv(65536))}
@@ -70,7 +72,7 @@ class Commits:
 
     def connect(self, stacks: list[int], size: int) -> "tuple[CommitTalk, socket.socket]":
         """Open a connection on which descriptions are written."""
-        return CommitTalk(stacks, size, self._rng), self.open()
+        return CommitTalk(stacks, size), self.open()
 
     def connect_api(self) -> "tuple[StackTalk, socket.socket]":
         """Open a connection to the leader's API, on which stacks are made."""
@@ -88,10 +90,7 @@ def _pieces(commands: Iterable[tuple[int, AnyCommand]]) -> Iterator[list[tuple[i
 def _done(frame: Frame) -> Done:
     if frame.kind != Kind.REPLY:
         raise LoadError(frame.payload.decode("utf-8", "replace"))
-    reply = decode_execute_reply(frame.payload)
-    if reply.result is None:
-        raise LoadError(reply.detail)
-    result = decode_result(reply.result)
+    result = _results.decode(frame.payload)
     if not isinstance(result, Done):
         raise LoadError(result.message)
     return result
@@ -100,9 +99,8 @@ def _done(frame: Frame) -> Done:
 class CommitTalk:
     """New descriptions of stacks, as many at once as wanted."""
 
-    def __init__(self, stacks: list[int], size: int, rng: Random) -> None:
+    def __init__(self, stacks: list[int], size: int) -> None:
         self._stacks = stacks
-        self._rng = rng
         self._number = 0
         self._reader = FrameReader()
         bare = len(encode(Submit("f" * 32, encode_command(UpdateStack(id=STACKS, description="x" * 100)))))
@@ -116,8 +114,7 @@ class CommitTalk:
         command = UpdateStack(
             id=self._stacks[self._number % len(self._stacks)], description=f"{self._number:08d}{self._text}"
         )
-        submit = Submit(f"{self._rng.getrandbits(128):032x}", encode_command(command))
-        return self._number, encode_frame(Frame(Kind.EXECUTE, self._number, encode(submit)))
+        return self._number, encode_frame(Frame(COMMIT, self._number, encode_command(command)))
 
     def receive(self, data: bytes) -> tuple[list[int], bytes]:
         frames = self._reader.feed(data)

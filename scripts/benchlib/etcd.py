@@ -111,9 +111,9 @@ class Etcd:
         """Put one value; both are base64, as the gateway has them."""
         self._ask(self.leader(), "POST", "/v3/kv/put", {"key": key, "value": value})
 
-    def connect(self, size: int) -> "tuple[PutTalk, socket.socket]":
-        """Open a gRPC connection to the leader."""
-        address, _, grpc, _ = self._ports[self.leader()]
+    def connect(self, size: int, *, at_follower: bool) -> "tuple[PutTalk, socket.socket]":
+        """Open a gRPC connection to the leader or to a follower."""
+        address, _, grpc, _ = self._ports[self.leader() - at_follower]
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
         context.minimum_version = ssl.TLSVersion.TLSv1_3

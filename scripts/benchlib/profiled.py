@@ -7,22 +7,24 @@ import io
 import os
 import pstats
 import sysconfig
+import tempfile
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from textwrap import indent
+
+from scripts.lightlib.cluster import ROOT
 
 FUNCTIONS = 45
 
-_SITE = """
-import sys
-if "node.daemon" in sys.orig_argv:
-    import atexit, cProfile
-    profile = cProfile.Profile()
-    def write():
-        profile.disable()
-        profile.dump_stats({target!r})
-    atexit.register(write)
-    profile.enable()
+_PROFILE = """
+import atexit, cProfile
+profile = cProfile.Profile()
+def write():
+    profile.disable()
+    profile.dump_stats({target!r})
+atexit.register(write)
+profile.enable()
 """
 
 
@@ -31,13 +33,19 @@ def target_of(folder: Path) -> Path:
     return folder / "daemon.profile"
 
 
+def profiler_startup(folder: Path) -> str:
+    """Return the code that profiles a daemon; give it to only one."""
+    return _PROFILE.format(target=str(target_of(folder)))
+
+
 @contextmanager
-def profiling(folder: Path) -> Iterator[None]:
-    """Have each daemon that is started meanwhile profiled; start only one."""
-    site = folder / "site"
-    site.mkdir()
-    (site / "sitecustomize.py").write_text(_SITE.format(target=str(target_of(folder))))
-    os.environ["PYTHONPATH"] = str(site)
+def daemons_running(startup: str, folder: Path) -> Iterator[None]:
+    """Have each daemon that is started meanwhile run some Python code first."""
+    site = Path(tempfile.mkdtemp(dir=folder))
+    (site / "sitecustomize.py").write_text(
+        f"import sys\nif 'node.daemon' in sys.orig_argv:\n{indent(startup, '    ')}\n"
+    )
+    os.environ["PYTHONPATH"] = f"{site}:{ROOT}"
     try:
         yield
     finally:
@@ -51,6 +59,6 @@ def read_profile(folder: Path) -> str:
     stats.sort_stats("tottime").print_stats(FUNCTIONS)
     stats.sort_stats("cumtime").print_stats(r"/(node|protocol)/", FUNCTIONS)
     site = f"{sysconfig.get_paths()['purelib']}/"
-    here = f"{Path(__file__).resolve().parent.parent.parent}/"
+    here = f"{ROOT}/"
     standard = f"{sysconfig.get_paths()['stdlib']}/"
     return text.getvalue().replace(site, "").replace(standard, "").replace(here, "")

@@ -26,6 +26,7 @@ from protocol.ids import Index, NodeId
 from protocol.messages import Kind
 from protocol.raft.messages import make_config
 from protocol.raft.vocabulary import Snapshot
+from scripts.benchlib.commit_handler import with_commit_handler
 
 ADDRESS = "127.0.0.1"
 
@@ -91,8 +92,8 @@ async def serve(place: Place, steps: Steps) -> None:
         on_message=lambda peer, payload: consensus.deliver(peer, payload),
         on_lost=lambda peer: consensus.peer_lost(peer),
         handler_of=lambda kind: consensus.handlers.get(Kind(kind)),
-        taker_of=lambda kind: consensus.takers.get(kind),
     )
+    hooks = with_commit_handler(hooks, lambda: consensus)
     link = Link(TlsContexts(key_and_certificate=folder / "node.pem", ca_pem=place.ca_pem), hooks)
     store = TimedStore(LogStore(folder / "state.db"))
     consensus: Consensus = Consensus(

@@ -1,15 +1,16 @@
 """What the benchmarks beside etcd count by: replies told apart however they are cut, and failures never counted."""
 
-from random import Random
+from pathlib import Path
 from socket import AF_INET, SOCK_DGRAM, socket, socketpair
 
 import pytest
 
 from node.consensus.proposals import encode_result
 from node.model import Done, Refused
-from protocol.messages import ExecuteReply, Kind, decode_submit, encode
+from protocol.messages import Kind, Submit, encode
 from protocol.wire import Frame, FrameReader, encode_frame
-from scripts.benchlib.commits import CommitTalk
+from scripts.benchlib.commit_handler import STARTUP
+from scripts.benchlib.commits import STACKS, Commits, CommitTalk
 from scripts.benchlib.etcd import (
     ACK,
     DATA,
@@ -29,7 +30,9 @@ from scripts.benchlib.etcd import (
 )
 from scripts.benchlib.load import LoadError
 from scripts.benchlib.prober import Prober
+from scripts.benchlib.profiled import daemons_running
 from scripts.benchlib.subscribers import Subscriber
+from scripts.lightlib.cluster import LightCluster
 
 
 def put_reply(stream: int) -> bytes:
@@ -102,27 +105,33 @@ def test_responses_are_counted_however_they_are_cut() -> None:
 
 
 def reply(number: int, result: Done | Refused | None) -> bytes:
-    record = ExecuteReply(encode_result(result) if result else None, None, "" if result else "this node does not lead")
-    return encode_frame(Frame(Kind.REPLY, number, encode(record)))
+    kind, payload = (Kind.REPLY, encode_result(result)) if result else (Kind.FAILED, b"no leader is known")
+    return encode_frame(Frame(kind, number, payload))
 
 
 def test_commits_are_counted_by_what_became_of_them() -> None:
-    talk = CommitTalk([1, 2], 256, Random(1))
+    talk = CommitTalk([1, 2], 256)
     numbers = [asked(talk) for _ in range(2)]
     assert talk.receive(b"".join(reply(number, Done("stack", 1)) for number in numbers)) == (numbers, b"")
     with pytest.raises(LoadError, match="no such stack"):
         talk.receive(reply(3, Refused("Not Found", "no such stack")))
-    with pytest.raises(LoadError, match="does not lead"):
+    with pytest.raises(LoadError, match="no leader"):
         talk.receive(reply(4, None))
 
 
 def test_proposal_has_the_size_wanted() -> None:
-    question = CommitTalk([1, 2], 256, Random(1)).ask()
+    question = CommitTalk([1, 2], 256).ask()
     assert question is not None
     (frame,) = FrameReader().feed(question[1])
-    assert frame.kind == Kind.EXECUTE
-    assert decode_submit(frame.payload)
-    assert abs(len(frame.payload) - 256) <= 2
+    assert abs(len(encode(Submit("f" * 32, frame.payload))) - 256) <= 2
+
+
+@pytest.mark.tier(4)
+def test_commit_is_answered_with_its_result_by_a_follower(tmp_path: Path) -> None:
+    with LightCluster(tmp_path) as cluster, daemons_running(STARTUP, tmp_path):
+        cluster.is_cold = True
+        cluster.make(3)
+        assert sorted(Commits(cluster, at_follower=True).make_stacks()) == [*range(1, STACKS + 1)]
 
 
 @pytest.mark.parametrize("cut", [1, 5, 1000])
