@@ -33,9 +33,7 @@ class Kind(IntEnum):
     """A member passes a stranger's join request on to the leader."""
     RENEW = 8
     PROBE = 9
-    EXECUTE = 10
-    """As SUBMIT; the reply comes once the command is applied on the leader, and tells its result.  The benchmark of
-    commits sends it; nodes do not."""
+    # 10 stays unused: releases up to 0.4.0 answer it, though no node sends it.
     READ_INDEX = 11
     """Ask the leader for the read index; no payload, and the reply is an index."""
     TRANSFER = 12
@@ -149,16 +147,6 @@ class SubmitReply(msgspec.Struct, frozen=True, forbid_unknown_fields=True, array
     """The encoded result of a command that is refused for good."""
 
 
-class ExecuteReply(msgspec.Struct, frozen=True, forbid_unknown_fields=True, array_like=True):
-    """The result of a command.  Without one it was not proposed here, or may still be applied: submit it again."""
-
-    result: bytes | None
-    """The encoded result, done or refused."""
-    leader: NodeId | None
-    """The leader, as far as the asked node knows."""
-    detail: str = ""
-
-
 class TransferReply(msgspec.Struct, frozen=True, forbid_unknown_fields=True, array_like=True):
     """The new leader, or why the transfer is refused.  A transfer that failed is answered with FAILED instead."""
 
@@ -173,11 +161,10 @@ _UNREADABLE = (msgspec.MsgspecError, ValueError, RecursionError)
 _encoder = msgspec.msgpack.Encoder()
 _submit = msgspec.msgpack.Decoder(Submit)
 _submit_reply = msgspec.msgpack.Decoder(SubmitReply)
-_execute_reply = msgspec.msgpack.Decoder(ExecuteReply)
 _transfer_reply = msgspec.msgpack.Decoder(TransferReply)
 
 
-def encode(record: Submit | SubmitReply | ExecuteReply | TransferReply) -> bytes:
+def encode(record: Submit | SubmitReply | TransferReply) -> bytes:
     """Return the record's bytes."""
     return _encoder.encode(record)
 
@@ -201,14 +188,6 @@ def decode_submit_reply(data: bytes) -> SubmitReply:
         return _submit_reply.decode(data)
     except _UNREADABLE as error:
         raise DecodeError(f"not a reply to a submit: {error}") from None
-
-
-def decode_execute_reply(data: bytes) -> ExecuteReply:
-    """Read an ExecuteReply, or raise DecodeError."""
-    try:
-        return _execute_reply.decode(data)
-    except _UNREADABLE as error:
-        raise DecodeError(f"not a reply to a command: {error}") from None
 
 
 def decode_transfer_reply(data: bytes) -> TransferReply:

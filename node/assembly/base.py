@@ -85,7 +85,6 @@ class BaseParts:
             on_message=lambda node, payload: self.consensus.deliver(node, payload),
             on_lost=lambda node: self.consensus.peer_lost(node),
             handler_of=lambda kind: self.later.parts().handlers.get(kind),
-            taker_of=lambda kind: self.consensus.takers.get(kind),
             streamer=self.later.serve_stream,
             environment_of=lambda node: f"1a{host.environment_id}" if (host := self.host_of(node)) else None,
             feature_level=lambda: self.consensus.state.feature_level if self.consensus.has_state else 1,

@@ -40,7 +40,7 @@ from node.logs import describe_error
 from node.model import Done, Refused, RefusedError, State
 from node.model.features import needed_level, without_new_fields
 from node.parts import Part
-from node.peers.link import Handler, Taker
+from node.peers.link import Handler
 from node.plan.host.problems import Problem
 from node.plan.leader.features import explain_needed_level
 from node.ports import MemberView, Offload, Unavailable
@@ -141,8 +141,6 @@ class Consensus(LocalReplica):
             self._context, storage, offload, now_ms, every=snapshot_every, guard=self.crash_loop
         )
         self._group: Group = Group(self._context, offload=offload, make_snapshot=self._snapshots.make)
-        self.takers: Mapping[int, Taker] = {Kind.EXECUTE: self._proposals.execute}
-        """As `handlers`, for requests that are answered later."""
         self.quotas, self.supervisor = machine.quotas, supervisor or Supervisor()
         self._group_listeners: list[Callable[[], None]] = []
         self._commit_on_disk, self._caught_up = Index(0), CaughtUp()

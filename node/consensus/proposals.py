@@ -8,7 +8,6 @@ import itertools
 import logging
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from functools import partial
 from random import Random
 
 import msgspec
@@ -18,14 +17,13 @@ from node.commands import AnyCommand, Proposal, decode_command, decode_proposal,
 from node.consensus.ports import Transport
 from node.logs import describe_error
 from node.model import Done, Refused, RefusedError, Result, State
-from node.peers.link import LinkDownError, PeerCaller, Reply, RequestFailedError
+from node.peers.link import LinkDownError, PeerCaller, RequestFailedError
 from node.plan.authorization import authorize_command
 from node.ports import Unavailable
 from node.state import FAULTY, TOO_OLD, count_results, find_result, is_sweeping
 from protocol.errors import AuthenticityError, DecodeError, ProtocolError
 from protocol.ids import NodeId
 from protocol.messages import (
-    ExecuteReply,
     Kind,
     Submit,
     SubmitReply,
@@ -56,17 +54,11 @@ UNREADABLE = (msgspec.MsgspecError, ValueError, RecursionError)
 log = logging.getLogger("corral.consensus")
 
 _encode = msgspec.msgpack.Encoder().encode
-_results: msgspec.msgpack.Decoder[Result] = msgspec.msgpack.Decoder(Result)
 
 
 def encode_result(result: Result) -> bytes:
     """Return a command's result as bytes for a reply."""
     return _encode(result)
-
-
-def decode_result(data: bytes) -> Result:
-    """Read what `encode_result` wrote; msgspec errors for anything else."""
-    return _results.decode(data)
 
 
 def _decode_refusal(data: bytes) -> Refused:
@@ -140,8 +132,6 @@ class Proposals:
     offered: list[Offered] = field(default_factory=list)
     _offered_bytes: int = 0
     _waiting: dict[str, Waiting] = field(default_factory=dict)
-    _executing: dict[str, list[Reply]] = field(default_factory=dict)
-    """Replies to send once a proposal that came through EXECUTE is applied."""
     _leader_changed: trio.Event = field(default_factory=trio.Event)
     _blocked: str | None = None
 
@@ -191,18 +181,6 @@ class Proposals:
         """Handler of Kind.SUBMIT: take another node's proposal if this node leads."""
         submit, command = self._read(caller, payload)
         return encode_record(await self._offer_here(submit, command, caller.node))
-
-    def execute(self, caller: PeerCaller, payload: bytes, reply: Reply) -> None:
-        """Taker of Kind.EXECUTE: order a proposal if this node leads, and reply when it is applied here."""
-        submit, command = self._read(caller, payload)
-        if (result := self.result_of(submit.proposal)) is not None:
-            reply(_executed(result))
-        elif (why := self._why_not_here(len(submit.command))) is not None:
-            reply(self._not_executed(why))
-        else:
-            self._executing.setdefault(submit.proposal, []).append(reply)
-            settled = partial(self._note_taken, reply)
-            self._put(Offered(submit.proposal, command, len(submit.command), settled, submit.since))
 
     def _read(self, caller: PeerCaller, payload: bytes) -> tuple[Submit, AnyCommand]:
         """Read a proposal of another node; AuthenticityError if that node may not submit it."""
@@ -271,12 +249,10 @@ class Proposals:
         """The proposal was applied here."""
         if waiting := self._waiting.get(proposal):
             waiting.end(result)
-        for reply in self._executing.pop(proposal, ()):
-            reply(_executed(result))
 
     def note_installed(self, state: State) -> None:
         """A snapshot was installed; it may include proposals that callers wait for."""
-        for proposal in [*self._waiting, *self._executing]:
+        for proposal in self._waiting:
             if (result := find_result(state.recent, proposal)) is not None:
                 self.note_applied(proposal, result)
 
@@ -294,22 +270,6 @@ class Proposals:
         """The leader has changed: start the next attempt at once."""
         self._leader_changed.set()
         self._leader_changed = trio.Event()
-        executing, self._executing = self._executing, {}
-        for reply in itertools.chain.from_iterable(executing.values()):
-            reply(self._not_executed("this node leads no more; the change may still happen"))
-
-    def _note_taken(self, reply: Reply, offered: Offered) -> None:
-        """Reply to the sender of a refused offer only: another copy may be on its way under the same id."""
-        replies = self._executing.get(offered.proposal, [])
-        if offered.refusal is None or reply not in replies:
-            return
-        replies.remove(reply)
-        if not replies:
-            del self._executing[offered.proposal]
-        if isinstance(offered.refusal, ChangeRefusedError):
-            reply(_executed(offered.refusal.refused))
-        else:
-            reply(self._not_executed(str(offered.refusal)))
 
     async def _attempt(self, waiting: Waiting, command: AnyCommand) -> str:
         """Offer the proposal to the leader once, and wait for its result until it is time to offer it again."""
@@ -372,9 +332,6 @@ class Proposals:
         self._offered_bytes += offered.size
         self.wake()
 
-    def _not_executed(self, why: str) -> bytes:
-        return encode_record(ExecuteReply(None, self.leader(), why))
-
 
 def _why_no_entry(entry: bytes) -> ProtocolError | None:
     """Return why these bytes may not enter the log.  An entry that no replica can read would stop them all."""
@@ -386,10 +343,6 @@ def _why_no_entry(entry: bytes) -> ProtocolError | None:
         log.error("a change is not proposed: this release cannot read it again: %s", describe_error(error))
         return ChangeRefusedError(FAULTY)
     return None
-
-
-def _executed(result: Result) -> bytes:
-    return encode_record(ExecuteReply(encode_result(result), None))
 
 
 async def _cancel_after(event: trio.Event, scope: trio.CancelScope) -> None:

@@ -52,8 +52,6 @@ MAX_STRANGER_FRAME_BYTES = MAX_JOIN_BYTES + ENVELOPE_BYTES
 STRANGER_TIMEOUT = 60.0
 """How long a connection without a certificate may last: enough for a join."""
 REQUESTS_AT_ONCE = 64
-DEFERRED_AT_ONCE = 2048
-"""Requests of one connection that may wait for a deferred reply."""
 
 UNKNOWN_ASKER = "this node does not know the asker as a host of the cluster"
 ELSEWHERE = b"its certificate is for another environment than this host is in: have it leave, and join again"
@@ -82,30 +80,8 @@ class PeerCaller:
     """The environment in its certificate; None for a stranger."""
 
 
-@dataclass(slots=True, eq=False)
-class _Deferred:
-    """Counts the requests of one connection that wait for a deferred reply."""
-
-    count: int = 0
-    fewer: trio.Event = field(default_factory=trio.Event)
-
-    def give_back(self) -> None:
-        self.count -= 1
-        if self.count == DEFERRED_AT_ONCE - 1:
-            self.fewer.set()
-            self.fewer = trio.Event()
-
-    async def wait_for_place(self) -> None:
-        while self.count >= DEFERRED_AT_ONCE:
-            await self.fewer.wait()
-
-
 Handler = Callable[[PeerCaller, bytes], Awaitable[bytes]]
 """Returns the reply to a request."""
-
-Reply = Callable[[bytes], None]
-Taker = Callable[[PeerCaller, bytes, Reply], None]
-"""Takes a request and replies later, without a task of its own; raises ProtocolError to refuse it."""
 
 Streamer = Callable[[PeerCaller, bytes, Channel], Awaitable[None]]
 """Serves a connection that has become a stream, until the stream ends."""
@@ -123,7 +99,6 @@ class LinkHooks:
     is_host: Callable[[NodeId], bool]
     handler_of: Callable[[int], Handler | None]
     """Returns who answers a kind of frame."""
-    taker_of: Callable[[int], Taker | None] = lambda kind: None
     streamer: Streamer | None = None
     on_message: Callable[[NodeId, bytes], None] = lambda node, payload: None
     on_lost: Callable[[NodeId], None] = lambda node: None
@@ -498,7 +473,7 @@ class Link:
 
     async def _read_requests(self, caller: PeerCaller, channel: Channel, reader: FrameReader) -> Frame | None:
         """Answer requests until the connection ends; return the frame that turns it into a stream, if one comes."""
-        outbox, deferred = Outbox(), _Deferred()
+        outbox = Outbox()
         limit = trio.Semaphore(REQUESTS_AT_ONCE)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(outbox.write_all, channel, nursery.cancel_scope)
@@ -515,34 +490,12 @@ class Link:
                         return frame
                     if not outbox.has_room:
                         await outbox.wait_for_room()  # Read no more requests while the peer does not read its replies.
-                    if caller.node is not None and (taker := self._hooks.taker_of(frame.kind)) is not None:
-                        if deferred.count >= DEFERRED_AT_ONCE:
-                            await deferred.wait_for_place()
-                        self._take(taker, caller, frame, outbox, deferred)
-                        continue
                     await limit.acquire()
                     nursery.start_soon(self._answer, caller, frame, outbox, limit)
             if reader.pending_bytes:
                 raise CutError(f"the stream ended within a frame, {reader.pending_bytes} bytes into it")
             nursery.cancel_scope.cancel()
         return None
-
-    def _take(self, taker: Taker, caller: PeerCaller, frame: Frame, outbox: Outbox, deferred: "_Deferred") -> None:
-        """Pass a request to its taker, which replies later."""
-        number = frame.number
-
-        def reply(payload: bytes) -> None:
-            deferred.give_back()
-            outbox.put(encode_frame(Frame(Kind.REPLY, number, payload)))
-
-        deferred.count += 1
-        try:
-            if not self._hooks.is_host(caller.node or NodeId("")):
-                raise ProtocolError(UNKNOWN_ASKER)
-            taker(caller, frame.payload, reply)
-        except ProtocolError as error:
-            deferred.give_back()
-            outbox.put(encode_frame(Frame(Kind.FAILED, number, str(error).encode())))
 
     async def _answer(self, caller: PeerCaller, frame: Frame, outbox: Outbox, limit: trio.Semaphore) -> None:
         """Answer one request; `limit` is released when the reply is queued."""

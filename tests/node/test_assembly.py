@@ -78,7 +78,7 @@ async def test_topic_wakes_the_parts_that_need_it(tmp_path: Path, topic: Topic, 
 
 async def test_each_kind_of_request_is_answered(tmp_path: Path) -> None:
     node = new_node(tmp_path)
-    assert {*Kind} - {*node.parts.handlers, *node.consensus.takers} == {Kind.RAFT, Kind.REPLY, Kind.FAILED, Kind.STREAM}
+    assert {*Kind} - {*node.parts.handlers} == {Kind.RAFT, Kind.REPLY, Kind.FAILED, Kind.STREAM}
 
 
 async def test_request_that_comes_before_the_disk_is_read_is_answered_or_refused(tmp_path: Path) -> None:

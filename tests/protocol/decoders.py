@@ -20,9 +20,8 @@ import msgspec
 from dns import keep, messages as dns_messages, wire as dns_wire
 from dns.messages import Full
 from node.commands import Proposal, decode_command, decode_proposal, encode_command, encode_proposal
-from node.consensus.proposals import UNREADABLE, decode_result, encode_result
+from node.consensus.proposals import UNREADABLE
 from node.joining.admission import Renewal, decode_renewal, encode_renewal
-from node.model import Done, Refused
 from node.peers import stream_messages as streams
 from node.ports import ERR, OUT, LogLine
 from node.state import decode_state, encode_state
@@ -145,11 +144,6 @@ def _wire_decoders() -> tuple[Decoder, ...]:
             (messages.encode(messages.SubmitReply(False, NODE, "not here")),),
         ),
         Decoder(
-            "messages.decode_execute_reply",
-            messages.decode_execute_reply,
-            (messages.encode(messages.ExecuteReply(b"result", None)),),
-        ),
-        Decoder(
             "messages.decode_transfer_reply",
             messages.decode_transfer_reply,
             (messages.encode(messages.TransferReply(NODE)), messages.encode(messages.TransferReply(None, "no"))),
@@ -244,11 +238,9 @@ def _key_decoders() -> tuple[Decoder, ...]:
 def _state_decoders() -> tuple[Decoder, ...]:
     state = with_service(with_stack(grown()))
     proposal = encode_proposal(Proposal(id="f" * 32, at=1, command=admit(2)))
-    results = (encode_result(Done(kind="stack", id=3)), encode_result(Refused(code="NotUnique", message="taken")))
     return (
         Decoder("commands.decode_proposal", decode_proposal, (proposal,), UNREADABLE),
         Decoder("commands.decode_command", decode_command, (encode_command(admit(2)),), UNREADABLE),
-        Decoder("consensus.proposals.decode_result", decode_result, results, UNREADABLE),
         Decoder("state.codec.decode_state", decode_state, (encode_state(state),), (msgspec.MsgspecError,)),
     )
 

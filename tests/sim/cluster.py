@@ -43,7 +43,6 @@ from tests.sim.cluster_parts import (
     SimLink,
     SimSocket,
     ZoneKeeper,
-    answering,
     ignore_engine_errors,
 )
 from tests.sim.cluster_watch import RaftWatch, Seat
@@ -371,10 +370,7 @@ class Cluster:
             is_member=life.consensus.may_speak,
             on_message=deliver,
             on_lost=lose,
-            handlers={
-                **life.node.parts.handlers,
-                **{kind: answering(taker) for kind, taker in life.consensus.takers.items()},
-            },
+            handlers=life.node.parts.handlers,
             datagrams=life.datagrams,
             pace=host.pace,
         )

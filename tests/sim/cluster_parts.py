@@ -17,7 +17,7 @@ from dns.messages import StatusReply
 from dns.zone import Zone
 from node.engine.memory import MemoryEngine
 from node.model import ImageBuild
-from node.peers.link import Handler, Link, LinkDownError, PeerCaller, RequestFailedError, Taker
+from node.peers.link import Handler, Link, LinkDownError, PeerCaller, RequestFailedError
 from node.ports import (
     ContainerSpec,
     DiskSpace,
@@ -239,24 +239,6 @@ class ZoneKeeper:
 
     async def aclose(self) -> None:
         await trio.lowlevel.checkpoint()
-
-
-def answering(take: Taker) -> Handler:
-    """Return a taker as a handler, which returns when the reply is given."""
-
-    async def handle(caller: PeerCaller, payload: bytes) -> bytes:
-        replies: list[bytes] = []
-        replied = trio.Event()
-
-        def reply(answer: bytes) -> None:
-            replies.append(answer)
-            replied.set()
-
-        take(caller, payload, reply)
-        await replied.wait()
-        return replies[0]
-
-    return handle
 
 
 @dataclass(eq=False)

@@ -17,12 +17,11 @@ from node.ports import Unavailable
 from node.state import MAX_RECENT
 from protocol.ids import NodeId
 from protocol.messages import (
-    ExecuteReply,
     Kind,
     Submit,
     SubmitReply,
-    decode_execute_reply,
     decode_submit,
+    decode_submit_reply,
     encode as encode_record,
 )
 from protocol.raft.vocabulary import DEFAULT_LIMITS, ProposalsFull
@@ -236,26 +235,24 @@ async def test_change_under_way_is_not_refused_with_another_that_came_under_its_
     proposals = Proposals(
         A, FakeTransport(), lambda: A, lambda: None, wake=lambda: None, rng=Random(1), retry_interval=0.1, judge=judge
     )
-    raft, done, told = make_leader(1), list[Done](), list[ExecuteReply]()
+    raft, done, told = make_leader(1), list[Done](), list[SubmitReply]()
 
     async def submit() -> None:
         done.append(await proposals.submit(stack("shop"), timeout=1))
 
-    def execute(command: AnyCommand) -> None:
+    async def forward(command: AnyCommand) -> None:
         payload = encode_record(Submit(proposal, encode_command(command)))
-        proposals.execute(
-            PeerCaller(OTHER, "192.0.2.2"), payload, lambda reply: told.append(decode_execute_reply(reply))
-        )
+        told.append(decode_submit_reply(await proposals.answer(PeerCaller(OTHER, "192.0.2.2"), payload)))
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(submit)
         await wait_all_tasks_blocked()
         proposal = proposals.offered[0].proposal
-        execute(stack("shop"))
-        proposals.propose(raft, 1, 2.0)
-        execute(stack("evil"))
-        proposals.propose(raft, 1, 2.0)
-        assert [reply.result for reply in told] == [encode_result(Refused(code="Conflict", message="no"))]
+        for name in ("shop", "evil"):
+            nursery.start_soon(forward, stack(name))
+            await wait_all_tasks_blocked()
+            proposals.propose(raft, 1, 2.0)
+        await wait_all_tasks_blocked()
+        assert [reply.refused for reply in told] == [None, encode_result(Refused(code="Conflict", message="no"))]
         proposals.note_applied(proposal, Done("stack", 7))
     assert done == [Done("stack", 7)]
-    assert [reply.result for reply in told[1:]] == [encode_result(Done("stack", 7))]

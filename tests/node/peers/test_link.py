@@ -15,17 +15,15 @@ from trio.testing import MockClock, wait_all_tasks_blocked
 
 from node.peers.credentials import TlsContexts, stranger_context
 from node.peers.link import (
-    DEFERRED_AT_ONCE,
     HANDSHAKE_TIMEOUT,
     IDLE_TIMEOUT,
+    REQUESTS_AT_ONCE,
     Handler,
     Link,
     LinkDownError,
     LinkHooks,
     PeerCaller,
-    Reply,
     RequestFailedError,
-    Taker,
 )
 from protocol.errors import DecodeError
 from protocol.ids import NodeId
@@ -36,13 +34,6 @@ from tests.node.peers.certificates import ca_pem, client_hello, credentials_of
 
 A, B = NodeId("a" * 32), NodeId("b" * 32)
 PATIENCE = 10.0
-
-
-def later(caller: PeerCaller, payload: bytes, reply: Reply) -> None:
-    if payload == b"bad":
-        raise DecodeError("not like this")
-    if payload != b"never":
-        trio.lowlevel.current_trio_token().run_sync_soon(reply, payload + b"!")
 
 
 class Node:
@@ -56,8 +47,7 @@ class Node:
         self.members, self.hosts = {A, B}, {A, B}
         self.places = {A: "1a5"}
         """The environments in which it knows the other nodes."""
-        self.takers: dict[int, Taker] = {Kind.EXECUTE: later}
-        handlers: dict[int, Handler] = {
+        self.handlers: dict[int, Handler] = {
             Kind.SUBMIT: echo,
             Kind.JOIN: echo,
             Kind.RENEW: refuse,
@@ -71,8 +61,7 @@ class Node:
             environment_of=lambda caller: self.places.get(caller),
             on_message=lambda sender, payload: self.messages.append((sender, payload)),
             on_lost=self.lost.append,
-            handler_of=handlers.get,
-            taker_of=self.takers.get,
+            handler_of=self.handlers.get,
             is_leaving=lambda: self.is_leaving,
             is_large=lambda: self.is_large,
         )
@@ -165,43 +154,22 @@ async def expect_down(node: Node, timeout: float) -> None:
         await node.link.request(B, Kind.PROBE, b"", timeout=timeout)
 
 
-async def test_requests_taken_for_later_are_each_answered(tmp_path: Path) -> None:
-    answers: list[bytes] = []
-    async with pair(tmp_path) as (a, _), trio.open_nursery() as nursery:
-
-        async def ask(number: int) -> None:
-            answers.append(await a.link.request(B, Kind.EXECUTE, b"%d" % number, timeout=PATIENCE))
-
-        for number in range(200):
-            nursery.start_soon(ask, number)
-    assert sorted(answers) == sorted(b"%d!" % number for number in range(200))
-
-
-async def test_request_that_is_not_taken_tells_the_asker_why(tmp_path: Path) -> None:
-    async with pair(tmp_path) as (a, b):
-        with pytest.raises(RequestFailedError, match="not like this"):
-            await a.link.request(B, Kind.EXECUTE, b"bad", timeout=PATIENCE)
-        b.hosts.discard(A)
-        with pytest.raises(RequestFailedError, match="as a host"):
-            await a.link.request(B, Kind.EXECUTE, b"x", timeout=PATIENCE)
-
-
 async def test_connection_with_too_many_unanswered_requests_is_read_no_further(tmp_path: Path) -> None:
+    waiting, released = list[bytes](), trio.Event()
+
+    async def wait(caller: PeerCaller, payload: bytes) -> bytes:
+        waiting.append(payload)
+        await released.wait()
+        return payload
+
     async with pair(tmp_path) as (a, b), trio.open_nursery() as nursery:
-        b.takers[Kind.EXECUTE] = lambda caller, payload, reply: waiting.append(reply)
-        waiting: list[Reply] = []
-
-        async def ask() -> None:
-            await a.link.request(B, Kind.EXECUTE, b"x", timeout=PATIENCE)
-
-        for _ in range(DEFERRED_AT_ONCE + 10):
-            nursery.start_soon(ask)
-        await until(lambda: len(waiting) == DEFERRED_AT_ONCE)
+        b.handlers[Kind.SUBMIT] = wait
+        for _ in range(REQUESTS_AT_ONCE + 10):
+            nursery.start_soon(lambda: a.link.request(B, Kind.SUBMIT, b"x", timeout=PATIENCE))
+        await until(lambda: len(waiting) >= REQUESTS_AT_ONCE)
         await trio.sleep(0.05)
-        assert len(waiting) == DEFERRED_AT_ONCE
-        for number in range(DEFERRED_AT_ONCE + 10):
-            await until(lambda number=number: len(waiting) > number)  # type: ignore[misc]
-            waiting[number](b"done")
+        assert len(waiting) == REQUESTS_AT_ONCE
+        released.set()
 
 
 async def test_message_arrives_once_connected(tmp_path: Path) -> None:
@@ -366,13 +334,15 @@ async def test_defect_in_a_handler_costs_one_request(tmp_path: Path) -> None:
 
 
 async def test_defect_in_taking_a_request_costs_one_connection(tmp_path: Path) -> None:
-    def fail(caller: PeerCaller, payload: bytes, reply: Reply) -> None:
+    def fail(node: NodeId) -> bool:
         raise KeyError("a defect")
 
     async with pair(tmp_path) as (a, b):
-        b.takers[Kind.EXECUTE] = fail
+        hooks = b.link._hooks
+        b.link._hooks = replace(hooks, is_host=fail)
         with pytest.raises(LinkDownError):
-            await a.link.request(B, Kind.EXECUTE, b"x", timeout=PATIENCE)
+            await a.link.request(B, Kind.SUBMIT, b"x", timeout=PATIENCE)
+        b.link._hooks = hooks
         assert await a.link.request(B, Kind.SUBMIT, b"x", timeout=PATIENCE) == A.encode() + b":x"
 
 

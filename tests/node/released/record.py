@@ -31,6 +31,8 @@ Stage = tuple[list[bytes], bytes]
 def describe_level(level: int) -> list[str]:
     """Return a line for each frame, command and field that the marks allow at a feature level."""
     lines = {f"frame {kind.value}" for kind in Kind if SINCE.get(kind, 1) <= level}
+    if level <= 4:
+        lines.add("frame 10")  # Those releases answer it, but only their benchmarks send it.
     found: list[type[msgspec.Struct]] = [State, Proposal]
     for kind in found:  # It grows on the way.
         lines.update(_describe_fields(kind, level, found))
