@@ -14,6 +14,8 @@ from xdist.scheduler import LoadScopeScheduling  # type: ignore[import-untyped]
 from scripts.lightlib.cluster import allow_forks
 from tests.tiers import may_have, repeatable, tier_of
 
+pytest_plugins = ["tests.skips"]
+
 # A runner that was started in the background ignores SIGINT, and so would every program that a test starts.
 signal.signal(signal.SIGINT, signal.default_int_handler)
 # With the usual 700 the collector scans the tests' large states again and again.
