@@ -6,7 +6,7 @@ from typing import Any
 
 import msgspec
 
-from node.model import ApiKey, Container, Password, PortBinding, State
+from node.model import TABLES, ApiKey, Container, Password, PortBinding, State
 from node.state import Allocations, Indexes
 from node.state.history import EVENT_BYTES, MAX_EVENTS
 from node.state.indexes import indexes_of
@@ -28,6 +28,7 @@ def check_invariants(state: State) -> None:
     _check_access(state)
     _check_events(state)
     _check_domains(state)
+    _check_sealed(state)
 
 
 def _each_once(items: Iterable[Hashable], what: str) -> None:
@@ -213,6 +214,15 @@ def _check_domains(state: State) -> None:
     _each_once((each[:2] for each in owners), "domain name")
     _each_once(((row.environment_id, each.name, each.path) for row in rows for each in row.domains), "domain")
     _each_once((row.environment_id for row in rows if row.balancer and row.balancer.is_built_in), "built-in balancer")
+
+
+def _check_sealed(state: State) -> None:
+    """The key of each sealed secret exists, in the environment of the secret's row."""
+    tables = (name for name, kind in TABLES.items() if "secret" in kind.__struct_fields__)
+    for row in (row for name in tables for row in getattr(state, name).values()):
+        if row.secret is not None:
+            key = state.environment_keys.get(row.secret.key_id)
+            assert (key and key.environment_id) == row.environment_id, f"no key opens {type(row).__name__} {row.id}"
 
 
 def check_indexes(indexes: Indexes, state: State) -> None:

@@ -1444,6 +1444,13 @@ BUGS: tuple[Bug, ...] = (
         STATE_AND_SERVICES,
     ),
     Bug(
+        "key dropped while a catalog's password needs it",
+        "node.state.secrets",
+        "        *tables.table(CatalogSource).values(),\n",
+        "",
+        ("subsystems",),
+    ),
+    Bug(
         "late plan fills a slot that is taken",
         "node.state.plans",
         "txn.next_number(_COUNTER)",

@@ -18,7 +18,7 @@ from node.plan.authorization import authorize_command
 from node.plan.host.spec import HOSTNAME_OVERRIDE
 from node.plan.leader.quotas.limits import RESULT_BYTES
 from node.plan.leader.rounds import ClusterView, Planner
-from node.state import apply_proposals
+from node.state import apply_proposals, state_digest
 from node.state.indexes import indexes_of
 from tests.fakes.invariants import check_indexes, check_invariants
 from tests.fakes.states import admit, grown, node_id, with_service, with_stack
@@ -177,12 +177,15 @@ CROWDS: Sequence[Callable[[State], list[SingleCommand]]] = (
 class LimitsStory:
     """One life of a state from one seed."""
 
+    crowds = CROWDS
+
     def __init__(self, seed: int, show: Callable[[str], None]) -> None:
         self.rng = Random(f"{seed} limits")
         self._step = 0
         self._show, self._trace = show, sha256()
         self._at = START_MS
-        self._state = with_service(with_stack(grown(HOSTS, network="10.42.0.0/24", bits=28)))
+        self._state = self._first_state()
+        self._log: list[Proposal] = []
         self._indexes = indexes_of(self._state)
         self._planner = Planner()
 
@@ -194,15 +197,24 @@ class LimitsStory:
         crowded_at = self.rng.randrange(STEPS)
         for self._step in range(STEPS):
             self._at += self.rng.choices([0, 1000, MONTH_MS], [10, 10, 1])[0]
-            if self._step == crowded_at:
-                self._hand_in(Batch(commands=tuple(self.rng.choice(CROWDS)(self._state))))
+            if self._step == crowded_at and self.crowds:
+                self._hand_in(Batch(commands=tuple(self.rng.choice(self.crowds)(self._state))))
             elif self.rng.random() < 0.2:
                 self._plan()
             else:
-                self._hand_in(self._fool().draw(), since=self.rng.choice([None, None, 0]))
+                self._hand_in(self._draw(), since=self.rng.choice([None, None, 0]))
             if self._step % LOOK_EVERY == 0:
                 read_everything(self._state, self._at)
         check_indexes(self._indexes, self._state)
+        replayed = apply_proposals(self._first_state(), self._log).state
+        assert replayed is not None
+        assert state_digest(replayed) == state_digest(self._state), "a replica that applies all at once differs"
+
+    def _first_state(self) -> State:
+        return with_service(with_stack(grown(HOSTS, network="10.42.0.0/24", bits=28)))
+
+    def _draw(self) -> SingleCommand:
+        return self._fool().draw()
 
     def _fool(self) -> Fool:
         return Fool(self.rng, self._state, HOSTS)
@@ -223,7 +235,8 @@ class LimitsStory:
         before = self._state
         why_not = authorize_command(command, node_id(self.rng.randint(1, HOSTS + 1)), before)
         proposal = Proposal(id=f"p{self._step}", at=self._at, command=command, since=since)
-        applied = apply_proposals(before, [decode_proposal(encode_proposal(proposal))], self._indexes)
+        self._log.append(decode_proposal(encode_proposal(proposal)))
+        applied = apply_proposals(before, self._log[-1:], self._indexes)
         assert applied.state is not None
         assert not applied.faults, applied.faults
         self._state = applied.state

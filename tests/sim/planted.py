@@ -20,7 +20,7 @@ PATIENCE = 120.0
 MAX_ABORTED = 3
 """Scenarios that may time out or crash before a bug counts as missed."""
 CHEAP_FIRST = (
-    *("self-upgrade", "moves", "copies", "recovery", "disk", "entry", "services", "state", "limits"),
+    *("self-upgrade", "moves", "copies", "recovery", "disk", "entry", "services", "state", "limits", "subsystems"),
     *("gossip", "lies", "group", "tree", "releases", "cluster"),
 )
 

@@ -9,7 +9,7 @@ from tests.sim.faults import Scenario
 
 SCENES = (
     *("cluster", "group", "tree", "gossip", "disk", "state", "services"),
-    *("entry", "limits", "noise", "lies", "releases", "copies", "self-upgrade", "recovery", "moves"),
+    *("entry", "limits", "subsystems", "noise", "lies", "releases", "copies", "self-upgrade", "recovery", "moves"),
 )
 
 
@@ -39,6 +39,7 @@ def play(scenario: Scenario, *, show: Callable[[str], None] | None = None) -> Ou
         "services": _play_services,
         "entry": _play_entry,
         "limits": _play_limits,
+        "subsystems": _play_limits,
         "noise": _play_noise,
         "lies": _play_lies,
         "releases": _play_releases,
@@ -125,8 +126,9 @@ def _play_entry(scenario: Scenario, show: Callable[[str], None]) -> Outcome:
 
 def _play_limits(scenario: Scenario, show: Callable[[str], None]) -> Outcome:
     from tests.sim.limits_scene import LimitsStory
+    from tests.sim.subsystems_scene import SubsystemsStory
 
-    story = LimitsStory(scenario.seed, show)
+    story = (LimitsStory if scenario.scene == "limits" else SubsystemsStory)(scenario.seed, show)
     failure = _failure_of(story.run)
     return Outcome(scenario, story.trace, 0.0, failure)
 

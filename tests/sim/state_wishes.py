@@ -124,7 +124,7 @@ _ELSEWHERE = (
     *("login_providers", "machines", "redeploys", "second_factors", "volume_backups", "volume_moves"),
 )
 ELSEWHERE = tuple(kind for kind in get_args(SingleCommand) if kind.__module__.rpartition(".")[2] in _ELSEWHERE)
-"""Played in the scenes `entry`, `self-upgrade`, `moves` and `cluster`, and in tests/node/host and tests/node/api."""
+"""Commands that take effect in other scenes, most in `subsystems`; tests/sim/test_simulate.py checks that."""
 
 
 def deep() -> dict[str, Any]:
@@ -144,7 +144,7 @@ class Wisher:
         kind = self.rng.choices(KINDS, WEIGHTS)[0]
         return MAKERS[kind](self) if kind in MAKERS else self.make(kind)
 
-    def make(self, kind: Any, **known: Any) -> Any:
+    def make(self, kind: Any, /, **known: Any) -> Any:
         """Draw a command, or what is in one."""
         for field in _fields(kind):
             special = f"{kind.__name__}.{field.name}"

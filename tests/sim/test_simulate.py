@@ -4,6 +4,8 @@ CORRAL_SIM_SEEDS=0-300 runs those seeds instead of the usual few; scripts/simula
 """
 
 import os
+import sys
+from collections.abc import Iterable
 from functools import cache
 from pathlib import Path
 from random import Random
@@ -13,7 +15,10 @@ import msgpack
 import pytest
 import trio
 
-from node.commands import SingleCommand
+from node.commands import ForgetVolume, InitCluster, RaiseFeatureLevel, RemoveServiceLink, ReportHealth, SingleCommand
+from node.model import Result
+from node.state.apply import _apply_single
+from node.state.txn import Txn
 from node.store.errors import CorruptStoreError
 from protocol.ids import Index, NodeId, Term
 from protocol.raft.messages import Entry, EntryKind
@@ -29,19 +34,50 @@ from tests.sim.recovery_scene import RecoveryStory
 from tests.sim.scenes import SCENES, Outcome, play, quiet
 from tests.sim.shrink import shrink
 from tests.sim.sim_disk import StoreDisk
-from tests.sim.state_scene import StateStory
 from tests.sim.state_wishes import ELSEWHERE
 from tests.sim.workers import Crew
 from tests.tiers import variants
 
 FIRST, _, LAST = os.environ.get("CORRAL_SIM_SEEDS", "0-2").partition("-")
 ME = NodeId("a" * 32)
-RARE_SEEDS = (45,)
+RARE_SEEDS = (45, 5, 8, 10, 11, 12, 14, 15, 17, 26)
 """Seeds of the scene `state` in which the rarest commands took effect when this was written; they save time."""
 
 
-played = cache(play)
-"""The tests that play a seed twice take the first time from the others."""
+COMMANDS = frozenset(get_args(SingleCommand)) - {InitCluster}
+"""All commands that can change a state.  InitCluster makes the first one, in every scene."""
+
+
+@cache
+def observed(scenario: Scenario) -> tuple[Outcome, set[type]]:
+    """Play a scenario once for all tests; also return the types of commands that were accepted and wrote something."""
+    effective = set[type]()
+
+    def apply_and_note(txn: Txn, command: SingleCommand) -> Result:
+        before, result = txn.mark(), _apply_single(txn, command)
+        if txn.mark() != before:
+            effective.add(type(command))
+        return result
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(sys.modules["node.state.apply"], "_apply_single", apply_and_note)
+        return play(scenario), effective
+
+
+def played(scenario: Scenario) -> Outcome:
+    return observed(scenario)[0]
+
+
+def without_effect(kinds: Iterable[type], scenarios: Iterable[Scenario]) -> list[str]:
+    """Play scenarios until each type of command has taken effect; return the names of those that never have."""
+    left = set(kinds)
+    for scenario in scenarios:
+        outcome, effective = observed(scenario)
+        assert outcome.failure is None, scenario.command()
+        left -= effective
+        if not left:
+            break
+    return sorted(kind.__name__ for kind in left)
 
 
 def short(seed: int, profile: str = "rough", scene: str = "cluster") -> Scenario:
@@ -92,18 +128,19 @@ def test_disk_gives_back_what_was_promised_or_refuses(seed: int) -> None:
     assert played(short(seed, scene="disk")).failure is None
 
 
-def test_state_stays_what_it_must_be_and_settles_whoever_asks_for_what() -> None:
-    never = {kind.__name__ for kind in get_args(SingleCommand)} - {"RaiseFeatureLevel"}  # The scene `releases` has it.
-    never -= {kind.__name__ for kind in ELSEWHERE}
-    # It ends as soon as all have; a command that takes effect in one seed of twenty must not fail it by chance.
-    for count, seed in enumerate(dict.fromkeys((*RARE_SEEDS, *range(200)))):
-        story = StateStory(seed, lambda line: None)
-        with quiet("corral", "trio"):
-            story.run()
-        never -= story.check.effective.keys()
-        if count >= 5 and not never:
-            return
-    pytest.fail(f"no seed has any of these take effect, see FIELDS and OFTEN in tests/sim/state_wishes.py: {never}")
+@pytest.mark.parametrize("seed", range(5))
+def test_state_stays_what_it_must_be_and_settles_whoever_asks_for_what(seed: int) -> None:
+    assert played(short(seed, scene="state")).failure is None
+
+
+def test_each_command_takes_effect_in_some_scene() -> None:
+    """Only as many seeds are played as it takes; the limits are high so that a rare command does not fail by chance."""
+    elsewhere = {*ELSEWHERE, RaiseFeatureLevel, ReportHealth, ForgetVolume, RemoveServiceLink}
+    missing = without_effect(COMMANDS - elsewhere, (short(seed, scene="state") for seed in (*RARE_SEEDS, *range(200))))
+    assert not missing, "see FIELDS and OFTEN in tests/sim/state_wishes.py"
+    scenes = ("subsystems", "services", "entry", "self-upgrade", "moves", "releases")
+    missing = without_effect(elsewhere, (short(seed, scene=scene) for seed in range(20) for scene in scenes))
+    assert not missing, "see SUBSYSTEMS in tests/sim/subsystems_scene.py"
 
 
 @pytest.mark.parametrize("seed", range(10))
@@ -117,7 +154,7 @@ def test_nobody_comes_in_who_should_not_and_all_others_can(seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", range(6))
-@pytest.mark.parametrize("scene", ["limits", "noise", "lies"])
+@pytest.mark.parametrize("scene", ["limits", "subsystems", "noise", "lies"])
 def test_anything_can_be_asked_for_and_said(scene: str, seed: int) -> None:
     assert played(short(seed, scene=scene)).failure is None
 

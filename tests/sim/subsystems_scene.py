@@ -1,0 +1,215 @@
+"""The scene `subsystems`: the commands of alerts, backups, catalogs, logins, machines, orchestrators and the like.
+
+Random fields almost never get past their revisions, epochs and sealed secrets, so each command here is fitted to the
+state first, and then some get one senseless field.  The rules are those of the scene `limits`.  No host carries
+anything out.
+"""
+
+from collections.abc import Callable, Iterator, Mapping
+from typing import Any, TypeVar
+
+from msgspec.structs import replace
+
+from node import commands as c
+from node.model import CLUSTER_WIDE, DEFAULT_ENVIRONMENT_ID, Host, SealedSecret, State, WantedLink
+from node.model.backups import Restore
+from node.model.catalogs import CatalogCopy
+from node.model.login_providers import ExternalIdentity
+from node.model.volume_backups import TaskVolume
+from node.state.secrets import keys_of
+from node.state.tables.redeploys import next_number
+from tests.fakes.states import admit, done, with_service
+from tests.sim.limits_scene import HOSTS, START_MS, LimitsStory
+from tests.sim.state_wishes import DOMAINS, WEB, Wisher
+
+CONFUSED = 0.2
+"""Chance that a fitted command gets one senseless field."""
+PEM = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n"
+
+T = TypeVar("T")
+Choices = Iterator[tuple[type[c.Command], dict[str, Any]]]
+"""Types of commands that the state may accept now, each with the fields that must fit it."""
+
+
+def _live(table: Mapping[int, T]) -> list[T]:
+    return [row for row in table.values() if getattr(row, "removed", None) is None]
+
+
+def _hosts_of(state: State, orchestration: str) -> list[Host]:
+    return [row for row in _live(state.hosts) if state.environments[row.environment_id].orchestration == orchestration]
+
+
+def _secret(state: State, environment_id: int = CLUSTER_WIDE) -> dict[str, Any]:
+    newest = max((key.id for key in keys_of(state, environment_id)), default=0)
+    return {"secret": SealedSecret(key_id=newest, box=state.last_at.to_bytes(8))}
+
+
+def _new_key(state: State, environment_id: int) -> c.AddEnvironmentKey:
+    after = max((key.id for key in keys_of(state, environment_id)), default=0)
+    copies = {host.seal_name: b"copy" for host in _live(state.hosts)}
+    uuid = f"key {environment_id} {after}"
+    return c.AddEnvironmentKey(uuid=uuid, environment_id=environment_id, after=after, public=bytes(32), copies=copies)
+
+
+def _alerts(state: State) -> Choices:
+    yield c.AddAlertReceiver, {"scope": CLUSTER_WIDE, **_secret(state)}
+    yield c.AddAlertSilence, {"scope": DEFAULT_ENVIRONMENT_ID}
+    if _live(state.alert_silences):
+        yield c.RemoveAlertSilence, {}
+    for row in _live(state.alert_receivers):
+        yield c.QueueAlerts, {"id": row.id, "revision": row.revision}
+        yield c.RecordAlertDelivery, {"id": row.id}
+        yield c.ReportOutageAlert, {"id": row.id, "outages": row.outages}
+        yield c.RemoveAlertReceiver, {"id": row.id}
+
+
+def _backups(state: State) -> Choices:
+    place = {"environment_id": DEFAULT_ENVIRONMENT_ID}
+    yield c.RecordBackup, {}
+    if state.cluster.is_paused:
+        yield c.ResumeCluster, {}
+    yield c.SetBackupRepository, {"location": "/backups", **place, **_secret(state, DEFAULT_ENVIRONMENT_ID)}
+    for row in _live(state.backup_repositories):
+        volumes = (TaskVolume(title="rows", name="rows", snapshot="0" * 8),)
+        yield c.CreateVolumeTask, {"host_id": 1, "dead_host_id": 0, "volumes": volumes, **place}
+        yield c.RemoveBackupRepository, {"id": row.id}
+    for task in state.volume_tasks.values():
+        if task.finished is None and task.host_id in state.hosts:
+            yield c.ReportVolumeTask, {"id": task.id, "node": state.hosts[task.host_id].node}
+            yield c.CancelVolumeTask, {"id": task.id}
+    for host in _live(state.hosts):
+        for name, _ in host.volumes:
+            yield c.ForgetVolume, {"host_id": host.id, "name": name}
+
+
+def _catalogs(state: State) -> Choices:
+    copy = CatalogCopy(commit=f"{state.last_at:x}", digest="0" * 64, size=1, templates=1, release="", host_id=1)
+    remote = {"url": "https://git.example/catalog", "copy": copy, **_secret(state)}
+    yield c.AddCatalogSource, remote
+    for row in _live(state.catalog_sources):
+        yield c.UpdateCatalogSource, {"id": row.id, **remote}
+        yield c.ReportCatalogRefresh, {"id": row.id, "after": row.fetched, "copy": copy}
+        yield c.RemoveCatalogSource, {"id": row.id}
+
+
+def _domains(state: State) -> Choices:
+    place, secret = {"environment_id": DEFAULT_ENVIRONMENT_ID}, _secret(state, DEFAULT_ENVIRONMENT_ID)
+    domain = {"name": DOMAINS[0][0].name, **place}
+    yield c.UpdateService, {"id": 1}  # Gives the service that domain, or takes it away.
+    yield c.AddDomainIssuer, {"cert": PEM, "thumbprint": "a" * 43, **place, **secret}
+    yield c.StoreDomainCertificate, {"chain": PEM, "begins": 0, "ends": state.last_at, **domain, **secret}
+    for row in state.domain_certificates.values():
+        yield c.RenewDomainCertificate, domain
+        for kind in (c.ClaimDomainOrder, c.ReportDomainProblem, c.DropDomainCertificate):
+            yield kind, {"revision": row.revision, **domain}
+
+
+def _key_rotations(state: State) -> Choices:
+    yield c.RotateKeys, {}
+    rotation = state.cluster.key_rotation
+    if rotation is not None and rotation.step == "done":
+        copies = {host.node: b"copy" for host in _live(state.hosts)}
+        yield c.InstallKeys, {"number": rotation.number + 1, "cause": rotation.due, "copies": copies}
+    elif rotation is not None:
+        for kind in (c.ConfirmKeyStep, c.EndKeyStep):
+            yield kind, {"number": rotation.number, "step": rotation.step}
+
+
+def _links(state: State) -> Choices:
+    yield c.AddServiceLink, {"id": 1, "link": WantedLink(service_id=2)}
+    for row in _live(state.services):
+        for link in row.links:
+            yield c.RemoveServiceLink, {"id": row.id, "link": WantedLink(service_id=link.service_id, name=link.name)}
+
+
+def _logins(state: State) -> Choices:
+    groups = (ExternalIdentity(type="github_team", id="1"),)
+    said = {"groups": groups, **_secret(state)}
+    yield c.DraftProvider, {"kind": "githubconfig", "settings": "{}", "realm": "a", "allowed": groups, **_secret(state)}
+    for row in state.login_providers.values():
+        person = ExternalIdentity(type="github_user", id=str(state.last_at % 3))
+        yield c.AdmitPerson, {"provider_id": row.id, "identity": person, "sets_up": row.state == "draft", **said}
+        if row.state == "active":
+            yield c.SetSiteAccess, {"id": row.id, "allowed": ()}
+            yield c.DisableProvider, {}
+    for known in state.external_accounts.values():
+        yield c.ConfirmPerson, {"id": known.id, "before": known.confirmed_until, "identity": known.identity, **said}
+        yield c.EndAllSessions, {"id": known.id}
+
+
+def _second_factors(state: State) -> Choices:
+    yield c.AddSecondFactor, _secret(state)
+    yield c.ApproveLogin, {}
+    for row in state.second_factors.values():
+        yield c.TrySecondFactor, {"id": row.id, "failures": row.failures}
+        yield c.RemoveSecondFactor, {"account_id": row.account_id}
+    for account in state.accounts.values():
+        if account.approval is not None:
+            yield c.UseLoginApproval, {"account_id": account.id, "request": account.approval.request}
+
+
+def _machines(state: State) -> Choices:
+    yield c.CreateMachine, {"joins": DEFAULT_ENVIRONMENT_ID, "driver": "digitalocean", **_secret(state)}
+    for row in _live(state.machines):
+        yield c.ClaimMachine, {"id": row.id, "token_id": f"m{row.id}"}
+        yield c.ReportMachine, {"id": row.id, "before": row.state}
+        yield c.SetMachineKeys, {"id": row.id, **_secret(state)}
+        yield c.RemoveMachine, {"id": row.id}
+
+
+def _orchestrators(state: State) -> Choices:
+    for host in _hosts_of(state, "swarm"):
+        environment = state.environments[host.environment_id]
+        seen = {"chosen_at": environment.chosen_at, "epoch": environment.swarm.epoch if environment.swarm else 0}
+        yield c.ClaimSwarm, {"node": host.node, **seen}
+        yield c.RecordSwarm, {"node": host.node, **seen}
+        yield c.RecoverSwarm, {"host_id": host.id, **seen}
+    for host in _hosts_of(state, "kubernetes"):
+        launch = replace(WEB, is_system=True, requested_host_id=host.id, network_mode="host")
+        yield c.AddControlPlane, {"environment_id": host.environment_id, **_secret(state, host.environment_id)}
+        yield c.KeepSystemServices, {"node": host.node, "services": {f"etcd-{host.id}": launch}}
+        for row in state.control_planes.values():
+            yield c.SetControlHosts, {"id": row.id, "revision": row.revision}
+            yield c.RecoverEtcd, {"host_id": host.id, "epoch": row.epoch}
+
+
+def _redeploys(state: State) -> Choices:
+    for row in _live(state.stacks)[:1]:
+        yield c.AddWebhook, {"id": row.id}
+        yield c.RedeployStack, {"id": row.id}
+        yield c.AdvanceRedeploy, {"id": row.id, "number": next_number(row)}
+        for webhook in row.webhooks:
+            yield c.RemoveWebhook, {"id": row.id, "key": webhook.key}
+
+
+SUBSYSTEMS: tuple[Callable[[State], Choices], ...] = (
+    *(_alerts, _backups, _catalogs, _domains, _key_rotations, _links),
+    *(_logins, _second_factors, _machines, _orchestrators, _redeploys),
+)
+
+
+class SubsystemsStory(LimitsStory):
+    """One life of a cluster that was restored from a backup, and has an environment for each orchestrator."""
+
+    crowds = ()
+
+    def _first_state(self) -> State:
+        state = done(with_service(super()._first_state(), "db"), c.UpdateService(id=1, domains=DOMAINS[0]))
+        state = done(state, c.EnableLocalAuth(uuid="p", member_uuid="m", login="root", name="root", secret_hash="x"))
+        for number, name in enumerate(("swarm", "kubernetes"), HOSTS + 1):
+            state = done(state, replace(c.CreateEnvironment(uuid=name, name=name), orchestration=name))
+            state = done(state, admit(number, max(state.environments)))
+        for environment_id in (CLUSTER_WIDE, *state.environments):
+            state = done(state, _new_key(state, environment_id))
+        state = replace(state, hosts=state.hosts | {1: replace(state.hosts[1], volumes=(("old", 1),))})
+        return replace(state, cluster=replace(state.cluster, restore=Restore(at=START_MS, is_paused=True)))
+
+    def _draw(self) -> c.SingleCommand:
+        rng, state = self.rng, self._state
+        if rng.random() < 0.1:
+            return super()._draw()
+        if rng.random() < 0.05:
+            return _new_key(state, rng.choice([CLUSTER_WIDE, *state.environments]))
+        kind, fields = rng.choice([choice for subsystem in SUBSYSTEMS for choice in subsystem(state)])
+        command: c.SingleCommand = Wisher(rng, state, HOSTS).make(kind, **fields)
+        return self._fool().confuse(command) if rng.random() < CONFUSED else command
