@@ -370,7 +370,7 @@ class Cluster:
             is_member=life.consensus.may_speak,
             on_message=deliver,
             on_lost=lose,
-            handlers=life.node.parts.handlers,
+            handlers=dict(life.node.parts.handlers),
             datagrams=life.datagrams,
             pace=host.pace,
         )
