@@ -22,7 +22,8 @@ OWN_FILES = {
     "image_identity.py": 2,
     "memory_images.py": 2,
 }
-"""How often modules of the engine read files that no container can write."""
+"""How often modules of the engine read files that no container can write: their own notes and pipes, /proc, the
+build context of the user who runs the command, and tar archives in memory."""
 
 
 def test_huge_file_of_any_bytes_gives_its_head(tmp_path: Path) -> None:
@@ -48,8 +49,9 @@ def test_device_is_refused() -> None:
 
 
 def test_engine_reads_whole_files_only_if_they_are_its_own() -> None:
+    """A descriptor that is opened with O_PATH and O_NOFOLLOW cannot be read, never blocks, and follows no last link."""
     reads = {
-        path.name: re.findall(r"\.read_text\(|\.read_bytes\(|\bopen\((?!.*O_PATH)", path.read_text())
+        path.name: re.findall(r"\.read_text\(|\.read_bytes\(|\bopen\((?!.*O_PATH \| os\.O_NOFOLLOW)", path.read_text())
         for path in sources("node/engine")
     }
     assert {name: len(found) for name, found in reads.items() if found} == OWN_FILES

@@ -330,6 +330,8 @@ def _why_hosts_lag(members: list[SimHost], state: State) -> str | None:
         problems = {each.key for each in undated_problems(state, view, consensus.time_ms())}
         clock = (host.node, *consensus._times())
         heard_of = {*consensus._clocks.alarms(*clock)} - {*Clocks().alarms(*clock)}
+        # The end of a fault or of a clock alarm is rightly written to the log, so the idle time begins after it.
+        # Waiting for it excuses nothing: the time to settle has a limit.
         is_done = {
             "noted which problems have begun or ended": not consensus.is_leader or problems == {*state.cluster.onsets},
             "heard that all faults are over": not any(key.endswith("-fault") for key in problems),

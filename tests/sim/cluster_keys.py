@@ -33,6 +33,7 @@ class KeyWatch:
         self._reached[host.node] = max(progress, self._reached.get(host.node, progress))
         before = (progress[0], progress[1] - 1)
         if progress not in self._steps and before in self._steps and now < self._steps[before][0] + PATIENCE:
+            # A removed host must not get the key, and its row may be purged before any state has shown it as down.
             present = {row.node for row in state.hosts.values() if row.removed is None}
             for node in (rotation.copies.keys() & present) - self._steps[before][1]:
                 require(self._reached.get(node, (0, 0)) >= before, f"{node[:8]} is up, and lacks the new key")

@@ -60,6 +60,8 @@ class StateChecker:
         """Uuid → the node that it was placed on, and its address."""
         self._given_up: set[str] = set()
         """Uuids of containers that some state did not want to run as they were."""
+        self._killed: set[tuple[str, int]] = set()
+        """Uuids and start times of the runs that somebody has asked to kill."""
         self.sessions: list[Session] = []
         """Everybody who has logged in."""
         self._over: set[str] = set()
@@ -74,8 +76,6 @@ class StateChecker:
         """A leader's proposal → how many entries that leader had applied."""
         self._last_plan = 0
         """The latest entry in which a plan took effect."""
-        self.effective: Counter[str] = Counter()
-        """Command → how often it took effect."""
 
     @property
     def state(self) -> State:
@@ -110,7 +110,6 @@ class StateChecker:
         commands = proposal.command.commands if isinstance(proposal.command, Batch) else (proposal.command,)
         for command, came in zip(commands, applied.results, strict=True):
             if isinstance(came, Done):
-                self.effective[type(command).__name__] += 1
                 if not is_retry:
                     self._end_sessions(command, before)
                 untold = self.history.find_untold(proposal, command, came, before, state)
@@ -137,10 +136,15 @@ class StateChecker:
         lost = self.secrets.find_lost(before, state)
         self.require(lost is None, str(lost))
         self._check_sessions(state, earliest)
+        self._check_containers(state)
+
+    def _check_containers(self, state: State) -> None:
+        """Note which containers an agent may stop; each must fit on its host and stay there."""
         for row in state.containers.values():
             is_quiet = row.host_id is not None and runs_nothing(state.hosts[row.host_id])
-            is_interrupted = row.restarts_wanted or row.killed_start is not None
-            if row.desired != "running" or row.removed is not None or is_interrupted or is_quiet:
+            if row.killed_start is not None:
+                self._killed.add((row.uuid, row.killed_start))
+            if row.desired != "running" or row.removed is not None or row.restarts_wanted or is_quiet:
                 self._given_up.add(row.uuid)
             if row.host_id is not None and row.removed is None:
                 is_new = row.uuid not in self._places
@@ -229,6 +233,7 @@ class StateChecker:
             if one is None or [each.uuid for each in held.values()].count(one.uuid) > 1:
                 return
             is_meant = one.uuid in self._given_up or (isinstance(action, Remove) and one.status != "running")
+            is_meant |= isinstance(action, Stop) and (one.uuid, one.started) in self._killed
             # What it shares is gone, or has started again.
             is_meant |= not held.keys() >= {*one.uses.split()} or (isinstance(action, Restart) and bool(one.uses))
             if isinstance(action, Restart) and action.secrets is not None:

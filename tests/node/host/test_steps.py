@@ -174,4 +174,5 @@ async def test_digests(cluster: Cluster, autojump_clock: MockClock, differ: int)
         await trio.sleep(LOOK_EVERY + 1)
     assert (check.compared > 0) == (differ == 0)
     assert bool(check.alarms) == bool(differ)
+    # One round asks only some learners; tests/node/consensus/test_state_check.py shows that each gets its turn.
     assert check.alarms.keys() <= (wrong.keys() if differ < HOSTS // 2 else {ME})

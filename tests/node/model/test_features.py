@@ -68,8 +68,9 @@ def test_planners_and_hosts_do_not_ask_for_the_feature_level() -> None:
     root = Path(node.__file__).parent
     sources = [path for folder in ("plan", "host") for path in (root / folder).rglob("*.py")]
     asking = {path.relative_to(root).as_posix() for path in sources if "feature_level" in path.read_text()}
-    asking -= {"host/backups.py", "host/recovery.py"}  # They write states past the log, where no mark is checked.
-    assert asking == {"plan/facts.py", "plan/leader/features.py"}, "mark what is new where it is declared"
+    # Backups and recoveries write states that do not pass through the log, where the marks are checked.
+    allowed = {"plan/facts.py", "plan/leader/features.py", "host/backups.py", "host/recovery.py"}
+    assert asking == allowed, "mark what is new where it is declared"
 
 
 def structs_in(hint: Any, seen: set[type[msgspec.Struct]]) -> Iterator[type[msgspec.Struct]]:

@@ -42,6 +42,7 @@ def test_all_that_hosts_and_planners_make_goes_on_when_the_log_is_full() -> None
     files = {file for each in MADE_BY_HOSTS for file in NODE.glob(each)}
     # A redeploy acts for a person, one command at a time, and tells them of a refusal.
     made = set[str]().union(*map(commands_made_in, files - {NODE / "plan/leader/redeploys.py"}))
+    made |= commands_made_in(NODE / "plan/leader/redeploys.py") - {"CreatePullTask", "UpgradeService", "FinishUpgrade"}
     assert {"SetContainerDesired", "ReportContainers", "SealCaKey", "RemoveHost"} <= made
     assert [kind.__name__ for kind in KINDS if kind.__name__ in made and is_refused(kind)] == []
 
