@@ -28,6 +28,7 @@ examples:
   scripts/lab exec h1 docker ps            a command on a host; its exit code is passed on
   scripts/lab exec -d h1 node start        the same in the background; then: scripts/lab logs h1 node
   scripts/lab exec h1 bash                 a shell on a host
+  scripts/lab load postgres h1 h2          a real PostgreSQL as postgres:17-alpine on two hosts
   scripts/lab open                         this machine's browser reaches the hosts
   scripts/lab cut h2                       unplug h2's network cable
   scripts/lab cut h1 --from h2             h1 and h2 cannot reach each other, but both reach h3
@@ -97,6 +98,8 @@ def _parser() -> argparse.ArgumentParser:
     )
     command.add_argument("--kubernetes", action="store_true", help="with what Kubernetes needs; takes micromamba")
     add("down", _down, "remove the lab completely")
+    command = add("load", _load, "load a real application: postgres, python, mariadb or wordpress", "image")
+    command.add_argument("hosts", metavar="HOST", nargs="*", help="default: all hosts")
     add("open", _open, "let this machine reach the hosts, for example with a browser")
     add("status", _status, "show what every host is doing").add_argument("--json", action="store_true")
     command = add("exec", _exec, "run a command on a host")
@@ -144,6 +147,11 @@ def _down(lab: Lab, arguments: argparse.Namespace) -> int:
     started_at = time.monotonic()
     lab.down()
     _say(f"lab {lab.layout.name} is gone after {time.monotonic() - started_at:.1f} s")
+    return 0
+
+
+def _load(lab: Lab, arguments: argparse.Namespace) -> int:
+    lab.load(arguments.image, *arguments.hosts)
     return 0
 
 

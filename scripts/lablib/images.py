@@ -27,7 +27,7 @@ _PACKAGES = ("busybox-static", "nginx", "redis-server", "memcached", "haproxy", 
 
 @dataclass(frozen=True, slots=True)
 class Archive:
-    """All stand-in images in one file for `docker load`."""
+    """Stand-in images in one file for `docker load`."""
 
     path: Path
     tags: dict[str, str]
@@ -35,44 +35,53 @@ class Archive:
 
 
 def ensure(say: Callable[[str], None]) -> Archive:
-    """Return the archive from the cache, building it first if there is none for this recipe."""
+    """Return the archive of the images that every host gets."""
+    sources = sorted(path for path in _SOURCES.iterdir() if path.is_file())
+    return cached_archive("images", sources, lambda work: _build(work, say), say)
+
+
+def cached_archive(
+    name: str, sources: Sequence[Path], build: Callable[[Path], Sequence[Image]], say: Callable[[str], None]
+) -> Archive:
+    """Return an archive from the cache, building it first if its source files have changed.
+
+    `build` gets a temporary folder for the layers.  A new archive replaces the older ones of the same name.
+    """
     cache = Path(os.environ.get("CORRAL_LAB_CACHE", "/var/cache/corral-lab"))
     cache.mkdir(parents=True, exist_ok=True)
-    key = _recipe_hash()
-    path, index = cache / f"images-{key}.tar", cache / f"images-{key}.json"
-    with (cache / "lock").open("w") as lock:
+    key = _recipe_hash(sources)
+    path, index = cache / f"{name}-{key}.tar", cache / f"{name}-{key}.json"
+    with (cache / f"{name}.lock").open("w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         if not index.exists():
             started_at = time.monotonic()
-            say("building stand-in images from Debian packages (once)")
-            for old in cache.glob("images-*"):
+            say(f"building stand-in {name} from Debian packages (once)")
+            for old in cache.glob(f"{name}-*"):
                 old.unlink()
-            index.write_text(json.dumps(_build(path, say)))
+            with tempfile.TemporaryDirectory(prefix="build-", dir=cache) as work:
+                index.write_text(json.dumps(write_archive(path, build(Path(work)))))
             say(f"built in {time.monotonic() - started_at:.1f} s: {path}, {path.stat().st_size / 1e6:.0f} MB")
     return Archive(path, json.loads(index.read_text()))
 
 
-def _recipe_hash() -> str:
+def _recipe_hash(sources: Sequence[Path]) -> str:
     digest = hashlib.sha256(os.uname().machine.encode())
-    own = [Path(__file__), Path(__file__).with_name("imagetar.py")]
-    for source in [*own, *sorted(path for path in _SOURCES.iterdir() if path.is_file())]:
+    for source in [Path(__file__), Path(__file__).with_name("imagetar.py"), *sources]:
         digest.update(source.name.encode() + b"\0" + source.read_bytes())
     return digest.hexdigest()[:16]
 
 
-def _build(path: Path, say: Callable[[str], None]) -> dict[str, str]:
+def _build(work: Path, say: Callable[[str], None]) -> list[Image]:
     ground.install(ground.BUILD_PROGRAMS, say)
-    with tempfile.TemporaryDirectory(prefix="build-", dir=path.parent) as folder:
-        work = Path(folder)
-        tree = _unpack(work)
-        layers = work / "layers"
-        _base(tree, layers / "base")
-        _nginx(tree, layers)
-        _redis(tree, layers / "redis")
-        _memcached(tree, layers / "memcached")
-        _program(tree, layers / "haproxy", "usr/sbin/haproxy")
-        _resolvers(tree, layers)
-        return write_archive(path, _images(layers))
+    tree = unpack(work, _PACKAGES)
+    layers = work / "layers"
+    _base(tree, layers / "base")
+    _nginx(tree, layers)
+    _redis(tree, layers / "redis")
+    _memcached(tree, layers / "memcached")
+    _program(tree, layers / "haproxy", "usr/sbin/haproxy")
+    _resolvers(tree, layers)
+    return _images(layers)
 
 
 def _images(layers: Path) -> list[Image]:
@@ -95,19 +104,22 @@ def _images(layers: Path) -> list[Image]:
     return images
 
 
-def _unpack(work: Path) -> Path:
-    """Download the packages and everything they need, and lay them out as one root folder."""
+def unpack(work: Path, packages: Sequence[str], *, without: tuple[str, ...] = ()) -> Path:
+    """Download the packages and everything they need, and lay them out as one root folder.
+
+    Packages whose names begin with one of the prefixes in `without` are not unpacked.
+    """
     debs, tree, status = work / "debs", work / "tree", work / "status"
     (debs / "partial").mkdir(parents=True)
     status.touch()
     ground.refresh_lists()
     # An empty status file: what the machine happens to have installed must not change what is in the images.
     options = [f"-oDir::State::status={status}", f"-oDir::Cache::archives={debs}", "-oAPT::Sandbox::User=root"]
-    ground.apt([*options, "--yes", "--no-install-recommends", "--download-only", "install", *_PACKAGES])
+    ground.apt([*options, "--yes", "--no-install-recommends", "--download-only", "install", *packages])
     for name in ("bin", "sbin", "lib", "lib64"):
         (tree / "usr" / name).mkdir(parents=True)
         (tree / name).symlink_to(f"usr/{name}")
-    for deb in sorted(debs.glob("*.deb")):
+    for deb in sorted(deb for deb in debs.glob("*.deb") if not deb.name.startswith(without)):
         with subprocess.Popen(["dpkg-deb", "--fsys-tarfile", str(deb)], stdout=subprocess.PIPE) as unpacked:
             _run(["tar", "-x", "--keep-directory-symlink", "-C", str(tree)], stdin=unpacked.stdout)
     return tree

@@ -27,6 +27,9 @@ class Image:
     ports: tuple[str, ...] = ()
     stop_signal: str = ""
     user: str = ""
+    entrypoint: tuple[str, ...] = ()
+    volumes: tuple[str, ...] = ()
+    workdir: str = "/"
 
 
 def write_archive(path: Path, images: Sequence[Image]) -> dict[str, str]:
@@ -66,7 +69,7 @@ def _write_layer(archive: tarfile.TarFile, folder: Path) -> tuple[str, str]:
 
 
 def _plain(entry: tarfile.TarInfo) -> tarfile.TarInfo:
-    entry.mtime, entry.uid, entry.gid, entry.uname, entry.gname = 0, 0, 0, "root", "root"
+    entry.mtime, entry.uname, entry.gname = 0, "", ""
     return entry
 
 
@@ -82,11 +85,15 @@ def _config(image: Image, diffs: Sequence[str]) -> dict[str, Any]:
     config: dict[str, Any] = {
         "Cmd": list(image.command),
         "Env": [f"{key}={value}" for key, value in env.items()],
-        "WorkingDir": "/",
+        "WorkingDir": image.workdir,
         "Labels": {"corral.lab.standin": "true"},
     }
     if image.ports:
         config["ExposedPorts"] = {f"{number}/tcp": {} for number in image.ports}
+    if image.entrypoint:
+        config["Entrypoint"] = list(image.entrypoint)
+    if image.volumes:
+        config["Volumes"] = {path: {} for path in image.volumes}
     if image.user:
         config["User"] = image.user
     if image.stop_signal:

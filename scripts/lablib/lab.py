@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TypeVar
 
-from scripts.lablib import cgroups, engine, ground, images, kubernetes, layout as names, procs, switch
+from scripts.lablib import applications, cgroups, engine, ground, images, kubernetes, layout as names, procs, switch
 from scripts.lablib.errors import LabError
 from scripts.lablib.layout import Layout
 from scripts.lablib.space import Space, find_space, mount_private, open_space
@@ -124,6 +124,13 @@ class Lab:
         archive = images.ensure(self._say)
         with self._locked():
             self._boot(host, archive)
+
+    def load(self, image: str, *hosts: str) -> None:
+        """Load the image of a real application (see applications.py) on these hosts, or on all."""
+        self._switch()  # Raises if the lab is not up.
+        spaces = [self.space(host) for host in hosts or self.hosts()]
+        archive = applications.ensure(image, self._say)
+        _together(lambda space: engine.load_images(space, archive.path, archive.tags), spaces)
 
     def change_engine(self, host: str, release: str) -> None:
         """Stop a host's Docker and start another release on the same data; Corral's daemon keeps running."""
