@@ -19,7 +19,7 @@ from scripts.lablib import Lab, LabError, ground, kubernetes, pebble
 
 LAB = "demo"
 LAB_PROGRAMS = {"curl": "curl"}
-SITE_PROGRAMS = {**pebble.PROGRAMS, "wrk": "wrk"}
+SITE_PROGRAMS = {**pebble.PROGRAMS, "wrk": "wrk", "restic": "restic"}
 _LIGHT = "three daemons as processes on loopback addresses, with containers in memory"
 
 
@@ -83,7 +83,7 @@ def _choose(*, is_light: bool) -> LabWorld | LightWorld | None:
         try:
             ground.install(SITE_PROGRAMS, _say)
         except LabError as error:
-            _say(f"the step with HTTPS will fail: {error}")
+            _say(f"the steps with HTTPS and backups will fail: {error}")
         return LabWorld(Lab(LAB, say=_say))
     _say("this machine cannot make hosts:")
     for line in missing:

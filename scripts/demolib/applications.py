@@ -5,20 +5,21 @@ Their files are copied to /run, which hosts of the lab do not share.
 
 import functools
 import re
-import shlex
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from scripts.demolib.cluster import eventually
+from scripts.demolib.cluster import Cluster, eventually
 from scripts.demolib.composing import FILES
+from scripts.demolib.shop import DOMAIN, PROJECT, ShopClient, copy_project
 from scripts.demolib.stage import Stage
 from scripts.demolib.worlds import LabWorld
 from scripts.lablib import Lab
 
 OUTSIDE = "h3"
 """The host of test, which stands for a git server and for visitors."""
-REPOSITORY, PROJECT = "/run/git/ours", "/run/visits"
-PORT, DOMAIN = 8098, "visits.internal"
+SERVERS = ("h1", "h2")
+REPOSITORY = "/run/git/ours"
+PORT = 8098
 _COMMIT = "git add . && git -c user.name=Ada -c user.email=ada@example.org commit -qm ring"
 RELEASE = f'cd {REPOSITORY}/templates/ring && cp -r 0 1 && sed -i \'s/"1.0"/"1.1"/\' 1/* && {_COMMIT}'
 """The line that publishes the next version."""
@@ -95,30 +96,53 @@ def upgrade(stage: Stage) -> None:
 
 
 def _greets(stage: Stage, line: str, greeting: str) -> bool:
-    return bool(re.match(rf"{greeting}, visitor \d", stage.world.run(OUTSIDE, line, 30).stdout))
+    return stage.world.run(OUTSIDE, line, 30).stdout.startswith(f"{greeting}! Orders so far")
+
+
+def _visit(host: str) -> str:
+    return f"curl -sS --cacert /run/dev.pem --connect-to ::{host}: https://{DOMAIN}/"
 
 
 def _expect_greeting(stage: Stage, greeting: str) -> None:
-    for host in ("h1", "h2"):
-        line = f"curl -sS --cacert /run/dev.pem --resolve {DOMAIN}:443:{_lab(stage).address(host)} https://{DOMAIN}/"
-        stage.until(f"{host} says {greeting}, and counts", functools.partial(_greets, stage, line, greeting))
-        stage.run(OUTSIDE, line)
+    for host in SERVERS:
+        stage.until(f"{host} says {greeting}", functools.partial(_greets, stage, _visit(host), greeting))
+        stage.run(OUTSIDE, _visit(host))
+
+
+def _shop_client(stage: Stage) -> ShopClient:
+    return ShopClient(Cluster(_lab(stage)), SERVERS)
 
 
 def bring_up(stage: Stage) -> None:
-    """No registry, and no file on the other host."""
-    stage.run("h1", f"cp -r {shlex.quote(str(FILES / 'visits'))} {PROJECT} && cd {PROJECT} && ls && cat compose.yaml")
+    """Deploy the example shop from a folder that only h1 has, without a registry."""
+    stage.say(f"h1 has a copy of docs/examples/shop in {PROJECT}, with a new password")
+    copy_project(_lab(stage), *SERVERS)
+    stage.run("h1", f"cd {PROJECT} && ls")
     stage.run("h1", f"cd {PROJECT} && node compose up -d")
     stage.expect("both hosts have the image", re.search(r"h1,\s?h2", stage.run("h1", "node image ls")))
-    ask = functools.partial(stage.world.run, "h1", "node domain authority", 30)
-    authority = stage.until("dev has an authority for private names", lambda: ask().stdout or None)
-    _lab(stage).exec(OUTSIDE, ["tee", "/run/dev.pem"], input=authority)
+    _lab(stage).exec(OUTSIDE, ["tee", "/run/dev.pem"], input=_shop_client(stage).authority)
     _expect_greeting(stage, "Hello")
 
 
 def change_the_config(stage: Stage) -> None:
-    """The file is on one host only."""
-    said = stage.run("h1", f"cd {PROJECT} && echo Welcome > greeting.conf && node compose diff", code=None)
-    stage.expect("`diff` names the file", "greeting.conf" in said)
+    """Change the config file on h1, and see the change on both hosts."""
+    said = stage.run("h1", f"cd {PROJECT} && sed -i s/Hello/Welcome/ shop.toml && node compose diff", code=None)
+    stage.expect("`diff` names the file", "shop.toml" in said)
     stage.run("h1", f"cd {PROJECT} && node compose up -d")
     _expect_greeting(stage, "Welcome")
+
+
+def restore_a_table(stage: Stage) -> None:
+    """Take orders, back the database up, drop their table, and restore it."""
+    client = _shop_client(stage)
+    stage.say(f"customers order through {' and '.join(SERVERS)}; the backups go to a folder that all hosts share")
+    with client.ordering():
+        stage.run("h1", f"node volume repository set {_lab(stage).layout.folder / 'backups'}")
+        client.wait_acknowledged()
+    stage.run("h1", "node volume backup shop/db")
+    stage.run("h1", "node exec shop/db psql -U shop -c 'DROP TABLE orders'")
+    stage.expect("the shop is broken", stage.run(OUTSIDE, _visit("h1")).startswith("500"))
+    stage.run("h1", "node volume restore shop_data --yes")
+    _expect_greeting(stage, "Welcome")
+    count = client.outcomes()["acknowledged"]
+    stage.expect(f"each of {count} acknowledged orders is there once, and the sums agree", not client.compare("h1"))

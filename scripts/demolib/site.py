@@ -10,7 +10,7 @@ from scripts.demolib.upgrades import NEW_IMAGE, OLD_IMAGE
 from scripts.demolib.worlds import LabWorld
 from scripts.lablib.pebble import Pebble, pebble_in_lab
 
-NAME, SERVICE = "shop.example.com", "shop/web"
+NAME, SERVICE = "www.example.com", "site/web"
 SERVERS, VISITOR = ("h1", "h2"), "h3"
 """The hosts of dev, and the host of test, which stands for the internet."""
 ROOT = "/run/pebble-root.pem"

@@ -176,8 +176,9 @@ STEPS = (
         20,
         "A project's folder",
         (
-            _kernel("a Dockerfile, a config file and a database become a site", applications.bring_up),
+            _kernel("a Dockerfile, PostgreSQL, a migration job and a secret become a shop", applications.bring_up),
             _kernel("a changed file reaches every host", applications.change_the_config),
+            _kernel("a backup brings a dropped table back, with every order", applications.restore_a_table),
         ),
     ),
 )

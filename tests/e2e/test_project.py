@@ -1,14 +1,12 @@
-"""A project's folder with a Dockerfile, a config file and a database becomes a site on two hosts."""
+"""The example shop (docs/examples/shop) runs from its folder on two hosts, and keeps every order that it confirms."""
 
-import re
 from collections.abc import Iterator
 
 import pytest
 
-from scripts.demolib.applications import DOMAIN, PROJECT
 from scripts.demolib.cluster import Cluster, eventually
-from scripts.demolib.composing import FILES
-from tests.e2e.day import SPARE, Day
+from scripts.demolib.shop import PROJECT, ShopClient, copy_project, run_sql
+from tests.e2e.traffic import remove_built_in_balancer
 
 HOSTS = ("h1", "h2")
 
@@ -18,41 +16,67 @@ def run(cluster: Cluster, line: str) -> str:
 
 
 @pytest.fixture
-def cluster(day: Day) -> Iterator[Cluster]:
-    """The cluster with the project's folder on h2 alone."""
-    cluster = day.cluster
-    cluster.lab.exec("h2", ["cp", "-r", str(FILES / "visits"), PROJECT])
-    yield cluster
-    run(cluster, "node compose rm -f; node stack rm visits --yes; node volume rm visits_data --yes")
-    run(cluster, f"node image prune --yes; rm -r {PROJECT}")
-    cluster.node("h1", "stack", "rm", "corral-domains", "-q", check=False)  # It would go by itself after a minute.
-    eventually(
-        lambda: not any("corral-domains" in name for h in HOSTS for name in cluster.docker_names(h)), "80 is free"
-    )
+def client(cluster: Cluster) -> Iterator[ShopClient]:
+    """Deploy the shop from a folder that only h2 has, and yield its client."""
+    copy_project(cluster.lab, "h2", "h1")
+    try:
+        run(cluster, "node compose up -d")
+        client = ShopClient(cluster, HOSTS)
+        client.wait_acknowledged()
+        yield client
+    finally:
+        run(cluster, "node compose rm -f; node stack rm shop --yes; node secret rm shop_db_password --yes")
+        run(cluster, f"node volume rm shop_data shop_uploads --yes; node image prune --yes; rm -r {PROJECT}")
+        remove_built_in_balancer(cluster)
 
 
-def visitor(cluster: Cluster, host: str, greeting: str) -> int:
-    """Return the number of a visit, once a host greets in this way."""
-    trusted = eventually(lambda: cluster.node("h1", "domain", "authority"), "the environment has an authority")
-    place = f"{DOMAIN}:443:{cluster.lab.address(host)}"
-    argv = [
-        "sh",
-        "-c",
-        f"cat > /run/dev.pem; curl -sSf -m 10 --cacert /run/dev.pem --resolve {place} https://{DOMAIN}/",
-    ]
-
-    def look() -> re.Match[str] | None:
-        return re.fullmatch(rf"{greeting}, visitor (\d+)\n", cluster.lab.exec(SPARE, argv, input=trusted).stdout)
-
-    return int(eventually(look, f"{host} says {greeting}")[1])
+def wait_page(client: ShopClient, path: str, text: str) -> None:
+    eventually(lambda: all(text in client.request(host, "GET", path)[1] for host in HOSTS), f"{path} has {text}")
 
 
-def test_folder_is_served_under_a_domain_and_follows_its_files(cluster: Cluster) -> None:
-    run(cluster, "node compose up -d; node compose diff")
-    assert {cluster.host_of(cluster.find(f"visits_web_{number}")) for number in (1, 2)} == set(HOSTS)
-    before = [visitor(cluster, host, "Hello") for host in HOSTS]
-    run(cluster, "echo Welcome > greeting.conf; sed -i 's/),/) back,/' index.cgi; node compose up -d --build")
-    after = [visitor(cluster, host, "Welcome back") for host in HOSTS]
-    assert before[0] < before[1] < after[0] < after[1]
-    assert run(cluster, "node compose run --rm web cat /etc/greeting.conf </dev/null") == "Welcome\n"
-    run(cluster, "node cp visits_web_1:/www/cgi-bin/index.cgi copy; cmp index.cgi copy")
+def test_shop_follows_its_files_and_keeps_orders_and_uploads(cluster: Cluster, client: ShopClient) -> None:
+    run(cluster, "node compose diff")
+    assert {cluster.host_of(cluster.find(f"shop_web_{number}")) for number in (1, 2)} == set(HOSTS)
+    wait_page(client, "/", "Hello! Orders")
+    status, path = client.request("h1", "POST", "/uploads", "a picture")
+    assert status == 201
+
+    run(cluster, "sed -i s/Hello/Welcome/ shop.toml; sed -i 's/! Orders/ back&/' shop.py")
+    run(cluster, "echo 'ALTER TABLE orders ADD note text' > migrations/002-notes.sql")
+    with client.ordering():
+        run(cluster, "node compose up -d --build")
+        wait_page(client, "/", "Welcome back! Orders")
+        client.wait_acknowledged()
+    assert client.compare("h1") == {}
+    assert run_sql(cluster, "h1", "SELECT count(note) FROM orders") == "0\n"
+    wait_page(client, path.strip(), "a picture")
+    assert "Welcome" in run(cluster, "node compose run --rm web cat /etc/shop.toml </dev/null")
+    run(cluster, "node cp shop_web_1:/app/shop.py copy; cmp shop.py copy")
+
+    # The comparison notices damage in the real database.
+    first, *_, last = (each.order.id for each in client.attempts if each.outcome == "acknowledged")
+    damage = f"ALTER TABLE orders DROP CONSTRAINT orders_pkey; UPDATE orders SET id = '{last}' WHERE id = '{first}'"
+    run_sql(cluster, "h1", f"{damage}; UPDATE products SET sold = sold + 1 WHERE name = 'hat'")
+    assert client.compare("h1") == {"lost": [first], "duplicated": [last], "wrong sum": ["hat"]}
+
+
+@pytest.mark.tier(4)
+def test_no_order_is_lost_when_the_cable_of_the_database_is_cut(cluster: Cluster, client: ShopClient) -> None:
+    database = cluster.find("shop_db_1")
+    home = cluster.host_of(database)
+
+    def agent_states() -> set[str]:
+        return {row["agentState"] for row in cluster.rows("h3", "hosts")}
+
+    with client.ordering():
+        cluster.lab.cut(home)
+        try:
+            assert client.order(home).outcome == "failed"
+            eventually(lambda: agent_states() != {"active"}, f"the cluster misses {home}")
+            eventually(lambda: client.outcomes()["unknown"], "an order through the other host gets no clear answer")
+        finally:
+            cluster.lab.heal()
+        eventually(lambda: agent_states() == {"active"} and cluster.is_active(home), f"{home} is back")
+        client.wait_acknowledged()
+    assert client.compare(home) == {}
+    assert cluster.find("shop_db_1")["externalId"] == database["externalId"]

@@ -40,3 +40,12 @@ def check_traffic(cluster: Cluster, host: str, corral: Callable[..., str]) -> No
     assert [corral("exec", f"site_box_{number}", "sh", "-c", asked) for number in (1, 2)] == ["box", "box"]
     for stack in ("site", "corral-domains"):
         corral("stack", "rm", stack, "-q", "--yes")
+
+
+def remove_built_in_balancer(cluster: Cluster) -> None:
+    """Free the ports 80 and 443 at once; the balancer would stay for a minute after the last domain."""
+    cluster.node("h1", "stack", "rm", "corral-domains", "-q", "--yes", check=False)
+    eventually(
+        lambda: not any("corral-domains" in name for host in ("h1", "h2") for name in cluster.docker_names(host)),
+        "port 80 is free",
+    )
