@@ -9,6 +9,7 @@ from pathlib import Path
 import click
 import pytest
 
+from node.catalog.versions import version_key
 from node.cli.root import cli
 
 ROOT = Path(__file__).resolve().parent.parent
@@ -97,6 +98,21 @@ def test_every_document_that_a_file_cites_is_in_the_repository() -> None:
 def test_page_names_only_variables_that_something_reads(page: Path) -> None:
     code = "".join(path.read_text() for top in ("node", "scripts", "tests") for path in (ROOT / top).rglob("*.py"))
     assert not [name for name in set(re.findall(r"\bCORRAL_[A-Z_]+", page.read_text())) if f'"{name}"' not in code]
+
+
+def test_examples_name_no_outdated_image() -> None:
+    """Docker refuses the manifests of the oldest tags, and nobody should start with a series that gets no fixes."""
+    oldest = {"nginx": "1.30", "postgres": "17", "redis": "7.4", "mariadb": "11.4", "haproxy": "3.2"}
+    # These handlers' texts are part of the replicated state; `with_current_example` changes them in answers.
+    frozen = {ROOT / "node/state/rules/configs.py", ROOT / "node/state/tables/pull_tasks.py"}
+    outdated = [
+        f"{path.relative_to(ROOT)}: {image}:{tag}"
+        for path in (ROOT / "README.md", *files_below(ROOT / "docs"), *files_below(ROOT / "node"))
+        if path not in frozen and "library" not in path.parts
+        for image, tag in re.findall(rf"\b({'|'.join(oldest)}):(\d+(?:\.\d+)*)", path.read_text(errors="replace"))
+        if version_key(tag) < version_key(oldest[image])
+    ]
+    assert not outdated
 
 
 def commands_in(page: Path) -> Iterator[list[str]]:

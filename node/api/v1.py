@@ -58,6 +58,7 @@ from node.auth.throttle import RateLimit
 from node.commands import AnyCommand, Batch
 from node.installation import wheels
 from node.model import RefusedError, host_of_node
+from node.model.images import with_current_example
 from node.ports import Unavailable
 
 READ_TIMEOUT = 5.0
@@ -146,7 +147,7 @@ class Api:
         except ApiError as error:
             response = error.response()
         except RefusedError as refused:
-            response = ApiError(refused.code, str(refused), field=refused.field).response()
+            response = ApiError(refused.code, with_current_example(str(refused)), field=refused.field).response()
         except Unavailable as missing:
             response = ApiError("ServiceUnavailable", str(missing), retry_after=missing.retry_after).response()
         if exchange.audited is not None:

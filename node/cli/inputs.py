@@ -165,7 +165,7 @@ def read_command(text: str) -> list[str]:
 def check_image(image: str) -> None:
     """Refuse what no engine takes for the name of an image."""
     if not image or any(character.isspace() for character in image):
-        raise click.UsageError(f"{image!r} is not an image: use one such as nginx:1.8-alpine")
+        raise click.UsageError(f"{image!r} is not an image: use one such as nginx:1.30-alpine")
     from node.model.images import find_fault, typed_image  # Help does not load the model.
 
     if (fault := find_fault(typed_image(image))) is not None:

@@ -139,7 +139,7 @@ ALONE = {
     examples=(
         "node start",
         "node join http://h1:8080 --token corral1_…",
-        "node service create web/nginx nginx:1.8-alpine --create-stack --scale 2 --port 10086:80",
+        "node service create web/nginx nginx:1.30-alpine --create-stack --scale 2 --port 10086:80",
     ),
     epilog="Exit codes: 0 done, 1 failed, 2 usage, 3 accepted but not complete in time, 130 interrupted.",
 )

@@ -26,6 +26,14 @@ _OF_DOCKER = re.compile(r"docker:(?:[0-9]+|cli|dind|git|latest|rc|stable)(?:[.-]
 """The official image `docker` with one of its tags."""
 
 
+def with_current_example(message: str) -> str:
+    """Return the message of a refusal with an example image that today's Docker can pull.
+
+    Replicas store refusals in the state, so the handlers must keep the texts that earlier releases wrote.
+    """
+    return re.sub(r"(such as (?:docker:)?nginx):1\.8-", r"\1:1.30-", message)
+
+
 def typed_image(text: str) -> str:
     """Return the image that a user means: `docker:nginx` has the prefix of the API, `docker:dind` is an image."""
     return text if _OF_DOCKER.match(text) else text.removeprefix("docker:")

@@ -17,11 +17,11 @@ from scripts.lightlib.cluster import LightCluster, LightNode, eventually
 FOLDER = Path(__file__).resolve().parents[2] / "docs" / "pictures"
 SIZE = (1280, 760)
 STACKS: Mapping[str, Mapping[str, tuple[str, int, str]]] = {
-    "nginx-app-stack": {"nginx": ("nginx:1.8-alpine", 2, "10086:80"), "memcached": ("memcached:1.4", 6, "")},
+    "nginx-app-stack": {"nginx": ("nginx:1.30-alpine", 2, "10086:80"), "memcached": ("memcached:1.4", 6, "")},
     "shop": {
         "frontend": ("example/frontend:31", 2, "80:8080"),
         "api": ("example/api:2.4.1", 4, ""),
-        "postgres": ("postgres:9.5", 1, ""),
+        "postgres": ("postgres:17", 1, ""),
         "worker": ("example/worker:31", 5, ""),
         "reports": ("example/reports:7", 3, "10086:80"),
     },

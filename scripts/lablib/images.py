@@ -23,6 +23,8 @@ from scripts.lablib.imagetar import Image, write_archive
 
 _SOURCES = Path(__file__).with_name("standins")
 _PACKAGES = ("busybox-static", "nginx", "redis-server", "memcached", "haproxy", "libc6", "libc-bin", "iputils-ping")
+_NGINX_VERSIONS = ("1.8", "1.9", "1.30", "1.31")
+"""The walk-through and the tests use the first two, README and the docs the others."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,7 +89,7 @@ def _build(work: Path, say: Callable[[str], None]) -> list[Image]:
 def _images(layers: Path) -> list[Image]:
     base, pause, web = layers / "base", ("pause",), ("nginx", "-g", "daemon off;")
     images = [Image("busybox:latest", (base,), ("sh",))]
-    for version in ("1.8", "1.9"):
+    for version in _NGINX_VERSIONS:
         stack = (base, layers / "nginx", layers / f"nginx-{version}")
         env = {"NGINX_VERSION": version}
         images.append(Image(f"nginx:{version}-alpine", stack, web, env=env, ports=("80", "443"), stop_signal="SIGQUIT"))
@@ -147,7 +149,7 @@ def _nginx(tree: Path, layers: Path) -> None:
     for name in ("etc/nginx", "var/log/nginx", "var/lib/nginx", "run"):
         (layer / name).mkdir(parents=True, exist_ok=True)
     shutil.copy2(tree / "etc/nginx/mime.types", layer / "etc/nginx/mime.types")
-    for version in ("1.8", "1.9"):
+    for version in _NGINX_VERSIONS:
         text = (_SOURCES / "nginx.conf").read_text().replace("VERSION", version)
         conf = layers / f"nginx-{version}" / "etc" / "nginx" / "nginx.conf"
         conf.parent.mkdir(parents=True)

@@ -21,6 +21,8 @@ STAND_INS = {
     "busybox:latest",
     "nginx:1.8-alpine",
     "nginx:1.9-alpine",
+    "nginx:1.30-alpine",
+    "nginx:1.31-alpine",
     "redis:alpine",
     "redis:3.0.7-alpine",
     "memcached:latest",

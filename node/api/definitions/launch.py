@@ -184,7 +184,7 @@ _MODEL_NAMES = tuple(field.encode_name for field in msgspec.structs.fields(Launc
 def launch_of(data: Input) -> LaunchConfig:
     """Convert checked input to the model's record."""
     if data.get("imageUuid") is None:
-        raise ApiError("MissingRequired", "an image is needed, such as docker:nginx:1.8-alpine", field="imageUuid")
+        raise ApiError("MissingRequired", "an image is needed, such as docker:nginx:1.30-alpine", field="imageUuid")
     if data.get("kind") == "virtualMachine":
         raise ApiError("InvalidOption", f"{_MACHINES}; leave kind out", field="kind")
     check_labels(data.get("labels") or {})

@@ -224,7 +224,7 @@ def _find_version(session: ApiSession, text: str, stack: str | None = None) -> t
     return _read_version(session, row["versions"], version or row["defaultVersion"], stack), stack
 
 
-@command.command("show", examples=("node catalog show wordpress", "node catalog show rancher/ghost:0.7 --readme"))
+@command.command("show", examples=("node catalog show wordpress", "node catalog show builtin/postgres:17 --readme"))
 @click.argument("template", metavar="[SOURCE/]TEMPLATE[:VERSION]")
 @click.option("--readme", is_flag=True, help="Print its README instead.")
 @one_options()
@@ -269,7 +269,7 @@ def _answering(func: F) -> F:
     examples=(
         "node catalog install wordpress",
         "node catalog install builtin/wordpress --name blog --domain blog.example.com --yes",
-        "node catalog install rancher/ghost:0.7 --answers ghost.env --dry-run",
+        "node catalog install builtin/postgres:17 --answers db.env --dry-run",
     ),
 )
 @click.argument("template", metavar="[SOURCE/]TEMPLATE[:VERSION]")

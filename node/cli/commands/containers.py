@@ -89,7 +89,7 @@ def print_containers(session: ApiSession, rows: Sequence[Json]) -> None:
     "create",
     examples=(
         "node container create box alpine:3 sleep 1d",
-        "node container create web nginx:1.8-alpine --port 8081:80 --host h2 --restart always",
+        "node container create web nginx:1.30-alpine --port 8081:80 --host h2 --restart always",
     ),
 )
 @click.argument("name")

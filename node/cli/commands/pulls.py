@@ -24,7 +24,11 @@ DONE = "Done"
 @click.command(
     "pull",
     cls=CliCommand,
-    examples=("node pull nginx:1.8-alpine", "node pull shop/web:2 --label disk=ssd", "node pull nginx:latest --cached"),
+    examples=(
+        "node pull nginx:1.30-alpine",
+        "node pull shop/web:2 --label disk=ssd",
+        "node pull nginx:latest --cached",
+    ),
 )
 @click.argument("image")
 @click.option("--label", "-l", "labels", multiple=True, metavar="NAME=VALUE", help="Only on hosts with this label.")

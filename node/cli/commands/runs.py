@@ -65,8 +65,8 @@ def run_options(func: F) -> F:
     context_settings={**CONTEXT_SETTINGS, "allow_interspersed_args": False},
     examples=(
         "node run --rm -it alpine:3 sh",
-        "node run --rm -i --stack shop postgres:16 psql -h db < dump.sql",
-        "node run -d --name web -p 8081:80 --host h2 nginx:1.8-alpine",
+        "node run --rm -i --stack shop postgres:17 psql -h db < dump.sql",
+        "node run -d --name web -p 8081:80 --host h2 nginx:1.30-alpine",
     ),
 )
 @click.option("--interactive", "-i", is_flag=True, help="Pass standard input to it.")

@@ -157,7 +157,7 @@ def _stack_id(session: ApiSession, name: str) -> str:
 @command.command(
     "create",
     examples=(
-        "node service create web/nginx nginx:1.8-alpine --scale 2 --port 10086:80",
+        "node service create web/nginx nginx:1.30-alpine --scale 2 --port 10086:80",
         "node service create shop/redis redis:alpine --create-stack --env MODE=fast",
         "node service create web/api example/api --scale 3 --health-port 8080 --health-path /ping",
         "node service create shop/web example/shop --domain shop.example.com:8000",

@@ -92,12 +92,12 @@ class _UpgradeCommand(CliCommand):
     "upgrade",
     cls=_UpgradeCommand,
     examples=(
-        "node service upgrade web/nginx nginx:1.9-alpine",
+        "node service upgrade web/nginx nginx:1.31-alpine",
         "node service upgrade shop/app shop/app:latest",
         "node service upgrade web/nginx --env MODE=fast --batch-size 2 --start-first",
         "node service upgrade shop/cache -- memcached -m 256",
-        "node service upgrade web/nginx nginx:1.9-alpine --finish",
-        "node service upgrade web/nginx nginx:1.9-alpine --auto-rollback 2m --monitor 30s --finish",
+        "node service upgrade web/nginx nginx:1.31-alpine --finish",
+        "node service upgrade web/nginx nginx:1.31-alpine --auto-rollback 2m --monitor 30s --finish",
     ),
 )
 @click.argument("service", shell_complete=complete_names("service"))

@@ -522,3 +522,15 @@ async def test_link_to_rancher_compose_is_the_one_that_is_set_or_says_how_to_set
     assert (missing.status, f"node setting set rancher.compose.{platform}.url" in missing.body["detail"]) == (404, True)
     await client.put(url, {"value": "https://mirror.example/rancher-compose.tar.gz"})
     assert (await client.get(url)).body["value"] == "https://mirror.example/rancher-compose.tar.gz"
+
+
+@pytest.mark.parametrize(
+    ("collection", "body"),
+    [
+        *(("containers", {"imageUuid": text}) for text in ("docker:", "nginx", "docker:two words")),
+        ("pulltasks", {"image": "two words", "mode": "all"}),
+    ],
+)
+async def test_refusal_of_an_image_gives_a_current_example(collection: str, body: dict[str, str]) -> None:
+    answer = await Client(FakeReplica(), is_local=True).post(f"/v1/projects/1a5/{collection}", body)
+    assert "nginx:1.30-alpine" in str(answer.body)

@@ -8,7 +8,7 @@ import type {
   Service,
 } from "./types.ts";
 
-/** `docker:nginx:1.8` → `nginx:1.8`. */
+/** `docker:nginx:1.30` → `nginx:1.30`. */
 export const imageOf = (config: LaunchConfig | null | undefined): string =>
   (config?.imageUuid ?? "").replace(/^docker:/, "");
 

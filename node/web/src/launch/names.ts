@@ -3,7 +3,7 @@
 /** The official image `docker` with one of its tags; as in node/model/images.py. */
 const OF_DOCKER = /^docker:(\d+|cli|dind|git|latest|rc|stable)([.-][^:/@]*)?(@.*)?$/;
 
-/** Return the image in what was pasted: registries show `docker pull nginx:1.8`, and the API `docker:nginx:1.8`. */
+/** Return the image in what was pasted: registries show `docker pull nginx:1.30`, and the API `docker:nginx:1.30`. */
 export function pastedImage(text: string): string {
   const image = text.trim().replace(/^(\$ +)?(sudo +)?docker +pull +/, "");
   return OF_DOCKER.test(image) ? image : image.replace(/^docker:/, "");
@@ -16,7 +16,7 @@ export function nameOfImage(image: string): string {
   return name.slice(0, 60).replace(/^-+|-+$/g, "");
 }
 
-/** Split `quay.io:5000/nginx:1.8` into the image and its tag, `latest` if it has none. */
+/** Split `quay.io:5000/nginx:1.30` into the image and its tag, `latest` if it has none. */
 export function splitImage(image: string): readonly [string, string] {
   const [, name = image, tag = ""] = /^(.*?)((?::[^/:@]+)?(?:@.*)?)$/.exec(image) ?? [];
   return [name, tag.replace(/^:/, "") || "latest"];

@@ -90,7 +90,7 @@ export function Unit({ parts, onChange, error, isFixed = false, children, groups
         label={launchWords.image}
         name="imageUuid"
         error={error}
-        placeholder={common.example("nginx:1.8-alpine")}
+        placeholder={common.example("nginx:1.30-alpine")}
         value={image}
         onChange={set}
         isMono

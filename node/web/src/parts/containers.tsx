@@ -51,7 +51,7 @@ export const containerWords = speak(
 
 export const nameOf = (container: Pick<Container, "id" | "name">): string => container.name || container.id;
 
-/** `docker:nginx:1.8` → `nginx:1.8`. */
+/** `docker:nginx:1.30` → `nginx:1.30`. */
 export const imageOf = (container: Pick<Container, "imageUuid">): string =>
   (container.imageUuid ?? "").replace(/^docker:/, "");
 

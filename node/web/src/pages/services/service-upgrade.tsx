@@ -131,7 +131,7 @@ function Way({ name, says, kind, act }: WayProps) {
   );
 }
 
-/** `nginx:1.8 → nginx:1.9`, if the image changes. */
+/** `nginx:1.30 → nginx:1.31`, if the image changes. */
 function Images({ service }: { service: Service }): ComponentChildren {
   const now = imageOf(service.launchConfig);
   const before = imageOf(service.upgrade?.inServiceStrategy?.previousLaunchConfig);
