@@ -17,6 +17,11 @@ def version_key(name: str) -> tuple[tuple[int, int, str], ...]:
     return *keys, (1, 0, "")
 
 
+def has_same_major(name: str, other: str) -> bool:
+    """Whether the names of two versions have the same first number, or both have none."""
+    return re.findall("[0-9]+", name)[:1] == re.findall("[0-9]+", other)[:1]
+
+
 def is_in_range(name: str, wanted: str) -> bool:
     """Whether a version is in a range such as `>=1.2 <2 || 0.9`; an empty range has all."""
     return any(

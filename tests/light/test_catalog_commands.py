@@ -87,6 +87,21 @@ def test_application_is_launched_upgraded_and_rolled_back(
     assert (stack["state"], stack["externalId"]) == ("active", "catalog://ours:notes:1")
 
 
+def test_major_version_changes_only_when_it_is_named(node: Typed, repository: GitRepository) -> None:
+    def upgrade(*options: str) -> Ran:
+        return node("catalog", "upgrade", "old", "--finish", "--steady", "0", "--yes", "--json", *options)
+
+    says(node("catalog", "install", "notes", "--name", "old", "--set", "TITLE=Mine", "--steady", "0"), 0)
+    for each in (1, 2):
+        repository.commit(template_version("notes", more=QUESTIONS, revision=each, major=each))
+    says(node("catalog", "refresh"), 0)
+    assert printed(upgrade())["externalId"] == "catalog://ours:notes:1"
+    assert printed(upgrade("--set", "TITLE=Ours"))["externalId"] == "catalog://ours:notes:1"
+    assert "2.2 (major)" in node("stack", "ls").out
+    says(upgrade(), 1, "--version 2.2")
+    assert printed(upgrade("--version", "2.2"))["externalId"] == "catalog://ours:notes:2"
+
+
 def test_script_is_told_what_is_unclear_or_dangerous(node: Typed, repository: GitRepository) -> None:
     odd = QUESTIONS.replace("label: Title, required: true", 'description: "\\e[2J"')
     compose = "web:\n  image: nginx\n  privileged: true\n"

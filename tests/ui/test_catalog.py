@@ -117,7 +117,8 @@ def test_template_is_launched_upgraded_and_rolled_back(page: Page, admin: Admin,
         page.get_by_role("menuitem", name="Refresh").click()
         expect(page.get_by_text(commit[:10])).to_be_visible()
     page.get_by_role("link", name="Applications").click()
-    page.get_by_role("link", name="Upgrade available: 2.0").click()
+    page.get_by_role("link", name="New major version: 2.0").click()
+    expect(page.get_by_text("Back up the volumes first")).to_be_visible()
     expect(page.get_by_label("Workers")).to_have_value("3")
     expect(page.get_by_label("Password of the wiki *", exact=True)).to_be_empty()
     page.get_by_label("Peer").select_option("wiki/web")
@@ -129,8 +130,11 @@ def test_template_is_launched_upgraded_and_rolled_back(page: Page, admin: Admin,
     assert admin.ask("GET", path)["environment"] == answers | {"PEER": "wiki/web"}
     assert password not in page.content()
     page.get_by_role("button", name="Roll back").click()
-    expect(page.get_by_role("link", name="Upgrade available: 2.0")).to_be_visible()
+    link = page.get_by_role("link", name="New major version: 2.0")
+    expect(link).to_be_visible()
     expect(page.get_by_role("region", name="Services", exact=True)).to_contain_text("wiki:1.0")
+    page.goto(link.evaluate("link => link.href").partition("&version=")[0])
+    expect(page.get_by_label("Version", exact=True)).to_have_value("1.0")
 
 
 def test_hostile_readme_and_icon_run_nothing_and_load_nothing(page: Page, admin: Admin, tmp_path: Path) -> None:

@@ -18,6 +18,7 @@ from node.api.resources.listing import empty_collection, page_of
 from node.catalog.reading import read_version
 from node.catalog.template import Template, TemplateError
 from node.compose.document import ComposeError
+from node.compose.project import ComposeFiles
 from node.ports import Unavailable
 from node.state.tables.catalog_sources import BUILTIN, sources_of
 
@@ -108,7 +109,8 @@ class CatalogApi:
         return found, problems
 
     async def _list_upgrades(self, call: Call) -> tuple[str, bytes]:
-        own = (row for row in call.state.stacks.values() if row.removed is None and call.owns(row.environment_id))
+        stacks = call.state.stacks
+        own = (row for row in stacks.values() if row.removed is None and call.owns(row.environment_id))
         named = ((row.id, row.external_id or "") for row in own)
         ids = {number: text.removeprefix(SCHEME).split(":") for number, text in named if text.startswith(SCHEME)}
         used = {parts[0] for parts in ids.values()}
@@ -118,7 +120,8 @@ class CatalogApi:
             rows = []
             for number, (source, *rest) in ids.items():
                 if source in catalogs and len(rest) == 2 and (listed := catalogs[source].listed.get(rest[0])):
-                    said = catalogs[source].render_upgrades(listed.template, rest[1])
+                    files = ComposeFiles(stacks[number].docker_compose or "", stacks[number].rancher_compose or "")
+                    said = catalogs[source].render_upgrades(listed.template, rest[1], files)
                     rows.append({"id": format_id("environment", number), "type": "upgrade", **said})
             return _json(call, _collection("upgrades", rows))
 

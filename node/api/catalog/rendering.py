@@ -7,6 +7,7 @@ address depends on the request.  A template is a stranger's, so what lists show 
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass
+from functools import lru_cache
 from random import SystemRandom
 from typing import Any
 from urllib.parse import quote
@@ -16,9 +17,10 @@ import msgspec
 from node.catalog.generating import generated_defaults, signing_variable
 from node.catalog.reading import read_version
 from node.catalog.template import SWARM_PREFIX, Files, Template, TemplateError
-from node.catalog.versions import is_in_range
-from node.compose.project import DOCKER_FILE, RANCHER_FILE
-from node.compose.questions import Question, read_questions
+from node.catalog.versions import has_same_major, is_in_range
+from node.compose.document import ComposeError
+from node.compose.project import DOCKER_FILE, RANCHER_FILE, ComposeFiles
+from node.compose.questions import Question, find_catalog, read_questions, text_of
 
 Json = dict[str, Any]
 
@@ -116,7 +118,7 @@ class RenderedCatalog:
     def render_version(self, template: Template, revision: str, stack: str, now: float) -> Json:
         """Return the resource `templateVersion`, with new generated defaults.  Raises TemplateError, ComposeError."""
         version, row = read_version(self.files, template, revision), self.render_template(template)
-        own, later = self._versions(template)[revision], self.upgrades(template, revision)
+        own, later = self._versions(template)[revision], self.upgrades(template, revision, version.name)
         questions = read_questions(version.files)
         generated = generated_defaults(questions, stack or row["folderName"], now, SystemRandom())
         readme = {"readme": f"{_url(own['id'])}?readme"} if version.readme else {}
@@ -134,15 +136,23 @@ class RenderedCatalog:
             "warnings": [one_line(each, MAX_TEXT_CHARS) for each in version.warnings],
         }
 
-    def render_upgrades(self, template: Template, revision: str) -> Json:
-        """Return what a stack of this revision has and can get."""
+    def render_upgrades(self, template: Template, revision: str, stack_files: ComposeFiles) -> Json:
+        """Return the version that a stack has, and those that it can get.
+
+        Clients choose by themselves only among `upgrades`, because data may not survive another major version.  If the
+        source no longer has the stack's revision, the stack's own files name its version.
+        """
+        name = dict(template.versions).get(revision) or _version_in(stack_files)
+        later = self.upgrades(template, revision, name)
+        minor = [each for each in later if name and has_same_major(name, each["version"])]
         return {
             "templateId": f"{self.source}:{template.folder}",
             "version": self._versions(template).get(revision, {}).get("version"),
-            "upgrades": self.upgrades(template, revision),
+            "upgrades": minor,
+            "majorUpgrades": [each for each in later if each not in minor],
         }
 
-    def upgrades(self, template: Template, revision: str) -> list[Json]:
+    def upgrades(self, template: Template, revision: str, name: str) -> list[Json]:
         """Return the versions that a revision may be upgraded to, the oldest first; the source may lack it by now."""
         names, versions = dict(template.versions), self._versions(template)
         if revision in names:
@@ -150,7 +160,6 @@ class RenderedCatalog:
         else:  # Numbers have an order; the digests that are Dokploy's revisions have none.
             later = [one for one in names if not _NUMBERS.fullmatch(f"{one} {revision}") or int(one) > int(revision)]
         ranges = ((each, self._range(template, each)) for each in later)
-        name = names.get(revision, "")
         return [versions[each] for each, wanted in ranges if wanted is not None and is_in_range(name, wanted)]
 
     def _range(self, template: Template, revision: str) -> str | None:
@@ -160,6 +169,15 @@ class RenderedCatalog:
             except TemplateError:
                 self._ranges[key] = None
         return self._ranges[key]
+
+
+@lru_cache(maxsize=64)
+def _version_in(files: ComposeFiles) -> str:
+    """Return the name of the version that the `.catalog` of these files has, or an empty text."""
+    try:
+        return one_line(text_of(find_catalog(files) or {}, "version"))
+    except ComposeError:
+        return ""
 
 
 def _links(versions: Sequence[Json]) -> dict[str, str]:

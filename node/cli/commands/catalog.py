@@ -3,6 +3,7 @@
 Templates are strangers' text: all that is printed of them is cleaned first.
 """
 
+import shlex
 import sys
 from collections.abc import Callable, Sequence
 from pathlib import Path
@@ -296,7 +297,7 @@ def install(session: ApiSession, /, template: str, name: str | None, yes: bool, 
 
 
 def _next_version(session: ApiSession, stack: NamedRow, wanted: str | None, *, may_stay: bool) -> Json | None:
-    """Return the version to upgrade to: the wanted one, else the latest, else its own one if it `may_stay`."""
+    """Return the version to upgrade to: the wanted one, else the latest of its major, else its own if `may_stay`."""
     name, own = stack.names[0], (stack.row.get("externalId") or "").removeprefix("catalog://")
     rows = session.client.list("/v1-catalog/upgrades", projectId=session.environment["id"])
     row = next((each for each in rows if each["id"] == stack.id), None)
@@ -304,7 +305,14 @@ def _next_version(session: ApiSession, stack: NamedRow, wanted: str | None, *, m
         why = f"it is from {clean(own)}, which no source has now" if own else "it was not launched from one"
         raise CliError(f"stack {name} has no template", why, "see `node catalog sources`")
     current = [{"id": own, "version": row["version"]}] if row["version"] and (may_stay or wanted) else []
-    versions = [*current, *row["upgrades"]]
+    major = row.get("majorUpgrades", [])  # Nodes of release 0.4.0 do not send it.
+    versions = [*current, *row["upgrades"], *(major if wanted else ())]
+    if major and not versions:
+        raise CliError(
+            f"stack {name} can only be upgraded to another major version",
+            "that may convert its data, which a rollback does not undo",
+            f"back up its volumes, then add --version {shlex.quote(major[0]['version'])}",
+        )
     return _read_version(session, versions, wanted or versions[-1]["version"], name) if versions else None
 
 
@@ -312,12 +320,12 @@ def _next_version(session: ApiSession, stack: NamedRow, wanted: str | None, *, m
     "upgrade",
     examples=(
         "node catalog upgrade blog",
-        "node catalog upgrade blog --version 6.5 --set WORKERS=4 --yes --finish",
+        "node catalog upgrade blog --version 7.1 --set WORKERS=4 --yes --finish",
         "node catalog upgrade blog --rollback",
     ),
 )
 @click.argument("stack", shell_complete=complete_names("stack"))
-@click.option("--version", "wanted", metavar="VERSION", help="Default: the latest.")
+@click.option("--version", "wanted", metavar="VERSION", help="Default: the latest within the stack's major version.")
 @click.option("--finish", is_flag=True, help="Remove the old containers: of the upgrade under way, else of this one.")
 @click.option("--rollback", is_flag=True, help="Go back to the old containers and answers, and do nothing else.")
 @click.option("--trust-stack-variables", "trusts", is_flag=True, help="Keep the answers despite new host privileges.")

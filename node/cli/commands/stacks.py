@@ -55,14 +55,16 @@ def ls(session: ApiSession) -> None:
 
 
 def _upgrades_of(session: ApiSession, stacks: list[Json]) -> dict[str, Json]:
-    """Return the latest version in the catalog, by the id of each stack that can be upgraded to it."""
+    """Return for each stack's id the latest upgrade within its major version, or else the next major version."""
     if not any((row.get("externalId") or "").startswith("catalog://") for row in stacks):
         return {}
     try:
         rows = session.client.list("/v1-catalog/upgrades", projectId=session.environment["id"])
     except CliError:  # A node of an earlier release has no catalog.
         return {}
-    return {row["id"]: {"upgradeAvailable": row["upgrades"][-1]["version"]} for row in rows if row["upgrades"]}
+    found = {row["id"]: f"{row['majorUpgrades'][0]['version']} (major)" for row in rows if row.get("majorUpgrades")}
+    found |= {row["id"]: row["upgrades"][-1]["version"] for row in rows if row["upgrades"]}
+    return {stack_id: {"upgradeAvailable": version} for stack_id, version in found.items()}
 
 
 @command.command("create", examples=("node stack create web", 'node stack create web --description "the shop"'))

@@ -11,7 +11,7 @@ from node.catalog.reading import read_catalog
 from node.catalog.template import OpenCatalog
 from node.ports import Unavailable
 from tests.fakes.replica import FakeReplica
-from tests.fakes.templates import template_version
+from tests.fakes.templates import COMPOSE, template_version
 from tests.node.api.client import BASE, Client
 
 TEMPLATES = "/v1-catalog/templates"
@@ -137,6 +137,30 @@ async def test_what_a_stranger_wrote_is_inert(client: Client, library: Library) 
     assert len((await client.get(row["links"]["readme"])).body) <= MAX_FILE_BYTES
 
 
+async def installed(client: Client, identity: str, version: str) -> Any:
+    """Make a stack as the launch of this version did."""
+    files = {"dockerCompose": COMPOSE, "rancherCompose": f".catalog: {{version: '{version}'}}"}
+    return await client.make("/v1/environments", {"name": "db", "externalId": f"catalog://builtin:{identity}", **files})
+
+
+async def offered(client: Client) -> list[list[str]]:
+    (row,) = (await client.get("/v1-catalog/upgrades")).data
+    return [[each["version"] for each in row[kind]] for kind in ("upgrades", "majorUpgrades")]
+
+
+@pytest.mark.parametrize(
+    ("revision", "version", "minor", "major"),
+    [(1, "1.1", ["1.2"], ["10.3"]), (0, "v1.0", ["1.1", "1.2"], ["10.3"]), (0, "", [], ["1.1", "1.2", "10.3"])],
+)
+async def test_only_versions_known_to_have_the_same_major_are_ordinary_upgrades(
+    client: Client, library: Library, revision: int, version: str, minor: list[str], major: list[str]
+) -> None:
+    for number, first in enumerate((1, 1, 10), start=1):
+        library.add(template_version("db", revision=number, major=first))
+    await installed(client, f"db:{revision}", version)
+    assert await offered(client) == [minor, major]
+
+
 @pytest.mark.parametrize(
     ("revision", "later"),
     [("1", ["1.2", "1.4"]), ("2", ["1.3", "1.4"]), ("4", []), ("0", ["1.1", "1.2", "1.4"]), ("9", [])],
@@ -146,7 +170,7 @@ async def test_stack_is_offered_the_later_versions_that_allow_its_own(
 ) -> None:
     for number in range(1, 5):
         library.add(template_version("db", revision=number, more="  upgrade_from: '>=1.2'\n" * (number == 3)))
-    stack = await client.make("/v1/environments", {"name": "db", "externalId": f"catalog://builtin:db:{revision}"})
+    stack = await installed(client, f"db:{revision}", f"1.{revision}")
     for number, text in enumerate(("catalog://gone:db:1", "catalog://builtin:gone:1", "catalog://builtin", "other")):
         await client.make("/v1/environments", {"name": f"other{number}", "externalId": text})
     (row,) = (await client.get("/v1-catalog/upgrades")).data

@@ -55,6 +55,7 @@ export interface Origin {
   readonly templateId: string;
   readonly version: string | null;
   readonly upgrades: readonly VersionName[];
+  readonly majorUpgrades: readonly VersionName[];
 }
 
 export type Answers = Readonly<Record<string, string>>;

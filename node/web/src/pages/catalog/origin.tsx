@@ -15,6 +15,7 @@ export const catalogWords = speak(
     catalog: "Catalog",
     from: "From the catalog",
     available: (version: string) => `Upgrade available: ${version}`,
+    major: (version: string) => `New major version: ${version}`,
     change: "Change the answers",
     passwords: "Generated passwords",
     lastTime: "Save those that you need. They are not shown again once you leave this page.",
@@ -25,6 +26,7 @@ export const catalogWords = speak(
     catalog: "应用商店",
     from: "来自应用商店",
     available: (version: string) => `可升级到 ${version}`,
+    major: (version: string) => `新的主版本：${version}`,
     change: "修改配置",
     passwords: "生成的密码",
     lastTime: "请保存需要的密码。离开此页面后不会再次显示。",
@@ -35,7 +37,8 @@ export const catalogWords = speak(
 
 export const templatePath = (id: string): string => inEnvironment(`catalog/${pathPart(id)}`);
 export const originsUrl = (): string => `/v1-catalog/upgrades?projectId=${projectId.value}`;
-const upgradePath = (origin: Origin): string => `${templatePath(origin.templateId)}?stackId=${origin.id}`;
+const upgradePath = (origin: Origin, version: string): string =>
+  `${templatePath(origin.templateId)}?stackId=${origin.id}&version=${encodeURIComponent(version)}`;
 
 /** Return the origins of stacks by their ids.  Nothing tells of new versions, so it asks every minute. */
 export function useOrigins(stacks: readonly Environment[]): ReadonlyMap<string, Origin> {
@@ -49,11 +52,11 @@ export function useOrigins(stacks: readonly Environment[]): ReadonlyMap<string, 
 }
 
 export function UpgradeAvailable({ stack, origin }: { stack: Environment; origin: Origin | undefined }) {
-  const latest = origin?.upgrades.at(-1);
-  if (!origin || !latest || stack.state !== "active") return null;
+  const next = origin?.upgrades.at(-1) ?? origin?.majorUpgrades[0];
+  if (!origin || !next || stack.state !== "active") return null;
   return (
-    <a class="upgrade-available" href={upgradePath(origin)}>
-      {catalogWords.available(latest.version)}
+    <a class="upgrade-available" href={upgradePath(origin, next.version)}>
+      {(origin.upgrades.includes(next) ? catalogWords.available : catalogWords.major)(next.version)}
     </a>
   );
 }
@@ -69,7 +72,7 @@ export function StackOrigin({ stack }: { stack: Environment }) {
       </a>
       <UpgradeAvailable stack={stack} origin={origin} />
       {origin.version && stack.actions["upgrade"] && (
-        <a class="push" href={`${upgradePath(origin)}&version=${encodeURIComponent(origin.version)}`}>
+        <a class="push" href={upgradePath(origin, origin.version)}>
           {catalogWords.change}
         </a>
       )}

@@ -28,6 +28,7 @@ const words = speak(
   {
     version: "Version",
     current: (version: string) => `${version} (current)`,
+    major: "A new major version may convert the data, which a rollback does not undo. Back up the volumes first.",
     website: "Website",
     source: (name: string) => `Source: ${name}`,
     mayNot: "In this environment you may look, but not launch anything.",
@@ -36,6 +37,7 @@ const words = speak(
   {
     version: "版本",
     current: (version: string) => `${version}（当前）`,
+    major: "新的主版本可能会转换数据，回滚无法撤销。请先备份存储卷。",
     website: "网站",
     source: (name: string) => `来源：${name}`,
     mayNot: "你在此环境中只能查看，不能启动应用。",
@@ -59,21 +61,26 @@ export default function TemplatePage({ params }: PageProps) {
   const stack = store.value?.row("environments", stackId);
   const origin = origins.value?.data.find((each) => each.id === stackId && each.templateId === template.id);
   const own = template.versions.filter((each) => each.version === origin?.version);
-  const versions = [...own, ...(origin?.upgrades ?? [])];
-  if (!stack || versions.length === 0) return <p class="empty">{words.noUpgrade}</p>;
-  return <Versions key={key} template={template} versions={versions} usual={versions.at(-1)?.id ?? ""} stack={stack} />;
+  const minor = [...own, ...(origin?.upgrades ?? [])];
+  const major = origin?.majorUpgrades ?? [];
+  const versions = [...minor, ...major];
+  const usual = minor.at(-1) ?? major[0];
+  if (!stack || !usual) return <p class="empty">{words.noUpgrade}</p>;
+  return <Versions key={key} template={template} versions={versions} major={major} usual={usual.id} stack={stack} />;
 }
 
 interface Props {
   readonly template: Template;
   /** The oldest first. */
   readonly versions: readonly VersionName[];
+  /** The versions among them that change the stack's major version. */
+  readonly major?: readonly VersionName[];
   /** The id of the one to show if the address names none. */
   readonly usual: string;
   readonly stack?: Environment;
 }
 
-function Versions({ template, versions, usual, stack }: Props) {
+function Versions({ template, versions, major, usual, stack }: Props) {
   const chosen =
     versions.find((each) => each.version === queryOf("version")) ?? versions.find((each) => each.id === usual);
   const query = `stack=${encodeURIComponent(stack?.name ?? "")}`;
@@ -90,6 +97,7 @@ function Versions({ template, versions, usual, stack }: Props) {
   const choice = (
     <Choice
       label={words.version}
+      hint={chosen && major?.includes(chosen) ? words.major : ""}
       options={options}
       value={chosen?.version ?? ""}
       onChange={(name) => setQuery("version", name)}
