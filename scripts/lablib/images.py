@@ -100,7 +100,7 @@ def _images(layers: Path) -> list[Image]:
     images.append(Image("memcached:latest", (base, layers / "memcached"), ("memcached",), ports=("11211",)))
     # As the official image, it does not run as root.
     balancer = ("haproxy", "-f", "/usr/local/etc/haproxy/haproxy.cfg")
-    images.append(Image("haproxy:3.2.6", (base, layers / "haproxy"), balancer, stop_signal="SIGUSR1", user="99:99"))
+    images.append(Image("haproxy:3.2", (base, layers / "haproxy"), balancer, stop_signal="SIGUSR1", user="99:99"))
     images.append(Image("corral-test/glibc:latest", (base, layers / "glibc"), pause))
     images.append(Image("corral-test/musl:latest", (base, layers / "musl"), pause))
     return images

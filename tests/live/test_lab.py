@@ -26,7 +26,7 @@ STAND_INS = {
     "redis:alpine",
     "redis:3.0.7-alpine",
     "memcached:latest",
-    "haproxy:3.2.6",
+    "haproxy:3.2",
     "corral-test/glibc:latest",
     "corral-test/musl:latest",
 }

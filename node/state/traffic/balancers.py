@@ -28,7 +28,7 @@ from node.state.traffic.port_rules import MAX_PORT_RULES, each_rule, own_rules
 from node.state.traffic.selectors import check_selector
 
 IMAGE_SETTING = "lb.image"
-DEFAULT_BALANCER_IMAGE = "haproxy:3.2.6"
+DEFAULT_BALANCER_IMAGE = "haproxy:3.2"
 HEALTH_PORT = 42
 """Where HAProxy answers the health check of its own container, as in Rancher."""
 MAX_LISTENERS = 256

@@ -5,6 +5,7 @@ from typing import Any
 import pytest
 
 from node.api.definitions.stack_files import MAX_SERVICES
+from node.commands import SetSetting
 from node.model import Service
 from tests.fakes.replica import FakeReplica
 from tests.node.api.client import Client, make_service
@@ -237,3 +238,16 @@ async def test_first_privileges_of_a_stack_rest_on_nothing_that_it_keeps(by_hand
     whole = {"dockerCompose": text, "rancherCompose": "", "environment": {"TAG": "1"}}
     assert (await client.post(url, whole)).status == 202
     assert (await client.post(f"{url}&dryRun=true", {"dockerCompose": text})).status < 300
+
+
+async def test_balancer_with_an_earlier_default_image_is_not_replaced_by_the_same_files() -> None:
+    replica = SettlingReplica()
+    replica.round_ms = 1000
+    client = Client(replica, is_local=True)
+    files = {"dockerCompose": "lb: {image: rancher/load-balancer-service, ports: ['80:80']}"}
+    replica.apply(SetSetting(name="lb.image", value="haproxy:3.2.6"))
+    stack = await client.make(STACKS, {"name": "shop", "startOnCreate": True, **files})
+    replica.apply(SetSetting(name="lb.image", value=""))
+    assert (await client.post(f"{STACKS}/{stack['id']}?action=upgrade", files)).status == 202
+    balancer = services(replica)["lb"]
+    assert (balancer.launch.image, balancer.upgrade) == ("haproxy:3.2.6", None)
