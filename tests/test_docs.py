@@ -108,7 +108,7 @@ def test_examples_name_no_outdated_image() -> None:
     outdated = [
         f"{path.relative_to(ROOT)}: {image}:{tag}"
         for path in (ROOT / "README.md", *files_below(ROOT / "docs"), *files_below(ROOT / "node"))
-        if path not in frozen and "library" not in path.parts
+        if path not in frozen
         for image, tag in re.findall(rf"\b({'|'.join(oldest)}):(\d+(?:\.\d+)*)", path.read_text(errors="replace"))
         if version_key(tag) < version_key(oldest[image])
     ]

@@ -102,6 +102,14 @@ def test_major_version_changes_only_when_it_is_named(node: Typed, repository: Gi
     assert printed(upgrade("--version", "2.2"))["externalId"] == "catalog://ours:notes:2"
 
 
+def test_change_that_no_version_allows_is_an_error(cluster: LightCluster, node: Typed) -> None:
+    files = {"dockerCompose": "web: {image: a}", "rancherCompose": ".catalog: {version: 31.0.6}"}
+    body = {"name": "cloud", "externalId": "catalog://builtin:nextcloud:0", **files}
+    assert cluster.nodes[0].ask("POST", "/v1/projects/1a5/environments", body).status == 201
+    for options in (("--version", "34"), ("--set", "BACKUP=1d")):
+        says(node("catalog", "upgrade", "cloud", *options), 1, "Upgrade from files")
+
+
 def test_script_is_told_what_is_unclear_or_dangerous(node: Typed, repository: GitRepository) -> None:
     odd = QUESTIONS.replace("label: Title, required: true", 'description: "\\e[2J"')
     compose = "web:\n  image: nginx\n  privileged: true\n"

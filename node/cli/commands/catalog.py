@@ -313,6 +313,9 @@ def _next_version(session: ApiSession, stack: NamedRow, wanted: str | None, *, m
             "that may convert its data, which a rollback does not undo",
             f"back up its volumes, then add --version {shlex.quote(major[0]['version'])}",
         )
+    if not versions and (wanted or may_stay):
+        why = "its source no longer has its version, and has none that may follow it"
+        raise CliError(f"stack {name} cannot be changed from the catalog", why, 'use "Upgrade from files" on its page')
     return _read_version(session, versions, wanted or versions[-1]["version"], name) if versions else None
 
 
@@ -350,7 +353,10 @@ def upgrade(session: ApiSession, /, stack: str, wanted: str | None, finish: bool
         take_step(session, "stack", "rollback" if rollback else "finish", [stack], yes=yes)
         return
     if (version := _next_version(session, found, wanted, may_stay=any(given.values()))) is None:
-        session.printer.one(found.row, f"{name} has the latest version; `node catalog refresh` looks for new ones")
+        session.printer.one(
+            found.row,
+            f"{name} has the latest version that it can be upgraded to; `node catalog refresh` looks for new ones",
+        )
         return
     answers = given_answers(version, **given)
     asked = [each for each in questions_in(version) if each.variable in answers or each.variable not in kept]

@@ -13,6 +13,7 @@ from node.ports import Unavailable
 from tests.fakes.replica import FakeReplica
 from tests.fakes.templates import COMPOSE, template_version
 from tests.node.api.client import BASE, Client
+from tests.node.catalog.launching import LIBRARY
 
 TEMPLATES = "/v1-catalog/templates"
 README = "README.md"
@@ -158,6 +159,28 @@ async def test_only_versions_known_to_have_the_same_major_are_ordinary_upgrades(
     for number, first in enumerate((1, 1, 10), start=1):
         library.add(template_version("db", revision=number, major=first))
     await installed(client, f"db:{revision}", version)
+    assert await offered(client) == [minor, major]
+
+
+@pytest.mark.parametrize(
+    ("folder", "version", "minor", "major"),
+    [
+        ("postgres", "17.5", ["17"], []),
+        ("mariadb", "11.4.5", ["11.4"], []),
+        ("redis", "7.4.2", ["7.4"], []),
+        ("vaultwarden", "1.34.1", ["1.37.4"], []),
+        ("wordpress", "6.8.1", [], ["7.1"]),
+        ("registry", "2.8.3", [], ["3.1"]),
+        ("uptime-kuma", "1.23.16", [], ["2"]),
+        ("nextcloud", "31.0.6", [], []),
+        ("nextcloud", "33", [], ["34"]),
+    ],
+)
+async def test_stack_from_the_library_of_an_earlier_release_keeps_its_major_version(
+    client: Client, library: Library, folder: str, version: str, minor: list[str], major: list[str]
+) -> None:
+    library.add({path: text for path, text in LIBRARY.items() if f"/{folder}/" in path})
+    await installed(client, f"{folder}:0", version)
     assert await offered(client) == [minor, major]
 
 

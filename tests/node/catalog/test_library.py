@@ -9,6 +9,7 @@ from node.catalog.template import Template
 from node.compose.project import privileged_services
 from node.compose.questions import read_questions
 from node.state.rules.backups import read_schedule
+from node.state.traffic.balancers import DEFAULT_BALANCER_IMAGE
 from tests.node.catalog.launching import LIBRARY, planned
 
 each_template = pytest.mark.parametrize("template", read_catalog(LIBRARY), ids=lambda each: each.folder)
@@ -34,10 +35,17 @@ def test_a_template_is_safe_as_it_is_proposed(template: Template) -> None:
     configs = [each.config for each in planned(version).services.values()]
     assert privileged_services(configs) == []
     for each in configs:
-        assert re.search(r":[0-9]+\.[0-9]+", each.launch.image)
         assert not each.launch.ports
         assert read_schedule(each.launch.labels).every_ms == 0
     assert all(each.generate and not each.default for each in read_questions(version.files) if each.type == "password")
+
+
+def test_built_in_images_name_a_series() -> None:
+    """A series gets fixes without a release of Corral.  Vaultwarden publishes only exact versions."""
+    images = {DEFAULT_BALANCER_IMAGE, *re.findall(r"image: (\S+)", b"\n".join(LIBRARY.values()).decode())}
+    series = re.compile(r"(postgres:\d+|(?!postgres)[\w/-]+:\d+(\.\d+)?)(-[a-z]+)?|vaultwarden/server:\d+\.\d+\.\d+")
+    assert len(images) > len(read_catalog(LIBRARY))
+    assert [each for each in images if not series.fullmatch(each)] == []
 
 
 @each_template

@@ -1,6 +1,6 @@
 name: Grafana
 description: Dashboards for metrics and logs.
-version: "12.0.2"
+version: "12.4"
 category: Monitoring
 maintainer: Corral
 projectURL: https://grafana.com/oss/grafana/

@@ -1,6 +1,6 @@
 name: Nextcloud
 description: Files, calendars and contacts, with a PostgreSQL database.
-version: "31.0.6"
+version: "34"
 category: Productivity
 maintainer: Corral
 projectURL: https://nextcloud.com

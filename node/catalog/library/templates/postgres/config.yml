@@ -1,6 +1,6 @@
 name: PostgreSQL
 description: A relational database.
-version: "17.5"
+version: "17"
 category: Databases
 maintainer: Corral
 projectURL: https://www.postgresql.org

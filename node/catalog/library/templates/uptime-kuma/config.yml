@@ -1,6 +1,6 @@
 name: Uptime Kuma
 description: Watches sites and ports, and tells you when they are down.
-version: "1.23.16"
+version: "2"
 category: Monitoring
 maintainer: Corral
 projectURL: https://github.com/louislam/uptime-kuma

@@ -1,6 +1,6 @@
 name: Vaultwarden
 description: A password manager's server, for Bitwarden's clients.
-version: "1.34.1"
+version: "1.37.4"
 category: Security
 maintainer: Corral
 projectURL: https://github.com/dani-garcia/vaultwarden

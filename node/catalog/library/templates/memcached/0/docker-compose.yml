@@ -1,5 +1,0 @@
-services:
-  memcached:
-    image: memcached:1.6.38-alpine
-    command: [memcached, -m, "${MEMORY}"]
-    health_check: {port: 11211}

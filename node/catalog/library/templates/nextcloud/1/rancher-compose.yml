@@ -1,0 +1,32 @@
+.catalog:
+  name: Nextcloud
+  version: "34"
+  upgrade_from: ">=33"
+  questions:
+    - variable: DOMAIN
+      label: Domain
+      description: A name that leads to your hosts. The proposed one is private, and needs a line in your /etc/hosts.
+      type: domain
+      required: true
+      generate: domain
+    - variable: ADMIN_PASSWORD
+      label: Password of admin
+      description: It is set at the first start. A later answer does not change it.
+      type: password
+      required: true
+      generate: password
+      min_length: 8
+    - variable: DB_PASSWORD
+      label: Password of the database
+      description: It is set at the first start. A later answer does not change it.
+      type: password
+      required: true
+      generate: password
+      min_length: 8
+    - variable: BACKUP
+      label: Back up every
+      description: A schedule needs a repository, see `node volume repository set --help`.
+      type: enum
+      options: [never, 1d, 6h, 1h]
+      default: never
+      required: true

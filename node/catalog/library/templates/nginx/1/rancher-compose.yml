@@ -1,0 +1,23 @@
+.catalog:
+  name: Static site
+  version: "1.30"
+  questions:
+    - variable: DOMAIN
+      label: Domain
+      description: A name that leads to your hosts. The proposed one is private, and needs a line in your /etc/hosts.
+      type: domain
+      required: true
+      generate: domain
+    - variable: PAGE
+      label: Start page
+      description: HTML that is shown until the site has an index.html.
+      type: multiline
+      required: true
+      default: <h1>It works</h1>
+    - variable: BACKUP
+      label: Back up every
+      description: A schedule needs a repository, see `node volume repository set --help`.
+      type: enum
+      options: [never, 1d, 6h, 1h]
+      default: never
+      required: true

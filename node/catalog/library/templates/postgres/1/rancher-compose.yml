@@ -1,0 +1,30 @@
+.catalog:
+  name: PostgreSQL
+  version: "17"
+  questions:
+    - variable: DATABASE
+      label: Database
+      type: string
+      required: true
+      default: app
+      valid_chars: a-zA-Z0-9_
+    - variable: USERNAME
+      label: User
+      type: string
+      required: true
+      default: app
+      valid_chars: a-zA-Z0-9_
+    - variable: PASSWORD
+      label: Password
+      description: It is set at the first start. A later answer does not change it.
+      type: password
+      required: true
+      generate: password
+      min_length: 8
+    - variable: BACKUP
+      label: Back up every
+      description: A schedule needs a repository, see `node volume repository set --help`.
+      type: enum
+      options: [never, 1d, 6h, 1h]
+      default: never
+      required: true

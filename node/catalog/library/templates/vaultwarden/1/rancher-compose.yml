@@ -1,0 +1,24 @@
+.catalog:
+  name: Vaultwarden
+  version: "1.37.4"
+  questions:
+    - variable: DOMAIN
+      label: Domain
+      description: A name that leads to your hosts. The proposed one is private, and needs a line in your /etc/hosts.
+      type: domain
+      required: true
+      generate: domain
+    - variable: ADMIN_TOKEN
+      label: Password of the page /admin
+      description: Keep it outside of the vault.
+      type: password
+      required: true
+      generate: password
+      min_length: 8
+    - variable: BACKUP
+      label: Back up every
+      description: A schedule needs a repository, see `node volume repository set --help`.
+      type: enum
+      options: [never, 1d, 6h, 1h]
+      default: never
+      required: true
