@@ -119,7 +119,7 @@ def bring_up(stage: Stage) -> None:
     copy_project(_lab(stage), *SERVERS)
     stage.run("h1", f"cd {PROJECT} && ls")
     stage.run("h1", f"cd {PROJECT} && node compose up -d")
-    stage.expect("both hosts have the image", re.search(r"h1,\s?h2", stage.run("h1", "node image ls")))
+    stage.expect("both hosts have the image", re.search(r"shop-web\b.*h1,\s?h2", stage.run("h1", "node image ls")))
     _lab(stage).exec(OUTSIDE, ["tee", "/run/dev.pem"], input=_shop_client(stage).authority)
     _expect_greeting(stage, "Hello")
 
