@@ -145,6 +145,7 @@ async def until(condition: Callable[[], bool], seconds: float = 60.0) -> None:
 async def test_image_that_is_pulled_first_and_name_that_is_taken_are_no_warnings(
     autojump_clock: MockClock, caplog: pytest.LogCaptureFixture
 ) -> None:
+    caplog.set_level("WARNING", "corral.agent")
     async with one_host() as host:
         await host.engine.create(FOREIGN)
         host.engine.images, host.engine.pullable = (), {LAUNCH.image}
