@@ -6,7 +6,7 @@ import trio
 from msgspec.structs import replace
 
 from node.api.http_server.turns import finish
-from node.certificates import describe
+from node.certificates import BadCertificate, describe
 from node.model import State
 from node.plan.problems import find_problems
 from node.plan.problems.problem import LocalView, Problem
@@ -32,7 +32,7 @@ class ProblemList:
         self._replica, self._now_ms, self._lost, self._view = replica, now_ms, lost, view
         self._turn = trio.Lock()
         self._made_of: tuple[State, LocalView, int] | None = None
-        self._ends: dict[str, int] = {}
+        self._ends: dict[str, int | None] = {}
         """Of the uploaded certificates, by their PEM."""
         self.latest: Sequence[Problem] = ()
         """What `current` has returned last."""
@@ -53,14 +53,21 @@ class ProblemList:
         rows = [row for row in state.certificates.values() if row.removed is None]
         for row in rows:
             if row.cert not in self._ends:
-                self._ends[row.cert] = int(describe(row.cert).ends.timestamp() * 1000)
+                self._ends[row.cert] = _certificate_ends(row.cert)
                 yield
         self._ends = {row.cert: self._ends[row.cert] for row in rows}
-        ends = {row.id: self._ends[row.cert] for row in rows}
+        ends = {row.id: end for row in rows if (end := self._ends[row.cert]) is not None}
         self.latest = yield from find_problems(
             state, replace(view, certificate_ends=ends, ca_ends=_ca_ends(state)), now
         )
         self._made_of = state, view, now
+
+
+def _certificate_ends(cert: str) -> int | None:
+    try:
+        return int(describe(cert).ends.timestamp() * 1000)
+    except BadCertificate:
+        return None  # The host that accepted it may run a release with other rules.
 
 
 def _ca_ends(state: State) -> int | None:
