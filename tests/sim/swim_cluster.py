@@ -22,6 +22,8 @@ from protocol.swim import (
 
 SOCKET_BUFFER_DATAGRAMS = 400
 """What a paused host's socket keeps; the rest is lost, as it would be."""
+MAX_PENDING_PER_HOST = 5 * SOCKET_BUFFER_DATAGRAMS
+"""Datagrams and timers that may be under way.  More are a storm, in which virtual time would hardly advance."""
 
 
 @dataclass(slots=True)
@@ -183,6 +185,7 @@ class SwimCluster:
         self.now = end
 
     def _schedule(self, at: float, act: Callable[[], None]) -> None:
+        assert len(self._queue) < MAX_PENDING_PER_HOST * len(self.hosts), "datagrams multiply without end"
         self._serial += 1
         heapq.heappush(self._queue, (at, self._serial, act))
 
