@@ -106,7 +106,9 @@ def check_kinds_while_waiting(cluster: Cluster) -> None:
 def check_key(cluster: Cluster) -> None:
     deploy(cluster, "keyed", labels=KEY_LABELS)
     seen = json.loads(shell(cluster, KEYED, WITH_KEY))["data"]
-    assert {row["id"] for row in seen} >= {row["id"] for row in cluster.rows("h1", "hosts")}
+    # Other stories leave removed hosts, which the API lists for a while.
+    live = {row["id"] for row in seen if row["state"] not in ("removed", "purged", "removing")}
+    assert live == {row["id"] for row in cluster.rows("h1", "hosts")}
     variables = shell(cluster, KEYED, "env | grep ^CATTLE_").split()
     secret = shell(cluster, KEYED, "echo $CATTLE_SECRET_KEY")
     assert secret not in json.dumps(cluster.find(KEYED)) + cluster.printed(HOST)
