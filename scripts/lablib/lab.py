@@ -444,7 +444,7 @@ def _as_signal(status: int | None) -> int | None:
     return 128 - status if status is not None and status > 128 else status
 
 
-def _together(work: Callable[[_T], None], items: Sequence[_T]) -> None:
+def _together(work: Callable[[_T], object], items: Sequence[_T]) -> None:
     """Do the work for all items at once; the first failure is raised once all have ended."""
     with ThreadPoolExecutor(max_workers=max(1, len(items))) as pool:
         list(pool.map(work, items))
