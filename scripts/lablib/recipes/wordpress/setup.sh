@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # Debian spreads WordPress over several folders with links; the official image has one folder without any.
 rm -f /usr/share/wordpress/{.htaccess,wp-config.php}
-find /usr/share/wordpress -type l ! -exec test -e {} \; -delete
+find /usr/share/wordpress -type l ! -exec test -e {} \; -exec rm {} +
 mkdir -p /usr/src
 cp -rL /usr/share/wordpress /usr/src
 install -m 644 wp-config.php /usr/src/wordpress
