@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from scripts.demolib.cluster import Cluster
+from scripts.demolib.cluster import Cluster, eventually
 
 FILES = {
     "compose.yaml": "services: {web: {build: {args: {WHO: you}}, init: true, deploy: {mode: global}}}",
@@ -26,6 +26,12 @@ def site(cluster: Cluster, tmp_path: Path) -> Iterator[Path]:
     cluster.node("h1", "image", "prune", "--yes", check=False)
 
 
+def holders(cluster: Cluster) -> list[list[str]]:
+    """Return the hosts of each image of the site.  The lab's stand-ins came from no registry, and are listed too."""
+    listed = json.loads(cluster.node("h1", "image", "ls", "--json"))
+    return [row["hosts"] for row in listed if row["usedBy"] == ["site/web"]]
+
+
 @pytest.mark.tier(4)
 def test_built_image_runs_on_two_hosts_and_a_rollback_leads_to_the_old_one(cluster: Cluster, site: Path) -> None:
     def compose(words: str) -> "subprocess.CompletedProcess[str]":
@@ -42,9 +48,8 @@ def test_built_image_runs_on_two_hosts_and_a_rollback_leads_to_the_old_one(clust
     (site / "page").write_text("second")
     compose("up -d --build")
     assert pages() == ["second"] * 2
-    listed = json.loads(cluster.node("h1", "image", "ls", "--json"))
-    assert [(row["hosts"], row["usedBy"]) for row in listed] == [(["h1", "h2"], ["site/web"])] * 2
-    assert "corral.internal" not in cluster.lab.exec("h3", ["docker", "images"]).stdout
+    assert holders(cluster) == [["h1", "h2"]] * 2
+    assert "site-web" not in cluster.lab.exec("h3", ["docker", "images"]).stdout
     compose("up -d --rollback")
     assert pages() == ["first"] * 2
 
@@ -59,6 +64,5 @@ def test_image_built_with_docker_on_one_host_runs_on_the_other(cluster: Cluster,
         cluster.node("h1", *words)
         line = "docker exec $(docker ps -qf label=io.rancher.stack.name=site) cat /app/page"
         assert cluster.lab.exec("h2", ["sh", "-c", line]).stdout == text
-    listed = json.loads(cluster.node("h1", "image", "ls", "--json"))
-    assert [(row["hosts"], row["usedBy"]) for row in listed] == [(["h2"], ["site/web"])] * 2
+    eventually(lambda: holders(cluster) == [["h1", "h2"]] * 2, "both builds have a second copy")
     cluster.lab.exec("h1", ["docker", "rmi", "myapp"])
