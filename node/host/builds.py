@@ -39,10 +39,7 @@ async def resolve(engine: Engine, step: Resolve, login: Login | None, fetch: Fet
             await _ask_registry(partial(engine.verify_origin, image), login)
     here = await engine.find_image(image, step.platform)
     if here is None:
-        # Right after a pull: then that has failed, and has copied another host's image, without the tag.
-        if fetch and not step.asks and (image_id := await fetch(image)):
-            return ImageBuild(id=image_id)
-        raise EngineError("image-missing", f"no such image: {image}")
+        return await _resolve_missing(step, fetch)
     if is_local(image):
         return ImageBuild(id=here.id)
     if (
@@ -57,6 +54,18 @@ async def resolve(engine: Engine, step: Resolve, login: Login | None, fetch: Fet
         with suppress(EngineError):
             await fetch(here.id)
     return here
+
+
+async def _resolve_missing(step: Resolve, fetch: Fetch | None) -> ImageBuild:
+    """Return another host's own build of an image that this host lacks, if that counts; else raise EngineError."""
+    avoids_registry = step.was_built_by_hand and not step.always
+    # Right after a pull: then that has failed, and has copied another host's image, without the tag.
+    if fetch and (avoids_registry or not step.asks) and (image_id := await fetch(step.image)):
+        return ImageBuild(id=image_id)
+    if avoids_registry:
+        what = f"the service's last {step.image} came from no registry, and no host that answers has such a build now"
+        raise EngineError("failed", f"{what}: build it again, or take the registry's with `node pull {step.image}`")
+    raise EngineError("image-missing", f"no such image: {step.image}")
 
 
 async def _is_outdated(engine: Engine, step: Resolve, login: Login | None, here: ImageBuild) -> bool:

@@ -13,6 +13,7 @@ import msgspec
 
 from node.commands import Observation
 from node.model import UNRESOLVED, Change, Container, ContainerStatus, Host, ImageBuild, State
+from node.model.local_images import is_local
 from node.plan.host.agent_steps import (
     LEAVE_TIME,
     AgentMemory,
@@ -475,11 +476,19 @@ def _make(state: State, row: Container, attempt: Attempt, *, starts: bool) -> An
             platform=row.launch.platform,
             asks=not attempt.pulled,
             always=row.launch.labels.get(PULL_LABEL) == "always",
+            was_built_by_hand=_was_built_by_hand(state, row),
             why=f"{row.title} is of a new version",
         )
         return step if attempt.resolved is None else None
     spec = render_spec(row, state, by_uuid=attempt.name_taken)
     return Create(key=row.uuid, spec=spec, starts=starts, build=row.build, why=f"{row.title} is placed here and absent")
+
+
+def _was_built_by_hand(state: State, row: Container) -> bool:
+    image, service = row.launch.image, state.services.get(row.service_id or 0)
+    earlier = [each for each in service.launch_history if image in each.builds] if service else []
+    last = max(earlier, key=lambda each: each.until or 0, default=None)
+    return last is not None and not last.builds[image].digest and not is_local(image)
 
 
 def _image_of(row: Container) -> str:

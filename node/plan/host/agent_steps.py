@@ -50,6 +50,8 @@ class Resolve(AgentStep):
     """Whether to ask the registry; not right after a pull."""
     always: bool = False
     """Whether to ask it also if this host's image came from no registry."""
+    was_built_by_hand: bool = False
+    """Whether the service's last build of this name came from no registry; then a registry's may be a stranger's."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

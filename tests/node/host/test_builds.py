@@ -145,6 +145,20 @@ async def test_build_from_no_registry_is_never_replaced_by_the_registrys(has_pul
     assert any("which came from no registry" in (row.seen.message or "") for row in world.rows())
 
 
+async def test_upgrade_changes_from_a_build_by_hand_to_the_registrys_only_after_a_pull() -> None:
+    world = Shop()
+    world.load(1, V2)
+    await world.create(1)
+    del world.machines[0].engine.builds[IMAGE]
+    assert V1.id not in await world.do(c.UpgradeService(id=1, launch=replace(LAUNCH, tty=True)))
+    assert any(f"node pull {IMAGE}" in (row.seen.message or "") for row in world.rows())
+    for machine in world.machines:
+        await machine.engine.pull(IMAGE)
+    for _ in range(200):
+        await world.tick()
+    assert [one.image_id for _, one in world.held() if one.status == "running"] == [V1.id]
+
+
 @pytest.mark.parametrize("reason", ["toomanyrequests: You have reached your limit", "429 Too Many Requests"])
 def test_rate_limit_is_explained_with_a_login(reason: str) -> None:
     assert "node registry add" in explain_pull(IMAGE, None, reason)
