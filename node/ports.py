@@ -141,6 +141,8 @@ class EngineContainer(msgspec.Struct, frozen=True, kw_only=True):
     uses: str = ""
     """The label USES_LABEL."""
     image_id: str = ""
+    engine_image_id: str = ""
+    """The id in the engine's own image store, by which release 0.4 has pinned builds."""
     status: Literal["created", "running", "exited"]
     address: str | None = None
     """On Docker's own bridge, while it runs there."""

@@ -189,7 +189,10 @@ class DockerEngine:
                     self._known[container.external_id] = container
         self._unwritten = {each: mounts for each, mounts in self._unwritten.items() if mounts and each in listed}
         containers = (found[external_id] for external_id in listed if external_id in found)
-        return tuple(replace(each, image_id=self._identities.cached_id(each.image_id)) for each in containers)
+        return tuple(
+            replace(each, image_id=self._identities.cached_id(each.image_id), engine_image_id=each.image_id)
+            for each in containers
+        )
 
     async def has_image(self, image: str) -> bool:
         """Return whether the image is on this host."""
@@ -201,7 +204,9 @@ class DockerEngine:
 
     async def verify_origin(self, image: str, login: Login | None = None) -> None:
         """Ask the registry whether it has this host's build of an image, if the image store does not record that."""
-        await self._call(lambda client: verify_origin(client, self._identities, image, login), limiter=self._questions)
+        await self._call(
+            lambda client: verify_origin(client, self._identities, self._pulled, image, login), limiter=self._questions
+        )
 
     async def ask_registry(self, image: str, login: Login | None = None) -> str:
         """Return the digest that the registry has for an image."""

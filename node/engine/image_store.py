@@ -62,13 +62,14 @@ class DockerImages:
     def _list(self, client: Any) -> Iterator[LocalImage]:
         for row in client.images():
             tags = row.get("RepoTags") or []
-            for tag in filter(is_local, tags):
+            for tag in (each for each in tags if is_local(each) and not _ORIGIN.fullmatch(each)):
                 name = tag.removeprefix(PREFIX).rpartition(":")[0]
-                # Release 0.4 has named images by the engine's id.
-                for image_id in {self._identities.identify(client, row["Id"]), row["Id"]}:
-                    if tag == local_reference(name, image_id):
-                        origin = max(_origins(tags, name).values(), default=Origin())
-                        yield LocalImage(name=name, id=image_id, size_bytes=row["Size"], origin=origin)
+                # On the containerd store, release 0.4 has named images by the engine's id.
+                is_engine_id = tag == local_reference(name, row["Id"])
+                image_id = row["Id"] if is_engine_id else self._identities.identify(client, row["Id"])
+                if tag == local_reference(name, image_id):
+                    origin = max(_origins(tags, name).values(), default=Origin())
+                    yield LocalImage(name=name, id=image_id, size_bytes=row["Size"], origin=origin)
 
     def _look_up(self, client: Any, name: str) -> Iterator[LocalImage]:
         if ImageBuild(id=name).is_valid:

@@ -5,6 +5,7 @@ import docker.errors
 
 from node.engine.errors import pull_error
 from node.engine.image_identity import ImageIdentities
+from node.engine.pulled import PulledImages
 from node.model.images import split_image
 from node.plan.host.logins import is_rate_limited
 from node.ports import Login
@@ -16,11 +17,14 @@ def ask_digest(client: docker.APIClient, image: str, login: Login | None) -> str
     return str(told["Descriptor"]["digest"])
 
 
-def verify_origin(client: docker.APIClient, identities: ImageIdentities, image: str, login: Login | None) -> None:
+def verify_origin(
+    client: docker.APIClient, identities: ImageIdentities, pulled: PulledImages, image: str, login: Login | None
+) -> None:
     """Implement `Engine.verify_origin`."""
     if reference := identities.find_unverified_digest(client, image):
         try:
-            ask_digest(client, reference, login)
+            if not pulled.has_pulled(client, image):  # Release 0.4 has recorded its pulls only there.
+                ask_digest(client, reference, login)
         except docker.errors.APIError as error:
             # Under a rate limit the image is copied by its id, unless it lacks files, as pulled images do.
             engine_id = split_image(reference)[2]

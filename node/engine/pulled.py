@@ -16,6 +16,7 @@ import msgspec
 
 from node.engine.image_identity import inspect_image
 from node.model.images import split_image
+from node.model.local_images import COPY, PREFIX
 from node.ports import PulledImage
 from node.store.files import write_private
 
@@ -40,6 +41,11 @@ class PulledImages:
             if found is not None and (found["Id"] in ours or found["Id"] not in before):
                 self._write({**ours, found["Id"]: {*ours.get(found["Id"], ()), f"{repository}:{tag}"}})
 
+    def has_pulled(self, client: docker.APIClient, image: str) -> bool:
+        """Return whether a pull of ours has brought the build that the host has under this name."""
+        found, (repository, tag, _) = inspect_image(client, image), split_image(image)
+        return found is not None and f"{repository}:{tag}" in self._read().get(found["Id"], ())
+
     def find(self, client: docker.APIClient) -> tuple[PulledImage, ...]:
         """Return the images that are still ours, and forget the others."""
         with self._lock:
@@ -47,7 +53,8 @@ class PulledImages:
             found = []
             for row in client.images(all=True) if ours else ():
                 tags, digests = (_named(row.get(field)) for field in ("RepoTags", "RepoDigests"))
-                if row["Id"] in ours and all(tag in ours[row["Id"]] for tag in tags if "@" not in tag):
+                given = (tag for tag in tags if "@" not in tag and not tag.startswith(f"{PREFIX}{COPY}:"))
+                if row["Id"] in ours and all(tag in ours[row["Id"]] for tag in given):
                     found.append(PulledImage(id=row["Id"], names=(*tags, *digests)))
             if len(found) != len(ours):
                 self._write({each.id: ours[each.id] for each in found})

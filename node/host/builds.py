@@ -35,8 +35,11 @@ async def resolve(engine: Engine, step: Resolve, login: Login | None, fetch: Fet
     """
     image = step.image
     if step.asks and not is_local(image):
-        with suppress(EngineError):  # What no registry vouches for counts as built on this host.
+        try:
             await _ask_registry(partial(engine.verify_origin, image), login)
+        except EngineError as error:
+            why = explain_pull(image, step.login, str(error))
+            log.warning("%s counts as built on this host, since its registry does not confirm it: %s", image, why)
     here = await engine.find_image(image, step.platform)
     if here is None:
         return await _resolve_missing(step, fetch)

@@ -86,6 +86,17 @@ async def test_local_image_with_a_backup_outlives_its_removal_from_docker(lab: L
         assert (await store.find()).images == ()
 
 
+async def test_image_that_release_0_4_has_pulled_keeps_its_digest_without_the_registry(lab: Lab) -> None:
+    image = push(lab, "earlier")
+    async with client_of(lab) as engine:
+        await engine.pull(image)
+        pulled = await engine.find_image(image)
+    sh(lab, f"cd {lab.layout.folder}; rm -f image-ids; rm -r registry/docker/registry/v2/repositories/earlier")
+    async with client_of(lab) as engine:
+        await engine.verify_origin(image)
+        assert await engine.find_image(image) == pulled
+
+
 async def test_log_has_a_limit(lab: Lab) -> None:
     async with client_of(lab) as engine:
         made = await engine.create(spec_of("busybox:latest", "r-limited", EngineContract.cluster))

@@ -505,7 +505,8 @@ def _with_build(
     """Say which build this host has for a container of a service, unless the state knows that."""
     build = attempt.resolved if _awaits_build(row) else None
     if there is not None and there.image_id and row.service_id is not None:
-        is_known = row.build is not None and (bool(row.build.digest) or row.build.id == there.image_id)
+        image_ids = (there.image_id, there.engine_image_id or there.image_id)
+        is_known = row.build is not None and (bool(row.build.digest) or row.build.id in image_ids)
         build = None if is_known else ImageBuild(id=there.image_id)
     return seen if build == seen.build else msgspec.structs.replace(seen, build=build)
 
