@@ -1,6 +1,6 @@
 """Backups of local images outside Docker, where `docker system prune` and a change of the image store cannot reach.
 
-A backup is the archive of `docker save`, taken apart: an index `KEY.json`, and each file in `blobs/` under its SHA-256,
+A backup is the archive of `docker save`, taken apart: an index `KEY.json`, and each file in `blobs/` as `SHA256-SIZE`,
 so that the versions of an image share their layers.  The index is written last, and makes the backup exist.
 All methods block, and raise OSError; the caller runs one change at a time.
 """
@@ -42,8 +42,14 @@ class ImageBackups:
         self._blobs = folder / "blobs"
 
     def find(self) -> list[LocalImage]:
-        """Return the images that have a backup."""
-        return [each.image for each in self._read_indexes()]
+        """Return the images that have a backup in which no blob is missing or truncated."""
+        return [each.image for each in self._read_indexes() if all(map(self._is_whole, each.blobs.values()))]
+
+    def check_room(self, size_bytes: int) -> None:
+        """Raise OSError if so many more bytes would nearly fill the disk."""
+        disk = shutil.disk_usage(self._folder if self._folder.exists() else self._folder.parent)
+        if is_nearly_full(DiskSpace(total_bytes=disk.total, free_bytes=disk.free - size_bytes), was=True):
+            raise OSError(f"{self._folder} has too little room: free some, or try `node image prune`")
 
     def write(self, image: LocalImage, archive: tarfile.TarFile) -> None:
         """Store an image's archive, unless that would nearly fill the disk, which also holds the cluster's state.
@@ -83,19 +89,22 @@ class ImageBackups:
         self._delete_unused_blobs()
 
     def _write_blob(self, source: IO[bytes], size_bytes: int) -> str:
-        disk = shutil.disk_usage(self._folder)
-        if is_nearly_full(DiskSpace(total_bytes=disk.total, free_bytes=disk.free - size_bytes), was=True):
-            raise OSError(f"the disk of {self._folder} has too little room")
+        self.check_room(size_bytes)
         digest, partial = hashlib.sha256(), self._blobs / "partial"
         with partial.open("wb") as file:
             while piece := source.read(PIECE_BYTES):
                 digest.update(piece)
                 file.write(piece)
-            if not (blob := self._blobs / digest.hexdigest()).exists():
-                file.flush()
-                os.fsync(file.fileno())
-                partial.rename(blob)
-        return blob.name
+            file.flush()
+            os.fsync(file.fileno())
+        # Also over an existing blob, which may have been damaged.
+        return partial.replace(self._blobs / f"{digest.hexdigest()}-{size_bytes}").name
+
+    def _is_whole(self, blob: str) -> bool:
+        try:
+            return blob.endswith(f"-{(self._blobs / blob).stat().st_size}")
+        except FileNotFoundError:
+            return False
 
     def _delete_unused_blobs(self) -> None:
         used = {blob for index in self._read_indexes() for blob in index.blobs.values()}

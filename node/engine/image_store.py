@@ -50,6 +50,8 @@ class DockerImages:
         self._identities = identities
         self._backups = ImageBackups(backups_dir)
         self._backups_lock = threading.Lock()
+        self._protected: Collection[str] = ()
+        """The references of the last call of `back_up`."""
 
     async def find(self, name: str = "") -> HostImages:
         def find(client: Any) -> HostImages:
@@ -151,17 +153,20 @@ class DockerImages:
     def _back_up(self, client: Any, references: Collection[str]) -> dict[str, str]:
         failures = {}
         with self._backups_lock:
-            saved = {each.reference: each.origin for each in self._backups.find()}
-            # Only what Docker has: the backup of an image that it has lost may be the last copy.
-            for image in sorted(self._list(client), key=lambda each: each.reference in references):
-                try:
-                    if image.reference not in references and image.reference in saved:
-                        self._backups.delete(image)
-                    elif image.reference in references and saved.get(image.reference) != image.origin:
+            in_docker = {each.reference: each for each in self._list(client)}
+            saved = {each.reference: each for each in self._backups.find()}
+            # A backup that is the last copy goes only when its need was seen to end: after a start, the state is old.
+            for reference in (saved.keys() - references) & {*in_docker, *self._protected}:
+                self._backups.delete(saved[reference])
+            self._protected = references
+            for reference, image in in_docker.items():
+                if reference in references and (reference not in saved or saved[reference].origin != image.origin):
+                    try:
+                        self._backups.check_room(image.size_bytes)
                         with export_image(client, self._identities.engine_name(client, image.id)) as archive:
                             self._backups.write(image, archive)
-                except (OSError, EngineError) as error:
-                    failures[image.reference] = str(error)
+                    except (OSError, EngineError) as error:
+                        failures[reference] = str(error)
         return failures
 
     async def _restore(self, image: LocalImage) -> None:

@@ -38,8 +38,8 @@ from node.peers.stream_messages import (
 from node.peers.streams import StreamFailed
 from node.plan.host.image_archives import Untagger
 from node.plan.host.local_images import (
-    describe_lost_images,
     find_image_users,
+    find_lost_images,
     find_unpullable_builds,
     other_hosts,
     pick_protected,
@@ -56,7 +56,7 @@ from protocol.messages import Kind
 
 SPARES_EVERY = 60.0
 AFTER_FAILURE = 900.0
-"""Seconds until a backup or second copy is tried again, unless there is a new image: each try may read all of it."""
+"""Seconds until a second copy is tried again, unless there is a new image: each try may send all of it."""
 MAX_ALARMS = 3
 """A host reports a limited number of alarms, and other parts need room for theirs."""
 REPLY_TIMEOUT = 10.0
@@ -122,16 +122,24 @@ class LocalImages:
         ]
         found = await self.ask(others) if own.images or is_first else {}
         if is_first and len(found) == len(others):
-            alarms += describe_lost_images(state, host.environment_id, (own, *found.values()))
+            alarms[:0] = await self._find_lost(state, host, (own, *found.values()))
         self._alarms = tuple(alarms[:MAX_ALARMS])
-        if failures:
-            self._has_new = self._has_failed = True
+        self._has_new |= bool(failures)
         for image, other in pick_spares(state, own, found, users):
             try:
                 await self.request(other, FetchImage(image.reference))
             except EngineError as error:
                 self._has_new = self._has_failed = True
                 log.warning("only this host has %s; %s cannot fetch it: %s", image.reference, other.name, error)
+
+    async def _find_lost(self, state: State, host: Host, held: Collection[HostImages]) -> list[str]:
+        """Return the alarms about lost builds.  Hosts are asked for each: a build may not be a local image yet."""
+        alarms, hosts = [], [host, *other_hosts(state, host)]
+        for image_id, alarm in list(find_lost_images(state, host.environment_id, held).items())[:MAX_ALARMS]:
+            answers = await self.ask(hosts, image_id)
+            if len(answers) == len(hosts) and not any(each.images for each in answers.values()):
+                alarms.append(alarm)
+        return alarms
 
     async def answer_list(self, caller: PeerCaller, payload: bytes) -> bytes:
         """Handler of Kind.IMAGES; the payload is the name for `ImageStore.find`."""

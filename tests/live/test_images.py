@@ -78,11 +78,15 @@ async def test_local_image_with_a_backup_outlives_its_removal_from_docker(lab: L
         for references in ([saved.reference, unsaved.reference], [saved.reference]):
             assert await store.back_up(references) == {}
         sh(lab, "docker rmi -f $(docker images -q corral.internal/web | sort -u)")
-        await store.back_up([])  # An outdated state must not cost the last copy.
+    async with client_of(lab) as engine:
+        store = engine.local_images
+        await store.back_up([])  # The outdated state after a start must not cost the last copy.
         assert [each.id for each in (await store.find()).images] == [saved.id]
         await store.keep(saved)
         assert sh(lab, f"docker run --rm {saved.reference} cat /page") == "1"
-        await store.remove(saved)
+        await store.back_up([saved.reference])
+        sh(lab, "docker rmi -f $(docker images -q corral.internal/web | sort -u)")
+        await store.back_up([])
         assert (await store.find()).images == ()
 
 

@@ -10,8 +10,6 @@ from node.ports import EngineError
 from node.state.launch_history import versions_of
 from node.state.units import launches_of
 
-_REMAKE = "make it again with `node compose up --build` or `node image push`"
-
 
 def find_image_users(state: State, environment_id: int) -> Steps[dict[str, set[str]]]:
     """Return the names of the services and containers that need each local image, now or for a rollback."""
@@ -38,15 +36,17 @@ def find_unpullable_builds(state: State, environment_id: int) -> Steps[set[str]]
     return found
 
 
-def describe_lost_images(state: State, environment_id: int, held: Collection[HostImages]) -> Iterator[str]:
-    """Yield an alarm for each built image that a service needs to start or to roll back, and that no host holds."""
-    references = {image.reference for each in held for image in each.images}
+def find_lost_images(state: State, environment_id: int, held: Collection[HostImages]) -> dict[str, str]:
+    """Return an alarm, by image id, for each build that a service needs to start or roll back, and no host lists."""
+    listed, alarms = {image.id for each in held for image in each.images}, {}
     for service in state.services.values():
         if service.environment_id == environment_id and service.removed is None:
-            images = {*service.builds, *(service.upgrade.previous_builds if service.upgrade else ())}
-            for image in sorted(filter(is_local, images - references)):
-                user = f"{state.stacks[service.stack_id].name}/{service.name}"
-                yield f"no host has {image}, which {user} needs: {_REMAKE}"
+            previous = service.upgrade.previous_builds if service.upgrade else {}
+            for image, build in (*service.builds.items(), *previous.items()):
+                if not build.digest and build.id not in listed:
+                    what = f"the build of {image} that {state.stacks[service.stack_id].name}/{service.name} needs"
+                    alarms[build.id] = f"no host has {what}: build it again, upgrade the service, and finish that"
+    return alarms
 
 
 def pick_protected(held: Collection[HostImages], needed: Collection[str]) -> set[str]:
@@ -72,7 +72,8 @@ def pick_sources(
     if not held:
         silent = ", ".join([each.name for each in other_hosts(state, host) if each.id not in others][:5])
         back = f"bring back {silent}, or " if silent else ""
-        raise EngineError("image-missing", f"no host of this environment that answers has {reference}: {back}{_REMAKE}")
+        again = "make it again with `node compose up --build` or `node image push`"
+        raise EngineError("image-missing", f"no host of this environment that answers has {reference}: {back}{again}")
     if (theirs := others[held[0][0]].architecture) != own.architecture:
         advice = f"keep the service on hosts with {theirs} by a host label, or use a registry"
         raise EngineError("failed", f"{reference} is for {theirs}, and {host.name} is {own.architecture}: {advice}")

@@ -56,6 +56,14 @@ def test_incomplete_archive_is_no_backup(tmp_path: Path, lacking: str) -> None:
     assert not list(tmp_path.glob("blobs/*"))
 
 
+def test_damaged_backup_does_not_count_until_its_blob_is_written_again(tmp_path: Path) -> None:
+    write(tmp_path, FIRST, packed(files_of(b"1")))
+    next(path for path in tmp_path.glob("blobs/*") if path.read_bytes() == b"shared").write_bytes(b"sh")
+    assert not ImageBackups(tmp_path).find()
+    write(tmp_path, SECOND, packed(files_of(b"2")))
+    assert read(tmp_path, FIRST) == files_of(b"1")
+
+
 def test_layer_that_would_fill_the_disk_is_refused(tmp_path: Path) -> None:
     with pytest.raises(OSError, match="too little room"):
         write(tmp_path, FIRST, tar_header("layer", 2**60))

@@ -118,7 +118,7 @@ async def test_image_that_a_service_needs_is_an_alarm_while_no_host_has_it(
     autojump_clock: trio.testing.MockClock,
 ) -> None:
     store = MemoryEngine(lambda: 1).local_images
-    image = LocalImage(name="web", id=await build(store, ""))
+    image = LocalImage(name="web", id=await build(MemoryEngine(lambda: 1).local_images, ""))
     state = with_service(with_stack(grown(1)), launch=launch(image_uuid=f"docker:{image.reference}"))
     service = with_builds(state.services[1], {image.reference: ImageBuild(id=image.id)})
     replica = FakeReplica(replace(state, services={1: service}))
