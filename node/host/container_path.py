@@ -75,7 +75,7 @@ class ContainerPath:
         if not await self._reaches_any([address]):
             return Finding(CHECK, "fail", f"those of {me.name} cannot reach those of {other.name}")
         seconds, rows = trio.current_time() - began, self._running_on(other)[:MAX_PROBED_CONTAINERS]
-        # One answer is enough: a container may have a firewall of its own.
+        # One answer is enough: a container may just have stopped.
         if rows and not await self._reaches_any([row.address for row in rows if row.address]):
             names = ", ".join(row.title for row in rows)
             detail = f"those of {me.name} reach the bridge of {other.name}, but get no answer from {names}"
@@ -95,7 +95,9 @@ class ContainerPath:
         return False
 
     def _running_on(self, host: Host) -> list[Container]:
+        """Return the containers that must answer; one with added rights, such as a VPN client, may have a firewall."""
         rows = (row for row in self.state().containers.values() if row.host_id == host.id and row.address)
+        rows = (row for row in rows if not row.launch.privileged and not row.launch.cap_add)
         return [row for row in rows if row.desired == row.seen.status == "running" and row.removed is None]
 
     async def advise(self) -> str:
