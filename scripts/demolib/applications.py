@@ -10,7 +10,7 @@ from contextlib import contextmanager
 
 from scripts.demolib.cluster import Cluster, eventually
 from scripts.demolib.composing import FILES
-from scripts.demolib.shop import DOMAIN, PROJECT, ShopClient, copy_project
+from scripts.demolib.shop import DOMAIN, PROJECT, ShopClient, copy_project, run_sql
 from scripts.demolib.stage import Stage
 from scripts.demolib.worlds import LabWorld
 from scripts.lablib import Lab
@@ -139,7 +139,9 @@ def restore_a_table(stage: Stage) -> None:
     with client.ordering():
         stage.run("h1", f"node volume repository set {_lab(stage).layout.folder / 'backups'}")
         client.wait_acknowledged()
-    stage.run("h1", "node volume backup shop/db")
+    stage.run("h1", "node volume backup shop/db --mode stopped")
+    stage.until("the database is back", lambda: run_sql(Cluster(_lab(stage)), "h1", "SELECT 1"))
+    _expect_greeting(stage, "Welcome")
     stage.run("h1", "node exec shop/db psql -U shop -c 'DROP TABLE orders'")
     stage.expect("the shop is broken", stage.run(OUTSIDE, _visit("h1")).startswith("500"))
     stage.run("h1", "node volume restore shop_data --yes")
