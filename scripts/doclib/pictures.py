@@ -17,7 +17,7 @@ from scripts.lightlib.cluster import LightCluster, LightNode, eventually
 FOLDER = Path(__file__).resolve().parents[2] / "docs" / "pictures"
 SIZE = (1280, 760)
 STACKS: Mapping[str, Mapping[str, tuple[str, int, str]]] = {
-    "nginx-app-stack": {"nginx": ("nginx:1.30-alpine", 2, "10086:80"), "memcached": ("memcached:1.4", 6, "")},
+    "nginx-app-stack": {"nginx": ("nginx:1.30-alpine", 2, "10086:80"), "memcached": ("memcached:1.6", 6, "")},
     "shop": {
         "frontend": ("example/frontend:31", 2, "80:8080"),
         "api": ("example/api:2.4.1", 4, ""),
@@ -25,7 +25,7 @@ STACKS: Mapping[str, Mapping[str, tuple[str, int, str]]] = {
         "worker": ("example/worker:31", 5, ""),
         "reports": ("example/reports:7", 3, "10086:80"),
     },
-    "monitoring": {"prometheus": ("prom/prometheus:0.18", 1, "9090"), "grafana": ("grafana/grafana:2.6", 1, "3000")},
+    "monitoring": {"prometheus": ("prom/prometheus", 1, "9090"), "grafana": ("grafana/grafana:12.4", 1, "3000")},
 }
 """Image, scale and port of each service.  The ports of `reports` are taken, so that a page can say why it waits."""
 LINKS = {"frontend": ("api",), "api": ("postgres", "memcached"), "worker": ("postgres",)}
