@@ -230,6 +230,8 @@ def _origins(tags: list[str], name: str) -> dict[str, Origin]:
 
 def _keep(client: Any, image: LocalImage, engine_id: str) -> None:
     found, own = client.inspect_image(engine_id), client.version()["Arch"]
+    if not found["Architecture"]:
+        raise EngineError("failed", "Docker has only parts of it: pull or build it again, and upgrade its service")
     if found["Architecture"] != own:
         if not found.get("RepoTags"):
             with suppress(docker.errors.APIError):

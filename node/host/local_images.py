@@ -6,7 +6,7 @@ Docker.  Nothing of this is in the Raft log.
 """
 
 import logging
-from collections.abc import Awaitable, Callable, Collection, Mapping
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, suppress
 from dataclasses import dataclass, field
 from functools import partial
@@ -55,6 +55,8 @@ from protocol.ids import NodeId
 from protocol.messages import Kind
 
 SPARES_EVERY = 60.0
+NEW_FOR = 300.0
+"""Seconds for which an image is protected although nothing needs it: the state learns of a build after its host."""
 AFTER_FAILURE = 900.0
 """Seconds until a second copy is tried again, unless there is a new image: each try may send all of it."""
 MAX_ALARMS = 3
@@ -83,7 +85,9 @@ class LocalImages:
     now_ms: Callable[[], int]
     seal_private: bytes = b""
     _wakeup: Wakeup = field(default_factory=Wakeup)
-    _has_new: bool = False
+    _kept_at: dict[str, float] = field(default_factory=dict)
+    """When each new image arrived, by reference.  It counts as needed for NEW_FOR seconds."""
+    _must_retry: bool = False
     _has_failed: bool = False
     _alarms: tuple[str, ...] = ()
     _adding: trio.CapacityLimiter = field(default_factory=lambda: trio.CapacityLimiter(MAX_AT_ONCE))
@@ -102,21 +106,18 @@ class LocalImages:
             with suppress(EngineError):
                 state, host, before = self.replica.state, self._host(), unpullable
                 unpullable = await in_slices(find_unpullable_builds(state, host.environment_id))
-                if (self._has_new or unpullable or before) and not state.cluster.is_paused:
-                    self._has_new = self._has_failed = False
+                if (self._must_retry or self._kept_at or unpullable or before) and not state.cluster.is_paused:
+                    self._must_retry = self._has_failed = False
                     await self._protect(state, host, unpullable)
 
     async def _protect(self, state: State, host: Host, unpullable: Collection[str]) -> None:
         """Make backups and second copies.  The environment's first host also reports the images that all have lost."""
-        listed = {each.reference for each in (await self.store.find()).images}
-        for image_id in sorted(unpullable):
-            if not is_local(image_id) and local_reference(COPY, image_id) not in listed:
-                with suppress(EngineError):  # It is for another architecture.
-                    await self._adopt(image_id)
+        failures = await self._adopt_all(sorted(each for each in unpullable if not is_local(each)))
         own, others = await self.store.find(), other_hosts(state, host)
         is_first = all(host.id < each.id for each in others)
-        users = await in_slices(find_image_users(state, host.environment_id))
-        failures = await self.store.back_up(pick_protected((own,), users))
+        self._kept_at = {name: at for name, at in self._kept_at.items() if trio.current_time() < at + NEW_FOR}
+        needed = {*await in_slices(find_image_users(state, host.environment_id)), *self._kept_at}
+        failures |= await self.store.back_up(pick_protected((own,), needed))
         alarms = [
             f"{name} has no backup, so `docker system prune` can delete it: {why}" for name, why in failures.items()
         ]
@@ -124,13 +125,24 @@ class LocalImages:
         if is_first and len(found) == len(others):
             alarms[:0] = await self._find_lost(state, host, (own, *found.values()))
         self._alarms = tuple(alarms[:MAX_ALARMS])
-        self._has_new |= bool(failures)
-        for image, other in pick_spares(state, own, found, users):
+        self._must_retry |= bool(failures)
+        for image, other in pick_spares(state, own, found, needed):
             try:
                 await self.request(other, FetchImage(image.reference))
             except EngineError as error:
-                self._has_new = self._has_failed = True
+                self._must_retry = self._has_failed = True
                 log.warning("only this host has %s; %s cannot fetch it: %s", image.reference, other.name, error)
+
+    async def _adopt_all(self, image_ids: Sequence[str]) -> dict[str, str]:
+        """Adopt the builds that are not local images yet; return the reason of each failure, by reference."""
+        listed, failures = {each.reference for each in (await self.store.find()).images}, {}
+        for image_id in image_ids:
+            if (reference := local_reference(COPY, image_id)) not in listed:
+                try:
+                    await self._adopt(image_id)
+                except EngineError as error:
+                    failures[reference] = str(error)
+        return failures
 
     async def _find_lost(self, state: State, host: Host, held: Collection[HostImages]) -> list[str]:
         """Return the alarms about lost builds.  Hosts are asked for each: a build may not be a local image yet."""
@@ -235,7 +247,7 @@ class LocalImages:
 
     async def _keep(self, image: LocalImage) -> None:
         await self.store.keep(image)
-        self._has_new = True
+        self._kept_at[image.reference] = trio.current_time()
         self._wakeup.set()
 
     async def _load_copy(self, image: LocalImage, stream: StreamEnd) -> None:

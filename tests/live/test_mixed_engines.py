@@ -57,6 +57,13 @@ class Site:
         assert {self.sh(host, line).strip() for host in self.cluster.lab.hosts()} == {page}
         assert "different builds" not in self.sh("h1", "node service inspect site/web")
 
+    def prune(self) -> None:
+        assert "corral.internal" in "".join(
+            self.sh(host, "docker system prune -af") for host in self.cluster.lab.hosts()
+        )
+        for host in self.cluster.lab.hosts():
+            self.cluster.lab.start(host)  # Loads the stand-ins again.
+
     def problems(self) -> str:
         return self.cluster.node("h1", "problems", check=False)
 
@@ -176,13 +183,23 @@ class TestMixedLab:
         site.sh("h1", "echo before >page; node compose up -d")
         site.spread()
         site.sh("h1", "echo after >page; node compose up -d --build --confirm-upgrade; node service stop site/web")
-        for host in site.cluster.lab.hosts():
-            assert "corral.internal" in site.sh(host, "docker system prune -af")
-            site.cluster.lab.start(host)  # Loads the stand-ins again.
+        site.prune()
         site.sh("h1", "node service start site/web --wait-timeout 40")
         site.assert_serves("after")
         site.sh("h1", "node service rollback site/web --to 1 --batch-size 3 --wait-timeout 40")
         site.assert_serves("before")
+
+    def test_image_built_by_hand_outlives_a_prune_and_no_upgrade_takes_the_registrys(self, site: Site) -> None:
+        image = f"{REGISTRY}/team/pruned"
+        site.push(image, "stranger")
+        site.build(CONTAINERD, image, "own")
+        site.create(CONTAINERD, image)
+        site.sh("h1", "node service stop site/web")
+        site.prune()
+        site.sh("h1", "node service start site/web --wait-timeout 40")
+        site.spread()
+        site.assert_serves("own")
+        assert f"node pull {image}" in site.sh("h1", f"! node service upgrade site/web {image} --wait-timeout 15 2>&1")
 
     def test_full_disk_of_containerd_is_a_problem(self, site: Site) -> None:
         lab, folder = site.cluster.lab, "/var/lib/containerd"

@@ -108,10 +108,16 @@ async def test_new_image_gets_a_second_copy(hosts: Hosts) -> None:
 
 
 @pytest.mark.tier(2)
-async def test_build_by_hand_becomes_a_local_image_when_a_version_gets_it(hosts: Hosts) -> None:
+async def test_build_by_hand_is_protected_before_the_state_knows_that_a_version_has_it(hosts: Hosts) -> None:
     made, asker = await hosts.build_by_hand(), hosts.both.asker
-    await carry_out(asker.engine, Resolve(key="", why="", image="myapp"), b"", hosts.parts[asker.me].fetch)
-    assert list(asker.engine.local_images.kept) == [local_reference(COPY, made.id)]
+    async with trio.open_nursery() as nursery:
+        await nursery.start(hosts.parts[asker.me].run)
+        await carry_out(asker.engine, Resolve(key="", why="", image="myapp"), b"", hosts.parts[asker.me].fetch)
+        assert list(asker.engine.local_images.kept) == [local_reference(COPY, made.id)]
+        with trio.fail_after(20):
+            while not await hosts.both.runner.engine.has_image(made.id):
+                await trio.sleep(0.01)
+        nursery.cancel_scope.cancel()
 
 
 async def test_image_that_a_service_needs_is_an_alarm_while_no_host_has_it(
