@@ -107,8 +107,8 @@ def test_labels_are_domains_or_warnings_on_their_service(typed: Typed) -> None:
 def test_built_in_balancer_is_upgraded_or_made_afresh_with_the_setting(typed: Typed) -> None:
     image = ("service", "inspect", "corral-domains/balancer", "--format", "{{.launchConfig.imageUuid}} {{.builtIn}}")
     typed(*CREATE, "shop/web", "nginx", "--domain", "shop.example")
-    assert typed("service", "upgrade", "corral-domains/balancer", "haproxy:3.2", "--no-wait").code == 0
-    assert typed(*image).out == "docker:haproxy:3.2 true\n"
+    assert typed("service", "upgrade", "corral-domains/balancer", "haproxy:3.3", "--no-wait").code == 0
+    assert typed(*image).out == "docker:haproxy:3.3 true\n"
     assert typed("setting", "set", "lb.image", "mirror.example/haproxy:3").code == 0
     assert typed("stack", "rm", "corral-domains", "--yes").code == 0
     assert typed(*image).out == "docker:mirror.example/haproxy:3 true\n"
