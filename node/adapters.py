@@ -29,7 +29,7 @@ from node.host.address_guard import MetadataNetwork
 from node.host.claims import Place, find_place
 from node.host.container_path import StandIn
 from node.host.dialing import Dial, dial_any, dial_loopback
-from node.host.health_checks import check_health
+from node.host.health_checks import check_health, check_health_in_memory
 from node.host.machine import Machine
 from node.host.names import Forwarder, ZoneServer
 from node.host.overlay_loop import BRIDGE
@@ -119,7 +119,7 @@ class Adapters:
     find_dns_server: Callable[[ServerOptions], Awaitable[ZoneServer]] = ensure_server
     dial: Dial = dial_loopback
     """Opens sockets to containers and to the DNS server.  Only a host with an overlay dials beyond loopback."""
-    check_health: Callable[[str, HealthCheck], Awaitable[str | None]] = check_health
+    check_health: Callable[[str, HealthCheck], Awaitable[str | None]] = check_health_in_memory
     internet: Internet | None = None
     """Checks domains and orders their certificates; None where no balancer could answer a challenge."""
     connect_as_stranger: Callable[[Sequence[Endpoint], str], Awaitable[Conversation]] | None = None

@@ -9,6 +9,7 @@ import socket
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from functools import lru_cache
+from ipaddress import ip_address
 
 import trio
 
@@ -49,6 +50,14 @@ async def check_health(address: str, check: HealthCheck, dial: Dial = dial_loopb
         except OSError as error:
             return (error.strerror or "no connection").lower()
     return f"no answer within {check.answers_within:g} s"
+
+
+async def check_health_in_memory(address: str, check: HealthCheck) -> str | None:
+    """Check health for `--engine memory`, whose containers count as accepting connections and answering no request."""
+    if check.request_line or ip_address(address).is_loopback:
+        return await check_health(address, check, dial_loopback)
+    await trio.lowlevel.checkpoint()
+    return None
 
 
 async def _wait_connected(connection: socket.socket) -> None:

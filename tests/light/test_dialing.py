@@ -13,6 +13,7 @@ def test_health_checks_lookups_and_the_doctor_dial_only_loopback(light: LightClu
     light.wait_active(node)
     stack = node.ask("POST", f"{PROJECT}/environments", {"name": "shop"}).body["id"]
     check = {"port": 80, "strategy": "none", "unhealthyThreshold": 1, "initializingTimeout": 1000}
+    check["requestLine"] = "GET / HTTP/1.0"
     launch = {"imageUuid": "docker:nginx", "healthCheck": check}
     service = {"name": "web", "environmentId": stack, "startOnCreate": True, "launchConfig": launch}
     assert node.ask("POST", f"{PROJECT}/services", service).status == 201
