@@ -9,8 +9,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal
 
-VERSION = "0.4.0"
-FEATURE_LEVEL = 4
+VERSION = "0.5.0.dev0"
+FEATURE_LEVEL = 5
 """The feature level of this release; all that is new since the last release has it: see node/model/features.py."""
 
 API_PORT = 8080
