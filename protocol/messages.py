@@ -84,6 +84,8 @@ class Kind(IntEnum):
     """Ask a host to fetch a catalog with git: node.host.catalogs.part."""
     IMAGES = 60
     """Ask a host for its local images: node.host.local_images."""
+    FIND_BUILDS = 61
+    """Ask which hosts have a build from no registry under a tag: node.host.manual_builds."""
     SEEN_FROM = 77
     """Also from strangers: no payload, and the reply is the address that the request came from: node.joining.nat."""
     ORCHESTRATOR = 78
@@ -121,6 +123,7 @@ SINCE: Mapping[Kind, int] = {
     Kind.OUTAGE_ALERTS: 4,
     Kind.EXAMINE: 4,
     Kind.BUNDLE: 4,
+    Kind.FIND_BUILDS: 5,
 }
 """The feature level that a new kind needs; all hosts know the others."""
 OPEN_TO_STRANGERS = frozenset({Kind.PREFLIGHT, Kind.JOIN, Kind.READMIT, Kind.SEEN_FROM})

@@ -119,6 +119,7 @@ class Node:
             HealthChecks(me, consensus, rng.random, adapters.check_health).part,
             Redeployer(consensus, lambda: consensus.leads_currently, adapters.now_ms, rng).part,
             ImagePuller(me, consensus, engine, seal_private=base.seal_private, fetch=host.images.fetch).part,
+            host.manual_builds.part,
             *(each.part for each in (host.images, host.names, host.balancers, host.reporter, host.orchestrator)),
         ]
 

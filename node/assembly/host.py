@@ -11,6 +11,7 @@ from node.host.agent import Agent
 from node.host.balancers.part import Balancers
 from node.host.host_reporter import HostReporter
 from node.host.local_images import LocalImages
+from node.host.manual_builds import ManualBuildFinder
 from node.host.names import Names
 from node.host.orchestrator import FOLDER, Orchestrator
 from node.host.overlay_loop import OverlayLoop
@@ -149,8 +150,16 @@ class HostParts:
             serve_images=lambda *what: self.images.serve(*what),
             connect_orchestrator=self.orchestrator.connect,
         )
+        self.manual_builds = ManualBuildFinder(me, consensus, engine, base.link, base.seal_private)
         self.images: LocalImages = LocalImages(
-            me, consensus, engine.local_images, base.link, self.streams.open, base.adapters.now_ms, base.seal_private
+            me,
+            consensus,
+            engine.local_images,
+            base.link,
+            self.streams.open,
+            base.adapters.now_ms,
+            self.manual_builds.find,
+            base.seal_private,
         )
 
     async def has_lost_rules(self) -> bool:

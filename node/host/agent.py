@@ -21,7 +21,7 @@ from node.host.balancers.part import Balancers
 from node.host.builds import Fetch, copy_build, name_of, resolve
 from node.host.secret_values import expand_launch, hiding, open_files, open_referenced
 from node.logs import describe_error
-from node.model import Host, ImageBuild, RefusedError, State, host_of_node
+from node.model import Host, RefusedError, State, host_of_node
 from node.model.builds import UNRESOLVED
 from node.model.local_images import is_local
 from node.parts import Part
@@ -34,6 +34,7 @@ from node.plan.host.agent_steps import (
     Launch,
     Pull,
     Remove,
+    Resolution,
     Resolve,
     Restart,
     Start,
@@ -415,7 +416,7 @@ async def _take_step(
     return None
 
 
-async def _resolve(engine: Engine, action: Resolve, seal_private: bytes, fetch: Fetch | None) -> ImageBuild:
+async def _resolve(engine: Engine, action: Resolve, seal_private: bytes, fetch: Fetch | None) -> Resolution:
     login = None
     with suppress(EngineError):  # A pull says what is wrong with the login, if one is needed.
         login = None if action.login is None else open_login(action.login, seal_private)

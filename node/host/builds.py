@@ -10,8 +10,8 @@ import trio
 
 from node.model import ImageBuild
 from node.model.local_images import is_local
-from node.plan.host.agent_steps import Resolve
-from node.plan.host.logins import explain_pull
+from node.plan.host.agent_steps import Resolution, Resolve
+from node.plan.host.logins import explain_pull, is_refusal
 from node.ports import Engine, EngineError, Login
 
 REGISTRY_TIMEOUT = 5.0
@@ -28,47 +28,69 @@ T = TypeVar("T")
 log = logging.getLogger("corral.images")
 
 
-async def resolve(engine: Engine, step: Resolve, login: Login | None, fetch: Fetch | None = None) -> ImageBuild:
-    """Return the build of an image; the code of the EngineError says if it must be pulled first.
+async def resolve(engine: Engine, step: Resolve, login: Login | None, fetch: Fetch | None = None) -> Resolution:
+    """Return the build that an image's name stands for; the code of the EngineError says if it must be pulled first.
 
-    If the registry does not answer, this host's build counts.  So does one that came from no registry.
+    A build that came from no registry is preferred to the registry's, which may be a stranger's image of the same name.
+    If the registry does not answer, this host's build counts.
     """
-    image = step.image
-    if step.asks and not is_local(image):
-        try:
-            await _ask_registry(partial(engine.verify_origin, image), login)
-        except EngineError as error:
-            why = explain_pull(image, step.login, str(error))
-            log.warning("%s counts as built on this host, since its registry does not confirm it: %s", image, why)
+    image, may_ask = step.image, step.asks and not is_local(step.image)
+    is_origin_known = not may_ask or await verify_origin(engine, image, login)
     here = await engine.find_image(image, step.platform)
+    if fetch and _looks_on_other_hosts(step, here) and (image_id := await fetch(image)):
+        return await _with_warning(engine, step, login, ImageBuild(id=image_id))
     if here is None:
-        return await _resolve_missing(step, fetch)
+        raise _missing_image_error(step)
     if is_local(image):
-        return ImageBuild(id=here.id)
-    if (
-        step.asks
-        and (here.digest or step.always)
-        and "@" not in image
-        and await _is_outdated(engine, step, login, here)
-    ):
+        return Resolution(ImageBuild(id=here.id))
+    if may_ask and (here.digest or step.always) and "@" not in image and await _is_outdated(engine, step, login, here):
         raise EngineError("outdated", f"the registry has another build of {image}")
     if fetch and not here.digest:
         # That makes it a local image at once: the containerd store deletes a build when its tag moves to the next.
         with suppress(EngineError):
             await fetch(here.id)
-    return here
+    return Resolution(here) if is_origin_known else await _with_warning(engine, step, login, here)
 
 
-async def _resolve_missing(step: Resolve, fetch: Fetch | None) -> ImageBuild:
-    """Return another host's own build of an image that this host lacks, if that counts; else raise EngineError."""
-    avoids_registry = step.was_built_by_hand and not step.always
-    # Right after a pull: then that has failed, and has copied another host's image, without the tag.
-    if fetch and (avoids_registry or not step.asks) and (image_id := await fetch(step.image)):
-        return ImageBuild(id=image_id)
-    if avoids_registry:
-        what = f"the service's last {step.image} came from no registry, and no host that answers has such a build now"
-        raise EngineError("failed", f"{what}: build it again, or take the registry's with `node pull {step.image}`")
-    raise EngineError("image-missing", f"no such image: {step.image}")
+async def verify_origin(engine: Engine, image: str, login: Login | None) -> bool:
+    """Call `Engine.verify_origin` under a deadline.  Return False if the registry was needed and did not confirm."""
+    try:
+        await _ask_registry(partial(engine.verify_origin, image), login)
+    except EngineError as error:
+        log.info("%s counts as built on this host, since its registry does not confirm it: %s", image, error)
+        return False
+    return True
+
+
+def _looks_on_other_hosts(step: Resolve, here: ImageBuild | None) -> bool:
+    """Return whether a manual build on another host would be used, if there is one."""
+    if not step.asks:
+        return here is None  # The pull has failed, and has copied another host's image without its tag.
+    # A build that was forgotten on some host must not take over a service that follows a registry.
+    follows_registry = step.always or "@" in step.image or (step.previous is not None and step.previous.digest)
+    return not follows_registry and not is_local(step.image) and (here is None or bool(here.digest))
+
+
+def _missing_image_error(step: Resolve) -> EngineError:
+    if step.previous is None or step.previous.digest or step.always:
+        return EngineError("image-missing", f"no such image: {step.image}")
+    what = f"the service's last {step.image} came from no registry, and no host that answers has such a build now"
+    return EngineError("failed", f"{what}: build it again, or take the registry's with `node pull {step.image}`")
+
+
+async def _with_warning(engine: Engine, step: Resolve, login: Login | None, build: ImageBuild) -> Resolution:
+    """Return a host's own build with a warning, unless the registry says that it has no image of this name."""
+    if is_local(step.image):
+        return Resolution(build)
+    try:
+        await _ask_registry(partial(engine.ask_registry, step.image), login)
+        why = "the registry has another"
+    except EngineError as error:
+        if error.code in ("image-missing", "not-found") or is_refusal(str(error)):
+            return Resolution(build)
+        why = "the registry could not be asked"
+    advice = f"to run the registry's, `node pull {step.image}` and upgrade the service"
+    return Resolution(build, f"runs a host's own build {build.short_id} of {step.image}, and {why}: {advice}")
 
 
 async def _is_outdated(engine: Engine, step: Resolve, login: Login | None, here: ImageBuild) -> bool:

@@ -83,6 +83,8 @@ class LocalImages:
     link: AsksPeers
     open_stream: Callable[[int, StreamRequest], AbstractAsyncContextManager[StreamEnd]]
     now_ms: Callable[[], int]
+    find_manual_builds: Callable[[str], Awaitable[Mapping[int, HostImages]]]
+    """`ManualBuildFinder.find`."""
     seal_private: bytes = b""
     _wakeup: Wakeup = field(default_factory=Wakeup)
     _kept_at: dict[str, float] = field(default_factory=dict)
@@ -209,13 +211,18 @@ class LocalImages:
         raise EngineError("failed", f"{reference} cannot be copied {'; '.join(problems[:3])}")
 
     async def _copy(self, name: str) -> str | None:
+        is_id = ImageBuild(id=name).is_valid
         async with self._fetching.setdefault(name, trio.Lock()):
             with suppress(EngineError):  # Another host may still have it.
-                if ImageBuild(id=name).is_valid and await self._adopt(name):
+                if is_id and await self._adopt(name):
                     return name
             state, host, problem = self.replica.state, self._host(), None
-            for key, found in (await self.ask(other_hosts(state, host), name)).items():
-                if not found.images or found.architecture != (await self.store.find(name)).architecture:
+            others = {each.id: each for each in other_hosts(state, host)}
+            answers = await (self.ask(others.values(), name) if is_id else self.find_manual_builds(name))
+            for key, found in answers.items():
+                if key not in others or not found.images:
+                    continue
+                if found.architecture != (await self.store.find(name)).architecture:
                     continue
                 image = LocalImage(name=COPY, id=found.images[0].id, origin=Origin(self.now_ms(), key))
                 try:

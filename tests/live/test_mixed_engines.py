@@ -135,6 +135,31 @@ class TestMixedLab:
         site.spread()
         site.assert_serves(f"own-{builder}")
 
+    @pytest.mark.parametrize("builder", [CLASSIC, CONTAINERD])
+    def test_manual_build_counts_wherever_the_first_container_is_placed(self, site: Site, builder: str) -> None:
+        site.push(image := f"{REGISTRY}/team/elsewhere-{builder}", "stranger")
+        site.build(builder, image, f"manual-{builder}")
+        if builder == CLASSIC:
+            site.sh("h3", f"docker pull {image}")
+        site.create("h3", image)
+        site.spread()
+        site.assert_serves(f"manual-{builder}")
+        assert "the registry has another" in site.sh("h1", "node service inspect site/web")
+
+    def test_manual_pull_on_another_host_does_not_count_as_a_build(self, site: Site) -> None:
+        site.push(image := f"{REGISTRY}/team/pulled-elsewhere", "outdated")
+        site.sh(CONTAINERD, f"docker pull {image}")
+        site.push(image, "current")
+        site.create(CLASSIC, image)
+        site.spread()
+        site.assert_serves("current")
+
+    @pytest.mark.parametrize(("registry", "warns"), [(REGISTRY, False), ("127.0.0.1:9", True)])
+    def test_manual_build_has_a_warning_if_its_registry_is_down(self, site: Site, registry: str, warns: bool) -> None:
+        site.build(CONTAINERD, image := f"{registry}/team/unconfirmed", registry)
+        site.create(CONTAINERD, image)
+        assert (f"node pull {image}" in site.sh("h1", "node service inspect site/web")) == warns
+
     @pytest.mark.parametrize("host", [CLASSIC, CONTAINERD])
     def test_image_pulled_by_hand_follows_its_tag_and_a_version_keeps_its_digest(self, site: Site, host: str) -> None:
         image = f"{REGISTRY}/team/moves-{host}"

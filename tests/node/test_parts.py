@@ -407,7 +407,9 @@ async def volumes_are_measured(folder: Path) -> None:
 async def local_images_are_looked_at(folder: Path) -> None:
     replica = FakeReplica(with_service(with_stack(grown(1)), launch=launch(image_uuid="docker:corral.internal/a:1")))
     fault, store = Fault(), MemoryEngine(now_ms).local_images
-    part = LocalImages(node_id(1), replica, fault.within(store, "find"), cast(Any, NoLink()), cast(Any, None), now_ms)
+    part = LocalImages(
+        node_id(1), replica, fault.within(store, "find"), cast(Any, NoLink()), cast(Any, None), now_ms, cast(Any, None)
+    )
     async with supervised("local images", part.run):
         for _ in range(2):
             fault.is_armed = True

@@ -92,17 +92,16 @@ def _count_running(call: Call, row: Service) -> int:
     return sum(runs(call, each) for each in running)
 
 
-def _balancer_problem(call: Call, row: Service) -> str | None:
-    """Return why a balancer that runs does not serve what it should, as the first of its hosts says."""
-    rows = containers_of(call, row) if row.kind == "loadBalancerService" else ()
-    told = (each for each in rows if each.seen.message and container_state(each) == "running")
+def _container_warning(call: Call, row: Service) -> str | None:
+    """Return the first warning of a running container, such as why a balancer does not serve what it should."""
+    told = (each for each in containers_of(call, row) if each.seen.message and container_state(each) == "running")
     return next((f"{each.title}: {each.seen.message}" for each in told), None)
 
 
 def _values(call: Call, row: Service) -> Values:
     mixed = describe_mixed_builds(call.state, row, containers_of(call, row))
     condition = service_condition(call, row)
-    own = row.message or (describe_failure(call, row) if condition in TROUBLES else _balancer_problem(call, row))
+    own = row.message or (describe_failure(call, row) if condition in TROUBLES else _container_warning(call, row))
     warnings = label_warnings(call, row)
     message = "; ".join(filter(None, (row.upgrade_failure, own, mixed, *(() if row.domains else warnings[:1]))))
     version = version_of(row.id, row.version_stamp)

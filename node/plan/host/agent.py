@@ -476,7 +476,7 @@ def _make(state: State, row: Container, attempt: Attempt, *, starts: bool) -> An
             platform=row.launch.platform,
             asks=not attempt.pulled,
             always=row.launch.labels.get(PULL_LABEL) == "always",
-            was_built_by_hand=_was_built_by_hand(state, row),
+            previous=_previous_build(state, row),
             why=f"{row.title} is of a new version",
         )
         return step if attempt.resolved is None else None
@@ -484,11 +484,11 @@ def _make(state: State, row: Container, attempt: Attempt, *, starts: bool) -> An
     return Create(key=row.uuid, spec=spec, starts=starts, build=row.build, why=f"{row.title} is placed here and absent")
 
 
-def _was_built_by_hand(state: State, row: Container) -> bool:
+def _previous_build(state: State, row: Container) -> ImageBuild | None:
     image, service = row.launch.image, state.services.get(row.service_id or 0)
     earlier = [each for each in service.launch_history if image in each.builds] if service else []
     last = max(earlier, key=lambda each: each.until or 0, default=None)
-    return last is not None and not last.builds[image].digest and not is_local(image)
+    return None if last is None or is_local(image) else last.builds[image]
 
 
 def _image_of(row: Container) -> str:
@@ -639,7 +639,9 @@ def _problem_of(there: EngineContainer | None, problems: Mapping[str, str]) -> s
 
 
 def _warning(state: State, row: Container, host: Host, attempt: Attempt) -> str | None:
-    """Return what is wrong with the login for the image, until it is changed."""
+    """Return the warning about a container's build, or about the login for its image until that is changed."""
+    if attempt.build_warning and row.build is not None and not row.build.digest:
+        return attempt.build_warning
     if attempt.refused_login is None or pull_login(state, row, host) != attempt.refused_login:
         return None
     return warn_of_login(attempt.refused_login)

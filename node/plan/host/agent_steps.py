@@ -50,8 +50,8 @@ class Resolve(AgentStep):
     """Whether to ask the registry; not right after a pull."""
     always: bool = False
     """Whether to ask it also if this host's image came from no registry."""
-    was_built_by_hand: bool = False
-    """Whether the service's last build of this name came from no registry; then a registry's may be a stranger's."""
+    previous: ImageBuild | None = None
+    """The service's latest earlier build of this name.  The new build is looked for where that came from."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -107,8 +107,19 @@ class Remove(AgentStep):
 
 
 AnyAction = Pull | Resolve | Create | Start | Stop | Restart | Remove
-StepResult = ImageBuild | str | None
-"""The build that Resolve has found, or the warning of a Pull that worked only without its login."""
+
+
+@dataclass(frozen=True, slots=True)
+class Resolution:
+    """The result of a Resolve step."""
+
+    build: ImageBuild
+    warning: str | None = None
+    """Why the build may not be the one that the user has meant."""
+
+
+StepResult = Resolution | str | None
+"""What Resolve has found, or the warning of a Pull that worked only without its login."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -135,6 +146,7 @@ class Attempt:
     """The engine has an image of that name, but an outdated one or one for another platform: only a pull helps."""
 
     resolved: ImageBuild | None = None
+    build_warning: str | None = None
 
     login: SealedLogin | None = None
     """The login of the last failed pull; with another login the agent tries again at once."""
@@ -225,9 +237,10 @@ def note_done(memory: AgentMemory, action: AnyAction, result: StepResult = None)
             pulled = _with(memory, action.key, replace(after, pulled=True, refused_login=refused))
             return replace(pulled, attempts={key: _has(one, image, refused) for key, one in pulled.attempts.items()})
         case Resolve():
-            after = replace(after, resolved=result if isinstance(result, ImageBuild) else None, pulled=False)
+            build, warning = (result.build, result.warning) if isinstance(result, Resolution) else (None, None)
+            after = replace(after, resolved=build, build_warning=warning, pulled=False)
         case Create():
-            return _with(memory, action.key, Attempt(refused_login=before.refused_login))
+            after = Attempt(refused_login=before.refused_login, build_warning=before.build_warning)
         case Start(quick_exits=quick_exits):
             after = replace(after, quick_exits=quick_exits)
         case Remove():

@@ -29,6 +29,7 @@ from node.host.api_certificate import Shown
 from node.host.audit_writer import AuditWriter
 from node.host.cluster_secrets import ClusterSecrets
 from node.host.local_images import LocalImages
+from node.host.manual_builds import ManualBuildFinder
 from node.host.volumes import Volumes
 from node.model import Done, RefusedError, State
 from node.peers.link import LinkDownError
@@ -221,7 +222,8 @@ def serving(folder: Path) -> Iterator[Served]:
         audit_writer = AuditWriter(ME, replica)
         volumes = Volumes(ME, replica, engine, NoLink())
         streams = Streams(ME, replica, engine, NoLink(), connect_orchestrator=lambda name: engine.connect())
-        images = LocalImages(ME, replica, engine.local_images, NoLink(), streams.open, lambda: next(moments))
+        find = ManualBuildFinder(ME, replica, engine, NoLink()).find
+        images = LocalImages(ME, replica, engine.local_images, NoLink(), streams.open, lambda: next(moments), find)
         streams.serve_images = images.serve
         context = context_of(
             replica,

@@ -15,7 +15,7 @@ from node.host.builds import resolve
 from node.model import UNRESOLVED, ContainerStatus, ImageBuild, Sidekick, State
 from node.model.images import registry_of, split_image
 from node.plan.host.agent import plan_host
-from node.plan.host.agent_steps import AgentMemory, Resolve
+from node.plan.host.agent_steps import AgentMemory, Resolution, Resolve
 from node.plan.host.logins import explain_pull
 from node.ports import EngineError, Login
 from node.state.builds import MAX_PINNED
@@ -172,13 +172,13 @@ class SilentRegistry(MemoryEngine):
 
 async def test_registry_that_hangs_is_given_up(autojump_clock: MockClock) -> None:
     engine = SilentRegistry(lambda: 0, builds={IMAGE: V1})
-    assert await resolve(engine, Resolve(key="", image=IMAGE, why=""), None) == V1
+    assert await resolve(engine, Resolve(key="", image=IMAGE, why=""), None) == Resolution(V1)
 
 
 async def test_private_registry_is_asked_with_the_login() -> None:
     image = "private.invalid/app:1"
     engine = MemoryEngine(lambda: 0, builds={image: V1}, pushed={image: V2.digest})
-    assert await resolve(engine, Resolve(key="", image=image, why=""), None) == V1
+    assert await resolve(engine, Resolve(key="", image=image, why=""), None) == Resolution(V1)
     with pytest.raises(EngineError, match="another build"):
         await resolve(engine, Resolve(key="", image=image, why=""), Login("ann", "nna"))
 

@@ -16,14 +16,15 @@ from msgspec.structs import replace
 
 from node.engine.memory import MemoryEngine
 from node.host.agent import carry_out, pull_image
-from node.host.builds import name_of
+from node.host.builds import name_of, resolve
 from node.host.local_images import MAX_AT_ONCE, SPARES_EVERY, LocalImages
+from node.host.manual_builds import ManualBuildFinder
 from node.model.builds import UNRESOLVED, ImageBuild
 from node.model.local_images import COPY, BuildOptions, LocalImage, local_reference
 from node.peers.link import PeerCaller
 from node.peers.stream_messages import AddImage, Ended, ExecOutput, Input, InputEnd, SendImage
 from node.peers.streams import StreamFailed
-from node.plan.host.agent_steps import Pull, Resolve
+from node.plan.host.agent_steps import Pull, Resolution, Resolve
 from node.plan.host.image_archives import MAX_LIST_BYTES, Untagger
 from node.ports import EngineError
 from node.state.launch_history import with_builds
@@ -44,13 +45,15 @@ class Hosts:
 
     both: Both
     parts: dict[NodeId, LocalImages]
+    finders: dict[NodeId, ManualBuildFinder]
 
     @property
     def there(self) -> LocalImages:
         return self.parts[self.both.runner.me]
 
     async def request(self, node: NodeId, kind: Kind, payload: bytes, *, timeout: float) -> bytes:
-        return await self.parts[node].answer_list(PeerCaller(self.both.runner.me, ""), payload)
+        handlers = {**self.parts[node].part.handlers, **self.finders[node].part.handlers}
+        return await handlers[kind](PeerCaller(self.both.runner.me, ""), payload)
 
     async def build(self) -> str:
         async with self.both.asker.streams.open(HERE, AddImage("web", BuildOptions())) as stream:
@@ -75,9 +78,11 @@ class Hosts:
 @pytest.fixture
 async def hosts(tmp_path: Path) -> AsyncIterator[Hosts]:
     async with two_nodes(tmp_path) as both:
-        made = Hosts(both, {})
+        made = Hosts(both, {}, {})
         for node in (both.asker, both.runner):
-            part = LocalImages(node.me, both.replica, node.engine.local_images, made, node.streams.open, lambda: 1)
+            finder = made.finders[node.me] = ManualBuildFinder(node.me, both.replica, node.engine, made)
+            store = node.engine.local_images
+            part = LocalImages(node.me, both.replica, store, made, node.streams.open, lambda: 1, finder.find)
             made.parts[node.me], node.streams.serve_images = part, part.serve
         yield made
 
@@ -128,7 +133,7 @@ async def test_image_that_a_service_needs_is_an_alarm_while_no_host_has_it(
     state = with_service(with_stack(grown(1)), launch=launch(image_uuid=f"docker:{image.reference}"))
     service = with_builds(state.services[1], {image.reference: ImageBuild(id=image.id)})
     replica = FakeReplica(replace(state, services={1: service}))
-    images = LocalImages(node_id(1), replica, store, cast(Any, None), cast(Any, None), lambda: 1)
+    images = LocalImages(node_id(1), replica, store, cast(Any, None), cast(Any, None), lambda: 1, cast(Any, None))
     async with trio.open_nursery() as nursery:
         await nursery.start(images.run)
         await trio.sleep(SPARES_EVERY + 1)
@@ -179,12 +184,34 @@ async def test_tag_that_no_registry_has_stands_for_what_another_host_has_now(hos
     engine, fetch = hosts.both.runner.engine, hosts.there.fetch
     for step in ("first", "second"):
         made = await hosts.build_by_hand(step)
-        with pytest.raises(EngineError, match="no such image"):
-            await carry_out(engine, Resolve(key="", why="", image="myapp"), b"", fetch)
         await carry_out(engine, Pull(key="", why="", image="myapp", build=UNRESOLVED), b"", fetch)
-        assert await carry_out(engine, Resolve(key="", why="", image="myapp", asks=False), b"", fetch) == made
+        assert await carry_out(engine, Resolve(key="", why="", image="myapp", asks=False), b"", fetch) == Resolution(
+            made
+        )
         assert await name_of(engine, "myapp", made) == made.id
         assert await engine.has_image(local_reference(COPY, made.id))
+
+
+@pytest.mark.tier(2)
+@pytest.mark.parametrize("has_pulled", [False, True])
+async def test_manual_build_of_another_host_is_preferred_to_the_registrys(hosts: Hosts, has_pulled: bool) -> None:
+    engine, made = hosts.both.runner.engine, await hosts.build_by_hand()
+    engine.pullable = {"myapp"}
+    if has_pulled:
+        await engine.pull("myapp")
+    found = await resolve(engine, Resolve(key="", why="", image="myapp"), None, hosts.there.fetch)
+    assert found.build == made
+    assert "node pull myapp" in (found.warning or "")
+
+
+@pytest.mark.tier(2)
+async def test_service_that_follows_a_registry_ignores_the_builds_of_other_hosts(hosts: Hosts) -> None:
+    await hosts.build_by_hand()
+    engine = hosts.both.runner.engine
+    engine.pullable = {"myapp"}
+    await engine.pull("myapp")
+    step = Resolve(key="", why="", image="myapp", previous=await engine.find_image("myapp"))
+    assert (await resolve(engine, step, None, hosts.there.fetch)).build == step.previous
 
 
 @pytest.mark.tier(2)
