@@ -10,7 +10,7 @@ from functools import partial
 
 import trio
 
-from node.peers.link import Handler
+from node.peers.rpc import RpcHandler
 from node.plan.host.problems import Problem
 from node.plan.host.waking import Topic
 from node.tasks.supervisor import Supervisor
@@ -29,7 +29,7 @@ class Part:
     wakes_on: tuple[Topic, ...] = ()
     wake: Callable[[], None] | None = None
     """Called after a change that `wakes_on` names, also before `run`; it must not block."""
-    handlers: Mapping[Kind, Handler] = field(default_factory=dict)
+    handlers: Mapping[Kind, RpcHandler] = field(default_factory=dict)
     """Answer the requests of other nodes, by the kind of their frames."""
     alarms: Callable[[], Sequence[str]] = tuple
     """Returns what a person has to know now, each with what to do; each is a problem on every host."""
@@ -47,7 +47,7 @@ class Parts:
     def __init__(self, parts: Sequence[Part], supervisor: Supervisor) -> None:
         """Raise ValueError if two parts have one name or answer one kind of frame, or if a part cannot be woken."""
         self.all, self._supervisor = tuple(parts), supervisor
-        self.handlers: Mapping[int, Handler] = {kind: each for part in parts for kind, each in part.handlers.items()}
+        self.handlers: Mapping[int, RpcHandler] = {kind: each for part in parts for kind, each in part.handlers.items()}
         self._wakes = [(frozenset(part.wakes_on), part.wake) for part in parts if part.wake is not None]
         if len({part.name for part in parts}) < len(parts):
             raise ValueError("two parts have the same name")

@@ -15,7 +15,6 @@ from node.commands import AnyCommand
 from node.model import Done, EngineHealth, ImageBuild, LaunchConfig, PortBinding, SecretMount, State
 from node.model.local_images import BuildOptions, HostImages, LocalImage
 from protocol.ids import Index, NodeId, Term
-from protocol.messages import Kind
 
 USES_LABEL = "io.corral.uses"
 """The engine's ids of the containers whose volumes or network a container has."""
@@ -561,12 +560,6 @@ class Unavailable(Exception):
     def __init__(self, message: str, retry_after: float = 1.0) -> None:
         super().__init__(message)
         self.retry_after = retry_after
-
-
-class AsksPeers(Protocol):
-    """Sends a request to another node and waits for the reply; the peer link does."""
-
-    async def request(self, node: NodeId, kind: Kind, payload: bytes, *, timeout: float) -> bytes: ...
 
 
 class HasState(Protocol):

@@ -17,7 +17,7 @@ MAX_PROPOSAL = 64
 
 
 class Kind(IntEnum):
-    """What a frame's payload is, and who may send it."""
+    """What a frame's payload is.  The module that serves a request declares its format and who may send it."""
 
     RAFT = 1
     """One way: an encoded message of protocol.raft."""
@@ -126,7 +126,6 @@ SINCE: Mapping[Kind, int] = {
     Kind.FIND_BUILDS: 5,
 }
 """The feature level that a new kind needs; all hosts know the others."""
-OPEN_TO_STRANGERS = frozenset({Kind.PREFLIGHT, Kind.JOIN, Kind.READMIT, Kind.SEEN_FROM})
 
 
 class Submit(msgspec.Struct, frozen=True, forbid_unknown_fields=True, array_like=True):
@@ -163,8 +162,6 @@ _UNREADABLE = (msgspec.MsgspecError, ValueError, RecursionError)
 
 _encoder = msgspec.msgpack.Encoder()
 _submit = msgspec.msgpack.Decoder(Submit)
-_submit_reply = msgspec.msgpack.Decoder(SubmitReply)
-_transfer_reply = msgspec.msgpack.Decoder(TransferReply)
 
 
 def encode(record: Submit | SubmitReply | TransferReply) -> bytes:
@@ -183,22 +180,6 @@ def decode_submit(data: bytes) -> Submit:
     if len(submit.proposal) > MAX_PROPOSAL:
         raise DecodeError(f"a proposal's id of {len(submit.proposal)} characters; the limit is {MAX_PROPOSAL}")
     return submit
-
-
-def decode_submit_reply(data: bytes) -> SubmitReply:
-    """Read a SubmitReply, or raise DecodeError."""
-    try:
-        return _submit_reply.decode(data)
-    except _UNREADABLE as error:
-        raise DecodeError(f"not a reply to a submit: {error}") from None
-
-
-def decode_transfer_reply(data: bytes) -> TransferReply:
-    """Read a TransferReply, or raise DecodeError."""
-    try:
-        return _transfer_reply.decode(data)
-    except _UNREADABLE as error:
-        raise DecodeError(f"not a reply to a request for a transfer: {error}") from None
 
 
 def encode_index(index: Index) -> bytes:

@@ -4,12 +4,11 @@ It comes as a stranger, and proves who it is with its key for sealed boxes, whic
 challenge to the key in the host's row, and the host asks again with what it found in the box.
 """
 
-from typing import Annotated, Literal, TypeVar
+from typing import Annotated, Literal
 
 import msgspec
 from msgspec import Meta
 
-from protocol.errors import DecodeError
 from protocol.pki import MAX_CERTIFICATE_BYTES, MAX_CSR_BYTES
 
 Der = Annotated[bytes, Meta(max_length=MAX_CERTIFICATE_BYTES)]
@@ -37,22 +36,6 @@ class ReadmitReply(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit
     """How far rotations of the CA were when the certificate was signed."""
 
 
-MessageT = TypeVar("MessageT", ReadmitRequest, ReadmitReply)
-
-
 def challenge_context(csr: bytes) -> bytes:
     """Return what a challenge is sealed for: a host opens none that was made for another one's request."""
     return b"corral readmission " + csr
-
-
-def encode_readmit(message: ReadmitRequest | ReadmitReply) -> bytes:
-    """Return the message's bytes."""
-    return msgspec.msgpack.encode(message)
-
-
-def decode_readmit(data: bytes, kind: type[MessageT]) -> MessageT:
-    """Read a message, or raise DecodeError."""
-    try:
-        return msgspec.msgpack.decode(data, type=kind)
-    except (msgspec.MsgspecError, ValueError, RecursionError) as error:
-        raise DecodeError(f"not a message of a readmission: {error}") from None

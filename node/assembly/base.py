@@ -79,6 +79,7 @@ class BaseParts:
 
     def _link_hooks(self) -> LinkHooks:
         return LinkHooks(
+            me=self.me,
             resolve=self.address_of,
             may_speak=lambda node: self.consensus.may_speak(node),
             is_host=lambda node: self.consensus.is_host(node),

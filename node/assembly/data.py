@@ -14,7 +14,7 @@ class DataParts:
 
     def __init__(self, base: BaseParts, host: HostParts) -> None:
         me, consensus, link, adapters = base.me, base.consensus, base.link, base.adapters
-        self.volumes = Volumes(me, consensus, adapters.engine, link)
+        self.volumes = Volumes(consensus, adapters.engine, link)
         self.repositories = Repositories(
             me, base.seal_private, lambda: consensus.state, link, base.folder.path / "restic", adapters.offload
         )

@@ -38,10 +38,10 @@ class MonitoringParts:
     ) -> None:
         me, consensus, link, adapters = base.me, base.consensus, base.link, base.adapters
         engine, now_ms, offload = adapters.engine, adapters.now_ms, adapters.offload
-        self.usages = Usages(me, adapters.machine, link, now_ms)
+        self.usages = Usages(adapters.machine, link, now_ms)
         outside = (adapters.machine.read_counters, adapters.usage, now_ms, offload)
         self.history = UsageHistory(me, consensus, engine, link, *outside)
-        self.counters = BalancerCounters(me, host.balancers.status_of, link, offload)
+        self.counters = BalancerCounters(host.balancers.status_of, link, offload)
         stand_in = None if adapters.overlay else options.dns_listen[0]
         self.lookups = Lookups(
             me, consensus, engine, link, lambda: adapters.resolvers.current().servers, stand_in, adapters.dial

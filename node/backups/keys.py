@@ -5,6 +5,7 @@ newer.  The holder opens it only as a CA key or the key of an environment.
 """
 
 from random import Random
+from typing import Annotated
 
 import msgspec
 
@@ -32,9 +33,9 @@ class HeldKey(msgspec.Struct, frozen=True):
 class KeyRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True, array_like=True):
     """Asks a host to seal what it finds in `copy` to a backup's recipient."""
 
-    name: str
-    copy: bytes
-    recipient: bytes
+    name: Annotated[str, msgspec.Meta(max_length=256)]
+    copy: Annotated[bytes, msgspec.Meta(max_length=4096)]
+    recipient: Annotated[bytes, msgspec.Meta(max_length=256)]
 
 
 def held_keys(state: State) -> list[HeldKey]:

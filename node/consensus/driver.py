@@ -31,7 +31,7 @@ from node.consensus.local_replica import LocalReplica
 from node.consensus.output_order import durable_before, is_durable, split_sends
 from node.consensus.pause_detector import PauseDetector
 from node.consensus.ports import Storage, StoreFailedError, Transport as Transport
-from node.consensus.proposals import Proposals, Verdicts
+from node.consensus.proposals import SUBMIT, Proposals, Verdicts
 from node.consensus.snapshots import Snapshots, UnreadableSnapshotError
 from node.consensus.state_machine import StateMachine
 from node.error_groups import first_error
@@ -40,7 +40,7 @@ from node.logs import describe_error
 from node.model import Done, Refused, RefusedError, State
 from node.model.features import needed_level, without_new_fields
 from node.parts import Part
-from node.peers.link import Handler
+from node.peers.rpc import RpcHandler
 from node.plan.host.problems import Problem
 from node.plan.leader.features import explain_needed_level
 from node.ports import MemberView, Offload, Unavailable
@@ -149,9 +149,9 @@ class Consensus(LocalReplica):
         self._disk, self._core, self._clocks = DiskFailure(), CoreFailure(), Clocks()
 
     @property
-    def handlers(self) -> Mapping[Kind, Handler]:
+    def handlers(self) -> Mapping[Kind, RpcHandler]:
         """What answers the other members, by kind of request."""
-        return {Kind.SUBMIT: self._proposals.answer, **self._group.handlers}
+        return SUBMIT.serve(self._proposals.answer) | self._group.handlers
 
     @property
     def part(self) -> Part:

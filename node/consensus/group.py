@@ -9,13 +9,12 @@ from collections.abc import Awaitable, Callable
 import trio
 
 from node.consensus.context import ConsensusContext
-from node.consensus.leadership_transfer import LeadershipTransfer
-from node.consensus.read_index import ReadIndex
-from node.consensus.state_check import StateCheck
+from node.consensus.leadership_transfer import TRANSFER, LeadershipTransfer
+from node.consensus.read_index import READ_INDEX, ReadIndex
+from node.consensus.state_check import DIGEST, StateCheck
 from node.model import State, host_of_node
 from node.ports import ConsensusView, FollowerView, Offload
 from protocol.ids import Index, NodeId
-from protocol.messages import Kind
 from protocol.raft.core import Raft
 from protocol.raft.vocabulary import ConfigChanged, LeaderChanged, LogLost, Output
 
@@ -78,9 +77,9 @@ class Group:
         self.leadership = LeadershipTransfer(context)
         self.state_check = StateCheck(context, offload, self._replace_state)
         self.handlers = {
-            Kind.READ_INDEX: self.read_index.answer,
-            Kind.TRANSFER: self.leadership.answer,
-            Kind.DIGEST: self.state_check.answer,
+            **READ_INDEX.serve(self.read_index.answer),
+            **TRANSFER.serve(self.leadership.answer),
+            **DIGEST.serve(self.state_check.answer),
         }
 
     @property

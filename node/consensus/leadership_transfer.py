@@ -10,11 +10,11 @@ import trio
 
 from node.consensus.context import ConsensusContext
 from node.model import RefusedError
-from node.peers.link import LinkDownError, PeerCaller, RequestFailedError
+from node.peers.rpc import BYTES, PeerCaller, Rpc, RpcError, msgpack_codec
 from node.ports import Unavailable
 from protocol.errors import DecodeError, ProtocolError
 from protocol.ids import NodeId
-from protocol.messages import Kind, TransferReply, decode_transfer_reply, encode as encode_record
+from protocol.messages import Kind, TransferReply
 from protocol.raft.core import Raft
 from protocol.raft.vocabulary import NotLeader, TransferRefused
 
@@ -34,6 +34,9 @@ class Begun:
     transferee: NodeId | None = None
     refusal: ProtocolError | None = None
     answered: trio.Event = field(default_factory=trio.Event)
+
+
+TRANSFER = Rpc(Kind.TRANSFER, BYTES, msgpack_codec(TransferReply), timeout=TRANSFER_TIMEOUT + 1.0)
 
 
 @dataclass(slots=True, eq=False)
@@ -67,22 +70,20 @@ class LeadershipTransfer:
         except (RefusedError, Unavailable) as error:
             log.info("%s", error)
 
-    async def answer(self, caller: PeerCaller, payload: bytes) -> bytes:
-        """Handler of Kind.TRANSFER."""
+    async def answer(self, caller: PeerCaller, payload: bytes) -> TransferReply:
+        """Answer a TRANSFER request, whose payload is the transferee or empty."""
         raft = self.context.raft
         if raft is None or not raft.is_leader:
             raise Unavailable("this node does not lead")
         try:
-            return encode_record(TransferReply(await self._transfer_here(_read_node(payload))))
+            return TransferReply(await self._transfer_here(_read_node(payload)))
         except RefusedError as refused:
-            return encode_record(TransferReply(None, str(refused)))
+            return TransferReply(None, str(refused))
 
     async def _ask_there(self, leader: NodeId, to: NodeId | None) -> NodeId:
-        payload = (to or "").encode()
         try:
-            data = await self.context.transport.request(leader, Kind.TRANSFER, payload, timeout=TRANSFER_TIMEOUT + 1.0)
-            reply = decode_transfer_reply(data)
-        except (LinkDownError, RequestFailedError, DecodeError) as error:
+            reply = await TRANSFER.call(self.context.transport, leader, (to or "").encode())
+        except RpcError as error:
             raise Unavailable(f"the leader {leader[:8]} did not transfer leadership: {error}") from None
         if reply.leader is None:
             raise RefusedError(CANNOT_BE, reply.refusal)

@@ -4,13 +4,13 @@ from collections.abc import Callable, Sequence
 from typing import Protocol
 
 from node.model import Change, State
+from node.peers.rpc import PeerClient
 from node.store.errors import (
     CorruptStoreError as CorruptStoreError,
     NoRoomError as NoRoomError,
     StoreFailedError as StoreFailedError,
 )
 from protocol.ids import Index, NodeId
-from protocol.messages import Kind
 from protocol.raft.vocabulary import Output, SavedState, Snapshot
 
 
@@ -42,12 +42,10 @@ class Storage(Protocol):
         """
 
 
-class Transport(Protocol):
+class Transport(PeerClient, Protocol):
     """Sends messages to other members; node.peers.link is the real one."""
 
     def send(self, node: NodeId, payload: bytes) -> None: ...
-
-    async def request(self, node: NodeId, kind: Kind, payload: bytes, *, timeout: float) -> bytes: ...
 
 
 Applied = Callable[[State, Sequence[Change]], None]

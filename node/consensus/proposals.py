@@ -17,7 +17,7 @@ from node.commands import AnyCommand, Proposal, decode_command, decode_proposal,
 from node.consensus.ports import Transport
 from node.logs import describe_error
 from node.model import Done, Refused, RefusedError, Result, State
-from node.peers.link import LinkDownError, PeerCaller, RequestFailedError
+from node.peers.rpc import Codec, PeerCaller, Rpc, RpcError, msgpack_codec
 from node.plan.authorization import authorize_command
 from node.ports import Unavailable
 from node.state import FAULTY, TOO_OLD, count_results, find_result, is_sweeping
@@ -28,7 +28,6 @@ from protocol.messages import (
     Submit,
     SubmitReply,
     decode_submit,
-    decode_submit_reply,
     encode as encode_record,
 )
 from protocol.raft.core import Raft
@@ -114,6 +113,11 @@ class Offered:
         self.settled(self)
 
 
+SUBMIT = Rpc(
+    Kind.SUBMIT, Codec[Submit](encode_record, decode_submit), msgpack_codec(SubmitReply), timeout=SUBMIT_TIMEOUT
+)
+
+
 @dataclass(slots=True, eq=False)
 class Proposals:
     """Both ends: callers that wait on this node, and proposals offered to this node as the leader."""
@@ -177,14 +181,12 @@ class Proposals:
         state = self.state()
         return None if state is None else count_results(state)
 
-    async def answer(self, caller: PeerCaller, payload: bytes) -> bytes:
-        """Handler of Kind.SUBMIT: take another node's proposal if this node leads."""
-        submit, command = self._read(caller, payload)
-        return encode_record(await self._offer_here(submit, command, caller.node))
+    async def answer(self, caller: PeerCaller, submit: Submit) -> SubmitReply:
+        """Answer a SUBMIT request: take another node's proposal if this node leads."""
+        return await self._offer_here(submit, self._read(caller, submit), caller.node)
 
-    def _read(self, caller: PeerCaller, payload: bytes) -> tuple[Submit, AnyCommand]:
-        """Read a proposal of another node; AuthenticityError if that node may not submit it."""
-        submit = decode_submit(payload)
+    def _read(self, caller: PeerCaller, submit: Submit) -> AnyCommand:
+        """Read the command of another node; AuthenticityError if that node may not submit it."""
         sender = caller.node or NodeId("")
         try:
             command = decode_command(submit.command)
@@ -193,7 +195,7 @@ class Proposals:
             raise DecodeError(f"{what}: {describe_error(error)}") from None
         if (why := authorize_command(command, sender, self.state())) is not None:
             raise AuthenticityError(why)
-        return submit, command
+        return command
 
     def take_offered(self) -> list[Offered]:
         """Remove and return the oldest proposals, as many as one step takes."""
@@ -292,13 +294,12 @@ class Proposals:
         if leader is None:
             return SubmitReply(False, None, NO_LEADER)
         try:
-            data = await self.transport.request(leader, Kind.SUBMIT, encode_record(submit), timeout=SUBMIT_TIMEOUT)
-            reply = decode_submit_reply(data)
+            reply = await SUBMIT.call(self.transport, leader, submit)
             waiting.is_out |= reply.accepted
             if reply.refused is not None:
                 waiting.end(_decode_refusal(reply.refused))
             return reply
-        except (LinkDownError, RequestFailedError, DecodeError) as error:
+        except (RpcError, DecodeError) as error:
             waiting.is_out = True  # The leader may have it, and only the reply was lost.
             return SubmitReply(False, None, f"the leader {leader[:8]} did not take it: {error}")
 

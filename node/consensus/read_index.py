@@ -10,9 +10,8 @@ from dataclasses import dataclass, field
 import trio
 
 from node.consensus.context import ConsensusContext
-from node.peers.link import LinkDownError, PeerCaller, RequestFailedError
+from node.peers.rpc import EMPTY, Codec, PeerCaller, Rpc, RpcError
 from node.ports import Unavailable
-from protocol.errors import DecodeError
 from protocol.ids import Index, NodeId
 from protocol.messages import Kind, decode_index, encode_index
 from protocol.raft.core import Raft
@@ -33,6 +32,9 @@ class PendingRead:
     def answer(self, index: Index | None) -> None:
         self.index = index
         self.answered.set()
+
+
+READ_INDEX = Rpc(Kind.READ_INDEX, EMPTY, Codec(encode_index, decode_index), timeout=ASK_TIMEOUT)
 
 
 @dataclass(slots=True, eq=False)
@@ -65,12 +67,12 @@ class ReadIndex:
             "X-Corral-Read shows what this node knows; if the majority is lost for good, see `node recover`"
         )
 
-    async def answer(self, caller: PeerCaller, payload: bytes) -> bytes:
-        """Handler of Kind.READ_INDEX."""
+    async def answer(self, caller: PeerCaller, _: None) -> Index:
+        """Answer a READ_INDEX request."""
         index = await self._ask_here() if self.context.leader() == self.context.me else None
         if index is None:
             raise Unavailable("this node does not lead")
-        return encode_index(index)
+        return index
 
     def note_reads(self, reads: Iterable[ReadAnswer]) -> None:
         """Pass on the core's answers."""
@@ -122,6 +124,6 @@ class ReadIndex:
 
     async def _ask_there(self, leader: NodeId) -> Index | None:
         try:
-            return decode_index(await self.context.transport.request(leader, Kind.READ_INDEX, b"", timeout=ASK_TIMEOUT))
-        except (LinkDownError, RequestFailedError, DecodeError):
+            return await READ_INDEX.call(self.context.transport, leader, None)
+        except RpcError:
             return None

@@ -16,7 +16,7 @@ import trio
 
 from node.consensus.context import ConsensusContext
 from node.model import State
-from node.peers.link import LinkDownError, PeerCaller, RequestFailedError
+from node.peers.rpc import BYTES, Codec, PeerCaller, Rpc, RpcError
 from node.ports import Offload
 from node.state import DIGEST_FORMAT, state_digest
 from protocol.ids import Index, NodeId
@@ -55,6 +55,9 @@ def pick_diverged(digests: Mapping[NodeId, str]) -> tuple[frozenset[NodeId], boo
     return (diverged, True) if 2 * count > len(digests) else (frozenset(digests), False)
 
 
+DIGEST = Rpc(Kind.DIGEST, Codec(encode_index, decode_index), BYTES, timeout=ANSWER_TIMEOUT)
+
+
 @dataclass(slots=True, eq=False)
 class StateCheck:
     """Both ends: digests of this node's state, and the comparison on the leader."""
@@ -84,9 +87,9 @@ class StateCheck:
             wanted.state = self.context.machine.state if index == self.context.machine.index else None
             wanted.reached.set()
 
-    async def answer(self, caller: PeerCaller, payload: bytes) -> bytes:
-        """Handler of Kind.DIGEST."""
-        return (await self._take(decode_index(payload)) or "").encode()
+    async def answer(self, caller: PeerCaller, index: Index) -> bytes:
+        """Answer a DIGEST request."""
+        return (await self._take(index) or "").encode()
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Compare regularly while this node leads, until cancelled."""
@@ -143,8 +146,8 @@ class StateCheck:
         if node == self.context.me:
             return await self._take(index)
         try:
-            reply = await self.context.transport.request(node, Kind.DIGEST, encode_index(index), timeout=ANSWER_TIMEOUT)
-        except (LinkDownError, RequestFailedError):
+            reply = await DIGEST.call(self.context.transport, node, index)
+        except RpcError:
             return None
         # Ignore replies that are not a digest of this format: another release's cannot be compared.
         return reply.decode() if _DIGEST.fullmatch(reply) else None

@@ -20,16 +20,16 @@ from node.alerts.destination import DeliveryError, Destination, closed_networks
 from node.commands import RecordAlertDelivery
 from node.consensus.driver import Consensus
 from node.host.cluster_secrets import ClusterSecrets
-from node.host.outage_alerts import OutageAlerts
+from node.host.outage_alerts import OUTAGE_NEWS, OutageAlerts
 from node.model import CLUSTER_WIDE, AlertItem, AlertMessage, AlertReceiver, RefusedError
 from node.parts import Part
+from node.peers.rpc import PeerClient
 from node.plan.alerts import GIVE_UP_MS, Watch, delay_ms, is_due, plan_alerts, receivers_of
 from node.plan.problems.problem import Problem
-from node.ports import AsksPeers, Offload, Unavailable
+from node.ports import Offload, Unavailable
 from node.sealing import receiver_purpose
 from node.tasks.wakeup import Wakeup
 from protocol.errors import AuthenticityError
-from protocol.messages import Kind
 
 MAX_INTERVAL = 15.0
 """Between two looks at the problems.  What is due at one look is one message."""
@@ -107,7 +107,7 @@ class Alerts:
         consensus: Consensus,
         problems: Callable[[], Awaitable[Sequence[Problem]]],
         send: Callable[[AlertReceiver, AlertMessage], Awaitable[None]],
-        link: AsksPeers,
+        link: PeerClient,
         file: Path,
         offload: Offload,
         is_removed: Callable[[], bool],
@@ -122,7 +122,7 @@ class Alerts:
 
     @property
     def part(self) -> Part:
-        handlers = {Kind.OUTAGE_ALERTS: self._outage.answer}
+        handlers = OUTAGE_NEWS.serve(self._outage.answer)
         return Part("alerts", self.run, wakes_on=("alert_receivers",), wake=self._wakeup.set, handlers=handlers)
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:

@@ -17,7 +17,7 @@ import trio
 from node.joining.admission import Renewal
 from node.joining.preflight import ALARM_DAYS, DAY_SECONDS
 from node.parts import Part
-from node.peers.link import LinkDownError, RequestFailedError
+from node.peers.rpc import LinkDownError, RequestFailedError
 from node.ports import Offload, Unavailable
 from node.store.files import write_private
 from node.tasks.wakeup import Wakeup

@@ -15,7 +15,8 @@ from node.host.certificate_renewal import CertificateRenewal
 from node.joining.admission import Admission
 from node.model import CaRotation, RefusedError, State, host_of_node
 from node.parts import Part
-from node.peers.link import Link, LinkDownError, RequestFailedError
+from node.peers.link import Link
+from node.peers.rpc import RpcError
 from node.plan.authority import plan_ca, trusted_cas
 from node.ports import Unavailable
 from node.tasks.wakeup import Wakeup
@@ -57,7 +58,7 @@ class CaRotator:
                 if self._is_state_recent:
                     await self._lead(self.consensus.state)
                     is_done = await self._follow(self.consensus.state)
-            except (ProtocolError, LinkDownError, RequestFailedError, RefusedError, Unavailable) as error:
+            except (ProtocolError, RpcError, RefusedError, Unavailable) as error:
                 level = logging.DEBUG if str(error) == self._problem else logging.INFO
                 log.log(level, "a step in the rotation of the CA is tried again: %s", error)
                 self._problem = str(error)

@@ -31,9 +31,16 @@ from node.host.local_identity import LocalIdentity
 from node.host.restic import Restic, ResticError, open_repository
 from node.installation.container import on_host
 from node.logs import describe_error
-from node.model import Host, RefusedError, State, host_of_node
+from node.model import Host, RefusedError, State
 from node.parts import Part
-from node.peers.link import LinkDownError, PeerCaller, RequestFailedError
+from node.peers.rpc import (
+    BYTES,
+    PeerCaller,
+    PeerClient,
+    Rpc,
+    RpcError,
+    msgpack_codec,
+)
 from node.plan.host.backups import (
     TURN_MS,
     StateSchedule,
@@ -42,11 +49,10 @@ from node.plan.host.backups import (
     read_schedule,
     surplus_files,
 )
-from node.ports import AsksPeers, Offload, Replica, Unavailable
+from node.ports import Offload, Replica, Unavailable
 from node.state.codec import encode_state
 from node.store.files import write_private
 from node.tasks.wakeup import Wakeup
-from protocol.errors import DecodeError
 from protocol.messages import Kind
 
 REPLY_TIMEOUT = 3.0
@@ -54,10 +60,13 @@ GATHER_TIMEOUT = 20.0
 KEYS_AT_ONCE = 8
 RECORD_TIMEOUT = 3.0
 CHECK_EVERY = 60.0
-MAX_REQUEST_BYTES = 4096
 RESTIC_TIMEOUT = 900.0
 
 log = logging.getLogger("corral.backups")
+
+
+BACKUP_KEY = Rpc(Kind.BACKUP_KEY, msgpack_codec(KeyRequest), BYTES, timeout=REPLY_TIMEOUT)
+"""Returns a key sealed to the recipient of a backup, or no bytes if the host cannot open its copy."""
 
 
 @dataclass(slots=True, eq=False)
@@ -66,7 +75,7 @@ class StateBackups:
 
     identity: LocalIdentity
     replica: Replica
-    link: AsksPeers
+    link: PeerClient
     now_ms: Callable[[], int]
     rng: Random
     offload: Offload
@@ -77,7 +86,7 @@ class StateBackups:
 
     @property
     def part(self) -> Part:
-        handlers = {Kind.BACKUP_KEY: self.answer_key}
+        handlers = BACKUP_KEY.serve(self._handle_key_request)
         return Part("state backups", self.run, wakes_on=("cluster",), wake=self.wakeup.set, handlers=handlers)
 
     async def make(self, recipient: str, passphrase: str = "") -> tuple[BackupHeader, bytes]:
@@ -121,34 +130,19 @@ class StateBackups:
         silent: set[int] = set()
         for key in wanted:
             for host, copy in key.copies:
-                box = None if host.id in silent else await self._ask(host, KeyRequest(key.name, copy, public))
-                if box:
-                    keys[key.name] = box
-                    break
-                if box is None:
+                if host.id in silent:
+                    continue
+                try:
+                    if box := await BACKUP_KEY.call(self.link, host.node, KeyRequest(key.name, copy, public)):
+                        keys[key.name] = box
+                        break
+                except RpcError:
                     silent.add(host.id)
 
-    async def _ask(self, host: Host, request: KeyRequest) -> bytes | None:
+    async def _handle_key_request(self, caller: PeerCaller, request: KeyRequest) -> bytes:
         await trio.lowlevel.checkpoint()
-        if host.node == self.identity.current.node:
-            return answer_request(request, self.identity.current.seal_private, self.rng)
-        try:
-            payload = msgspec.msgpack.encode(request)
-            return await self.link.request(host.node, Kind.BACKUP_KEY, payload, timeout=REPLY_TIMEOUT)
-        except (LinkDownError, RequestFailedError):
-            return None
-
-    async def answer_key(self, caller: PeerCaller, payload: bytes) -> bytes:
-        """Handler of Kind.BACKUP_KEY."""
-        await trio.lowlevel.checkpoint()
-        host = None if caller.node is None else host_of_node(self.replica.state, caller.node)
-        if host is None:
-            raise DecodeError("only hosts of the cluster may ask")
-        try:
-            request = msgspec.msgpack.decode(payload[:MAX_REQUEST_BYTES], type=KeyRequest)
-        except (msgspec.MsgspecError, ValueError):
-            raise DecodeError("not a request for a key") from None
-        log.info("%s asks for the key %a, for a backup", host.name, request.name[:40])
+        if caller.node != self.identity.current.node:
+            log.info("%s asks for the key %a, for a backup", caller.host(self.replica.state).name, request.name[:40])
         return answer_request(request, self.identity.current.seal_private, self.rng)
 
     async def record(self, place: str, size_bytes: int, problem: str) -> None:

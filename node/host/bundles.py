@@ -16,7 +16,7 @@ from node.host.cluster_doctor import OWN_TIMEOUT, ClusterDoctor, ask_all
 from node.logs import RECENT
 from node.model import Host, State
 from node.parts import Part
-from node.peers.link import PeerCaller
+from node.peers.rpc import EMPTY, Rpc, msgpack_codec
 from node.plan.problems.problem import Problem
 from node.ports import Offload
 from protocol.messages import Kind
@@ -35,6 +35,9 @@ class HostFiles(msgspec.Struct, frozen=True):
     metrics: bytes = b""
     view: bytes = b""
     problems: bytes = b""
+
+
+BUNDLE = Rpc(Kind.BUNDLE, EMPTY, msgpack_codec(HostFiles), timeout=OWN_TIMEOUT)
 
 
 def cut(lines: Iterable[bytes], limit: int) -> list[bytes]:
@@ -73,11 +76,7 @@ class DebugBundles:
 
     @property
     def part(self) -> Part:
-        return Part("debug bundle", handlers={Kind.BUNDLE: self.answer})
-
-    async def answer(self, caller: PeerCaller, payload: bytes) -> bytes:
-        """Handler of Kind.BUNDLE."""
-        return msgspec.msgpack.encode(await self._own_files())
+        return Part("debug bundle", handlers=BUNDLE.serve(lambda *_: self._own_files()))
 
     async def make(self) -> bytes:
         """Return a zip archive; its first file says which hosts are missing."""
@@ -98,12 +97,7 @@ class DebugBundles:
             return packed
 
     async def _ask(self, host: Host, share: int) -> HostFiles:
-        doctor = self.examiner.doctor
-        if host.node == doctor.identity().node:
-            files = await self._own_files()
-        else:
-            reply = await doctor.transport.request(host.node, Kind.BUNDLE, b"", timeout=OWN_TIMEOUT)
-            files = msgspec.msgpack.decode(reply, type=HostFiles)
+        files = await BUNDLE.call(self.examiner.doctor.transport, host.node, None)
         others = (files.metrics, files.view, files.problems)
         fitted: HostFiles = await self.offload(
             lambda: HostFiles(_fit(files.log, share, keeps_end=True), *(_fit(each, share) for each in others))

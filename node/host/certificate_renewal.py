@@ -11,14 +11,13 @@ import trio
 
 from node.consensus.driver import Consensus, Transport
 from node.host.local_identity import LocalIdentity
-from node.joining.admission import Admission, Renewal, encode_renewal
+from node.joining.admission import RENEW, Admission, Renewal
 from node.joining.preflight import DAY_SECONDS, check_certificate
 from node.model import RefusedError
 from node.peers.credentials import TlsContexts
-from node.peers.link import LinkDownError, RequestFailedError
+from node.peers.rpc import RpcError
 from node.ports import Unavailable
 from protocol.errors import ProtocolError
-from protocol.messages import Kind
 from protocol.pki import (
     Certificate,
     ca_digest,
@@ -79,7 +78,7 @@ class CertificateRenewal:
             if self.now() >= due:
                 try:
                     await self.renew()
-                except (ProtocolError, LinkDownError, RequestFailedError, Unavailable) as error:
+                except (ProtocolError, RpcError, Unavailable) as error:
                     log.warning("this host's certificate is due for renewal and could not be renewed: %s", error)
                     wait = RENEW_RETRY
             self._warn_before_expiry()
@@ -92,7 +91,7 @@ class CertificateRenewal:
             raise Unavailable("no leader is known")
         if leader == me:
             return self.admission.renew(renewal, me)
-        return await self.transport.request(leader, Kind.RENEW, encode_renewal(renewal), timeout=10)
+        return await RENEW.call(self.transport, leader, renewal)
 
     async def renew(self) -> None:
         """Get a new certificate from the leader, and use it."""

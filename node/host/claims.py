@@ -21,7 +21,7 @@ from node.host.local_identity import LocalIdentity
 from node.installation.container import on_host
 from node.model import Host, RefusedError, host_of_node
 from node.parts import Part
-from node.peers.link import PeerCaller
+from node.peers.rpc import PeerCaller, RpcHandler
 from node.plan.host.claims import explain_copy, judge_replies, remember
 from node.plan.host.problems import Problem
 from node.ports import Unavailable
@@ -125,7 +125,7 @@ class Claims:
             self.run,
             wakes_on=("hosts",),
             wake=self.wakeup.set,
-            handlers={Kind.CLAIM: self.answer},
+            handlers={Kind.CLAIM: RpcHandler(self.answer)},
             alarms=lambda: self.alarms,
             problem=lambda: self.problem,
         )

@@ -14,9 +14,8 @@ from node.host.doctor import LINK, Doctor, Ways, list_findings
 from node.logs import describe_error
 from node.model import Host
 from node.parts import Part
-from node.peers.link import LinkDownError, PeerCaller, RequestFailedError
+from node.peers.rpc import RequestFailedError, Rpc, fan_out, msgpack_codec
 from node.plan.examination import Located, Row, fold, locate, plan_pairs, row_of
-from protocol.errors import DecodeError, ProtocolError
 from protocol.ids import NodeId
 from protocol.join import Finding
 from protocol.messages import Kind
@@ -29,7 +28,6 @@ PAIRS_SECONDS = 45.0
 """After this a host reports the pairs that it has finished."""
 ROUND_SECONDS = 55.0
 """The most that asking all hosts once takes, however many are silent."""
-ASKING_ERRORS = (LinkDownError, RequestFailedError, ProtocolError, msgspec.MsgspecError)
 
 T = TypeVar("T")
 
@@ -49,26 +47,12 @@ class ExamineReply(msgspec.Struct, frozen=True):
     """Why the request was not taken, as while a host has the earlier release."""
 
 
+EXAMINE = Rpc(Kind.EXAMINE, msgpack_codec(ExamineRequest), msgpack_codec(ExamineReply))
+
+
 async def ask_all(hosts: Iterable[Host], ask: Callable[[Host], Awaitable[T]]) -> tuple[dict[int, T], dict[int, str]]:
     """Return the answers of hosts by their ids, and why the others have given none."""
-    answers: dict[int, T] = {}
-    silent: dict[int, str] = {}
-    limit = trio.CapacityLimiter(HOSTS_AT_ONCE)
-
-    async def one(host: Host) -> None:
-        try:
-            async with limit:
-                answers[host.id] = await ask(host)
-            del silent[host.id]
-        except ASKING_ERRORS as error:
-            silent[host.id] = describe_error(error)[:500]
-
-    with trio.move_on_after(ROUND_SECONDS):
-        async with trio.open_nursery() as nursery:
-            for host in hosts:
-                silent[host.id] = f"no answer within {ROUND_SECONDS:g} s"
-                nursery.start_soon(one, host)
-    return dict(sorted(answers.items())), silent
+    return await fan_out(hosts, ask, timeout=ROUND_SECONDS, concurrency=HOSTS_AT_ONCE)
 
 
 @dataclass(slots=True, eq=False)
@@ -82,15 +66,7 @@ class ClusterDoctor:
 
     @property
     def part(self) -> Part:
-        return Part("cluster doctor", handlers={Kind.EXAMINE: self.answer})
-
-    async def answer(self, caller: PeerCaller, payload: bytes) -> bytes:
-        """Handler of Kind.EXAMINE."""
-        try:
-            request = msgspec.msgpack.decode(payload, type=ExamineRequest)
-        except (msgspec.MsgspecError, ValueError, RecursionError) as error:
-            raise DecodeError(f"expected a request to examine: {describe_error(error)}") from None
-        return msgspec.msgpack.encode(await self._examine_here(request.peers))
+        return Part("cluster doctor", handlers=EXAMINE.serve(lambda _, request: self._examine_here(request.peers)))
 
     async def examine(self, only: Host | None = None) -> list[Row]:
         """Return the folded findings of all hosts, or every finding of one."""
@@ -148,15 +124,11 @@ class ClusterDoctor:
         return Located(Finding("host", "fail", "does not answer, and is not examined", advice), host.name)
 
     async def _ask(self, host: Host, peers: Sequence[Host] = ()) -> ExamineReply:
-        nodes = tuple(each.node for each in peers)
-        if host.node == self.doctor.identity().node:
-            return await self._examine_here(nodes)
-        request, timeout = msgspec.msgpack.encode(ExamineRequest(nodes)), ROUND_SECONDS if peers else OWN_TIMEOUT
+        request, timeout = ExamineRequest(tuple(each.node for each in peers)), ROUND_SECONDS if peers else OWN_TIMEOUT
         try:
-            reply = await self.doctor.transport.request(host.node, Kind.EXAMINE, request, timeout=timeout)
+            return await EXAMINE.call(self.doctor.transport, host.node, request, timeout=timeout)
         except RequestFailedError as error:
             return ExamineReply(refusal=describe_error(error)[:500] or "it refuses")
-        return msgspec.msgpack.decode(reply, type=ExamineReply)
 
     async def _examine_here(self, peers: Sequence[NodeId]) -> ExamineReply:
         if not peers:

@@ -8,6 +8,7 @@ import hashlib
 import secrets
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from typing import Annotated
 
 import msgspec
 import trio
@@ -31,7 +32,7 @@ from node.joining.probes import ProbeService
 from node.logs import describe_error
 from node.model import Host, host_of_node
 from node.parts import Part
-from node.peers.link import LinkDownError, PeerCaller, RequestFailedError
+from node.peers.rpc import EMPTY, PeerCaller, Rpc, RpcError, msgpack_codec
 from node.plan.engine_health import explain_engine, hosts_without_engine
 from node.plan.examination import TUNNEL
 from node.plan.host import firewall_advice
@@ -39,7 +40,6 @@ from node.plan.host.firewall_advice import advise_ports
 from node.plan.host.problems import host_problems, orchestrator_problem
 from node.ports import Engine
 from node.store.identity import Identity
-from protocol.errors import DecodeError, ProtocolError
 from protocol.ids import NodeId
 from protocol.join import Finding, Findings
 from protocol.messages import Kind
@@ -57,7 +57,7 @@ LINK = "peer link"
 class ProbeRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """Ask a member to answer probes with the key of this nonce, and to probe back."""
 
-    nonce: bytes
+    nonce: Annotated[bytes, msgspec.Meta(min_length=NONCE_BYTES, max_length=NONCE_BYTES)]
     clock: float
 
 
@@ -77,8 +77,9 @@ class Ways(msgspec.Struct, frozen=True):
     """Why the other host could not be asked to take part."""
 
 
-_requests = msgspec.msgpack.Decoder(ProbeRequest)
-_replies = msgspec.msgpack.Decoder(ProbeReply)
+PROBE = Rpc(Kind.PROBE, msgpack_codec(ProbeRequest), msgpack_codec(ProbeReply), timeout=PAIR_TIMEOUT)
+PROBE_BRIDGE = Rpc(Kind.PROBE_BRIDGE, EMPTY, msgpack_codec(ProbeReply), timeout=PAIR_TIMEOUT)
+"""Has a host send from its bridge to the caller's.  A success, too, has that host's advice, for the way back."""
 
 
 @dataclass(slots=True, eq=False)
@@ -107,7 +108,7 @@ class Doctor:
 
     @property
     def part(self) -> Part:
-        return Part("doctor", handlers={Kind.PROBE: self.answer_probe, Kind.PROBE_BRIDGE: self.answer_bridge_probe})
+        return Part("doctor", handlers=PROBE.serve(self._handle_probe) | PROBE_BRIDGE.serve(self._handle_bridge_probe))
 
     def others(self) -> list[Host]:
         me = self.identity().node
@@ -128,33 +129,20 @@ class Doctor:
                     nursery.start_soon(one, host)
         return found
 
-    async def answer_probe(self, caller: PeerCaller, payload: bytes) -> bytes:
-        """Handler of Kind.PROBE."""
-        host = self._host_of(caller)
-        try:
-            request = _requests.decode(payload)
-            key = self._key(request.nonce)
-        except (msgspec.MsgspecError, ValueError) as error:
-            raise DecodeError(f"expected a probe request: {describe_error(error)}") from None
+    async def _handle_probe(self, caller: PeerCaller, request: ProbeRequest) -> ProbeReply:
+        host, key = caller.host(self.consensus.state), self._key(request.nonce)
         self.probes.expect(key, PROBE_SECONDS)
         report = await probe_pair(self.identity().name, self._target(host), key)
         findings = (*report.findings, *await self.describe_firewall())
-        return msgspec.msgpack.encode(ProbeReply(findings, self.now()))
+        return ProbeReply(findings, self.now())
 
-    async def answer_bridge_probe(self, caller: PeerCaller, payload: bytes) -> bytes:
-        """Handler of Kind.PROBE_BRIDGE.  Also a success has this host's advice, for the way back."""
-        host, found = self._host_of(caller), None
+    async def _handle_bridge_probe(self, caller: PeerCaller, _: None) -> ProbeReply:
+        host, found = caller.host(self.consensus.state), None
         if self.path is not None and (me := self._me_as_neighbour(host)) is not None:
             found = await self.path.prepare(me) or msgspec.structs.replace(
                 await self.path.reach(me, host), try_=await self.path.advise()
             )
-        return msgspec.msgpack.encode(ProbeReply((found,) if found else (), self.now()))
-
-    def _host_of(self, caller: PeerCaller) -> Host:
-        host = host_of_node(self.consensus.state, caller.node) if caller.node else None
-        if host is None:
-            raise DecodeError("only members are probed")
-        return host
+        return ProbeReply((found,) if found else (), self.now())
 
     def _me_as_neighbour(self, host: Host) -> Host | None:
         """Return this host if its containers should reach those of `host`."""
@@ -257,10 +245,9 @@ class Doctor:
         nonce = hashlib.sha256(self._nonce[1] + host.node.encode()).digest()[:NONCE_BYTES]
         key = self._key(nonce)
         self.probes.expect(key, PROBE_SECONDS)
-        request = msgspec.msgpack.encode(ProbeRequest(nonce, self.now()))
         try:
-            reply = _replies.decode(await self.transport.request(host.node, Kind.PROBE, request, timeout=PAIR_TIMEOUT))
-        except (LinkDownError, RequestFailedError, ProtocolError, msgspec.MsgspecError) as error:
+            reply = await PROBE.call(self.transport, host.node, ProbeRequest(nonce, self.now()))
+        except RpcError as error:
             advice = f"is its daemon running, and TCP {host.peer_port} open between both?"
             mine = await probe_pair(self.identity().name, self._target(host), key)
             return Ways(mine.findings, down=Finding(LINK, "fail", describe_error(error)[:1000], advice))
@@ -285,10 +272,8 @@ class Doctor:
         if self.path is None or me is None or await self.path.prepare(me) is not None:
             return Ways()
         try:
-            reply = _replies.decode(
-                await self.transport.request(host.node, Kind.PROBE_BRIDGE, b"", timeout=PAIR_TIMEOUT)
-            )
-        except (LinkDownError, RequestFailedError, ProtocolError, msgspec.MsgspecError) as error:
+            reply = await PROBE_BRIDGE.call(self.transport, host.node, None)
+        except RpcError as error:
             why = f"their path is not tried: {describe_error(error)}"
             return Ways((Finding(container_path.CHECK, "warn", why[:1000]),))
         back = next(iter(reply.findings), None)

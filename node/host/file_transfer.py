@@ -3,40 +3,58 @@
 import hashlib
 from collections.abc import Awaitable, Callable
 from pathlib import Path
+from typing import NamedTuple
 
 from node.model import RefusedError
-from node.ports import AsksPeers, Offload
+from node.peers.rpc import Codec, PeerClient, Rpc
+from node.ports import Offload
 from protocol.errors import DecodeError
 from protocol.ids import Index, NodeId
-from protocol.messages import Kind, decode_index, encode_index
+from protocol.messages import decode_index, encode_index
 
 PART_BYTES = 128 * 1024
 """Small, since heartbeats share the connection."""
-PART_TIMEOUT = 10.0
 _MAX_OFFSET = 1 << 40
 
 
+class PartRequest(NamedTuple):
+    """A request for up to PART_BYTES of a file."""
+
+    offset: int
+    name: str
+
+
+PART_REQUEST: Codec[PartRequest] = Codec(
+    lambda request: encode_index(Index(request.offset)) + request.name.encode(),
+    lambda payload: PartRequest(min(decode_index(payload[:8]), _MAX_OFFSET), payload[8:].decode("latin-1")),
+)
+
+
 async def request_parts(
-    link: AsksPeers, node: NodeId, kind: Kind, name: str, *, size: int, write: Callable[[int, bytes], Awaitable[None]]
+    link: PeerClient,
+    node: NodeId,
+    rpc: Rpc[PartRequest, bytes],
+    name: str,
+    *,
+    size: int,
+    write: Callable[[int, bytes], Awaitable[None]],
 ) -> None:
-    """Give each part and its offset to `write`; raises the errors of the link.  The caller checks the digest."""
+    """Give each part and its offset to `write`; raises RpcError.  The caller checks the digest."""
     for offset in range(0, size, PART_BYTES):
-        asked = encode_index(Index(offset)) + name.encode()
-        await write(offset, part := await link.request(node, kind, asked, timeout=PART_TIMEOUT))
+        await write(offset, part := await rpc.call(link, node, PartRequest(offset, name)))
         if not part:
             return
 
 
 async def answer_part(
-    payload: bytes, path_of: Callable[[str], Path], offload: Offload, *, may_lack: bool = False
+    request: PartRequest, path_of: Callable[[str], Path], offload: Offload, *, may_lack: bool = False
 ) -> bytes:
     """Return the part that a host asks for; `path_of` raises RefusedError for a name that it does not serve.
 
     With `may_lack`, hosts ask around for a file: a missing one has no bytes, since a refusal is a warning in the log.
     """
-    offset = min(decode_index(payload[:8]), _MAX_OFFSET)
     try:
-        part: bytes = await offload(_read, path_of(payload[8:].decode("latin-1")), offset)
+        part: bytes = await offload(_read, path_of(request.name), request.offset)
     except (OSError, RefusedError) as error:
         if may_lack and isinstance(error, FileNotFoundError):
             return b""

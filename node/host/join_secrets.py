@@ -5,14 +5,14 @@ on it could make a token of its own.  Opened secrets stay in memory.
 """
 
 from collections.abc import Callable, Collection
+from functools import partial
 
 import trio
 
 from node.model import JoinToken, State
 from node.parts import Part
-from node.peers.link import LinkDownError, PeerCaller, RequestFailedError
+from node.peers.rpc import TEXT, PeerCaller, PeerClient, Rpc
 from node.plan.host.secret_keys import hosts_to_ask
-from node.ports import AsksPeers
 from node.sealing import open_key, open_secret, token_purpose
 from protocol.errors import AuthenticityError
 from protocol.ids import NodeId
@@ -28,10 +28,14 @@ MAX_AT_ONCE = 100
 MAX_KNOWN = 1000
 
 
+JOIN_SECRET = Rpc(Kind.JOIN_SECRET, TEXT, TEXT, timeout=REPLY_TIMEOUT)
+"""Returns the secret of the token with a token id, or an empty string if the host cannot open it."""
+
+
 class JoinSecrets:
     """The secrets of join tokens that this node has seen or opened."""
 
-    def __init__(self, me: NodeId, seal_private: bytes, state: Callable[[], State], link: AsksPeers) -> None:
+    def __init__(self, me: NodeId, seal_private: bytes, state: Callable[[], State], link: PeerClient) -> None:
         self._me = me
         self._seal_private = seal_private
         self._state = state
@@ -41,7 +45,7 @@ class JoinSecrets:
 
     @property
     def part(self) -> Part:
-        return Part("join secrets", handlers={Kind.JOIN_SECRET: self.answer})
+        return Part("join secrets", handlers=JOIN_SECRET.serve(self._handle_request))
 
     def latest(self, token: JoinToken) -> str | None:
         """Return the secret of a token, None if it is not known here."""
@@ -62,24 +66,17 @@ class JoinSecrets:
                     nursery.start_soon(self._learn, token)
                     await trio.lowlevel.checkpoint()
 
-    async def answer(self, caller: PeerCaller, payload: bytes) -> bytes:
-        """Handler of Kind.JOIN_SECRET: the secret of the token with this token id, empty if this host has no key."""
+    async def _handle_request(self, caller: PeerCaller, token_id: str) -> str:
         await trio.lowlevel.checkpoint()
-        tokens = self._state().tokens.values()
-        asked = next((token for token in tokens if token.token_id.encode() == payload), None)
-        return ("" if asked is None else self._open(asked) or "").encode()
+        token = next((each for each in self._state().tokens.values() if each.token_id == token_id), None)
+        return "" if token is None else self._open(token) or ""
 
     async def _learn(self, token: JoinToken) -> None:
-        secret = self._open(token)
-        for host in () if secret else hosts_to_ask(self._state(), token.secret, self._me)[:MAX_ASKED]:
-            try:
-                payload = token.token_id.encode()
-                reply = await self._link.request(host.node, Kind.JOIN_SECRET, payload, timeout=REPLY_TIMEOUT)
-            except (LinkDownError, RequestFailedError):
-                continue
-            if secret_matches(token.secret_hash, text := reply.decode("ascii", "replace")):
-                secret = text
-                break
+        if not (secret := self._open(token)):
+            hosts = hosts_to_ask(self._state(), token.secret, self._me)[:MAX_ASKED]
+            secret = await JOIN_SECRET.first(
+                self._link, hosts, token.token_id, partial(secret_matches, token.secret_hash)
+            )
         if secret:
             self.note(token.secret_hash, secret)
 

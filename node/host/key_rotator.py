@@ -23,7 +23,7 @@ from node.host.local_identity import LocalIdentity
 from node.host.shared_keys import SharedKeys
 from node.model import KeyRotation, RefusedError, State, host_of_node
 from node.parts import Part
-from node.peers.link import PeerCaller
+from node.peers.rpc import PeerCaller, RpcHandler
 from node.plan.leader.builder import Steps
 from node.plan.leader.key_rotations import awaited_hosts, plan_key_rotation
 from node.ports import Unavailable
@@ -65,7 +65,7 @@ class KeyRotator:
             self.run,
             wakes_on=("cluster", "group"),
             wake=self.wakeup.set,
-            handlers={Kind.KEY_ROTATION: self.answer},
+            handlers={Kind.KEY_ROTATION: RpcHandler(self.answer)},
             alarms=self._alarms,
         )
 

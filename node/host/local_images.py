@@ -12,7 +12,6 @@ from dataclasses import dataclass, field
 from functools import partial
 from weakref import WeakValueDictionary
 
-import msgspec
 import trio
 
 from node.error_groups import first_error
@@ -21,7 +20,7 @@ from node.model import Host, ImageBuild, State, host_of_node
 from node.model.images import find_fault
 from node.model.local_images import COPY, HostImages, LocalImage, Origin, is_local, local_reference
 from node.parts import Part
-from node.peers.link import LinkDownError, PeerCaller, RequestFailedError
+from node.peers.rpc import TEXT, PeerCaller, PeerClient, Rpc, msgpack_codec
 from node.peers.stream_ends import StreamClosed, StreamEnd
 from node.peers.stream_messages import (
     AddImage,
@@ -47,7 +46,7 @@ from node.plan.host.local_images import (
     pick_spares,
 )
 from node.plan.host.logins import find_login
-from node.ports import BOTH, OUT, AsksPeers, EngineError, HasState, ImageStore, Login, ReadBytes
+from node.ports import BOTH, OUT, EngineError, HasState, ImageStore, Login, ReadBytes
 from node.tasks.slices import in_slices
 from node.tasks.wakeup import Wakeup
 from protocol.errors import DecodeError
@@ -73,6 +72,10 @@ MAX_OUTPUT_BYTES = 64 * 1024
 log = logging.getLogger("corral.images")
 
 
+LIST_IMAGES = Rpc(Kind.IMAGES, TEXT, msgpack_codec(HostImages), timeout=REPLY_TIMEOUT, errors=(EngineError,))
+"""Returns what `ImageStore.find` has for a name.  Hosts of other environments may only list, with the empty name."""
+
+
 @dataclass(slots=True, eq=False)
 class LocalImages:
     """The local images of this host, and the way to those of others."""
@@ -80,7 +83,7 @@ class LocalImages:
     me: NodeId
     replica: HasState
     store: ImageStore
-    link: AsksPeers
+    link: PeerClient
     open_stream: Callable[[int, StreamRequest], AbstractAsyncContextManager[StreamEnd]]
     now_ms: Callable[[], int]
     find_manual_builds: Callable[[str], Awaitable[Mapping[int, HostImages]]]
@@ -97,7 +100,9 @@ class LocalImages:
 
     @property
     def part(self) -> Part:
-        return Part("local images", self.run, handlers={Kind.IMAGES: self.answer_list}, alarms=lambda: self._alarms)
+        return Part(
+            "local images", self.run, handlers=LIST_IMAGES.serve(self._handle_list), alarms=lambda: self._alarms
+        )
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Protect the images that cannot be pulled again, until cancelled."""
@@ -155,38 +160,16 @@ class LocalImages:
                 alarms.append(alarm)
         return alarms
 
-    async def answer_list(self, caller: PeerCaller, payload: bytes) -> bytes:
-        """Handler of Kind.IMAGES; the payload is the name for `ImageStore.find`."""
-        if caller.node is None or (asker := host_of_node(self.replica.state, caller.node)) is None:
-            raise DecodeError("only hosts of the cluster may ask")
-        try:
-            name = payload.decode(errors="replace")
-            if name and (find_fault(name) or asker.environment_id != self._host().environment_id):
-                raise DecodeError("only hosts of the environment may ask, and only for an image")
-            found = await self.store.find(name)
-        except EngineError as error:
-            raise DecodeError(str(error)) from None
+    async def _handle_list(self, caller: PeerCaller, name: str) -> HostImages:
+        if name and (find_fault(name) or caller.host(self.replica.state).environment_id != self._host().environment_id):
+            raise DecodeError("only hosts of the environment may ask, and only for an image")
+        found = await self.store.find(name)
         newest = sorted(found.images, key=lambda each: each.origin)[-MAX_IMAGES:]
-        return msgspec.msgpack.encode(HostImages(found.architecture, tuple(newest)))
+        return HostImages(found.architecture, tuple(newest))
 
     async def ask(self, hosts: Collection[Host], name: str = "") -> dict[int, HostImages]:
         """Return the images of those of the hosts that answer, by the id of the host."""
-        found: dict[int, HostImages] = {}
-
-        async def ask_one(host: Host) -> None:
-            with suppress(EngineError, LinkDownError, RequestFailedError, msgspec.MsgspecError, ValueError):
-                if host.node == self.me:
-                    found[host.id] = await self.store.find(name)
-                else:
-                    reply = await self.link.request(host.node, Kind.IMAGES, name.encode(), timeout=REPLY_TIMEOUT)
-                    found[host.id] = msgspec.msgpack.decode(reply, type=HostImages)
-
-        with trio.move_on_after(REPLY_TIMEOUT):
-            async with trio.open_nursery() as nursery:
-                for host in hosts:
-                    if host.up:
-                        nursery.start_soon(ask_one, host)
-        return dict(sorted(found.items()))
+        return await LIST_IMAGES.gather(self.link, (host for host in hosts if host.up), name)
 
     async def request(self, host: Host, request: FetchImage | RemoveImage) -> None:
         """Have a host do something, and wait until it has.  Raises EngineError."""

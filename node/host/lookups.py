@@ -22,18 +22,14 @@ from node.host.resolvers import parse_resolv_conf
 from node.logs import describe_error
 from node.model import Container, host_of_node
 from node.parts import Part
-from node.peers.link import LinkDownError, PeerCaller, RequestFailedError
+from node.peers.rpc import PeerCaller, PeerClient, Rpc, RpcError, msgpack_codec
 from node.plan.host.lookup import (
     Lookup,
     LookupFailed,
     LookupQuestion,
     Try,
-    decode_lookup,
-    decode_question,
-    encode,
 )
-from node.ports import AsksPeers, ContainerNetwork, EngineError, HasState
-from protocol.errors import DecodeError
+from node.ports import ContainerNetwork, EngineError, HasState
 from protocol.ids import NodeId
 from protocol.messages import Kind
 
@@ -43,6 +39,11 @@ TRY_TIMEOUT = 3.0
 LOOKUP_TIMEOUT = MAX_SERVERS * TRY_TIMEOUT + 2.0
 MAX_ANSWER_BYTES = 4096
 CLONE_NEWNET = 0x40000000
+
+
+LOOKUP = Rpc(
+    Kind.LOOKUP, msgpack_codec(LookupQuestion), msgpack_codec(Lookup), timeout=LOOKUP_TIMEOUT, errors=(LookupFailed,)
+)
 
 
 class FindsNetworks(Protocol):
@@ -58,7 +59,7 @@ class Lookups:
     me: NodeId
     replica: HasState
     engine: FindsNetworks
-    link: AsksPeers
+    link: PeerClient
     forwards_to: Callable[[], tuple[str, ...]] = tuple
     """Returns the resolvers of this host."""
     stand_in: str | None = None
@@ -67,34 +68,21 @@ class Lookups:
 
     @property
     def part(self) -> Part:
-        return Part("lookups", handlers={Kind.LOOKUP: self.answer})
+        return Part("lookups", handlers=LOOKUP.serve(self._handle_question))
 
     async def ask(self, container: Container, query: bytes) -> Lookup:
         """Send `query` as a container does; raise LookupFailed if its host cannot."""
         host = self.replica.state.hosts.get(container.host_id or 0)
         if host is None or host.removed is not None:
             raise LookupFailed(f"{container.name} is on no host")
-        if host.node == self.me:
-            return await self._ask_here(container.id, query)
-        payload = encode(LookupQuestion(container.id, query))
         try:
-            return decode_lookup(await self.link.request(host.node, Kind.LOOKUP, payload, timeout=LOOKUP_TIMEOUT))
-        except (LinkDownError, RequestFailedError, DecodeError) as error:
-            raise LookupFailed(f"host {host.name}: {describe_error(error)}") from None
+            return await LOOKUP.call(self.link, host.node, LookupQuestion(container.id, query))
+        except RpcError as error:
+            raise LookupFailed(f"host {host.name}: {error}") from None
 
-    async def answer(self, caller: PeerCaller, payload: bytes) -> bytes:
-        """Handler of Kind.LOOKUP."""
-        if caller.node is None or host_of_node(self.replica.state, caller.node) is None:
-            raise DecodeError("only hosts of the cluster may ask")
-        question = decode_question(payload)
-        try:
-            return encode(await self._ask_here(question.container, question.query))
-        except LookupFailed as error:
-            raise DecodeError(str(error)) from None
-
-    async def _ask_here(self, container_id: int, query: bytes) -> Lookup:
+    async def _handle_question(self, caller: PeerCaller, question: LookupQuestion) -> Lookup:
         state = self.replica.state
-        host, row = host_of_node(state, self.me), state.containers.get(container_id)
+        host, row = host_of_node(state, self.me), state.containers.get(question.container)
         if row is None or host is None or row.host_id != host.id or row.seen.external_id is None:
             raise LookupFailed("there is no such container on this host")
         try:
@@ -104,7 +92,7 @@ class Lookups:
         tries: list[Try] = []
         for server in parse_resolv_conf(network.resolv_conf).servers[:MAX_SERVERS]:
             where = self.stand_in if self.stand_in and server == NAMESERVER_ADDRESS else server
-            tries.append(await _try(network.pid, server, where, query, self.dial))
+            tries.append(await _try(network.pid, server, where, question.query, self.dial))
             if tries[-1].answer:
                 break
         return Lookup(network.resolv_conf, tuple(tries), self._forwards_to(row))

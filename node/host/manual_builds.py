@@ -18,9 +18,16 @@ from node.model import Host, host_of_node
 from node.model.images import find_fault, registry_of
 from node.model.local_images import HostImages
 from node.parts import Part
-from node.peers.link import LinkDownError, PeerCaller, RequestFailedError
+from node.peers.rpc import (
+    PeerCaller,
+    PeerClient,
+    Rpc,
+    RpcError,
+    Senders,
+    msgpack_codec,
+)
 from node.plan.host.local_images import other_hosts
-from node.ports import AsksPeers, Engine, EngineError, HasState
+from node.ports import EngineError, HasState, StreamingEngine
 from protocol.errors import DecodeError
 from protocol.ids import NodeId
 from protocol.messages import Kind
@@ -35,11 +42,21 @@ BuildsByHost = dict[int, HostImages]
 
 
 class BuildQuery(msgspec.Struct, frozen=True):
-    """The request of Kind.FIND_BUILDS; the reply is a BuildsByHost."""
+    """A request for the manual builds under a tag."""
 
     image: str
     is_delegated: bool = False
     """Whether the receiver answers for all hosts of the environment instead of for itself."""
+
+
+FIND_BUILDS = Rpc(
+    Kind.FIND_BUILDS,
+    msgpack_codec(BuildQuery),
+    msgpack_codec(BuildsByHost),
+    timeout=QUERY_TIMEOUT,
+    senders=Senders.SAME_ENVIRONMENT,
+    errors=(EngineError,),
+)
 
 
 @dataclass(eq=False)
@@ -58,23 +75,23 @@ class ManualBuildFinder:
 
     me: NodeId
     replica: HasState
-    engine: Engine
-    link: AsksPeers
+    engine: StreamingEngine
+    link: PeerClient
     seal_private: bytes = b""
     _searches: WeakValueDictionary[str, _SharedSearch] = field(default_factory=WeakValueDictionary)
 
     @property
     def part(self) -> Part:
-        return Part("manual builds", handlers={Kind.FIND_BUILDS: self._handle_query})
+        return Part("manual builds", handlers=FIND_BUILDS.serve(self._handle_query))
 
     async def find(self, image: str) -> BuildsByHost:
         """Return the manual builds that the hosts have under a tag now.  Hosts that do not answer are left out."""
         hosts = self._hosts_up()
         if len(hosts) > MAX_DIRECT_HOSTS:
             # The first host may have to finish a round before it starts ours.
-            builds = await self._query(hosts[0], BuildQuery(image, is_delegated=True), 3 * QUERY_TIMEOUT)
-            if builds is not None:
-                return builds
+            with suppress(RpcError):
+                query = BuildQuery(image, is_delegated=True)
+                return await FIND_BUILDS.call(self.link, hosts[0].node, query, timeout=3 * QUERY_TIMEOUT)
         return await self._search(image)
 
     async def _search(self, image: str) -> BuildsByHost:
@@ -84,46 +101,19 @@ class ManualBuildFinder:
         async with search.lock:
             if search.last_finished_round < needed_round:
                 search.rounds_started += 1
-                search.builds = await self._query_all(image)
+                replies = await FIND_BUILDS.gather(self.link, self._hosts_up(), BuildQuery(image))
+                search.builds = {host_id: reply[host_id] for host_id, reply in replies.items() if host_id in reply}
                 search.last_finished_round = search.rounds_started
             return search.builds
 
-    async def _query_all(self, image: str) -> BuildsByHost:
-        builds: BuildsByHost = {}
+    async def _handle_query(self, caller: PeerCaller, query: BuildQuery) -> BuildsByHost:
+        if fault := find_fault(query.image):
+            raise DecodeError(fault)
+        return await (self._search(query.image) if query.is_delegated else self._find_own(query.image))
 
-        async def query_one(host: Host) -> None:
-            builds.update(await self._query(host, BuildQuery(image), QUERY_TIMEOUT) or {})
-
-        async with trio.open_nursery() as nursery:
-            for host in self._hosts_up():
-                nursery.start_soon(query_one, host)
-        return dict(sorted(builds.items()))
-
-    async def _query(self, host: Host, query: BuildQuery, timeout: float) -> BuildsByHost | None:
-        payload = msgspec.msgpack.encode(query)
-        with suppress(DecodeError, LinkDownError, RequestFailedError, msgspec.MsgspecError):
-            if host.node == self.me:
-                reply = await self._handle_query(PeerCaller(self.me, ""), payload)
-            else:
-                reply = await self.link.request(host.node, Kind.FIND_BUILDS, payload, timeout=timeout)
-            return msgspec.msgpack.decode(reply, type=BuildsByHost)
-        return None
-
-    async def _handle_query(self, caller: PeerCaller, payload: bytes) -> bytes:
-        state = self.replica.state
-        host, asker = host_of_node(state, self.me), host_of_node(state, caller.node) if caller.node else None
-        if host is None or asker is None or asker.environment_id != host.environment_id:
-            raise DecodeError("only hosts of the environment may ask")
-        try:
-            query = msgspec.msgpack.decode(payload, type=BuildQuery)
-            if fault := find_fault(query.image):
-                raise DecodeError(fault)
-            builds = await (self._search(query.image) if query.is_delegated else self._find_own(host, query.image))
-        except (EngineError, msgspec.MsgspecError) as error:
-            raise DecodeError(str(error)) from None
-        return msgspec.msgpack.encode(builds)
-
-    async def _find_own(self, host: Host, image: str) -> BuildsByHost:
+    async def _find_own(self, image: str) -> BuildsByHost:
+        if (host := host_of_node(self.replica.state, self.me)) is None:
+            return {}
         login = open_logins(self.replica.state, host, self.seal_private).get(registry_of(image))
         await verify_origin(self.engine, image, login)
         found = await self.engine.local_images.find(image)

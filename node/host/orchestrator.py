@@ -26,11 +26,11 @@ from node.error_groups import first_error
 from node.model import MAX_STATUS_MESSAGE, Host, OrchestratorStatus, RefusedError, State, host_of_node
 from node.orchestrators.keeper import ABOUT_SNAPSHOTS, Keeper, KeeperOutside, OrchestratorError
 from node.parts import Part
-from node.peers.link import Link, LinkDownError, PeerCaller, RequestFailedError
+from node.peers.link import Link
+from node.peers.rpc import BYTES, PeerCaller, Rpc, RpcError
 from node.ports import Connection, EngineError, Offload, StreamingEngine, Unavailable
 from node.store.files import write_private
 from node.tasks.wakeup import Wakeup
-from protocol.errors import ProtocolError
 from protocol.ids import NodeId
 from protocol.messages import Kind
 
@@ -50,6 +50,10 @@ CONTENTS_TIMEOUT = 20.0
 MAX_CONTENTS = 20
 
 log = logging.getLogger("corral.orchestrator")
+
+
+ASK_KEEPER = Rpc(Kind.ORCHESTRATOR, BYTES, BYTES, timeout=ASK_TIMEOUT, errors=(OrchestratorError, EngineError))
+"""Carries the messages of a keeper, which has its own formats and is loaded only when it is used."""
 
 
 def _import_keeper(name: str, outside: KeeperOutside) -> Keeper:
@@ -86,7 +90,7 @@ class Orchestrator:
             self.run,
             wakes_on=("environments", "hosts", "control_planes"),
             wake=self._wakeup.set,
-            handlers={Kind.ORCHESTRATOR: self._answer},
+            handlers=ASK_KEEPER.serve(self._handle_request),
         )
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
@@ -123,10 +127,8 @@ class Orchestrator:
     async def ask(self, host: Host, payload: bytes) -> bytes:
         """Return the answer of a host's keeper; raises OrchestratorError."""
         try:
-            if host.node == self.me:
-                return await self._reply(host, payload)
-            return await self.link.request(host.node, Kind.ORCHESTRATOR, payload, timeout=ASK_TIMEOUT)
-        except (EngineError, LinkDownError, RequestFailedError) as error:
+            return await ASK_KEEPER.call(self.link, host.node, payload)
+        except RpcError as error:
             raise OrchestratorError(f"host {host.name}: {error}") from None
 
     async def contents(self, environment_id: int) -> list[str]:
@@ -152,22 +154,14 @@ class Orchestrator:
             raise OrchestratorError(f"{name[:20]} is not set up on this host yet")
         return self._running().connect()
 
-    async def _answer(self, caller: PeerCaller, payload: bytes) -> bytes:
-        if caller.node is None or (asker := host_of_node(self.consensus.state, caller.node)) is None:
-            raise ProtocolError("only hosts of the cluster may ask")
-        try:
-            return await self._reply(asker, payload)
-        except (OrchestratorError, EngineError) as error:
-            raise ProtocolError(str(error)) from None
-
-    async def _reply(self, asker: Host, payload: bytes) -> bytes:
+    async def _handle_request(self, caller: PeerCaller, payload: bytes) -> bytes:
         if payload == CONTENTS:
             return msgspec.json.encode((await self._running().contents())[:MAX_CONTENTS])
         if payload.startswith(ABOUT_SNAPSHOTS):
             from node.orchestrators.kubernetes.snapshots import answer_from_disk
 
             return cast(bytes, await self.offload(answer_from_disk, self.folder, payload))
-        return await self._running().answer(asker, payload)
+        return await self._running().answer(caller.host(self.consensus.state), payload)
 
     def _running(self) -> Keeper:
         if self._keeper is None:

@@ -16,10 +16,10 @@ from node.alerts.destination import DeliveryError
 from node.commands import ReportOutageAlert
 from node.consensus.driver import Consensus
 from node.model import AlertItem, AlertMessage, AlertReceiver, RefusedError
-from node.peers.link import LinkDownError, PeerCaller, RequestFailedError
+from node.peers.rpc import EMPTY, PeerCaller, PeerClient, Rpc, RpcError, json_codec
 from node.plan.alerts import delay_ms, outage_message, receivers_of
 from node.plan.problems.problem import Problem
-from node.ports import AsksPeers, Offload
+from node.ports import Offload
 from protocol.ids import NodeId
 from protocol.messages import Kind
 
@@ -40,6 +40,9 @@ class OutageNews(msgspec.Struct, frozen=True):
     sending: frozenset[str] = frozenset()
 
 
+OUTAGE_NEWS = Rpc(Kind.OUTAGE_ALERTS, EMPTY, json_codec(OutageNews), timeout=TIMEOUT)
+
+
 def _name(row: AlertReceiver) -> str:
     return f"{row.uuid}/{row.outages}"
 
@@ -51,7 +54,7 @@ class OutageAlerts:
         self,
         replica: Consensus,
         send: Callable[[AlertReceiver, AlertMessage], Awaitable[None]],
-        link: AsksPeers,
+        link: PeerClient,
         file: Path,
         offload: Offload,
     ) -> None:
@@ -64,9 +67,10 @@ class OutageAlerts:
         self._sending: set[str] = set()
         self._saving = trio.Lock()
 
-    async def answer(self, caller: PeerCaller, payload: bytes) -> bytes:
+    async def answer(self, caller: PeerCaller, _: None) -> OutageNews:
+        """Answer an OUTAGE_NEWS request."""
         is_in_charge = self._is_asking or self._replica.stale_since is None
-        return msgspec.json.encode(OutageNews(is_in_charge, self._sent, frozenset(self._sending)))
+        return OutageNews(is_in_charge, self._sent, frozenset(self._sending))
 
     async def look(
         self, nursery: trio.Nursery, problems: Callable[[], Awaitable[Sequence[Problem]]], now: int, turn: float
@@ -115,9 +119,9 @@ class OutageAlerts:
                 nursery.start_soon(self._send_one, row, message)
 
     async def _ask(self, node: NodeId, heard: list[OutageNews]) -> None:
-        with suppress(LinkDownError, RequestFailedError, msgspec.DecodeError):
-            reply = await self._link.request(node, Kind.OUTAGE_ALERTS, b"", timeout=TIMEOUT)
-            news, names = msgspec.json.decode(reply, type=OutageNews), {*map(_name, receivers_of(self._replica.state))}
+        with suppress(RpcError):
+            news = await OUTAGE_NEWS.call(self._link, node, None)
+            names = {*map(_name, receivers_of(self._replica.state))}
             self._sent = {name: item for name, item in news.sent.items() if name in names} | self._sent
             heard.append(news)
 

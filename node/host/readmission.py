@@ -19,8 +19,9 @@ from node.joining.admission import Admission, Renewal
 from node.joining.host_io import Conversation, OtherCaError
 from node.model import Host, RefusedError, host_of_node
 from node.parts import Part
-from node.peers.link import Link, PeerCaller
+from node.peers.link import Link
 from node.peers.outbox import NETWORK_ERRORS
+from node.peers.rpc import PeerCaller, Rpc, Senders, msgpack_codec
 from node.plan.authority import is_readmitted, trusted_cas
 from node.ports import Unavailable
 from node.sealing import seal_bytes
@@ -30,7 +31,7 @@ from protocol.errors import AuthenticityError, ProtocolError
 from protocol.ids import NodeId
 from protocol.join import Endpoint
 from protocol.messages import Kind
-from protocol.readmission import ReadmitReply, ReadmitRequest, challenge_context, decode_readmit, encode_readmit
+from protocol.readmission import ReadmitReply, ReadmitRequest, challenge_context
 from protocol.seal import open_sealed
 
 Connect = Callable[[Sequence[Endpoint], str], Awaitable[Conversation]]
@@ -47,6 +48,15 @@ AT_REST = 3600.0
 log = logging.getLogger("corral.certificate")
 
 
+READMIT = Rpc(
+    Kind.READMIT,
+    msgpack_codec(ReadmitRequest),
+    msgpack_codec(ReadmitReply),
+    timeout=ASK_TIMEOUT,
+    senders=Senders.HOSTS_AND_STRANGERS,
+)
+
+
 @dataclass(slots=True, eq=False)
 class Readmission:
     """The members' side: the leader decides, and the others pass requests on."""
@@ -59,7 +69,7 @@ class Readmission:
 
     @property
     def part(self) -> Part:
-        return Part("readmission", handlers={Kind.READMIT: self.answer}, alarms=lambda: self.alarms)
+        return Part("readmission", handlers=READMIT.serve(self.answer), alarms=lambda: self.alarms)
 
     @property
     def alarms(self) -> list[str]:
@@ -84,9 +94,9 @@ class Readmission:
             and not is_readmitted(host, round(self.admission.now() * 1000))
         ]
 
-    async def answer(self, caller: PeerCaller, payload: bytes) -> bytes:
-        """Handler of Kind.READMIT."""
-        request, leader = decode_readmit(payload, ReadmitRequest), self.consensus.raft.leader
+    async def answer(self, caller: PeerCaller, request: ReadmitRequest) -> ReadmitReply:
+        """Decide on a READMIT request, or forward it to the leader."""
+        leader = self.consensus.raft.leader
         node = pki.node_id_of(request.certificate)
         if caller.node is None:
             request = replace(request, address=caller.address)
@@ -95,13 +105,12 @@ class Readmission:
         elif leader is None or self.consensus.is_leader or caller.node is not None:
             raise Unavailable("no leader is known")
         else:
-            passed = await self.link.request(leader, Kind.READMIT, encode_readmit(request), timeout=ASK_TIMEOUT)
-            reply = decode_readmit(passed, ReadmitReply)
+            reply = await READMIT.call(self.link, leader, request)
         if reply.verdict == "waiting":
             self._asking[node] = (request.address, trio.current_time())
         elif reply.verdict == "granted":
             self._asking.pop(node, None)
-        return encode_readmit(reply)
+        return reply
 
     def _decide(self, node: NodeId, request: ReadmitRequest) -> ReadmitReply:
         state, now = self.consensus.state, self.admission.now()
@@ -211,14 +220,14 @@ class Rejoiner:
         me = self.renewal.identity.current
         csr = pki.new_csr(me.node, pki.key_from_pem(me.key_pem.encode()))
         request = ReadmitRequest(pki.certificate_to_der(self.renewal.certificate), csr)
-        reply = decode_readmit(await conversation.exchange(Kind.READMIT, encode_readmit(request)), ReadmitReply)
+        reply = READMIT.reply.decode(await conversation.exchange(Kind.READMIT, READMIT.request.encode(request)))
         if reply.verdict == "challenge":
             try:
                 proof = open_sealed(me.seal_private, reply.challenge, context=challenge_context(csr))
             except AuthenticityError:
                 return "unknown"
-            payload = encode_readmit(replace(request, proof=proof))
-            reply = decode_readmit(await conversation.exchange(Kind.READMIT, payload), ReadmitReply)
+            payload = READMIT.request.encode(replace(request, proof=proof))
+            reply = READMIT.reply.decode(await conversation.exchange(Kind.READMIT, payload))
         if reply.verdict == "granted" or (reply.verdict == "valid" and self._named):
             await self.renewal.take_readmission(reply, ca_pem)
         return reply.verdict

@@ -10,7 +10,7 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from random import Random
-from typing import Any, Protocol
+from typing import Protocol
 
 import msgspec
 import trio
@@ -22,7 +22,7 @@ from node.consensus.generations import generation_of
 from node.consensus.proposals import UNREADABLE
 from node.model import RefusedError, State
 from node.parts import Part
-from node.peers.link import LinkDownError, PeerCaller, RequestFailedError
+from node.peers.rpc import PeerCaller, PeerClient, Rpc, RpcError, msgpack_codec
 from node.plan.host.recovery import (
     LogReport,
     RecoveryPlan,
@@ -39,7 +39,6 @@ from node.plan.host.recovery import (
 from node.ports import Offload, Unavailable
 from node.state import apply_proposals
 from node.state.recovery import RECOVERY_SINCE, first_snapshot, next_generation, recovered_state
-from protocol.errors import DecodeError
 from protocol.ids import Index, NodeId
 from protocol.messages import Kind
 from protocol.raft.core import Raft
@@ -73,13 +72,18 @@ class RecoveryAnswer(msgspec.Struct, frozen=True):
     refusal: str = ""
 
 
-class SurvivorLink(Protocol):
+SURVEY: Rpc[Voters, LogReport] = Rpc(
+    Kind.SURVEY, msgpack_codec(Voters), msgpack_codec(LogReport), timeout=ALIVE_SILENT_AFTER
+)
+RECOVER = Rpc(Kind.RECOVER, msgpack_codec(RecoveryOrder), msgpack_codec(RecoveryAnswer), timeout=FOUND_TIMEOUT)
+"""Any host may send this, since root on any host administers the cluster."""
+
+
+class SurvivorLink(PeerClient, Protocol):
     """The part of the peer link that a recovery needs."""
 
     refusals: dict[NodeId, str]
     with_other_ca: set[NodeId]
-
-    async def request(self, node: NodeId, kind: Kind, payload: bytes, *, timeout: float) -> bytes: ...
 
     def hint_changed(self, node: NodeId) -> None: ...
 
@@ -102,7 +106,8 @@ class Recoverer:
 
     @property
     def part(self) -> Part:
-        return Part("recovery", handlers={Kind.SURVEY: self.answer_survey, Kind.RECOVER: self.answer_order})
+        handlers = SURVEY.serve(self._handle_survey) | RECOVER.serve(lambda _, order: self._obey(order))
+        return Part("recovery", handlers=handlers)
 
     async def plan(self) -> RecoveryPlan:
         """Return what a recovery would do now; RefusedError if there must be none."""
@@ -122,25 +127,16 @@ class Recoverer:
                 await trio.sleep(FOLLOW_POLL)
         return plan
 
-    async def answer_survey(self, caller: PeerCaller, payload: bytes) -> bytes:
-        """Handler of Kind.SURVEY."""
+    async def _handle_survey(self, caller: PeerCaller, voters: Voters) -> LogReport:
         await trio.lowlevel.checkpoint()
-        return msgspec.msgpack.encode(self._report(_decode(payload, Voters)))
-
-    async def answer_order(self, caller: PeerCaller, payload: bytes) -> bytes:
-        """Handler of Kind.RECOVER; root on any host administers the cluster."""
-        return msgspec.msgpack.encode(await self._obey(_decode(payload, RecoveryOrder)))
+        return self._report(voters)
 
     async def _order(self, node: NodeId, order: RecoveryOrder) -> RecoveryAnswer:
-        if node == self.me:
-            return await self._obey(order)
         try:
-            reply = await self.link.request(node, Kind.RECOVER, msgspec.msgpack.encode(order), timeout=FOUND_TIMEOUT)
-            answer: RecoveryAnswer = _decode(reply, RecoveryAnswer)
-        except (LinkDownError, RequestFailedError, DecodeError) as error:
+            return await RECOVER.call(self.link, node, order)
+        except RpcError as error:
             why = f"the host with the most complete log did not finish: {error}"
             raise Unavailable(f"{why}; see `node status`, and run `node recover` again if there is no leader") from None
-        return answer
 
     async def _obey(self, order: RecoveryOrder) -> RecoveryAnswer:
         try:
@@ -213,10 +209,8 @@ class Recoverer:
         with trio.move_on_after(ALIVE_SILENT_AFTER if self._is_alive(node) else SILENT_AFTER):
             while node not in survey:
                 self.link.hint_changed(node)
-                with suppress(LinkDownError, RequestFailedError, DecodeError):
-                    question = msgspec.msgpack.encode(voters)
-                    reply = await self.link.request(node, Kind.SURVEY, question, timeout=ALIVE_SILENT_AFTER)
-                    survey[node] = _decode(reply, LogReport)
+                with suppress(RpcError):
+                    survey[node] = await SURVEY.call(self.link, node, voters)
                     return
                 await trio.sleep(ASK_AGAIN)
 
@@ -257,10 +251,3 @@ def _plan_in(answer: RecoveryAnswer) -> RecoveryPlan:
     if answer.plan is None:
         raise RefusedError("Conflict", answer.refusal or CHANGED)
     return answer.plan
-
-
-def _decode(payload: bytes, kind: Any) -> Any:
-    try:
-        return msgspec.msgpack.decode(payload, type=kind)
-    except UNREADABLE:
-        raise DecodeError("not a message of a recovery") from None

@@ -1,7 +1,6 @@
 """Looks into a repository for the API: on this host if that can open its password, else on one that can."""
 
 from collections.abc import Callable, Sequence
-from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import datetime
 from pathlib import Path
@@ -12,12 +11,11 @@ import trio
 from node.host.restic import CHECK_TIMEOUT, Restic, ResticError, open_sealed_repository
 from node.model import RefusedError, SealedSecret, State, host_of_node
 from node.parts import Part
-from node.peers.link import LinkDownError, PeerCaller, RequestFailedError
+from node.peers.rpc import PeerCaller, PeerClient, Rpc, msgpack_codec
 from node.plan.host.secret_keys import hosts_to_ask
 from node.plan.host.snapshots import TAG, VolumeSnapshot, newest_first, read_tags, tag_of
-from node.ports import AsksPeers, Offload, Unavailable
+from node.ports import Offload, Unavailable
 from node.state.tables.backup_repositories import check_location
-from protocol.errors import DecodeError
 from protocol.ids import NodeId
 from protocol.messages import Kind
 
@@ -44,6 +42,15 @@ class RepositoryAnswer(msgspec.Struct, frozen=True):
     problem: str = ""
 
 
+QUERY_REPOSITORY = Rpc(
+    Kind.SNAPSHOTS,
+    msgpack_codec(RepositoryQuestion),
+    msgpack_codec(RepositoryAnswer),
+    timeout=TIMEOUT + 2,
+    errors=(RefusedError,),
+)
+
+
 class _ListedSnapshot(msgspec.Struct, frozen=True):
     """As restic prints it."""
 
@@ -60,14 +67,14 @@ class Repositories:
     me: NodeId
     seal_private: bytes = field(repr=False)
     state: Callable[[], State]
-    link: AsksPeers
+    link: PeerClient
     cache: Path
     offload: Offload
     _limit: trio.CapacityLimiter = field(default_factory=lambda: trio.CapacityLimiter(AT_ONCE))
 
     @property
     def part(self) -> Part:
-        return Part("repositories", handlers={Kind.SNAPSHOTS: self.answer})
+        return Part("repositories", handlers=QUERY_REPOSITORY.serve(self._handle_question))
 
     async def look(
         self, location: str, secret: SealedSecret | None, *, may_create: bool = False, volume: str = ""
@@ -81,24 +88,15 @@ class Repositories:
             raise RefusedError("Conflict", answer.problem)
         return answer.snapshots
 
-    async def answer(self, caller: PeerCaller, payload: bytes) -> bytes:
-        """Handler of Kind.SNAPSHOTS."""
-        if caller.node is None or host_of_node(self.state(), caller.node) is None:
-            raise DecodeError("only hosts of the cluster may ask")
-        try:
-            question = msgspec.msgpack.decode(payload, type=RepositoryQuestion)
-            check_location(question.location)
-        except (msgspec.MsgspecError, ValueError, RefusedError):
-            raise DecodeError("not a question about a repository") from None
-        return msgspec.msgpack.encode(await self._look_here(question))
+    async def _handle_question(self, caller: PeerCaller, question: RepositoryQuestion) -> RepositoryAnswer:
+        check_location(question.location)
+        return await self._look_here(question)
 
     async def _ask_others(self, question: RepositoryQuestion) -> RepositoryAnswer:
-        payload = msgspec.msgpack.encode(question)
-        for host in hosts_to_ask(self.state(), question.secret, self.me)[:MAX_ASKED]:
-            with suppress(LinkDownError, RequestFailedError, msgspec.MsgspecError, ValueError):
-                reply = await self.link.request(host.node, Kind.SNAPSHOTS, payload, timeout=TIMEOUT + 2)
-                return msgspec.msgpack.decode(reply, type=RepositoryAnswer)
-        raise Unavailable("no host of the environment answers: see `node host ls`", 2.0)
+        hosts = hosts_to_ask(self.state(), question.secret, self.me)[:MAX_ASKED]
+        if (answer := await QUERY_REPOSITORY.first(self.link, hosts, question)) is None:
+            raise Unavailable("no host of the environment answers: see `node host ls`", 2.0)
+        return answer
 
     async def _look_here(self, question: RepositoryQuestion) -> RepositoryAnswer:
         state, problem = self.state(), "restic is busy: try again"

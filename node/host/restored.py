@@ -5,20 +5,19 @@ Without that one's address it could not answer, and so never get the log with th
 """
 
 from collections.abc import Callable, Sequence
-from contextlib import suppress
 from dataclasses import dataclass, field
 from ipaddress import ip_address
-from typing import Annotated
+from typing import Annotated, NamedTuple
 
 import msgspec
 import trio
 
 from node.model import Host, host_of_node
 from node.parts import Part
-from node.peers.link import LinkDownError, PeerCaller, RequestFailedError
+from node.peers.rpc import EMPTY, PeerCaller, PeerClient, Rpc, Senders, json_codec
 from node.plan.host.agent import pick_own
 from node.plan.host.backups import describe_resuming
-from node.ports import AsksPeers, Engine, EngineError, Offload, Replica
+from node.ports import Engine, EngineError, Offload, Replica
 from node.tasks.wakeup import Wakeup
 from protocol.errors import DecodeError
 from protocol.ids import NodeId
@@ -30,6 +29,23 @@ CALL_EVERY, CHECK_EVERY = 1.0, 60.0
 MAX_INTRODUCED = 16
 
 
+class PeerAddress(NamedTuple):
+    """Where a node listens for peers."""
+
+    ip: str
+    port: Annotated[int, msgspec.Meta(gt=0, lt=65536)]
+
+
+INTRODUCE = Rpc(
+    Kind.INTRODUCE, json_codec(PeerAddress), EMPTY, timeout=REPLY_TIMEOUT, senders=Senders.CERTIFICATE_HOLDERS
+)
+"""Tells a host the caller's address.  A wrong address does no harm: TLS checks who answers there."""
+UNKNOWN_CONTAINERS = Rpc(
+    Kind.UNKNOWN_CONTAINERS, EMPTY, json_codec(list[str]), timeout=REPLY_TIMEOUT, errors=(EngineError,)
+)
+"""Returns the names of a host's running containers that the restored state does not know."""
+
+
 @dataclass(slots=True, eq=False)
 class RestoredHosts:
     """Both sides of these requests."""
@@ -37,7 +53,7 @@ class RestoredHosts:
     me: NodeId
     replica: Replica
     engine: Engine
-    link: AsksPeers
+    link: PeerClient
     offload: Offload
     join_gossip: Callable[[Sequence[tuple[str, int]]], None] = lambda addresses: None
     introduced: dict[NodeId, tuple[str, int]] = field(default_factory=dict)
@@ -46,7 +62,9 @@ class RestoredHosts:
 
     @property
     def part(self) -> Part:
-        handlers = {Kind.INTRODUCE: self.answer_introduce, Kind.UNKNOWN_CONTAINERS: self.answer_unknown}
+        handlers = INTRODUCE.serve(self._handle_introduction) | UNKNOWN_CONTAINERS.serve(
+            lambda *_: self._list_unknown()
+        )
         return Part(
             "restored hosts", self.run, wakes_on=("cluster", "hosts", "group"), wake=self.wakeup.set, handlers=handlers
         )
@@ -56,9 +74,8 @@ class RestoredHosts:
         task_status.started()
         while True:
             hosts = self._unheard()
-            async with trio.open_nursery() as nursery:
-                for host in hosts:
-                    nursery.start_soon(self._introduce, host)
+            if hosts and (own := self.replica.members.get(self.me) or host_of_node(self.replica.state, self.me)):
+                await INTRODUCE.gather(self.link, hosts, PeerAddress(own.address, own.peer_port))
             await self.wakeup.wait(at_most=CALL_EVERY if hosts else CHECK_EVERY, apart=CALL_EVERY)
 
     def _unheard(self) -> list[Host]:
@@ -72,55 +89,30 @@ class RestoredHosts:
         hosts = (host for host in state.hosts.values() if host.removed is None and host.address)
         return [host for host in hosts if host.node not in heard and (view.leader or host.node in view.voters)]
 
-    async def _introduce(self, host: Host) -> None:
-        if (own := self.replica.members.get(self.me) or host_of_node(self.replica.state, self.me)) is None:
-            return
-        with suppress(LinkDownError, RequestFailedError):
-            payload = msgspec.json.encode((own.address, own.peer_port))
-            await self.link.request(host.node, Kind.INTRODUCE, payload, timeout=REPLY_TIMEOUT)
-
-    async def answer_introduce(self, caller: PeerCaller, payload: bytes) -> bytes:
-        """Handler of Kind.INTRODUCE.  A wrong address does no harm: TLS checks who answers there."""
+    async def _handle_introduction(self, caller: PeerCaller, address: PeerAddress) -> None:
         await trio.lowlevel.checkpoint()
         try:
-            address, port = msgspec.json.decode(payload, type=tuple[str, Annotated[int, msgspec.Meta(gt=0, lt=65536)]])
-            where = (str(ip_address(address)), port)
-        except (msgspec.MsgspecError, ValueError):
+            where = (str(ip_address(address.ip)), address.port)
+        except ValueError:
             raise DecodeError("expected an address and a port") from None
         if caller.node is not None:
             others = [each for each in self.introduced.items() if each[0] != caller.node]
             self.introduced = dict([*others, (caller.node, where)][-MAX_INTRODUCED:])
             self.join_gossip([where])  # All hosts that this one knows may be gone.
-        return b""
 
     async def effects_of_resuming(self) -> list[str]:
         """Ask all hosts what they run, and return what the end of the pause will do."""
-        state, unknown = self.replica.state, dict[int, Sequence[str]]()
-
-        async def ask(host: Host) -> None:
-            with suppress(LinkDownError, RequestFailedError, DecodeError, msgspec.MsgspecError):
-                if host.node == self.me:
-                    reply = await self.answer_unknown(PeerCaller(host.node, host.address), b"")
-                else:
-                    reply = await self.link.request(host.node, Kind.UNKNOWN_CONTAINERS, b"", timeout=REPLY_TIMEOUT)
-                unknown[host.id] = msgspec.json.decode(reply, type=list[str])
-
-        async with trio.open_nursery() as nursery:
-            for host in state.hosts.values():
-                if host.removed is None:
-                    nursery.start_soon(ask, host)
+        state = self.replica.state
+        hosts = [host for host in state.hosts.values() if host.removed is None]
+        unknown = await UNKNOWN_CONTAINERS.gather(self.link, hosts, None)
         effects: list[str] = await self.offload(describe_resuming, state, unknown)
         return effects
 
-    async def answer_unknown(self, caller: PeerCaller, payload: bytes) -> bytes:
-        """Handler of Kind.UNKNOWN_CONTAINERS."""
-        try:
-            have = await self.engine.list_containers()
-        except EngineError:
-            raise DecodeError("Docker does not answer") from None
+    async def _list_unknown(self) -> list[str]:
+        have = await self.engine.list_containers()
         state = self.replica.state
         if not state.cluster.is_paused:
             raise DecodeError("this host does not have the restored state")
         known = {row.uuid for row in state.containers.values()}
         running = (one for one in pick_own(state, have) if one.status == "running")
-        return msgspec.json.encode(sorted(one.given_name or one.name for one in running if one.uuid not in known))
+        return sorted(one.given_name or one.name for one in running if one.uuid not in known)

@@ -5,7 +5,6 @@ environment's key opens the secret, and other hosts ask one of them.  The answer
 """
 
 from collections.abc import Callable
-from contextlib import suppress
 from hashlib import sha256
 from hmac import compare_digest
 
@@ -13,13 +12,12 @@ import msgspec
 import trio
 
 from node.host.join_secrets import MAX_ASKED, REPLY_TIMEOUT
-from node.model import SealedSecret, Secret, State, host_of_node
+from node.model import SealedSecret, Secret, State
 from node.parts import Part
-from node.peers.link import LinkDownError, PeerCaller, RequestFailedError
+from node.peers.rpc import BYTES, PeerCaller, PeerClient, Rpc, msgpack_codec
 from node.plan.host.secret_keys import hosts_to_ask
-from node.ports import AsksPeers
 from node.sealing import file_purpose, open_bytes, open_key
-from protocol.errors import AuthenticityError, DecodeError
+from protocol.errors import AuthenticityError
 from protocol.ids import NodeId
 from protocol.messages import Kind
 
@@ -34,10 +32,14 @@ class SecretQuestion(msgspec.Struct, frozen=True, forbid_unknown_fields=True, ar
     digest: bytes
 
 
+COMPARE_SECRET = Rpc(Kind.COMPARE_SECRET, msgpack_codec(SecretQuestion), BYTES, timeout=REPLY_TIMEOUT)
+"""Returns EQUAL, DIFFERENT, or UNKNOWN if the host cannot open the secret."""
+
+
 class SecretComparer:
     """Compares for this node's API, and for other hosts."""
 
-    def __init__(self, me: NodeId, seal_private: bytes, state: Callable[[], State], link: AsksPeers) -> None:
+    def __init__(self, me: NodeId, seal_private: bytes, state: Callable[[], State], link: PeerClient) -> None:
         self._me = me
         self._seal_private = seal_private
         self._state = state
@@ -45,35 +47,22 @@ class SecretComparer:
 
     @property
     def part(self) -> Part:
-        return Part("secret comparer", handlers={Kind.COMPARE_SECRET: self.answer})
+        return Part("secret comparer", handlers=COMPARE_SECRET.serve(self._handle_question))
 
     async def has_value(self, row: Secret, value: bytes) -> bool | None:
         """Return whether the secret has this value, None if no host can tell now."""
         if row.secret is None:
             return False
         question = SecretQuestion(row.uuid, row.secret, sha256(value).digest())
-        answer = self._compare(question) or await self._ask_others(question)
-        return None if answer == UNKNOWN else answer == EQUAL
+        answer: bytes | None = self._compare(question)
+        if answer == UNKNOWN:
+            hosts = hosts_to_ask(self._state(), row.secret, self._me)[:MAX_ASKED]
+            answer = await COMPARE_SECRET.first(self._link, hosts, question, lambda reply: reply in (EQUAL, DIFFERENT))
+        return None if answer is None else answer == EQUAL
 
-    async def answer(self, caller: PeerCaller, payload: bytes) -> bytes:
-        """Handler of Kind.COMPARE_SECRET."""
+    async def _handle_question(self, caller: PeerCaller, question: SecretQuestion) -> bytes:
         await trio.lowlevel.checkpoint()
-        if caller.node is None or host_of_node(self._state(), caller.node) is None:
-            raise DecodeError("only hosts of the cluster may ask")
-        try:
-            question = msgspec.msgpack.decode(payload, type=SecretQuestion)
-        except (msgspec.MsgspecError, ValueError):
-            raise DecodeError("not a question about a secret") from None
         return self._compare(question)
-
-    async def _ask_others(self, question: SecretQuestion) -> bytes:
-        payload = msgspec.msgpack.encode(question)
-        for host in hosts_to_ask(self._state(), question.secret, self._me)[:MAX_ASKED]:
-            with suppress(LinkDownError, RequestFailedError):
-                answer = await self._link.request(host.node, Kind.COMPARE_SECRET, payload, timeout=REPLY_TIMEOUT)
-                if answer in (EQUAL, DIFFERENT):
-                    return answer
-        return UNKNOWN
 
     def _compare(self, question: SecretQuestion) -> bytes:
         key = self._state().environment_keys.get(question.secret.key_id)

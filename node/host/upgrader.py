@@ -16,19 +16,18 @@ from typing import Literal, Protocol
 import trio
 
 from node.commands import ReportHostUpgrade
-from node.host.wheel_store import WheelStore
+from node.host.wheel_store import WHEEL_PART, WheelStore
 from node.installation.layout import INSTALLED_BY, InstallDir, find_place, installed_by
 from node.installation.releases import InstallError, install_release
 from node.installation.trial import Trial
 from node.model import ClusterUpgrade, RefusedError, host_of_node
 from node.parts import Part
-from node.peers.link import LinkDownError, RequestFailedError
+from node.peers.rpc import RpcError
 from node.plan.host.upgrade import UpgradeStep, plan_own_upgrade
 from node.ports import Replica, Unavailable
 from node.store.files import write_private
 from node.tasks.wakeup import Wakeup
 from protocol.ids import NodeId
-from protocol.messages import Kind
 
 AT_LEAST_EVERY = 300.0
 RETRY_AFTER = 0.5
@@ -71,7 +70,7 @@ class Upgrader:
     @property
     def part(self) -> Part:
         run: Callable[..., Awaitable[None]] = self._stand_trial if self.is_on_trial else self.run
-        handlers = {Kind.WHEEL: self.wheels.answer}
+        handlers = WHEEL_PART.serve(self.wheels.answer)
         return Part("upgrader", run, wakes_on=("cluster",), wake=self.wakeup.set, handlers=handlers)
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
@@ -186,7 +185,7 @@ class Upgrader:
             try:
                 if host is not None and host.node != self.me:
                     return await self.wheels.fetch(upgrade.wheel, host.node)
-            except (LinkDownError, RequestFailedError, RefusedError) as error:
+            except (RpcError, RefusedError) as error:
                 why = str(error)
             await trio.sleep(RETRY_AFTER)
         raise InstallError(f"it did not get the wheel: {why}", "`node upgrade WHEEL` again")

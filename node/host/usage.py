@@ -12,11 +12,8 @@ import trio
 from node.host.machine import Machine
 from node.model import Host
 from node.parts import Part
-from node.peers.link import LinkDownError, PeerCaller, RequestFailedError
-from node.plan.host.machine import SeenUsage, Usage, decode_usage, encode_usage
-from node.ports import AsksPeers
-from protocol.errors import DecodeError
-from protocol.ids import NodeId
+from node.peers.rpc import EMPTY, PeerClient, Rpc, fan_out, msgpack_codec
+from node.plan.host.machine import SeenUsage, Usage
 from protocol.messages import Kind
 
 FRESH = 10.0
@@ -26,6 +23,9 @@ REPLY_TIMEOUT = 1.0
 MAX_ASKED = 100
 """Hosts that are asked at the same time: one page of them."""
 MAX_KNOWN = 10_000
+
+
+USAGE = Rpc(Kind.USAGE, EMPTY, msgpack_codec(Usage), timeout=REPLY_TIMEOUT)
 
 
 class _Asked(msgspec.Struct, frozen=True):
@@ -38,16 +38,15 @@ class _Asked(msgspec.Struct, frozen=True):
 class Usages:
     """Answers with this host's load, and asks other hosts for theirs."""
 
-    me: NodeId
     machine: Machine
-    link: AsksPeers
+    link: PeerClient
     now_ms: Callable[[], int]
     _asked: dict[int, _Asked] = field(default_factory=dict)
     _under_way: dict[int, trio.Event] = field(default_factory=dict)
 
     @property
     def part(self) -> Part:
-        return Part("usage", handlers={Kind.USAGE: self.answer})
+        return Part("usage", handlers=USAGE.serve(lambda *_: self.machine.usage()))
 
     def latest(self, host_id: int) -> SeenUsage | None:
         """Return the latest load of a host, or None."""
@@ -57,16 +56,8 @@ class Usages:
     async def refresh(self, hosts: Collection[Host]) -> None:
         """Ask those hosts whose load is not known or too old."""
         due = sorted((host for host in hosts if self._age(host) >= FRESH), key=self._age, reverse=True)
-        if not due:
-            return
-        with trio.move_on_after(REPLY_TIMEOUT):
-            async with trio.open_nursery() as nursery:
-                for host in due[:MAX_ASKED]:
-                    nursery.start_soon(self._ask, host)
-
-    async def answer(self, caller: PeerCaller, payload: bytes) -> bytes:
-        """Handler of Kind.USAGE."""
-        return encode_usage(await self.machine.usage())
+        if due:
+            await fan_out(due[:MAX_ASKED], self._ask, timeout=REPLY_TIMEOUT)
 
     def _age(self, host: Host) -> float:
         asked = self._asked.get(host.id)
@@ -78,12 +69,10 @@ class Usages:
             await other.wait()
             return
         done = self._under_way[host.id] = trio.Event()
-        answer = self.latest(host.id)
+        answer = self.latest(host.id)  # Kept if the call fails; it has the time of its measurement.
         try:
-            usage = await self._usage_of(host)
+            usage = await USAGE.call(self.link, host.node, None)
             answer = SeenUsage(self.now_ms(), usage)
-        except (DecodeError, LinkDownError, RequestFailedError):
-            pass  # Keep the last value, which has its time.
         finally:
             self._asked.pop(host.id, None)
             self._asked[host.id] = _Asked(trio.current_time(), answer)
@@ -91,8 +80,3 @@ class Usages:
                 del self._asked[next(iter(self._asked))]
             del self._under_way[host.id]
             done.set()
-
-    async def _usage_of(self, host: Host) -> Usage:
-        if host.node == self.me:
-            return await self.machine.usage()
-        return decode_usage(await self.link.request(host.node, Kind.USAGE, b"", timeout=REPLY_TIMEOUT))

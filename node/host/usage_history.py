@@ -5,16 +5,14 @@ Nothing of it is in the state.  All hosts sample at the full minute, so that the
 
 import logging
 from collections.abc import Callable, Collection
-from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
-import msgspec
 import trio
 
 from node.model import Container, Host, State, host_of_node
 from node.parts import Part
-from node.peers.link import LinkDownError, PeerCaller, RequestFailedError
+from node.peers.rpc import PeerClient, Rpc, msgpack_codec
 from node.plan.host.usage_history import (
     MAX_MEASURED,
     STEPS,
@@ -24,9 +22,8 @@ from node.plan.host.usage_history import (
     UsageSamples,
     used_between,
 )
-from node.ports import AsksPeers, Engine, HasState, Offload, UsageCounters
+from node.ports import Engine, HasState, Offload, UsageCounters
 from node.store.usage_ring import UsageRing
-from protocol.errors import DecodeError
 from protocol.ids import NodeId
 from protocol.messages import Kind
 
@@ -38,6 +35,12 @@ FRESH_MS = 1000
 log = logging.getLogger("corral.usage")
 
 
+USAGE_HISTORY = Rpc(
+    Kind.USAGE_HISTORY, msgpack_codec(tuple[str, Period]), msgpack_codec(UsageSamples), timeout=REPLY_TIMEOUT
+)
+"""Returns a host's samples of a subject for a period."""
+
+
 @dataclass(slots=True, eq=False)
 class UsageHistory:
     """The rings of this host, and the way to those of the others."""
@@ -45,7 +48,7 @@ class UsageHistory:
     me: NodeId
     replica: HasState
     engine: Engine
-    link: AsksPeers
+    link: PeerClient
     read_host: Callable[[], UsageCounters]
     """Blocks."""
     folder: Path | None
@@ -59,7 +62,8 @@ class UsageHistory:
 
     @property
     def part(self) -> Part:
-        return Part("usage history", self.run if self.folder else None, handlers={Kind.USAGE_HISTORY: self.answer})
+        handlers = USAGE_HISTORY.serve(lambda _, request: self._read(*request))
+        return Part("usage history", self.run if self.folder else None, handlers=handlers)
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         task_status.started()
@@ -97,32 +101,9 @@ class UsageHistory:
                 log.warning("the charts of this host will have a gap: %s", error)
             self._cannot_write = True
 
-    async def answer(self, caller: PeerCaller, payload: bytes) -> bytes:
-        """Handler of Kind.USAGE_HISTORY."""
-        try:
-            subject, period = msgspec.msgpack.decode(payload, type=tuple[str, Period])
-        except (msgspec.MsgspecError, ValueError):
-            raise DecodeError("expected a subject and a period") from None
-        return msgspec.msgpack.encode(await self._read(subject, period))
-
     async def ask(self, hosts: Collection[Host], subject: str, period: Period) -> dict[int, list[UsageSample]]:
         """Return the samples that each host has of a subject, if it answers in time."""
-        found: dict[int, list[UsageSample]] = {}
-        payload = msgspec.msgpack.encode((subject, period))
-
-        async def ask(host: Host) -> None:
-            if host.node == self.me:
-                found[host.id] = await self._read(subject, period)
-                return
-            with suppress(LinkDownError, RequestFailedError, msgspec.MsgspecError, ValueError):
-                reply = await self.link.request(host.node, Kind.USAGE_HISTORY, payload, timeout=REPLY_TIMEOUT)
-                found[host.id] = msgspec.msgpack.decode(reply, type=UsageSamples)
-
-        with trio.move_on_after(REPLY_TIMEOUT):
-            async with trio.open_nursery() as nursery:
-                for host in list(hosts)[:MAX_ASKED]:
-                    nursery.start_soon(ask, host)
-        return found
+        return await USAGE_HISTORY.gather(self.link, list(hosts)[:MAX_ASKED], (subject, period))
 
     async def _read(self, subject: str, period: Period) -> list[UsageSample]:
         if self.folder is None:

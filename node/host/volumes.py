@@ -13,14 +13,20 @@ from typing import Protocol
 import msgspec
 import trio
 
-from node.logs import describe_error
-from node.model import Host, host_of_node
+from node.model import Host
 from node.parts import Part
-from node.peers.link import LinkDownError, PeerCaller, RequestFailedError
-from node.ports import AsksPeers, EngineError, EngineVolume, HasState, Unavailable
+from node.peers.rpc import (
+    EMPTY,
+    TEXT,
+    PeerCaller,
+    PeerClient,
+    Rpc,
+    RpcError,
+    fan_out,
+    msgpack_codec,
+)
+from node.ports import EngineError, EngineVolume, HasState, Unavailable
 from node.tasks.wakeup import Wakeup
-from protocol.errors import DecodeError
-from protocol.ids import NodeId
 from protocol.messages import Kind
 
 FRESH = 1.0
@@ -34,6 +40,11 @@ MAX_ASKED = 100
 """Hosts that are asked at the same time."""
 MAX_VOLUMES = 2048
 """Of one host."""
+
+
+LIST_VOLUMES = Rpc(Kind.VOLUMES, EMPTY, msgpack_codec(list[EngineVolume]), timeout=REPLY_TIMEOUT, errors=(EngineError,))
+REMOVE_VOLUME = Rpc(Kind.REMOVE_VOLUME, TEXT, TEXT, timeout=REMOVE_TIMEOUT)
+"""Removes a volume by name.  Returns why Docker has refused, or an empty string."""
 
 
 class KeepsVolumes(Protocol):
@@ -50,10 +61,9 @@ class KeepsVolumes(Protocol):
 class Volumes:
     """Answers for this host's volumes, and asks other hosts about theirs."""
 
-    me: NodeId
     replica: HasState
     engine: KeepsVolumes
-    link: AsksPeers
+    link: PeerClient
     _wanted: Wakeup = field(default_factory=Wakeup)
     _measured: trio.Event = field(default_factory=trio.Event)
     _sizes: Mapping[str, int] = field(default_factory=dict)
@@ -64,7 +74,7 @@ class Volumes:
 
     @property
     def part(self) -> Part:
-        handlers = {Kind.VOLUMES: self.answer_list, Kind.REMOVE_VOLUME: self.answer_removal}
+        handlers = LIST_VOLUMES.serve(lambda *_: self._list_here()) | REMOVE_VOLUME.serve(self._handle_removal)
         return Part("volumes", self.run, handlers=handlers)
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
@@ -90,54 +100,29 @@ class Volumes:
             self._known.pop(gone, None)
         due = [host for host in hosts if self._asked_at.get(host.id, -inf) + FRESH <= trio.current_time()]
         due.sort(key=lambda host: self._asked_at.get(host.id, -inf))
-        with trio.move_on_after(REPLY_TIMEOUT):
-            async with trio.open_nursery() as nursery:
-                for host in due[:MAX_ASKED]:
-                    self._asked_at[host.id] = trio.current_time()
-                    nursery.start_soon(self._ask, host)
+        self._asked_at |= {host.id: trio.current_time() for host in due[:MAX_ASKED]}
+        await fan_out(due[:MAX_ASKED], self._ask, timeout=REPLY_TIMEOUT)
 
     async def remove(self, host: Host, name: str) -> None:
         """Remove a volume from a host; EngineError if Docker refuses, Unavailable if the host does not answer."""
-        if host.node == self.me:
-            await self.engine.remove_volume(name)
-        else:
-            try:
-                refusal = await self.link.request(host.node, Kind.REMOVE_VOLUME, name.encode(), timeout=REMOVE_TIMEOUT)
-            except (LinkDownError, RequestFailedError) as error:
-                raise Unavailable(f"{host.name} does not answer ({describe_error(error)}): try again later") from None
-            if refusal:
-                raise EngineError("failed", refusal[:1000].decode(errors="replace"))
+        try:
+            refusal = await REMOVE_VOLUME.call(self.link, host.node, name)
+        except RpcError as error:
+            raise Unavailable(f"{host.name} does not answer ({error}): try again later") from None
+        if refusal:
+            raise EngineError("failed", refusal[:1000])
         self._known.get(host.id, {}).pop(name, None)
 
-    async def answer_list(self, caller: PeerCaller, payload: bytes) -> bytes:
-        """Handler of Kind.VOLUMES."""
-        self._check_is_host(caller)
+    async def _handle_removal(self, caller: PeerCaller, name: str) -> str:
         try:
-            return msgspec.msgpack.encode(await self._list_here())
+            await self.engine.remove_volume(name)
         except EngineError as error:
-            raise DecodeError(str(error)) from None
-
-    async def answer_removal(self, caller: PeerCaller, payload: bytes) -> bytes:
-        """Handler of Kind.REMOVE_VOLUME."""
-        self._check_is_host(caller)
-        try:
-            await self.engine.remove_volume(payload.decode(errors="replace"))
-        except EngineError as error:
-            return str(error).encode() or b"failed"
-        return b""
-
-    def _check_is_host(self, caller: PeerCaller) -> None:
-        if caller.node is None or host_of_node(self.replica.state, caller.node) is None:
-            raise DecodeError("only hosts of the cluster may ask")
+            return str(error) or "failed"
+        return ""
 
     async def _ask(self, host: Host) -> None:
-        with suppress(EngineError, LinkDownError, RequestFailedError, msgspec.MsgspecError, ValueError):
-            if host.node == self.me:
-                found = await self._list_here()
-            else:
-                reply = await self.link.request(host.node, Kind.VOLUMES, b"", timeout=REPLY_TIMEOUT)
-                found = msgspec.msgpack.decode(reply, type=list[EngineVolume])
-            self._known[host.id] = {each.name: each for each in found[:MAX_VOLUMES]}
+        found = await LIST_VOLUMES.call(self.link, host.node, None)
+        self._known[host.id] = {each.name: each for each in found[:MAX_VOLUMES]}
 
     async def _list_here(self) -> list[EngineVolume]:
         self._wanted.set()

@@ -9,14 +9,16 @@ from pathlib import Path
 
 import trio
 
-from node.host.file_transfer import answer_part, file_digest, request_parts
+from node.host.file_transfer import PART_REQUEST, PartRequest, answer_part, file_digest, request_parts
 from node.installation.offered_wheel import describe_wheel
 from node.model import RefusedError, Wheel
-from node.peers.link import PeerCaller
-from node.ports import AsksPeers, Offload
+from node.peers.rpc import BYTES, PeerCaller, PeerClient, Rpc
+from node.ports import Offload
 from node.state.tables.cluster_upgrades import DIGEST, MAX_WHEEL_BYTES
 from protocol.ids import NodeId
 from protocol.messages import Kind
+
+WHEEL_PART = Rpc(Kind.WHEEL, PART_REQUEST, BYTES)
 
 
 @dataclass(slots=True, eq=False)
@@ -24,7 +26,7 @@ class WheelStore:
     """A folder with at most one wheel."""
 
     folder: Path
-    link: AsksPeers
+    link: PeerClient
     offload: Offload
     _writing: trio.Lock = field(default_factory=trio.Lock)
 
@@ -53,12 +55,12 @@ class WheelStore:
     async def fetch(self, wheel: Wheel, node: NodeId) -> None:
         """Copy a wheel from another host; raises the errors of the link, and RefusedError for other bytes."""
         write = partial(self.add, wheel.digest)
-        await request_parts(self.link, node, Kind.WHEEL, wheel.digest, size=wheel.size, write=write)
+        await request_parts(self.link, node, WHEEL_PART, wheel.digest, size=wheel.size, write=write)
         await self.complete(wheel.digest)
 
-    async def answer(self, caller: PeerCaller, payload: bytes) -> bytes:
-        """Handler of Kind.WHEEL."""
-        return await answer_part(payload, self.path, self.offload)
+    async def answer(self, caller: PeerCaller, request: PartRequest) -> bytes:
+        """Answer a WHEEL_PART request."""
+        return await answer_part(request, self.path, self.offload)
 
 
 def _write(path: Path, offset: int, part: bytes) -> None:

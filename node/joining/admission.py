@@ -18,10 +18,9 @@ from node.config import VERSION
 from node.consensus.driver import Consensus, Transport
 from node.joining.preflight import ORCHESTRATION, PairReport, ProbeTarget, no_firewall, probe_pair, target_of
 from node.joining.probes import ProbeService
-from node.logs import describe_error
 from node.model import AuditEntry, HostFacts, JoinToken, NextCa, RefusedError, State, host_of_node
 from node.parts import Part
-from node.peers.link import LinkDownError, PeerCaller, RequestFailedError
+from node.peers.rpc import BYTES, PeerCaller, Rpc, RpcError, Senders, msgpack_codec
 from node.plan.api_names import api_names
 from node.plan.facts import cluster_facts, join_entry
 from node.plan.leader import seals
@@ -85,20 +84,13 @@ class Renewal(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defa
     """Whether the certificate is for its API, and not for the peer link."""
 
 
-_renewals = msgspec.msgpack.Decoder(Renewal)
-
-
-def decode_renewal(payload: bytes) -> Renewal:
-    """Decode the payload of a Kind.RENEW request, or raise DecodeError."""
-    try:
-        return _renewals.decode(payload)
-    except (msgspec.MsgspecError, ValueError, RecursionError) as error:
-        raise DecodeError(f"expected a renewal request: {describe_error(error)}") from None
-
-
-def encode_renewal(renewal: Renewal) -> bytes:
-    """Return the payload of a Kind.RENEW request."""
-    return msgspec.msgpack.encode(renewal)
+RENEW = Rpc(Kind.RENEW, msgpack_codec(Renewal), BYTES)
+"""Has the leader sign a certificate, and returns it as DER."""
+SEEN_FROM = Rpc(Kind.SEEN_FROM, BYTES, BYTES, senders=Senders.HOSTS_AND_STRANGERS)
+# These carry the messages of protocol.join.  A member forwards a JOIN to the leader as an ADMIT, without reading it.
+PREFLIGHT = Rpc(Kind.PREFLIGHT, BYTES, BYTES, senders=Senders.HOSTS_AND_STRANGERS)
+JOIN = Rpc(Kind.JOIN, BYTES, BYTES, senders=Senders.HOSTS_AND_STRANGERS)
+ADMIT = Rpc(Kind.ADMIT, BYTES, BYTES, timeout=FORWARD_TIMEOUT)
 
 
 def seal_ca_key(ca_key_pem: bytes, seal_key: bytes, rng: Random) -> bytes:
@@ -129,11 +121,11 @@ class Admission:
         return Part(
             "admission",
             handlers={
-                Kind.SEEN_FROM: self.answer_seen_from,
-                Kind.PREFLIGHT: self.answer_preflight,
-                Kind.JOIN: self.answer_join,
-                Kind.ADMIT: self.answer_admit,
-                Kind.RENEW: self.answer_renew,
+                **SEEN_FROM.serve(self.answer_seen_from),
+                **PREFLIGHT.serve(self.answer_preflight),
+                **JOIN.serve(self.answer_join),
+                **ADMIT.serve(self.answer_admit),
+                **RENEW.serve(self.answer_renew),
             },
         )
 
@@ -190,8 +182,8 @@ class Admission:
         if leader is None:
             return encode_join(_no_leader("no leader is known here"))
         try:
-            return await self.transport.request(leader, Kind.ADMIT, payload, timeout=FORWARD_TIMEOUT)
-        except (LinkDownError, RequestFailedError) as error:
+            return await ADMIT.call(self.transport, leader, payload)
+        except RpcError as error:
             return encode_join(_no_leader(str(error)))
 
     async def answer_admit(self, caller: PeerCaller, payload: bytes) -> bytes:
@@ -208,11 +200,9 @@ class Admission:
         except ProtocolError as error:
             return encode_join(JoinRefused("bad_request", f"the certificate request is not good: {error}"))
 
-    async def answer_renew(self, caller: PeerCaller, payload: bytes) -> bytes:
+    async def answer_renew(self, caller: PeerCaller, renewal: Renewal) -> bytes:
         """Sign a new certificate for a member, which has shown its current one."""
-        if caller.node is None or host_of_node(self.consensus.state, caller.node) is None:
-            raise AuthenticityError("only members may renew their certificates")
-        return self.renew(decode_renewal(payload), caller.node)
+        return self.renew(renewal, caller.host(self.consensus.state).node)
 
     def renew(self, renewal: Renewal, node: NodeId) -> bytes:
         """Return a new certificate, as DER, for an authenticated member."""

@@ -23,12 +23,13 @@ from node.peers.channel import Channel
 from node.peers.credentials import TlsContexts, is_of_other_ca, server_name
 from node.peers.invalid_input import CutError, InvalidInput, InvalidInputLog
 from node.peers.outbox import NETWORK_ERRORS, Outbox
+from node.peers.rpc import LinkDownError, PeerCaller, RequestFailedError, RpcError, RpcHandler, Senders
 from node.ports import Unavailable
 from node.tasks.turns import Turns
 from protocol.errors import DecodeError, ProtocolError
 from protocol.ids import NodeId
 from protocol.join import MAX_JOIN_BYTES
-from protocol.messages import OPEN_TO_STRANGERS, SINCE, Kind
+from protocol.messages import SINCE, Kind
 from protocol.pki import environment_of, node_id_of
 from protocol.wire import ENVELOPE_BYTES, Frame, FrameReader, encode_frame
 
@@ -62,27 +63,6 @@ KINDS = frozenset(Kind)
 log = logging.getLogger("corral.link")
 
 
-class LinkDownError(Exception):
-    """The peer is unreachable, or the connection ended before the reply."""
-
-
-class RequestFailedError(Exception):
-    """The peer has refused the request or failed; the text is the peer's."""
-
-
-@dataclass(frozen=True, slots=True)
-class PeerCaller:
-    """The sender of a frame: a member, known by its certificate, or a stranger (`node` is None)."""
-
-    node: NodeId | None
-    address: str
-    environment_id: str | None = None
-    """The environment in its certificate; None for a stranger."""
-
-
-Handler = Callable[[PeerCaller, bytes], Awaitable[bytes]]
-"""Returns the reply to a request."""
-
 Streamer = Callable[[PeerCaller, bytes, Channel], Awaitable[None]]
 """Serves a connection that has become a stream, until the stream ends."""
 
@@ -94,10 +74,11 @@ Resolve = Callable[[NodeId], tuple[str, int] | None]
 class LinkHooks:
     """What the link asks of its node, and tells it."""
 
+    me: NodeId
     resolve: Resolve
     may_speak: Callable[[NodeId], bool]
     is_host: Callable[[NodeId], bool]
-    handler_of: Callable[[int], Handler | None]
+    handler_of: Callable[[int], RpcHandler | None]
     """Returns who answers a kind of frame."""
     streamer: Streamer | None = None
     on_message: Callable[[NodeId, bytes], None] = lambda node, payload: None
@@ -185,7 +166,14 @@ class Link:
             peer.outbox.put(encode_frame(Frame(Kind.RAFT, 0, payload)))
 
     async def request(self, node: NodeId, kind: Kind, payload: bytes, *, timeout: float) -> bytes:
-        """Send a request and return the reply; LinkDownError if none comes, RequestFailedError if the peer refuses."""
+        """Send a request and return the reply; LinkDownError if none comes, RequestFailedError if the peer refuses.
+
+        A request to this node itself runs its handler in the caller's task.  The timeout does not apply then, since it
+        would cancel the handler, which a remote caller's timeout never does.
+        """
+        if node == self._hooks.me and (handler := self._hooks.handler_of(kind)) is not None:
+            caller = PeerCaller(node, "this node", self._hooks.environment_of(node))
+            return _payload_of(*await self._run_handler(handler, caller, Frame(kind, 0, payload)))
         if (level := SINCE.get(kind, 1)) > self._hooks.feature_level():
             raise RequestFailedError(
                 f"this needs feature level {level} on all hosts: upgrade those of earlier releases"
@@ -203,9 +191,7 @@ class Link:
             peer.waiting.pop(number, None)
         if not answer:
             raise LinkDownError(f"node {node[:8]} did not answer within {timeout:g} s or closed the connection")
-        if answer[0].kind == Kind.FAILED:
-            raise RequestFailedError(answer[0].payload.decode("utf-8", "replace"))
-        return answer[0].payload
+        return _payload_of(answer[0].kind, answer[0].payload)
 
     async def open_apart(self, node: NodeId) -> Channel:
         """Open a separate connection to `node`, which the caller closes."""
@@ -507,17 +493,26 @@ class Link:
 
     async def _reply_to(self, caller: PeerCaller, frame: Frame) -> tuple[Kind, bytes]:
         handler = self._hooks.handler_of(frame.kind)
-        if handler is None or (caller.node is None and frame.kind not in OPEN_TO_STRANGERS):
+        if handler is None or (caller.node is None and handler.senders is not Senders.HOSTS_AND_STRANGERS):
             self._note_unknown(caller, frame)
             return Kind.FAILED, f"requests of kind {frame.kind} are not known here".encode()
-        if caller.node is not None and frame.kind != Kind.INTRODUCE and not self._hooks.is_host(caller.node):
-            return Kind.FAILED, UNKNOWN_ASKER.encode()
+        if caller.node is not None and handler.senders is not Senders.CERTIFICATE_HOLDERS:
+            if not self._hooks.is_host(caller.node):
+                return Kind.FAILED, UNKNOWN_ASKER.encode()
+            if handler.senders is Senders.SAME_ENVIRONMENT and not self._is_in_own_environment(caller.node):
+                return Kind.FAILED, b"only hosts of the environment may ask"
+        return await self._run_handler(handler, caller, frame)
+
+    def _is_in_own_environment(self, node: NodeId) -> bool:
+        return self._hooks.environment_of(node) == self._hooks.environment_of(self._hooks.me)
+
+    async def _run_handler(self, handler: RpcHandler, caller: PeerCaller, frame: Frame) -> tuple[Kind, bytes]:
         try:
             return Kind.REPLY, await handler(caller, frame.payload)
         except DecodeError as error:
             self._invalid_inputs.note(InvalidInput.PAYLOAD, caller.address, str(error), trio.current_time())
             return Kind.FAILED, str(error).encode()
-        except (ProtocolError, LinkDownError, RequestFailedError, Unavailable) as error:
+        except (ProtocolError, RpcError, Unavailable) as error:
             return Kind.FAILED, str(error).encode()
         except Exception:
             # An error in a handler must not end the node.
@@ -549,6 +544,12 @@ def identify(certificate: bytes | None, address: str) -> PeerCaller:
     if not certificate:
         return PeerCaller(None, address)
     return PeerCaller(node_id_of(certificate), address, environment_of(certificate))
+
+
+def _payload_of(kind: int, payload: bytes) -> bytes:
+    if kind == Kind.FAILED:
+        raise RequestFailedError(payload.decode("utf-8", "replace"))
+    return payload
 
 
 def _drain(peer: _Peer) -> None:

@@ -14,8 +14,8 @@ import trio
 
 from node.logs import describe_error
 from node.peers.channel import Channel
-from node.peers.link import LinkDownError, RequestFailedError
 from node.peers.outbox import NETWORK_ERRORS
+from node.peers.rpc import LinkDownError, RequestFailedError
 from node.peers.stream_messages import (
     Credit,
     StreamMessage,

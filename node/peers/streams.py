@@ -18,8 +18,8 @@ from node.error_groups import first_error
 from node.model import Container, Host, host_of_node
 from node.orchestrators.keeper import OrchestratorError
 from node.peers.channel import Channel
-from node.peers.link import LinkDownError, PeerCaller, RequestFailedError
 from node.peers.outbox import NETWORK_ERRORS
+from node.peers.rpc import PeerCaller, RpcError
 from node.peers.stream_ends import (
     MAX_FRAME_BYTES,
     StreamClosed,
@@ -109,7 +109,7 @@ class Streams:
                 with trio.CancelScope(shield=True):
                     await channel.close()
                 raise
-        except (LinkDownError, RequestFailedError) as error:
+        except RpcError as error:
             raise StreamFailed(_describe(host, error)) from None
         async with run_stream_end(channel, reader, early) as stream:
             yield stream

@@ -86,6 +86,7 @@ async def serve(place: Place, steps: Steps) -> None:
     folder = Path(place.folder)
     folder.mkdir(parents=True, exist_ok=True)
     hooks = LinkHooks(
+        me=place.me,
         resolve=lambda peer: (ADDRESS, place.peers[peer]) if peer in place.peers else None,
         may_speak=lambda peer: consensus.may_speak(peer),
         is_host=lambda peer: consensus.is_host(peer),

@@ -21,7 +21,8 @@ from node.config import FEATURE_LEVEL, VERSION
 from node.joining.host_io import Conversation
 from node.peers.credentials import TlsContexts, stranger_context
 from node.peers.datagrams import UdpDatagrams
-from node.peers.link import Link, LinkHooks, PeerCaller
+from node.peers.link import Link, LinkHooks
+from node.peers.rpc import PeerCaller, RpcHandler
 from protocol.admission import proof_of
 from protocol.ids import Incarnation, NodeId, new_node_id
 from protocol.join import JoinFacts, JoinReply, JoinRequest, KernelFeatures
@@ -229,10 +230,11 @@ class CheapHosts:
         udp = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
         udp.bind((address, port))
         hooks = LinkHooks(
+            me=node,
             resolve=self._real.daemons.get,
             may_speak=lambda _: True,
             is_host=lambda _: True,
-            handler_of=lambda _: _say_nothing,
+            handler_of=lambda _: RpcHandler(_say_nothing),
             on_message=lambda sender, payload: self._deliver(node, sender, decode_message(payload)),
             is_large=lambda: raft.is_large,
         )

@@ -12,7 +12,7 @@ from node.commands import AnyCommand, InitCluster, Proposal, encode_proposal
 from node.config import FEATURE_LEVEL
 from node.consensus.crash_loop import CrashLoopGuard
 from node.consensus.driver import Consensus
-from node.peers.link import LinkDownError
+from node.peers.rpc import LinkDownError
 from node.ports import MemberView
 from protocol.ids import Index, NodeId, Term
 from protocol.messages import Kind

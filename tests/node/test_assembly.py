@@ -9,6 +9,7 @@ from random import Random
 
 import pytest
 import trio
+from trio.testing import MockClock
 
 from node import assembly, daemon, operations
 from node.assembly import Node
@@ -16,7 +17,7 @@ from node.assembly.base import removal_alarms
 from node.consensus.crash_loop import RECORD_BYTES
 from node.engine.memory import MemoryEngine
 from node.parts import Part, Parts
-from node.peers.link import PeerCaller
+from node.peers.rpc import PeerCaller, RpcError, RpcHandler, Senders
 from node.plan.host.waking import Topic
 from node.ports import ConsensusView, Unavailable
 from node.tasks.supervisor import Supervisor
@@ -76,15 +77,26 @@ async def test_topic_wakes_the_parts_that_need_it(tmp_path: Path, topic: Topic, 
     assert ("agent" in seen) == (topic == "own containers"), "a look at all containers is dear"
 
 
+async def test_only_hosts_may_send_requests_except_to_join_or_to_return(tmp_path: Path) -> None:
+    handlers = new_node(tmp_path).parts.handlers
+    assert {kind: each.senders for kind, each in handlers.items() if each.senders is not Senders.HOSTS} == {
+        **dict.fromkeys((Kind.PREFLIGHT, Kind.JOIN, Kind.READMIT, Kind.SEEN_FROM), Senders.HOSTS_AND_STRANGERS),
+        Kind.INTRODUCE: Senders.CERTIFICATE_HOLDERS,
+        Kind.FIND_BUILDS: Senders.SAME_ENVIRONMENT,
+    }
+
+
 async def test_each_kind_of_request_is_answered(tmp_path: Path) -> None:
     node = new_node(tmp_path)
     assert {*Kind} - {*node.parts.handlers} == {Kind.RAFT, Kind.REPLY, Kind.FAILED, Kind.STREAM}
 
 
-async def test_request_that_comes_before_the_disk_is_read_is_answered_or_refused(tmp_path: Path) -> None:
+async def test_request_that_comes_before_the_disk_is_read_is_answered_or_refused(
+    autojump_clock: MockClock, tmp_path: Path
+) -> None:
     """The port is open by then.  Any other error would be logged as a fault of this node."""
     for handler in new_node(tmp_path).parts.handlers.values():
-        with trio.move_on_after(0.01), suppress(ProtocolError, Unavailable):
+        with trio.move_on_after(0.01), suppress(ProtocolError, RpcError, Unavailable):
             await handler(PeerCaller(B, "192.0.2.2"), b"")
 
 
@@ -116,14 +128,14 @@ async def test_node_has_the_alarms_of_all_parts_and_the_problem_of_the_first() -
     ("other", "why"),
     [
         (Part("one"), "same name"),
-        (Part("two", handlers={Kind.USAGE: answer}), "same kind"),
+        (Part("two", handlers={Kind.USAGE: RpcHandler(answer)}), "same kind"),
         (Part("two", wakes_on=("hosts",)), "need each other: two"),
         (Part("two", wake=print), "need each other: two"),
     ],
 )
 def test_list_with_a_mistake_is_refused(other: Part, why: str) -> None:
     with pytest.raises(ValueError, match=why):
-        Parts([Part("one", handlers={Kind.USAGE: answer}), other], Supervisor())
+        Parts([Part("one", handlers={Kind.USAGE: RpcHandler(answer)}), other], Supervisor())
 
 
 BUILDERS = [*sorted(Path(assembly.__file__).parent.glob("*.py")), Path(daemon.__file__), Path(operations.__file__)]

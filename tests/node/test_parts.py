@@ -72,7 +72,7 @@ from node.joining.host_io import OtherCaError
 from node.joining.probes import ProbeService
 from node.model import DEFAULT_ENVIRONMENT_ID, AlertMessage, AlertReceiver, ExternalIdentity, HealthCheck, NextCa
 from node.peers.datagrams import UdpDatagrams
-from node.peers.link import LinkDownError, PeerCaller
+from node.peers.rpc import LinkDownError, PeerCaller
 from node.peers.streams import Streams
 from node.plan.leader.quotas.usage import PIECE_ROWS
 from node.plan.problems.problem import Problem as AnyProblem
@@ -101,6 +101,7 @@ from tests.fakes.consensus import (
 from tests.fakes.directory import SERVICE_PASSWORD, FakeDirectory
 from tests.fakes.metadata import MetadataHost
 from tests.fakes.overlay import OverlayInMemory
+from tests.fakes.peers import LoopbackLink
 from tests.fakes.replica import FakeReplica
 from tests.fakes.sites import Site
 from tests.fakes.states import grown, launch, node_id, with_service, with_stack
@@ -395,7 +396,8 @@ async def upgrade_is_followed(folder: Path) -> None:
 async def volumes_are_measured(folder: Path) -> None:
     fault, replica = Fault(), test_image_puller.Replica(grown(1))
     engine = MemoryEngine(now_ms, named_volumes={"db": EngineVolume("db", True, 7)})
-    part = Volumes(node_id(1), replica, fault.within(engine, "measure_volumes"), cast(Any, NoLink()))
+    part = Volumes(replica, fault.within(engine, "measure_volumes"), link := LoopbackLink(node_id(1)))
+    link.serve(part.part)
     async with supervised("volumes", part.run):
         fault.is_armed = True
         for _ in range(2):

@@ -6,7 +6,6 @@ A new decoder goes in here; tests/protocol/test_decoders_fuzz.py says which one 
 import os
 from collections.abc import Callable
 from dataclasses import dataclass
-from functools import partial
 from itertools import islice
 from pathlib import Path
 from random import Random
@@ -20,9 +19,11 @@ import msgspec
 from dns import keep, messages as dns_messages, wire as dns_wire
 from dns.messages import Full
 from node.commands import Proposal, decode_command, decode_proposal, encode_command, encode_proposal
-from node.consensus.proposals import UNREADABLE
-from node.joining.admission import Renewal, decode_renewal, encode_renewal
+from node.consensus.leadership_transfer import TRANSFER
+from node.consensus.proposals import SUBMIT, UNREADABLE
+from node.joining.admission import RENEW, Renewal
 from node.peers import stream_messages as streams
+from node.peers.rpc import msgpack_codec
 from node.ports import ERR, OUT, LogLine
 from node.state import decode_state, encode_state
 from protocol import claim, join, messages, pki, probe, readmission, seal, tokens, wire
@@ -139,26 +140,26 @@ def _wire_decoders() -> tuple[Decoder, ...]:
         Decoder("join.decode_join_info", join.decode_join_info, (join.encode_join_info(INFO),)),
         Decoder("messages.decode_submit", messages.decode_submit, (submit,)),
         Decoder(
-            "messages.decode_submit_reply",
-            messages.decode_submit_reply,
+            "SUBMIT.reply.decode",
+            SUBMIT.reply.decode,
             (messages.encode(messages.SubmitReply(False, NODE, "not here")),),
         ),
         Decoder(
-            "messages.decode_transfer_reply",
-            messages.decode_transfer_reply,
+            "TRANSFER.reply.decode",
+            TRANSFER.reply.decode,
             (messages.encode(messages.TransferReply(NODE)), messages.encode(messages.TransferReply(None, "no"))),
         ),
         Decoder("messages.decode_index", messages.decode_index, (messages.encode_index(Index(7)),)),
         Decoder(
-            "joining.admission.decode_renewal",
-            decode_renewal,
-            tuple(encode_renewal(Renewal(b"csr", for_api=each)) for each in (False, True)),
+            "RENEW.request.decode",
+            RENEW.request.decode,
+            tuple(RENEW.request.encode(Renewal(b"csr", for_api=each)) for each in (False, True)),
         ),
         *(
             Decoder(
-                f"{type(each).__name__}.decode_readmit",
-                partial(readmission.decode_readmit, kind=type(each)),
-                (readmission.encode_readmit(each),),
+                f"{type(each).__name__}.decode",
+                msgpack_codec(type(each)).decode,
+                (msgspec.msgpack.encode(each),),
             )
             for each in READMISSIONS
         ),

@@ -4,19 +4,18 @@ import msgspec
 import pytest
 from hypothesis import given, settings, strategies as st
 
+from node.consensus.leadership_transfer import TRANSFER
+from node.consensus.proposals import SUBMIT
 from protocol.errors import DecodeError
 from protocol.ids import NodeId
 from protocol.messages import (
     MAX_PROPOSAL,
     MAX_SUBMIT_BYTES,
-    OPEN_TO_STRANGERS,
     Kind,
     Submit,
     SubmitReply,
     TransferReply,
     decode_submit,
-    decode_submit_reply,
-    decode_transfer_reply,
     encode,
 )
 
@@ -31,18 +30,18 @@ def test_submit_is_read_as_it_was_written(proposal: str, command: bytes) -> None
 @pytest.mark.parametrize("leader", [None, NodeId("a" * 32)])
 def test_reply_is_read_as_it_was_written(leader: NodeId | None) -> None:
     reply = SubmitReply(False, leader, "this node does not lead")
-    assert decode_submit_reply(encode(reply)) == reply
+    assert SUBMIT.reply.decode(encode(reply)) == reply
 
 
 @pytest.mark.parametrize("reply", [TransferReply(NodeId("a" * 32)), TransferReply(None, "there is no other voter")])
 def test_reply_to_a_wish_to_hand_over_is_read_as_it_was_written(reply: TransferReply) -> None:
-    assert decode_transfer_reply(encode(reply)) == reply
+    assert TRANSFER.reply.decode(encode(reply)) == reply
 
 
 @settings(max_examples=100)
 @given(st.binary(max_size=64))
 def test_junk_is_a_decode_error_or_a_record(data: bytes) -> None:
-    for decode in (decode_submit, decode_submit_reply, decode_transfer_reply):
+    for decode in (decode_submit, SUBMIT.reply.decode, TRANSFER.reply.decode):
         try:
             decode(data)
         except DecodeError:
@@ -56,8 +55,8 @@ def test_submit_with_other_fields_is_refused(fields: object) -> None:
 
 
 def test_reply_with_a_field_too_many_is_refused() -> None:
-    with pytest.raises(DecodeError, match="not a reply"):
-        decode_submit_reply(msgspec.msgpack.encode([True, None, "", 1]))
+    with pytest.raises(DecodeError, match="malformed"):
+        SUBMIT.reply.decode(msgspec.msgpack.encode([True, None, "", 1]))
 
 
 def test_submit_beyond_its_bound_is_refused_unread() -> None:
@@ -69,10 +68,6 @@ def test_submit_whose_id_all_replicas_would_have_to_remember_is_refused_when_tha
     assert decode_submit(encode(Submit("p" * MAX_PROPOSAL, b"c"))).proposal == "p" * MAX_PROPOSAL
     with pytest.raises(DecodeError, match="the limit is 64"):
         decode_submit(encode(Submit("p" * (MAX_PROPOSAL + 1), b"c")))
-
-
-def test_strangers_may_only_ask_to_join_or_to_return() -> None:
-    assert {Kind.PREFLIGHT, Kind.JOIN, Kind.READMIT, Kind.SEEN_FROM} == OPEN_TO_STRANGERS
 
 
 def test_kinds_keep_their_numbers() -> None:

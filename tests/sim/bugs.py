@@ -600,7 +600,7 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "removed host answered",
         "node.peers.link",
-        "if caller.node is not None and frame.kind != Kind.INTRODUCE and not self._hooks.is_host(caller.node):\n",
+        "if not self._hooks.is_host(caller.node):\n",
         "if False:\n",
         ENTRY,
     ),

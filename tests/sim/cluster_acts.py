@@ -24,7 +24,7 @@ from node.commands import (
     UpdateService,
 )
 from node.model import DEFAULT_ENVIRONMENT_ID, LaunchConfig, RefusedError, State, host_of_node
-from node.peers.link import LinkDownError, RequestFailedError
+from node.peers.rpc import LinkDownError, RequestFailedError
 from node.ports import Unavailable
 from protocol.ids import NodeId
 from protocol.messages import Kind, Submit, encode

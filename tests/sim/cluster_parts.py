@@ -17,7 +17,8 @@ from dns.messages import StatusReply
 from dns.zone import Zone
 from node.engine.memory import MemoryEngine
 from node.model import ImageBuild
-from node.peers.link import Handler, Link, LinkDownError, PeerCaller, RequestFailedError
+from node.peers.link import Link
+from node.peers.rpc import LinkDownError, PeerCaller, RequestFailedError, RpcHandler
 from node.ports import (
     ContainerSpec,
     DiskSpace,
@@ -251,7 +252,7 @@ class Port:
     is_member: Callable[[NodeId], bool]
     on_message: Callable[[NodeId, bytes], None]
     on_lost: Callable[[NodeId], None]
-    handlers: dict[int, Handler]
+    handlers: dict[int, RpcHandler]
     datagrams: trio.MemorySendChannel[tuple[bytes, tuple[str, int]]]
     pace: "Pace"
 
@@ -353,6 +354,11 @@ class Network:
 
     async def request(self, sender: NodeId, to: NodeId, kind: Kind, payload: bytes, timeout: float) -> bytes:
         """A request and its reply; each may be lost, and the request may be carried out although the reply is."""
+        if to == sender and to in self.ports:
+            try:
+                return await self.ports[to].handlers[kind](PeerCaller(sender, "this node"), payload)
+            except (ProtocolError, Unavailable) as error:
+                raise RequestFailedError(str(error)) from None
         answer: list[bytes | str] = []
         done = trio.Event()
         self.note("request", sender[:4], to[:4], kind, 0 if kind is Kind.RENEW else len(payload))  # Signatures vary.

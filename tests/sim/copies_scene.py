@@ -17,7 +17,7 @@ import trio
 from node.commands import AnyCommand
 from node.host.claims import Claims, Place
 from node.model import Done, Host, Refused, RefusedError, State, host_of_node
-from node.peers.link import PeerCaller
+from node.peers.rpc import PeerCaller
 from node.ports import Unavailable
 from node.state import apply
 from node.tasks.supervisor import CannotRunError

@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING
 
 from node.auth.sessions import issue_session, read_session
 from node.joining.admission import Renewal
-from node.peers.link import LinkDownError, RequestFailedError
+from node.peers.rpc import LinkDownError, RequestFailedError
 from node.plan.api_names import API_NAMES_LABEL
 from node.ports import Unavailable
 from node.state.tables.members import find_account

@@ -16,10 +16,10 @@ from node.consensus.driver import Consensus
 from node.host.readmission import Rejoiner
 from node.joining.admission import seal_ca_key
 from node.model import RefusedError, State, host_of_node
-from node.peers.link import PeerCaller
+from node.peers.rpc import PeerCaller
 from node.ports import Unavailable
 from protocol import pki
-from protocol.readmission import ReadmitReply, ReadmitRequest, decode_readmit, encode_readmit
+from protocol.readmission import ReadmitRequest
 from tests.sim.entry_hosts import Host, Newcomer
 from tests.sim.entry_wires import Papers
 
@@ -93,8 +93,8 @@ class CaStory:
         """Ask with the old certificate of a host, which anybody may have seen."""
         request = ReadmitRequest(pki.certificate_to_der(host.certificate), pki.new_csr(host.node, pki.new_key()))
         leader = next(each for each in self.story.up() if each.node == self.council.leader)
-        answer = await leader.readmission.answer(PeerCaller(None, self.story.impostor.name), encode_readmit(request))
-        self.check.require(decode_readmit(answer, ReadmitReply).verdict != "granted", "an impostor is readmitted")
+        answer = await leader.readmission.answer(PeerCaller(None, self.story.impostor.name), request)
+        self.check.require(answer.verdict != "granted", "an impostor is readmitted")
 
     async def _lose_key(self) -> None:
         """As after a recovery on a learner."""

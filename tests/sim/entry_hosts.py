@@ -19,7 +19,8 @@ from node.joining.host_io import Conversation, JoinHostIO, Listener, write_membe
 from node.joining.preflight import AskVersion, Local, PairReport, ProbeTarget, _judge_port, judge_mtu
 from node.joining.probes import ProbeService, Reached
 from node.peers.credentials import TlsContexts
-from node.peers.link import Handler, LinkHooks, PeerCaller
+from node.peers.link import LinkHooks
+from node.peers.rpc import PeerCaller, RpcHandler
 from node.store.identity import DataFolder, Identity
 from protocol.errors import DecodeError
 from protocol.ids import Index, NodeId, new_node_id
@@ -161,14 +162,18 @@ class Host:
         async def tell_index(caller: PeerCaller, payload: bytes) -> bytes:
             return encode_index(Index(len(self.world.council.states)))
 
-        def handler_of(kind: int) -> Handler | None:
-            handlers: dict[int, Handler] = {Kind.READ_INDEX: tell_index}
+        def handler_of(kind: int) -> RpcHandler | None:
+            handlers: dict[int, RpcHandler] = {Kind.READ_INDEX: RpcHandler(tell_index)}
             handlers.update(self.admission.part.handlers.items())
             handlers.update(self.readmission.part.handlers.items())
             return handlers.get(kind)
 
         return LinkHooks(
-            resolve=lambda node: None, may_speak=self.seat.may_speak, is_host=self.seat.is_host, handler_of=handler_of
+            me=self.identity.node,
+            resolve=lambda node: None,
+            may_speak=self.seat.may_speak,
+            is_host=self.seat.is_host,
+            handler_of=handler_of,
         )
 
     def switch_off(self) -> None:

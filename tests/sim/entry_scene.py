@@ -31,7 +31,7 @@ from node.config import Folders
 from node.joining.admission import seal_ca_key
 from node.joining.bootstrap import ClusterSettings, bootstrap_cluster
 from node.model import DEFAULT_ENVIRONMENT_ID, HostFacts, RefusedError, State, host_of_node
-from node.peers.link import LinkDownError, RequestFailedError
+from node.peers.rpc import LinkDownError, RequestFailedError
 from node.plan.authorization import authorize_command
 from node.plan.tokens import Maker, new_token_uuid
 from node.ports import Unavailable

@@ -41,13 +41,14 @@ AFTER = {
     "node.config": f'VERSION, FEATURE_LEVEL = "{VERSION}", {LEVEL}',
     "protocol.messages": f"SINCE = {{**SINCE, Kind.GREET: {LEVEL}}}",
     "node.assembly": """
+from node.peers.rpc import RpcHandler
 from protocol.messages import Kind
 
 async def _greet(caller, payload):
     return b"hello " + payload
 
 _listed = Node._list_parts
-Node._list_parts = lambda *args: [*_listed(*args), Part("greeter", handlers={Kind.GREET: _greet})]
+Node._list_parts = lambda *args: [*_listed(*args), Part("greeter", handlers={Kind.GREET: RpcHandler(_greet)})]
 """,
     "node.commands.services": f"""
 class PaintStack(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):

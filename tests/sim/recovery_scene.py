@@ -21,7 +21,7 @@ from node.consensus.generations import generation_of
 from node.consensus.leader_loop import LeaderLoop
 from node.host.recovery import Recoverer
 from node.model import DEFAULT_ENVIRONMENT_ID, ClusterRecovery, RefusedError, State
-from node.peers.link import Handler, LinkDownError, PeerCaller, RequestFailedError
+from node.peers.rpc import LinkDownError, PeerCaller, RequestFailedError, RpcHandler
 from node.plan.host.recovery import RecoveryPlan, explain_given_up
 from node.ports import MemberView, Unavailable
 from node.state import recovery
@@ -104,6 +104,8 @@ class RecoveringHost:
         self.world.nursery.start_soon(deliver, self.world.hosts[node])
 
     async def request(self, node: NodeId, kind: Kind, payload: bytes, *, timeout: float) -> bytes:
+        if node == self.node and self.recoverer is not None:
+            return await self.recoverer.part.handlers[kind](PeerCaller(node, self.name), payload)
         other = self.world.hosts[node]
         await trio.sleep(self.world.rng.uniform(0.001, 0.05))
         if not self.reaches(other) or other.tasks is None or other.consensus is None or other.recoverer is None:
@@ -169,7 +171,7 @@ class RecoveringHost:
 
 
 async def _answer(
-    handler: Handler, caller: PeerCaller, payload: bytes, replies: list[bytes | Exception], ended: trio.Event
+    handler: RpcHandler, caller: PeerCaller, payload: bytes, replies: list[bytes | Exception], ended: trio.Event
 ) -> None:
     try:
         replies.append(await handler(caller, payload))

@@ -21,8 +21,9 @@ from node.consensus.crash_loop import CrashLoopError
 from node.engine.memory import MemoryEngine
 from node.model import DEFAULT_ENVIRONMENT_ID, RefusedError, State
 from node.peers.channel import Channel
-from node.peers.link import Link, LinkDownError, PeerCaller, RequestFailedError
+from node.peers.link import Link
 from node.peers.outbox import NETWORK_ERRORS
+from node.peers.rpc import LinkDownError, PeerCaller, RequestFailedError
 from node.ports import Unavailable
 from node.state.recent import join_results
 from node.store.errors import NewerStateError

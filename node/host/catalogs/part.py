@@ -19,16 +19,16 @@ import trio
 from node.commands import ReportCatalogRefresh
 from node.config import VERSION
 from node.host.catalogs.job import FetchJob, FetchLimits
-from node.host.catalogs.store import GRACE, ArchiveStore
+from node.host.catalogs.store import CATALOG_PART, GRACE, ArchiveStore
 from node.host.cluster_secrets import ClusterSecrets
 from node.model import CatalogCopy, CatalogSource, GitRemote, Host, RefusedError, host_of_node
 from node.parts import Part
-from node.peers.link import LinkDownError, PeerCaller, RequestFailedError
+from node.peers.rpc import PeerCaller, Rpc, RpcError, msgpack_codec
 from node.ports import Replica, Unavailable
 from node.sealing import git_purpose
 from node.state.tables.catalog_sources import BUILTIN, MAX_TEXT, check_new_name, check_remote, sources_of
 from node.tasks.wakeup import Wakeup
-from protocol.errors import AuthenticityError, DecodeError
+from protocol.errors import AuthenticityError
 from protocol.ids import NodeId
 from protocol.messages import Kind
 
@@ -63,6 +63,15 @@ class FetchReply(msgspec.Struct, frozen=True):
     """The error is this host's own, so another may do better."""
 
 
+FETCH_CATALOG = Rpc(
+    Kind.CATALOG_FETCH,
+    msgpack_codec(FetchRequest),
+    msgpack_codec(FetchReply),
+    timeout=FETCH_TIMEOUT,
+    errors=(RefusedError,),
+)
+
+
 @dataclass(slots=True, eq=False)
 class Catalogs:
     """One for each node."""
@@ -81,7 +90,7 @@ class Catalogs:
 
     @property
     def part(self) -> Part:
-        handlers = {Kind.CATALOG_PART: self.store.answer, Kind.CATALOG_FETCH: self.answer}
+        handlers = CATALOG_PART.serve(self.store.answer) | FETCH_CATALOG.serve(self._handle_fetch)
         return Part("catalogs", self.run, wakes_on=("catalog_sources",), wake=self._wakeup.set, handlers=handlers)
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
@@ -157,17 +166,10 @@ class Catalogs:
             raise RefusedError("InvalidReference", f"{remote.url} cannot be fetched: {reply.error}", "url")
         return reply.copy
 
-    async def answer(self, caller: PeerCaller, payload: bytes) -> bytes:
-        """Handler of Kind.CATALOG_FETCH."""
-        if caller.node is None or host_of_node(self.replica.state, caller.node) is None:
-            raise DecodeError("only hosts of the cluster may ask")
-        try:
-            request = msgspec.msgpack.decode(payload, type=FetchRequest)
-            check_new_name(request.name, [])
-            check_remote(request.remote)
-        except (msgspec.MsgspecError, ValueError, RefusedError):
-            raise DecodeError("not a request to fetch a catalog") from None
-        return msgspec.msgpack.encode(await self._fetch_here(request))
+    async def _handle_fetch(self, caller: PeerCaller, request: FetchRequest) -> FetchReply:
+        check_new_name(request.name, [])
+        check_remote(request.remote)
+        return await self._fetch_here(request)
 
     def _source(self, name: str) -> CatalogSource:
         if (row := sources_of(self.replica.state).get(name)) is None:
@@ -194,10 +196,8 @@ class Catalogs:
         own = await self._fetch_here(request)
         makers = {row.copy.host_id for row in self.replica.state.catalog_sources.values()}
         for host in sorted(self._others(), key=lambda host: host.id not in makers)[:MAX_ASKED] if own.is_unable else ():
-            with suppress(LinkDownError, RequestFailedError, msgspec.MsgspecError):
-                payload = msgspec.msgpack.encode(request)
-                answer = await self.store.link.request(host.node, Kind.CATALOG_FETCH, payload, timeout=FETCH_TIMEOUT)
-                if not (reply := msgspec.msgpack.decode(answer, type=FetchReply)).is_unable:
+            with suppress(RpcError):
+                if not (reply := await FETCH_CATALOG.call(self.store.link, host.node, request)).is_unable:
                     return reply
                 own = own if reply.error == NO_GIT else reply
         return own

@@ -17,10 +17,10 @@ import msgspec
 import trio
 
 from node.host.catalogs.job import FetchJob, FetchResult
-from node.host.file_transfer import answer_part, file_digest, request_parts
+from node.host.file_transfer import PART_REQUEST, PartRequest, answer_part, file_digest, request_parts
 from node.model import CatalogSource, RefusedError
-from node.peers.link import LinkDownError, PeerCaller, RequestFailedError
-from node.ports import AsksPeers, Offload
+from node.peers.rpc import BYTES, PeerCaller, PeerClient, Rpc, RpcError
+from node.ports import Offload
 from node.state.tables.catalog_sources import SOURCE_NAME
 from protocol.ids import NodeId
 from protocol.messages import Kind
@@ -30,12 +30,15 @@ GRACE = 600.0
 _STEM = re.compile(rf"{SOURCE_NAME.pattern}@[0-9a-f]{{64}}")
 
 
+CATALOG_PART = Rpc(Kind.CATALOG_PART, PART_REQUEST, BYTES)
+
+
 @dataclass(frozen=True, slots=True)
 class ArchiveStore:
     """A folder, which exists only if there were sources."""
 
     folder: Path
-    link: AsksPeers
+    link: PeerClient
     offload: Offload
 
     def path_of(self, row: CatalogSource) -> Path:
@@ -78,15 +81,15 @@ class ArchiveStore:
         path, partial_path = self.path_of(row), self.folder / "copy.part"
         write = partial(self.offload, _write, partial_path)
         for node in nodes:
-            with suppress(LinkDownError, RequestFailedError, OSError):
-                await request_parts(self.link, node, Kind.CATALOG_PART, path.stem, size=row.copy.size, write=write)
+            with suppress(RpcError, OSError):
+                await request_parts(self.link, node, CATALOG_PART, path.stem, size=row.copy.size, write=write)
                 if await self.offload(file_digest, partial_path) == row.copy.digest:
                     await self.offload(_keep, partial_path, path)
                     return
 
-    async def answer(self, caller: PeerCaller, payload: bytes) -> bytes:
-        """Handler of Kind.CATALOG_PART."""
-        return await answer_part(payload, self._path, self.offload, may_lack=True)
+    async def answer(self, caller: PeerCaller, request: PartRequest) -> bytes:
+        """Answer a CATALOG_PART request."""
+        return await answer_part(request, self._path, self.offload, may_lack=True)
 
     def tidy(self, sources: Mapping[str, CatalogSource]) -> None:
         """Delete what no source needs; it blocks."""

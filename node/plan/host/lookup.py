@@ -1,8 +1,8 @@
 """What came of a DNS question that a host sent for one of its containers, as nodes tell it to each other.  Pure."""
 
-import msgspec
+from typing import Annotated
 
-from protocol.errors import DecodeError
+import msgspec
 
 MAX_QUERY_BYTES = 512
 
@@ -35,32 +35,5 @@ class LookupQuestion(msgspec.Struct, frozen=True, array_like=True, forbid_unknow
 
     container: int
     """The id of its row."""
-    query: bytes
-
-
-_questions = msgspec.msgpack.Decoder(LookupQuestion)
-_lookups = msgspec.msgpack.Decoder(Lookup)
-
-
-def decode_question(payload: bytes) -> LookupQuestion:
-    """Return the question; raise DecodeError for anything else, and for one that is too long."""
-    try:
-        question = _questions.decode(payload)
-    except msgspec.MsgspecError as error:
-        raise DecodeError(f"expected a DNS question: {error}") from None
-    if not 12 < len(question.query) <= MAX_QUERY_BYTES:
-        raise DecodeError(f"expected a DNS message of at most {MAX_QUERY_BYTES} bytes")
-    return question
-
-
-def decode_lookup(payload: bytes) -> Lookup:
-    """Return what came of a question; raise DecodeError for anything else."""
-    try:
-        return _lookups.decode(payload)
-    except msgspec.MsgspecError as error:
-        raise DecodeError(f"expected the answer to a DNS question: {error}") from None
-
-
-def encode(message: LookupQuestion | Lookup) -> bytes:
-    """Return a message for the peer link."""
-    return msgspec.msgpack.encode(message)
+    query: Annotated[bytes, msgspec.Meta(min_length=13, max_length=MAX_QUERY_BYTES)]
+    """Longer than a DNS header."""

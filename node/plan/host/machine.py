@@ -9,7 +9,6 @@ from typing import Annotated
 import msgspec
 
 from node.plan.host.stats import busy_time, read_memory, read_times
-from protocol.errors import DecodeError
 
 MAX_FILE_SYSTEMS = 64
 MAX_NAME = 128
@@ -54,22 +53,6 @@ class SeenUsage(msgspec.Struct, frozen=True):
     at: int
     """When the report arrived, in milliseconds since the epoch by the clock of the host that asked."""
     usage: Usage
-
-
-_usages = msgspec.msgpack.Decoder(Usage)
-
-
-def encode_usage(usage: Usage) -> bytes:
-    """Return a usage as it travels."""
-    return msgspec.msgpack.encode(usage)
-
-
-def decode_usage(data: bytes) -> Usage:
-    """Read what `encode_usage` wrote, or raise DecodeError."""
-    try:
-        return _usages.decode(data)
-    except (msgspec.MsgspecError, ValueError, RecursionError) as error:
-        raise DecodeError(f"not what a host uses: {error}") from None
 
 
 def read_processor(cpuinfo: str) -> tuple[str, int]:

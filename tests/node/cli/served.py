@@ -32,13 +32,14 @@ from node.host.local_images import LocalImages
 from node.host.manual_builds import ManualBuildFinder
 from node.host.volumes import Volumes
 from node.model import Done, RefusedError, State
-from node.peers.link import LinkDownError
+from node.peers.rpc import LinkDownError
 from node.peers.streams import Streams
 from node.plan.leader.rounds import ClusterView
 from node.ports import ContainerSpec, EngineContainer, MemberView
 from node.state.tables.health import container_health
 from protocol.ids import NodeId
 from tests.fakes.lookups import FakeLookups
+from tests.fakes.peers import LoopbackLink
 from tests.fakes.planning import plan
 from tests.fakes.replica import ME, FakeReplica
 from tests.fakes.sealed import PRIVATE, EmptyRepository, KeyHolder
@@ -220,10 +221,12 @@ def serving(folder: Path) -> Iterator[Served]:
         tcp = await open_tcp_listeners("127.0.0.1", 0)
         served.url = f"http://127.0.0.1:{tcp[0].socket.getsockname()[1]}"
         audit_writer = AuditWriter(ME, replica)
-        volumes = Volumes(ME, replica, engine, NoLink())
+        link = LoopbackLink(ME)
+        volumes = Volumes(replica, engine, link)
         streams = Streams(ME, replica, engine, NoLink(), connect_orchestrator=lambda name: engine.connect())
-        find = ManualBuildFinder(ME, replica, engine, NoLink()).find
-        images = LocalImages(ME, replica, engine.local_images, NoLink(), streams.open, lambda: next(moments), find)
+        finder = ManualBuildFinder(ME, replica, engine, link)
+        images = LocalImages(ME, replica, engine.local_images, link, streams.open, lambda: next(moments), finder.find)
+        link.serve(volumes.part, finder.part, images.part)
         streams.serve_images = images.serve
         context = context_of(
             replica,

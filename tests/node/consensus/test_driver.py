@@ -23,18 +23,18 @@ from node.config import FEATURE_LEVEL
 from node.consensus.commit_notifier import HOLD
 from node.consensus.driver import Consensus
 from node.consensus.keepalives import DISK_TIMEOUT
-from node.consensus.proposals import MAX_PROPOSED_BYTES
+from node.consensus.proposals import MAX_PROPOSED_BYTES, SUBMIT
 from node.consensus.snapshots import EVERY_BYTES
 from node.model import DEFAULT_ENVIRONMENT_ID, Change, HostFacts, RefusedError, State, history_id
 from node.model.features import Since
-from node.peers.link import PeerCaller
+from node.peers.rpc import PeerCaller
 from node.ports import Unavailable
 from node.state import encode_state, state_digest
 from node.state.handlers import HANDLERS
 from node.store.errors import NewerStateError, OldDataError
 from protocol.errors import DecodeError
 from protocol.ids import Index, NodeId, Term
-from protocol.messages import Kind, Submit, SubmitReply, decode_submit_reply, encode as encode_record
+from protocol.messages import Kind, Submit, SubmitReply, encode as encode_record
 from protocol.raft.messages import (
     MAX_ENTRY_BYTES,
     Entry,
@@ -193,7 +193,7 @@ async def test_largest_command_that_is_let_in_fits_a_log_entry(autojump_clock: M
 async def test_leader_goes_on_when_a_member_sends_a_command_that_fits_no_entry(autojump_clock: MockClock) -> None:
     async with leading_alone() as consensus:
         command = stack("big", docker_compose="x" * (MAX_ENTRY_BYTES - 90))
-        reply = decode_submit_reply(
+        reply = SUBMIT.reply.decode(
             await consensus.handlers[Kind.SUBMIT](PeerCaller(OTHER, "192.0.2.2"), submit_of(command))
         )
         assert not reply.accepted
@@ -213,7 +213,7 @@ async def test_proposal_is_applied_once_however_often_it_is_sent(autojump_clock:
     async with leading_alone() as consensus:
         caller = PeerCaller(OTHER, "192.0.2.2")
         for _ in range(3):
-            reply = decode_submit_reply(await consensus.handlers[Kind.SUBMIT](caller, submit_of(stack("shop"))))
+            reply = SUBMIT.reply.decode(await consensus.handlers[Kind.SUBMIT](caller, submit_of(stack("shop"))))
             assert reply == SubmitReply(True, ME)
         await consensus.submit(stack("later"))
         assert [row.name for row in consensus.state.stacks.values()] == ["shop", "later"]
@@ -221,7 +221,7 @@ async def test_proposal_is_applied_once_however_often_it_is_sent(autojump_clock:
 
 async def test_submit_from_elsewhere_is_answered_with_who_leads(autojump_clock: MockClock) -> None:
     async with running(make_consensus(SimDisk(founded_disk().rng, slowness=0.0))) as consensus:
-        reply = decode_submit_reply(
+        reply = SUBMIT.reply.decode(
             await consensus.handlers[Kind.SUBMIT](PeerCaller(OTHER, ""), submit_of(stack("shop")))
         )
         assert reply == SubmitReply(False, None, "this node does not lead")
@@ -229,7 +229,7 @@ async def test_submit_from_elsewhere_is_answered_with_who_leads(autojump_clock: 
 
 async def test_submit_from_elsewhere_is_turned_down_while_the_disk_is_still_read(autojump_clock: MockClock) -> None:
     consensus = make_consensus(founded_disk())
-    reply = decode_submit_reply(await consensus.handlers[Kind.SUBMIT](PeerCaller(OTHER, ""), submit_of(stack("shop"))))
+    reply = SUBMIT.reply.decode(await consensus.handlers[Kind.SUBMIT](PeerCaller(OTHER, ""), submit_of(stack("shop"))))
     assert not reply.accepted
 
 

@@ -8,13 +8,14 @@ from trio.testing import MockClock
 
 from node.commands import RemoveHost, SealCaKey, SetHostState
 from node.consensus.leader_loop import AT_REST_EVERY, LeaderLoop
+from node.consensus.leadership_transfer import TRANSFER
 from node.model import RefusedError, host_of_node
-from node.peers.link import PeerCaller
+from node.peers.rpc import PeerCaller
 from node.plan.leader.hosts import DOWN_AFTER
 from node.ports import Unavailable
 from protocol.errors import DecodeError
 from protocol.ids import NodeId
-from protocol.messages import Kind, TransferReply, decode_transfer_reply, encode as encode_record
+from protocol.messages import Kind, TransferReply, encode as encode_record
 from tests.fakes.consensus import (
     ME,
     OTHER,
@@ -42,7 +43,7 @@ async def test_no_transfer_begins_while_no_leader_is_known(autojump_clock: MockC
         with pytest.raises(Unavailable, match="no leader"):
             await consensus.transfer_leadership()
         with pytest.raises(Unavailable, match="does not lead"):
-            await consensus._group.leadership.answer(CALLER, b"")
+            await consensus.handlers[Kind.TRANSFER](CALLER, b"")
 
 
 async def test_follower_asks_the_leader_for_a_transfer(autojump_clock: MockClock) -> None:
@@ -66,7 +67,7 @@ async def test_refusal_is_the_same_through_a_follower_as_at_the_leader(autojump_
     async with leading_alone() as leader, running(follower.consensus) as consensus:
 
         async def pass_on(kind: Kind, payload: bytes) -> bytes:
-            return await leader._group.leadership.answer(CALLER, b"f" * 32)
+            return await leader.handlers[Kind.TRANSFER](CALLER, b"f" * 32)
 
         follower.transport.answer = pass_on
         await follower.append(last, (), int(last.index))
@@ -93,11 +94,11 @@ async def test_leader_that_answers_with_junk_has_not_transferred_leadership(auto
 
 async def test_leader_asked_for_a_stranger_refuses(autojump_clock: MockClock) -> None:
     async with leading_alone() as consensus:
-        reply = decode_transfer_reply(await consensus._group.leadership.answer(CALLER, b"f" * 32))
+        reply = TRANSFER.reply.decode(await consensus.handlers[Kind.TRANSFER](CALLER, b"f" * 32))
         assert reply.leader is None
         assert "cannot be transferred" in reply.refusal
         with pytest.raises(DecodeError, match="not a node"):
-            await consensus._group.leadership.answer(CALLER, b"x")
+            await consensus.handlers[Kind.TRANSFER](CALLER, b"x")
 
 
 @pytest.mark.parametrize("is_willing", [True, False])

@@ -10,20 +10,13 @@ import trio
 from trio.testing import MockClock, wait_all_tasks_blocked
 
 from node.commands import AnyCommand, CreateStack, RemoveStack, encode_command
-from node.consensus.proposals import Offered, Proposals, encode_result
+from node.consensus.proposals import SUBMIT, Offered, Proposals, encode_result
 from node.model import DEFAULT_ENVIRONMENT_ID, Done, Refused, RefusedError, State
-from node.peers.link import LinkDownError, PeerCaller
+from node.peers.rpc import LinkDownError, PeerCaller
 from node.ports import Unavailable
 from node.state import MAX_RECENT
 from protocol.ids import NodeId
-from protocol.messages import (
-    Kind,
-    Submit,
-    SubmitReply,
-    decode_submit,
-    decode_submit_reply,
-    encode as encode_record,
-)
+from protocol.messages import Kind, Submit, SubmitReply, decode_submit, encode as encode_record
 from protocol.raft.vocabulary import DEFAULT_LIMITS, ProposalsFull
 from tests.fakes.consensus import ME, OTHER, FakeTransport
 from tests.fakes.states import grown
@@ -158,7 +151,7 @@ async def test_change_that_the_leader_refuses_for_good_is_refused_at_once_on_the
     leader.judge, leader.wake = lambda commands, at: dict.fromkeys(commands, refused), propose
 
     async def answer(kind: Kind, payload: bytes) -> bytes:
-        return await leader.answer(caller, payload)
+        return await SUBMIT.serve(leader.answer)[Kind.SUBMIT](caller, payload)
 
     transport = FakeTransport(answer=answer)
     with pytest.raises(RefusedError, match="the environment is full") as caught:
@@ -242,7 +235,11 @@ async def test_change_under_way_is_not_refused_with_another_that_came_under_its_
 
     async def forward(command: AnyCommand) -> None:
         payload = encode_record(Submit(proposal, encode_command(command)))
-        told.append(decode_submit_reply(await proposals.answer(PeerCaller(OTHER, "192.0.2.2"), payload)))
+        told.append(
+            SUBMIT.reply.decode(
+                await SUBMIT.serve(proposals.answer)[Kind.SUBMIT](PeerCaller(OTHER, "192.0.2.2"), payload)
+            )
+        )
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(submit)

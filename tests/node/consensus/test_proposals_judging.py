@@ -8,16 +8,16 @@ from trio.testing import MockClock
 
 from node.commands import AddContainer, Batch, CreateService, CreateStack, Placement, encode_command
 from node.consensus.driver import Consensus
-from node.consensus.proposals import encode_result
+from node.consensus.proposals import SUBMIT, encode_result
 from node.model import DEFAULT_ENVIRONMENT_ID, Done, LaunchConfig, RefusedError, State
-from node.peers.link import PeerCaller
+from node.peers.rpc import PeerCaller
 from node.plan.leader.quotas.growth import ESTIMATES
 from node.plan.leader.quotas.usage import Growth
 from node.state import FAULTY
 from node.state.handlers import HANDLERS, Handler
 from node.state.txn import Txn
 from protocol.errors import AuthenticityError
-from protocol.messages import Kind, Submit, SubmitReply, decode_submit_reply, encode as encode_record
+from protocol.messages import Kind, Submit, SubmitReply, encode as encode_record
 from protocol.raft.messages import MAX_ENTRY_BYTES
 from tests.fakes.consensus import ME, OTHER, Follower, founded_disk, leading_alone, two_voters
 
@@ -34,7 +34,7 @@ def submit_of(command: CreateStack | AddContainer, proposal: str = "f" * 32) -> 
 
 
 async def forward(consensus: Consensus, payload: bytes) -> SubmitReply:
-    return decode_submit_reply(await consensus.handlers[Kind.SUBMIT](CALLER, payload))
+    return SUBMIT.reply.decode(await consensus.handlers[Kind.SUBMIT](CALLER, payload))
 
 
 async def test_proposal_that_is_sent_twice_is_applied_once(autojump_clock: MockClock) -> None:

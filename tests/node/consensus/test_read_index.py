@@ -6,7 +6,7 @@ from trio.testing import MockClock
 
 from node.commands import CreateStack
 from node.model import DEFAULT_ENVIRONMENT_ID
-from node.peers.link import PeerCaller
+from node.peers.rpc import PeerCaller
 from node.ports import Unavailable
 from protocol.errors import DecodeError
 from protocol.ids import Index, Term
@@ -38,7 +38,7 @@ async def test_leader_answers_another_node_up_to_what_is_committed(autojump_cloc
         await consensus.submit(
             CreateStack(uuid="uuid-shop", environment_id=DEFAULT_ENVIRONMENT_ID, name="shop", docker_compose=None)
         )
-        index = decode_index(await consensus._group.read_index.answer(CALLER, b""))
+        index = decode_index(await consensus.handlers[Kind.READ_INDEX](CALLER, b""))
         assert index == consensus.raft.commit_index
 
 
@@ -49,7 +49,7 @@ async def test_read_without_a_leader_ends_with_the_time(autojump_clock: MockCloc
             await consensus.linearizable_read(2.0)
         assert trio.current_time() - start == pytest.approx(2.0, abs=0.1)
         with pytest.raises(Unavailable, match="does not lead"):
-            await consensus._group.read_index.answer(CALLER, b"")
+            await consensus.handlers[Kind.READ_INDEX](CALLER, b"")
 
 
 async def test_follower_asks_the_leader_and_waits_until_it_has_applied_as_much(autojump_clock: MockClock) -> None:

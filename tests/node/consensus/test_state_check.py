@@ -8,7 +8,7 @@ from node.commands import CreateStack
 from node.consensus.driver import Consensus
 from node.consensus.state_check import ANSWER_TIMEOUT, EVERY, LEARNERS_AT_ONCE, LOOK_EVERY, pick_diverged
 from node.model import DEFAULT_ENVIRONMENT_ID
-from node.peers.link import PeerCaller
+from node.peers.rpc import PeerCaller
 from node.state import state_digest
 from protocol.ids import Index, NodeId
 from protocol.messages import Kind, encode_index
@@ -46,7 +46,7 @@ async def test_digest_is_that_of_the_state_at_exactly_that_entry(autojump_clock:
         taken: list[bytes] = []
 
         async def take(index: int) -> None:
-            taken.append(await consensus._group.state_check.answer(CALLER, encode_index(Index(index))))
+            taken.append(await consensus.handlers[Kind.DIGEST](CALLER, encode_index(Index(index))))
 
         async with trio.open_nursery() as nursery:
             nursery.start_soon(take, consensus.raft.last_index + 1)
@@ -64,16 +64,16 @@ async def test_digest_of_now_is_taken_at_once_and_of_the_past_never(autojump_clo
     async with leading_alone() as consensus:
         await consensus.submit(stack("shop"))
         last = consensus.raft.last_index
-        now = await consensus._group.state_check.answer(CALLER, encode_index(last))
+        now = await consensus.handlers[Kind.DIGEST](CALLER, encode_index(last))
         assert now.decode() == state_digest(consensus.state)
-        assert await consensus._group.state_check.answer(CALLER, encode_index(Index(last - 1))) == b""
+        assert await consensus.handlers[Kind.DIGEST](CALLER, encode_index(Index(last - 1))) == b""
 
 
 async def test_digest_at_an_entry_that_does_not_come_times_out(autojump_clock: MockClock) -> None:
     async with leading_alone() as consensus:
         start = trio.current_time()
         ahead = Index(consensus.raft.last_index + 9)
-        assert await consensus._group.state_check.answer(CALLER, encode_index(ahead)) == b""
+        assert await consensus.handlers[Kind.DIGEST](CALLER, encode_index(ahead)) == b""
         assert trio.current_time() - start == pytest.approx(ANSWER_TIMEOUT, abs=0.1)
 
 

@@ -20,7 +20,7 @@ from node.alerts.destination import DeliveryError
 from node.commands import AnyCommand, QueueAlerts
 from node.host.alerts import THREADS, AlertPost, Alerts
 from node.model import AlertMessage, AlertReceiver, Done
-from node.peers.link import LinkDownError
+from node.peers.rpc import LinkDownError
 from node.plan.alerts import CALM, DEFAULT
 from node.plan.problems.problem import Problem
 from node.ports import ConsensusView, MemberView, Unavailable

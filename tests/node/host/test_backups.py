@@ -18,7 +18,7 @@ from node.host.local_identity import LocalIdentity
 from node.joining.admission import seal_ca_key
 from node.model import DEFAULT_ENVIRONMENT_ID, ControlPlane, Host, Restore
 from node.orchestrators.keeper import OrchestratorError
-from node.peers.link import LinkDownError, PeerCaller
+from node.peers.rpc import LinkDownError, PeerCaller
 from node.plan.host.backups import explain_state_backups
 from node.sealing import seal_text
 from node.store.identity import DataFolder
@@ -105,10 +105,9 @@ async def test_host_without_keys_gathers_them_without_a_leader_and_names_those_t
     assert "the secrets of Default (held by h1, h2)" in (await hosts.each[3].make(RECIPIENT))[0].problem
 
 
-@pytest.mark.parametrize(("number", "why"), [(3, "not a request"), (9, "only hosts")])
-async def test_strangers_and_garbage_get_no_key(number: int, why: str) -> None:
-    with pytest.raises(DecodeError, match=why):
-        await BackingUp().each[1].answer_key(PeerCaller(node_id(number), "192.0.2.3"), b"\x93\xa1\xff")
+async def test_garbage_gets_no_key() -> None:
+    with pytest.raises(DecodeError, match="malformed"):
+        await BackingUp().each[1].part.handlers[Kind.BACKUP_KEY](PeerCaller(node_id(3), "192.0.2.3"), b"\x93\xa1\xff")
 
 
 @pytest.mark.parametrize("name", ["ca", "1"])

@@ -5,7 +5,7 @@ import trio
 from trio.testing import MockClock
 
 from node.host.balancers.counters import FRESH, BalancerCounters
-from node.peers.link import PeerCaller
+from node.peers.rpc import PeerCaller
 from node.plan.host.balancer_status import MAX_TARGETS, BalancerStatus, TargetState, TargetStatus, combined
 from protocol.errors import DecodeError
 from protocol.ids import NodeId
@@ -21,7 +21,7 @@ def counters(state: TargetState, link: "OtherHosts") -> BalancerCounters:
         target = TargetStatus(target="a:1", state=state, requests=service_id)
         return BalancerStatus(containers=1, requests=service_id, targets=(target,))
 
-    return BalancerCounters(node_id(1), own, link)
+    return BalancerCounters(own, link)
 
 
 class OtherHosts:
@@ -30,10 +30,16 @@ class OtherHosts:
     asked = 0
 
     async def request(self, node: NodeId, kind: Kind, payload: bytes, *, timeout: float) -> bytes:
+        if node == node_id(1):
+            return await counters("up", self).part.handlers[kind](CALLER, payload)
         self.asked += 1
         if node == node_id(4):
             await trio.sleep_forever()
-        return await counters("down", self).answer(CALLER, payload) if node == node_id(2) else b"\xc1"
+        return (
+            await counters("down", self).part.handlers[Kind.BALANCER_STATUS](CALLER, payload)
+            if node == node_id(2)
+            else b"\xc1"
+        )
 
 
 async def test_hosts_that_answer_are_added_up_and_asked_once_for_all_clients(autojump_clock: MockClock) -> None:
@@ -48,10 +54,10 @@ async def test_hosts_that_answer_are_added_up_and_asked_once_for_all_clients(aut
     assert link.asked == 6
 
 
-@pytest.mark.parametrize("payload", [b"", b"-1", b"9" * 5000])
+@pytest.mark.parametrize("payload", [b"", b"x", b"9" * 5000])
 async def test_request_without_an_id_is_refused(payload: bytes) -> None:
     with pytest.raises(DecodeError):
-        await counters("up", OtherHosts()).answer(CALLER, payload)
+        await counters("up", OtherHosts()).part.handlers[Kind.BALANCER_STATUS](CALLER, payload)
 
 
 def test_long_list_of_targets_is_cut_and_keeps_those_that_are_down() -> None:

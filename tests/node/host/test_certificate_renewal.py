@@ -9,7 +9,7 @@ from trio.testing import MockClock
 
 from node.host.certificate_renewal import RENEW_RETRY
 from node.joining.preflight import DAY_SECONDS
-from node.peers.link import LinkDownError
+from node.peers.rpc import LinkDownError
 from protocol.messages import Kind
 from protocol.pki import (
     certificate_from_pem,

@@ -7,10 +7,11 @@ import msgspec
 import pytest
 
 from node.host.cluster_doctor import MAX_PEERS, ClusterDoctor, ExamineRequest
-from node.peers.link import PeerCaller
+from node.peers.rpc import PeerCaller
 from node.plan.examination import MAX_PAIRS, Located, fold, locate, plan_pairs
 from protocol.errors import DecodeError
 from protocol.join import Finding
+from protocol.messages import Kind
 from protocol.probe import MAX_KEYS
 from tests.fakes.states import node_id
 from tests.node.host.test_doctor import ward
@@ -92,4 +93,6 @@ async def test_hosts_of_the_earlier_release_are_examined_from_here() -> None:
 async def test_invalid_request_is_refused(payload: bytes) -> None:
     async with ward() as hosts:
         with pytest.raises(DecodeError):
-            await ClusterDoctor(hosts.doctor(1)).answer(PeerCaller(node_id(2), "127.0.9.2"), payload)
+            await ClusterDoctor(hosts.doctor(1)).part.handlers[Kind.EXAMINE](
+                PeerCaller(node_id(2), "127.0.9.2"), payload
+            )

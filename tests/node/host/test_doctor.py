@@ -24,13 +24,13 @@ from node.host.overlay_loop import OverlayLoop
 from node.joining.preflight import ALARM_DAYS, DAY_SECONDS, check_host_firewall, find_no_firewall
 from node.joining.probes import ProbeListener, ProbeService
 from node.model import OrchestratorStatus, State
-from node.peers.link import LinkDownError, PeerCaller, RequestFailedError
+from node.peers.rpc import LinkDownError, PeerCaller, RequestFailedError
 from node.plan.host.firewall_advice import Firewall
 from node.plan.host.overlay_model import OverlayReport, PeerReport
 from node.plan.leader.quotas.limits import SETTING
 from node.ports import MemberView
 from node.store.identity import Identity
-from protocol.errors import DecodeError
+from protocol.errors import AuthenticityError, DecodeError
 from protocol.ids import Index, NodeId
 from protocol.join import Finding
 from protocol.messages import SINCE, Kind
@@ -101,11 +101,12 @@ class Wire:
 
     async def request(self, node: NodeId, kind: Kind, payload: bytes, *, timeout: float) -> bytes:
         await trio.lowlevel.checkpoint()
-        if SINCE.get(kind, 1) > self.ward.feature_level:
-            raise RequestFailedError("this needs a later release on all hosts")
-        self.ward.asked.append(node)
-        if node in self.ward.down or self.me in self.ward.down:
-            raise LinkDownError(f"node {node[:8]} is down")
+        if node != self.me:
+            if SINCE.get(kind, 1) > self.ward.feature_level:
+                raise RequestFailedError("this needs a later release on all hosts")
+            self.ward.asked.append(node)
+            if node in self.ward.down or self.me in self.ward.down:
+                raise LinkDownError(f"node {node[:8]} is down")
         doctor = self.ward.doctors[node]
         handlers = {**doctor.part.handlers, **ClusterDoctor(doctor).part.handlers}
         return await handlers[kind](PeerCaller(self.me, "127.0.9.1"), payload)
@@ -523,12 +524,12 @@ async def test_tunnel_without_a_fresh_handshake_names_the_other_host(age: float 
 async def test_request_that_is_none_is_refused(payload: bytes) -> None:
     async with ward() as hosts:
         with pytest.raises(DecodeError):
-            await hosts.doctor(1).answer_probe(PeerCaller(node_id(2), "127.0.9.2"), payload)
+            await hosts.doctor(1).part.handlers[Kind.PROBE](PeerCaller(node_id(2), "127.0.9.2"), payload)
 
 
 @pytest.mark.parametrize("node", [None, node_id(99)])
 async def test_stranger_is_not_probed(node: NodeId | None) -> None:
     request = msgspec.msgpack.encode(ProbeRequest(b"n" * 16, NOW))
     async with ward() as hosts:
-        with pytest.raises(DecodeError, match="only members"):
-            await hosts.doctor(1).answer_probe(PeerCaller(node, "127.0.9.9"), request)
+        with pytest.raises(AuthenticityError, match="only hosts"):
+            await hosts.doctor(1).part.handlers[Kind.PROBE](PeerCaller(node, "127.0.9.9"), request)

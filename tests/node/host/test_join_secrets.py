@@ -10,7 +10,7 @@ from trio.testing import MockClock
 from node.commands import AddEnvironmentKey, CreateToken, RemoveHost, SetTokenState
 from node.host.join_secrets import REPLY_TIMEOUT, JoinSecrets
 from node.model import EnvironmentKey, JoinToken, State
-from node.peers.link import LinkDownError, PeerCaller
+from node.peers.rpc import LinkDownError, PeerCaller
 from node.sealing import copy_key, draw_key, seal_secret, token_purpose
 from protocol.ids import NodeId
 from protocol.messages import Kind
@@ -69,7 +69,7 @@ class Hosts:
         return (
             self.reply
             if self.reply is not None
-            else await self.each[node].answer(PeerCaller(node_id(3), "192.0.2.3"), payload)
+            else await self.each[node].part.handlers[Kind.JOIN_SECRET](PeerCaller(node_id(3), "192.0.2.3"), payload)
         )
 
     async def read(self, number: int) -> str | None:
@@ -114,8 +114,8 @@ async def test_wrong_answer_is_not_believed(reply: bytes) -> None:
 
 async def test_host_answers_nothing_for_unknown_tokens_and_without_the_key() -> None:
     hosts, caller = Hosts(make_state()), PeerCaller(node_id(3), "192.0.2.3")
-    assert await hosts.each[node_id(1)].answer(caller, b"\xffunknown") == b""
-    assert await hosts.each[node_id(3)].answer(caller, b"abcdefgh") == b""
+    assert await hosts.each[node_id(1)].part.handlers[Kind.JOIN_SECRET](caller, b"\xffunknown") == b""
+    assert await hosts.each[node_id(3)].part.handlers[Kind.JOIN_SECRET](caller, b"abcdefgh") == b""
 
 
 async def test_secret_of_a_removed_token_is_dropped_from_the_state() -> None:

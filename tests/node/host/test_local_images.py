@@ -21,7 +21,7 @@ from node.host.local_images import MAX_AT_ONCE, SPARES_EVERY, LocalImages
 from node.host.manual_builds import ManualBuildFinder
 from node.model.builds import UNRESOLVED, ImageBuild
 from node.model.local_images import COPY, BuildOptions, LocalImage, local_reference
-from node.peers.link import PeerCaller
+from node.peers.rpc import PeerCaller
 from node.peers.stream_messages import AddImage, Ended, ExecOutput, Input, InputEnd, SendImage
 from node.peers.streams import StreamFailed
 from node.plan.host.agent_steps import Pull, Resolution, Resolve
@@ -31,6 +31,7 @@ from node.state.launch_history import with_builds
 from protocol.errors import DecodeError
 from protocol.ids import NodeId
 from protocol.messages import Kind
+from tests.fakes.peers import LoopbackLink
 from tests.fakes.replica import FakeReplica
 from tests.fakes.states import grown, launch, node_id, with_service, with_stack
 from tests.node.engine.images_contract import build, packed
@@ -133,7 +134,9 @@ async def test_image_that_a_service_needs_is_an_alarm_while_no_host_has_it(
     state = with_service(with_stack(grown(1)), launch=launch(image_uuid=f"docker:{image.reference}"))
     service = with_builds(state.services[1], {image.reference: ImageBuild(id=image.id)})
     replica = FakeReplica(replace(state, services={1: service}))
-    images = LocalImages(node_id(1), replica, store, cast(Any, None), cast(Any, None), lambda: 1, cast(Any, None))
+    link = LoopbackLink(node_id(1))
+    images = LocalImages(node_id(1), replica, store, link, cast(Any, None), lambda: 1, cast(Any, None))
+    link.serve(images.part)
     async with trio.open_nursery() as nursery:
         await nursery.start(images.run)
         await trio.sleep(SPARES_EVERY + 1)

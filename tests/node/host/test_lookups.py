@@ -8,10 +8,10 @@ import msgspec
 import pytest
 import trio
 
-from node.host.lookups import Lookups, open_socket_in
+from node.host.lookups import LOOKUP, Lookups, open_socket_in
 from node.model import ContainerStatus, State
-from node.peers.link import LinkDownError, PeerCaller
-from node.plan.host.lookup import LookupFailed, LookupQuestion, encode
+from node.peers.rpc import LinkDownError, PeerCaller, RequestFailedError
+from node.plan.host.lookup import LookupFailed, LookupQuestion
 from node.ports import ContainerNetwork, EngineError
 from protocol.errors import DecodeError
 from protocol.ids import NodeId
@@ -42,7 +42,7 @@ class Network:
         if self.is_down:
             raise LinkDownError("node is down")
         assert kind == Kind.LOOKUP
-        return await self.hosts[node].answer(PeerCaller(node_id(1), "192.0.2.1"), payload)
+        return await self.hosts[node].part.handlers[Kind.LOOKUP](PeerCaller(node_id(1), "192.0.2.1"), payload)
 
 
 def two_hosts(resolv_conf: str) -> tuple[Network, State]:
@@ -94,7 +94,6 @@ async def test_container_that_cannot_ask_says_why() -> None:
 @pytest.mark.parametrize(
     ("caller", "question"),
     [
-        (9, LookupQuestion(1, ask("example.com"))),
         (2, LookupQuestion(2, ask("example.com"))),
         (2, LookupQuestion(99, ask("example.com"))),
         (2, LookupQuestion(1, b"x" * 600)),
@@ -103,8 +102,10 @@ async def test_container_that_cannot_ask_says_why() -> None:
 )
 async def test_other_hosts_ask_for_containers_of_this_host_only(caller: int, question: LookupQuestion) -> None:
     network, _ = two_hosts("nameserver 127.0.0.1:9\n")
-    with pytest.raises(DecodeError):
-        await network.hosts[node_id(1)].answer(PeerCaller(node_id(caller), "192.0.2.9"), encode(question))
+    with pytest.raises((DecodeError, RequestFailedError)):
+        await network.hosts[node_id(1)].part.handlers[Kind.LOOKUP](
+            PeerCaller(node_id(caller), "192.0.2.9"), LOOKUP.request.encode(question)
+        )
 
 
 @pytest.mark.tier(3)

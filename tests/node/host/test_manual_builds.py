@@ -5,7 +5,7 @@ from trio.testing import MockClock
 
 from node.engine.memory import MemoryEngine
 from node.host.manual_builds import MAX_DIRECT_HOSTS, ManualBuildFinder
-from node.peers.link import LinkDownError, PeerCaller
+from node.peers.rpc import LinkDownError, PeerCaller
 from protocol.ids import NodeId
 from protocol.messages import Kind
 from tests.fakes.replica import FakeReplica

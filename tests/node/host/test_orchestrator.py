@@ -28,9 +28,9 @@ from node.plan.host.waking import changed_topics
 from node.ports import EngineError
 from node.state.apply import apply
 from tests.fakes.consensus import run_here
+from tests.fakes.peers import LoopbackLink
 from tests.fakes.replica import FakeReplica
 from tests.fakes.states import grown, node_id
-from tests.node.api.sockets.test_streaming import NoLink
 from tests.node.host.test_agent import until
 
 READY = OrchestratorStatus(phase="ready", is_control=True, serves_api=True)
@@ -84,7 +84,10 @@ class KeptHost:
 
         replica = self.replica
         outside = (self.folder, b"", replica.now_ms, replica.rng, run_here, make)
-        return Orchestrator(node_id(1), cast(Any, replica), MemoryEngine(replica.now_ms), cast(Any, NoLink()), *outside)
+        link = LoopbackLink(node_id(1))
+        made = Orchestrator(node_id(1), cast(Any, replica), MemoryEngine(replica.now_ms), cast(Any, link), *outside)
+        link.serve(made.part)
+        return made
 
     @property
     def status(self) -> OrchestratorStatus | None:

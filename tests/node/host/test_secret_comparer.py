@@ -8,7 +8,7 @@ from node.commands import CreateSecret, RemoveHost, encode_command
 from node.consensus.proposals import MAX_PROPOSED_BYTES
 from node.host.secret_comparer import SecretComparer
 from node.host.secret_keys import command_for
-from node.peers.link import LinkDownError, PeerCaller
+from node.peers.rpc import LinkDownError, PeerCaller
 from node.plan.host.secret_keys import plan_secrets
 from node.sealing import file_purpose, seal_secret
 from node.state.secrets import MAX_VALUE_BYTES
@@ -35,7 +35,7 @@ class Hosts:
     async def request(self, node: NodeId, kind: Kind, payload: bytes, *, timeout: float) -> bytes:
         if node in self.gone:
             raise LinkDownError("gone")
-        return await self.each[node].answer(PeerCaller(node_id(3), "192.0.2.3"), payload)
+        return await self.each[node].part.handlers[Kind.COMPARE_SECRET](PeerCaller(node_id(3), "192.0.2.3"), payload)
 
     async def compare(self, number: int, value: bytes) -> bool | None:
         return await self.each[node_id(number)].has_value(self.state.secrets[1], value)
@@ -49,10 +49,13 @@ async def test_host_without_the_key_asks_those_that_have_it() -> None:
     assert (await hosts.compare(3, VALUE), await hosts.compare(1, VALUE)) == (None, True)
 
 
-@pytest.mark.parametrize(("number", "why"), [(3, "not a question"), (9, "only hosts")])
-async def test_strangers_and_garbage_get_no_answer(number: int, why: str) -> None:
-    with pytest.raises(DecodeError, match=why):
-        await Hosts().each[node_id(1)].answer(PeerCaller(node_id(number), "192.0.2.3"), b"\x93\xa1\xff")
+async def test_garbage_gets_no_answer() -> None:
+    with pytest.raises(DecodeError, match="malformed"):
+        await (
+            Hosts()
+            .each[node_id(1)]
+            .part.handlers[Kind.COMPARE_SECRET](PeerCaller(node_id(3), "192.0.2.3"), b"\x93\xa1\xff")
+        )
 
 
 async def test_largest_secrets_move_to_a_new_key_in_commands_that_fit_and_keep_their_version() -> None:

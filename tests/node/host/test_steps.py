@@ -19,9 +19,8 @@ from node.engine.memory import MemoryEngine
 from node.host.address_tracker import SEEDS_EVERY
 from node.host.audit_writer import MAX_REFUSED, MAX_STRANGERS, MAX_WAITING, REFUSED_EVERY, AuditWriter
 from node.host.image_puller import ImagePuller
-from node.host.usage import Usages
+from node.host.usage import USAGE, Usages
 from node.model import AuditRow, HostPull, PullTask, State
-from node.plan.host.machine import encode_usage
 from node.state import DIGEST_FORMAT, state_digest
 from node.state.tables.audit import MAX_ROWS, MAX_TEXT
 from node.state.tables.pull_tasks import MAX_PULLS
@@ -69,7 +68,7 @@ class Hosts(FakeTransport):
 
     async def request(self, node: NodeId, kind: Kind, payload: bytes, *, timeout: float) -> bytes:
         await trio.lowlevel.checkpoint()
-        return encode_usage(BUSY) if kind is Kind.USAGE else self.digests[node].encode()
+        return USAGE.reply.encode(BUSY) if kind is Kind.USAGE else self.digests[node].encode()
 
 
 class Cluster:
@@ -153,7 +152,7 @@ async def test_pulling(cluster: Cluster, autojump_clock: MockClock, nursery: tri
 
 
 async def test_usage(cluster: Cluster, autojump_clock: MockClock) -> None:
-    usages = Usages(ME, MachineHere(), cluster.hosts, now_ms)
+    usages = Usages(MachineHere(), cluster.hosts, now_ms)
     with cluster.clock.measuring("usage"):
         for _ in range(11):
             await usages.refresh(list(cluster.consensus.state.hosts.values()))

@@ -13,7 +13,7 @@ import pytest
 import trio
 
 from node import commands as c
-from node.host.file_transfer import PART_BYTES
+from node.host.file_transfer import PART_BYTES, PART_REQUEST
 from node.host.upgrader import PROVEN_AFTER, Upgrader
 from node.host.wheel_store import WheelStore
 from node.installation.layout import INSTALLED_BY, InstallDir
@@ -148,7 +148,7 @@ def small_wheel(name: str = "corral", level: int = 7) -> tuple[bytes, str]:
 async def test_wheel_goes_from_host_to_host_and_other_bytes_are_not_kept(tmp_path: Path) -> None:
     class Link:
         async def request(self, node: NodeId, kind: Kind, payload: bytes, *, timeout: float) -> bytes:
-            return await source.answer(NOBODY, payload)
+            return await source.answer(NOBODY, PART_REQUEST.decode(payload))
 
     content, digest = small_wheel()
     source, other = (WheelStore(tmp_path / name, Link(), at_once) for name in ("source", "other"))
@@ -170,7 +170,7 @@ async def test_store_takes_no_gaps_no_paths_no_other_packages_and_not_too_much(t
         with pytest.raises(RefusedError, match=words):
             await store.add(name, offset, b"x")
     with pytest.raises(DecodeError):
-        await store.answer(NOBODY, bytes(8) + b"../identity")
+        await store.answer(NOBODY, PART_REQUEST.decode(bytes(8) + b"../identity"))
     await store.add("0" * 64, 0, b"an upload that was given up")
     await store.add(digest, 0, content)
     with pytest.raises(RefusedError, match="no wheel of Corral"):

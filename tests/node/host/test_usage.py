@@ -7,10 +7,9 @@ import trio
 from trio.testing import MockClock
 
 from node.host.machine import Machine
-from node.host.usage import FRESH, REPLY_TIMEOUT, Usages
+from node.host.usage import FRESH, REPLY_TIMEOUT, USAGE, Usages
 from node.model import Host
-from node.peers.link import LinkDownError, PeerCaller
-from node.plan.host.machine import decode_usage, encode_usage
+from node.peers.rpc import LinkDownError, PeerCaller
 from protocol.ids import NodeId
 from protocol.messages import Kind
 from tests.fakes.states import grown, node_id
@@ -35,11 +34,11 @@ class Answers:
         await trio.sleep(0.1)
         if node in self.gone:
             raise LinkDownError("gone")
-        return encode_usage(BUSY)
+        return USAGE.reply.encode(BUSY)
 
 
 def make(link: Answers) -> Usages:
-    return Usages(NodeId("f" * 32), Machine(), link, lambda: 7000)
+    return Usages(Machine(), link, lambda: 7000)
 
 
 async def test_hosts_are_asked_once_as_long_as_the_answer_is_fresh(autojump_clock: MockClock) -> None:
@@ -108,7 +107,7 @@ async def test_machine_says_what_it_is_and_how_busy(tmp_path: Path) -> None:
     assert (hardware.gpus, (await machine.hardware()).gpus) == ({}, {"nvidia": 2})
     (tmp_path / "kfd").touch()
     assert (await machine.hardware()).gpus == {"nvidia": 2, "amd": 1}
-    usages = Usages(NodeId("f" * 32), machine, Answers(), lambda: 7000)
-    usage = decode_usage(await usages.answer(PeerCaller(node_id(1), "192.0.2.1"), b""))
+    usages = Usages(machine, Answers(), lambda: 7000)
+    usage = USAGE.reply.decode(await usages.part.handlers[Kind.USAGE](PeerCaller(node_id(1), "192.0.2.1"), b""))
     assert (usage.load, usage.cores, usage.memory) == ((1.0, 0.5, 0.25), (0.0,), {"MemFree": 2048})
     assert usage.disks["/dev/vda"].total == hardware.file_systems["/dev/vda"] > usage.disks["/dev/vda"].free

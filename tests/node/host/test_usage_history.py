@@ -17,7 +17,9 @@ from node.plan.host.usage_history import MAX_MEASURED, Period, UsageReading, Usa
 from node.ports import ContainerSpec, UsageCounters
 from node.store.usage_ring import UsageRing
 from protocol.errors import DecodeError
+from protocol.messages import Kind
 from tests.fakes.consensus import run_here
+from tests.fakes.peers import LoopbackLink
 from tests.fakes.states import grown, launch, node_id, only_host, with_service, with_stack
 
 MIDNIGHT = 20_000 * 86_400
@@ -54,12 +56,15 @@ async def history_of(folder: Path, containers: int = 2) -> UsageHistory:
     made = [await engine.create(ContainerSpec(name=f"c{number}", launch=launch())) for number in range(containers)]
     for each in made:
         await engine.start(each)
-    replica, no_link = SimpleNamespace(state=with_containers(made)), cast(Any, None)
+    replica = SimpleNamespace(state=with_containers(made))
 
     def read_host() -> UsageCounters:
         return UsageCounters(trio.current_time() / 2, 1000)
 
-    return UsageHistory(node_id(1), replica, engine, no_link, read_host, folder / "usage", now_ms, run_here)
+    link = LoopbackLink(node_id(1))
+    history = UsageHistory(node_id(1), replica, engine, link, read_host, folder / "usage", now_ms, run_here)
+    link.serve(history.part)
+    return history
 
 
 async def samples(history: UsageHistory, subject: str, period: Period) -> list[UsageSample]:
@@ -119,4 +124,4 @@ def test_counters_of_a_restarted_container_begin_at_zero() -> None:
 @pytest.mark.parametrize("payload", [b"", b"\x92\xa1\xff\xa3day", msgspec.msgpack.encode(("host", "../week"))])
 async def test_nonsense_of_another_host_is_refused(autojump_clock: MockClock, tmp_path: Path, payload: bytes) -> None:
     with pytest.raises(DecodeError):
-        await (await history_of(tmp_path)).answer(cast(Any, None), payload)
+        await (await history_of(tmp_path)).part.handlers[Kind.USAGE_HISTORY](cast(Any, None), payload)

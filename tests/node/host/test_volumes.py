@@ -8,9 +8,8 @@ from trio.testing import MockClock
 
 from node.engine.memory import MemoryEngine
 from node.host.volumes import Volumes
-from node.peers.link import PeerCaller
+from node.peers.rpc import PeerCaller
 from node.ports import EngineError, EngineVolume
-from protocol.errors import DecodeError
 from protocol.ids import NodeId
 from protocol.messages import Kind
 from tests.fakes.replica import FakeReplica
@@ -36,7 +35,7 @@ class Hosts:
         replica = FakeReplica(grown(2))
         self.host = replica.state.hosts[2]
         self.engine = LargeEngine(replica.now_ms, named_volumes={"db": EngineVolume("db", True, 7)})
-        self.asker, self.asked = (Volumes(node_id(number), replica, self.engine, self) for number in (1, 2))
+        self.asker, self.asked = (Volumes(replica, self.engine, self) for number in (1, 2))
 
     async def request(self, node: NodeId, kind: Kind, payload: bytes, *, timeout: float) -> bytes:
         return await self.asked.part.handlers[kind](PeerCaller(node_id(1), "192.0.2.1"), payload)
@@ -62,9 +61,3 @@ async def test_other_host_removes_a_volume_unless_its_docker_refuses() -> None:
     await hosts.engine.remove(container)
     await hosts.asker.remove(hosts.host, "db")
     assert not hosts.engine.named_volumes
-
-
-@pytest.mark.parametrize("kind", [Kind.VOLUMES, Kind.REMOVE_VOLUME])
-async def test_strangers_get_no_answer(kind: Kind) -> None:
-    with pytest.raises(DecodeError, match="only hosts"):
-        await Hosts().asked.part.handlers[kind](PeerCaller(node_id(9), "192.0.2.9"), b"db")

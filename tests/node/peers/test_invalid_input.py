@@ -14,7 +14,7 @@ import trio
 
 from node.peers.credentials import server_name, stranger_context
 from node.peers.invalid_input import WARN_EVERY, InvalidInput, InvalidInputLog
-from node.peers.link import RequestFailedError
+from node.peers.rpc import RequestFailedError
 from protocol.errors import DecodeError
 from protocol.messages import SINCE, Kind
 from protocol.wire import MAX_FRAME_BYTES, Frame, FrameReader, encode_frame

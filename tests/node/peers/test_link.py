@@ -3,7 +3,7 @@
 import logging
 import socket
 from collections.abc import AsyncIterator, Callable, Mapping
-from contextlib import ExitStack, asynccontextmanager
+from contextlib import ExitStack, asynccontextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 from random import Random
@@ -14,17 +14,8 @@ import trio
 from trio.testing import MockClock, wait_all_tasks_blocked
 
 from node.peers.credentials import TlsContexts, stranger_context
-from node.peers.link import (
-    HANDSHAKE_TIMEOUT,
-    IDLE_TIMEOUT,
-    REQUESTS_AT_ONCE,
-    Handler,
-    Link,
-    LinkDownError,
-    LinkHooks,
-    PeerCaller,
-    RequestFailedError,
-)
+from node.peers.link import HANDSHAKE_TIMEOUT, IDLE_TIMEOUT, REQUESTS_AT_ONCE, Link, LinkHooks
+from node.peers.rpc import LinkDownError, PeerCaller, RequestFailedError, RpcHandler, Senders
 from protocol.errors import DecodeError
 from protocol.ids import NodeId
 from protocol.messages import Kind
@@ -47,14 +38,15 @@ class Node:
         self.members, self.hosts = {A, B}, {A, B}
         self.places = {A: "1a5"}
         """The environments in which it knows the other nodes."""
-        self.handlers: dict[int, Handler] = {
-            Kind.SUBMIT: echo,
-            Kind.JOIN: echo,
-            Kind.RENEW: refuse,
-            Kind.PROBE: hang,
-            Kind.ADMIT: fall,
+        self.handlers: dict[int, RpcHandler] = {
+            Kind.SUBMIT: RpcHandler(echo),
+            Kind.JOIN: RpcHandler(echo, Senders.HOSTS_AND_STRANGERS),
+            Kind.RENEW: RpcHandler(refuse),
+            Kind.PROBE: RpcHandler(hang),
+            Kind.ADMIT: RpcHandler(fall),
         }
         hooks = LinkHooks(
+            me=me,
             resolve=lambda wanted: ("127.0.0.1", nodes[wanted].port) if wanted in nodes else None,
             may_speak=lambda caller: caller in self.members,
             is_host=lambda caller: caller in self.hosts,
@@ -115,6 +107,39 @@ async def until(condition: Callable[[], bool]) -> None:
             await trio.sleep(0.01)
 
 
+@pytest.mark.parametrize(
+    ("senders", "admitted"),
+    [
+        (Senders.SAME_ENVIRONMENT, {"neighbour"}),
+        (Senders.HOSTS, {"neighbour", "host"}),
+        (Senders.CERTIFICATE_HOLDERS, {"neighbour", "host", "unknown node"}),
+        (Senders.HOSTS_AND_STRANGERS, {"neighbour", "host", "stranger"}),
+    ],
+)
+async def test_only_the_declared_senders_reach_a_handler(tmp_path: Path, senders: Senders, admitted: set[str]) -> None:
+    async with pair(tmp_path) as (a, b):
+        b.handlers[Kind.USAGE] = RpcHandler(echo, senders)
+        answered = {"stranger"} if (await ask_as_stranger(b.port, Kind.USAGE)).kind == Kind.REPLY else set()
+        for sender, environment, hosts in (
+            ("neighbour", "1a5", {A}),
+            ("host", "1a6", {A}),
+            ("unknown node", "1a5", {B}),
+        ):
+            b.places[B], b.hosts = environment, hosts
+            with suppress(RequestFailedError):
+                await a.link.request(B, Kind.USAGE, b"", timeout=PATIENCE)
+                answered.add(sender)
+    assert answered == admitted
+
+
+async def test_request_to_this_node_is_answered_like_any_other_but_without_a_connection(tmp_path: Path) -> None:
+    async with pair(tmp_path) as (a, _):
+        assert await a.link.request(A, Kind.SUBMIT, b"x", timeout=PATIENCE) == A.encode() + b":x"
+        with pytest.raises(RequestFailedError, match="not like this"):
+            await a.link.request(A, Kind.RENEW, b"", timeout=PATIENCE)
+        assert not a.link.is_connected(A)
+
+
 async def test_request_is_answered_and_names_the_caller(tmp_path: Path) -> None:
     async with pair(tmp_path) as (a, _):
         assert await a.link.request(B, Kind.SUBMIT, b"x", timeout=PATIENCE) == A.encode() + b":x"
@@ -163,7 +188,7 @@ async def test_connection_with_too_many_unanswered_requests_is_read_no_further(t
         return payload
 
     async with pair(tmp_path) as (a, b), trio.open_nursery() as nursery:
-        b.handlers[Kind.SUBMIT] = wait
+        b.handlers[Kind.SUBMIT] = RpcHandler(wait)
         for _ in range(REQUESTS_AT_ONCE + 10):
             nursery.start_soon(lambda: a.link.request(B, Kind.SUBMIT, b"x", timeout=PATIENCE))
         await until(lambda: len(waiting) >= REQUESTS_AT_ONCE)

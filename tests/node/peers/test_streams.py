@@ -93,6 +93,7 @@ async def two_nodes(folder: Path) -> AsyncIterator[Both]:
 
     def add(me: NodeId) -> None:
         hooks = LinkHooks(
+            me=me,
             resolve=lambda wanted: ("127.0.0.1", nodes[wanted].port) if wanted in nodes else None,
             may_speak=lambda caller: caller in nodes,
             is_host=lambda caller: caller in nodes,

@@ -6,7 +6,7 @@ from msgspec.structs import replace
 from node.commands import SetSetting
 from node.host.join_secrets import JoinSecrets
 from node.installation.wheels import digests
-from node.peers.link import LinkDownError
+from node.peers.rpc import LinkDownError
 from protocol.ids import NodeId
 from protocol.messages import Kind
 from tests.fakes.replica import ME, FakeReplica

@@ -14,8 +14,9 @@ from node.commands import AddCatalogSource, RemoveCatalogSource
 from node.host.catalogs.part import Catalogs
 from node.host.catalogs.store import ArchiveStore
 from node.host.cluster_secrets import ClusterSecrets
+from node.host.file_transfer import PART_REQUEST
 from node.model import GitRemote, RefusedError
-from node.peers.link import LinkDownError, RequestFailedError
+from node.peers.rpc import LinkDownError, RequestFailedError
 from node.ports import ConsensusView, Unavailable
 from node.state.tables.catalog_sources import sources_of
 from protocol.errors import DecodeError
@@ -139,7 +140,7 @@ async def test_damaged_copy_is_not_passed_on_and_is_replaced(tmp_path: Path, url
     hosts.dead = set()
     assert await names(first) == ["blog"]
     with pytest.raises(DecodeError):
-        await first.store.answer(NOBODY, bytes(8) + f"../h2/{path.stem}".encode())
+        await first.store.answer(NOBODY, PART_REQUEST.decode(bytes(8) + f"../h2/{path.stem}".encode()))
 
 
 async def test_refresh_writes_only_news_to_the_log(tmp_path: Path, repository: GitRepository, url: str) -> None:

@@ -2,6 +2,7 @@
 
 import pytest
 
+from node.host.usage import USAGE
 from node.plan.host.machine import (
     MAX_CORES,
     MAX_FILE_SYSTEMS,
@@ -9,8 +10,6 @@ from node.plan.host.machine import (
     Usage,
     busy_times,
     core_shares,
-    decode_usage,
-    encode_usage,
     known_memory,
     read_addresses,
     read_load,
@@ -86,11 +85,11 @@ def test_load_and_memory_are_read_in_bytes_and_by_the_names_that_clients_know() 
 
 def test_usage_survives_its_way_and_is_bounded() -> None:
     usage = Usage(load=(1.0, 2.0, 3.0), cores=(1.5,), memory={"MemFree": 5}, disks={"/dev/vda": Space(9, 4)})
-    assert decode_usage(encode_usage(usage)) == usage
+    assert USAGE.reply.decode(USAGE.reply.encode(usage)) == usage
     crowded = Usage(load=(1.0, 2.0, 3.0), cores=(0.0,) * (MAX_CORES + 1), memory={}, disks={})
-    for wrong in (encode_usage(crowded), b"", b"\x93\x01\x02"):
+    for wrong in (USAGE.reply.encode(crowded), b"", b"\x93\x01\x02"):
         with pytest.raises(DecodeError):
-            decode_usage(wrong)
+            USAGE.reply.decode(wrong)
 
 
 def test_addresses_are_those_of_the_machine_itself_without_loopback() -> None:

@@ -1,0 +1,23 @@
+"""A peer link for tests of a single node."""
+
+from node.parts import Part
+from node.peers.rpc import LinkDownError, PeerCaller, RpcHandler
+from protocol.ids import NodeId
+from protocol.messages import Kind
+
+
+class LoopbackLink:
+    """Answers a node's requests to itself, as the real link does, and reaches no other node."""
+
+    def __init__(self, me: NodeId) -> None:
+        self._me = me
+        self._handlers: dict[Kind, RpcHandler] = {}
+
+    def serve(self, *parts: Part) -> None:
+        for part in parts:
+            self._handlers |= part.handlers
+
+    async def request(self, node: NodeId, kind: Kind, payload: bytes, *, timeout: float) -> bytes:
+        if node != self._me:
+            raise LinkDownError("no host is reached from here")
+        return await self._handlers[kind](PeerCaller(node, "this node"), payload)
