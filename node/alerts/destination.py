@@ -4,7 +4,6 @@ No error repeats the URL: for most services it is the password.
 """
 
 import re
-from ipaddress import IPv4Address, IPv4Network, ip_address
 from urllib.parse import urlsplit
 
 import msgspec
@@ -14,10 +13,7 @@ from node.model import AlertFormat, RefusedError, State
 PORTS = {"http": 80, "https": 443, "smtp": 587, "smtps": 465, "smtp+plain": 25}
 _URL = re.compile(r"[a-z+]{4,10}://(?:[A-Za-z0-9_.-]{1,253}|\[[0-9A-Fa-f:.]{2,45}\])(?::[0-9]{1,5})?(?:[/?][!-~]*)?")
 _MAILBOX = re.compile(r"[A-Za-z0-9_.+=-]{1,64}@[A-Za-z0-9.-]{1,190}")
-_CLOSED = ("0.0.0.0/8", "127.0.0.0/8", "169.254.0.0/16", "224.0.0.0/3", "10.43.0.0/16")
-"""The last one has the services of Kubernetes, to which a host's firewall rules lead."""
-_METADATA = ("100.100.100.200", "168.63.129.16", "192.0.0.192")
-"""Of clouds that do not have it at a link-local address."""
+_KUBERNETES_SERVICE_NETWORK = "10.43.0.0/16"
 
 
 class DeliveryError(Exception):
@@ -74,14 +70,7 @@ class Destination(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
 
 
 def closed_networks(state: State) -> list[str]:
-    """Return the networks and addresses at which only administrators may have a receiver."""
+    """Return the cluster's networks and addresses, at which only administrators may have a receiver."""
     hosts = (row for row in state.hosts.values() if row.removed is None)
     addresses = (each for row in hosts for each in (row.address, *row.facts.addresses))
-    return [*_CLOSED, *_METADATA, state.cluster.overlay_network, *addresses]
-
-
-def is_closed(address: str, closed: list[str]) -> bool:
-    """All of IPv6 is: the hosts' addresses in it are unknown, and it has many ways to write one of IPv4."""
-    found = ip_address(address)
-    networks = (IPv4Network(each, strict=False) for each in closed if "/" in each)
-    return not isinstance(found, IPv4Address) or str(found) in closed or any(found in each for each in networks)
+    return [_KUBERNETES_SERVICE_NETWORK, state.cluster.overlay_network, *addresses]

@@ -5,7 +5,6 @@ is used.  Errors have nothing of the server's answer but its status code.
 """
 
 import base64
-import http.client
 import io
 import smtplib
 import socket
@@ -16,53 +15,44 @@ from contextlib import closing, contextmanager, suppress
 from email.message import EmailMessage
 from email.utils import formatdate
 from typing import Any
-from urllib.parse import urlsplit
 
-from node.alerts.destination import DeliveryError, Destination, is_closed
+from node.alerts.destination import DeliveryError, Destination
 from node.alerts.wording import request_of, text_of, title_of
-from node.joining.addresses import local_interfaces
+from node.http.client import FetchError, fetch, tls_context
+from node.http.ssrf import is_internal, resolve_checked
 from node.model import AlertFormat, AlertMessage
 
 TIMEOUT = 20.0
 """For the whole exchange."""
 MAX_ADDRESSES = 3
 MAX_REPLY_BYTES = 64 * 1024
-_OF_CONTAINERS = ("docker", "br-", "cni", "flannel")
-"""How the names of interfaces begin behind which containers are."""
-
-
-def _is_on_this_host(address: str) -> bool:
-    """Whether the kernel's route ends here, or at a container of this host."""
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe, suppress(OSError):
-        probe.connect((address, 9))
-        source = probe.getsockname()[0]
-        return any(
-            address in each.addresses or (source in each.addresses and each.name.startswith(_OF_CONTAINERS))
-            for each in local_interfaces()
-        ) or bool(source == address)
-    return False
+_ADVICE = {
+    "certificate": "has an untrusted certificate ({}): check the name, or give its authority",
+    "timeout": "does not answer in time: check the port and the firewall",
+    "unreachable": "cannot be reached ({}): check the port and the firewall",
+    "protocol": "does not speak the protocol of the URL: check its scheme and port",
+}
 
 
 def find_addresses(to: Destination, closed: list[str] | None) -> list[str]:
     """Return the addresses that may be connected to; `closed` is None for a receiver of an administrator."""
     try:
-        found = [str(each[4][0]) for each in socket.getaddrinfo(to.host, to.port, type=socket.SOCK_STREAM)]
+        found, _ = resolve_checked(to.host, lambda address: closed is not None and is_internal(address, closed))
     except OSError:
         raise DeliveryError(f"the name {to.host} is not known: check it, and the hosts' name servers") from None
-    if closed is not None:
-        found = [each for each in found if not is_closed(each, closed) and not _is_on_this_host(each)]
     if not found:
         where = "the hosts' own, containers', link-local and IPv6 addresses"
         raise DeliveryError(f"only administrators can send to {to.host}: {where} are closed to others")
     return found[:MAX_ADDRESSES]
 
 
-def tls_context(to: Destination) -> ssl.SSLContext:
-    """Return a context that verifies the server."""
+def check_destination(to: Destination, closed: list[str] | None) -> None:
+    """Raise DeliveryError if the receiver's CA is invalid, or if it has no allowed address."""
     try:
-        return ssl.create_default_context(cadata=to.authority or None)
-    except (ssl.SSLError, ValueError, TypeError):
-        raise DeliveryError("the authority is not a certificate in PEM format") from None
+        tls_context(to.authority)
+    except FetchError as error:
+        raise DeliveryError(str(error)) from None
+    find_addresses(to, closed)
 
 
 def _connect(addresses: list[str], port: int, timeout: float) -> socket.socket:
@@ -73,9 +63,9 @@ def _connect(addresses: list[str], port: int, timeout: float) -> socket.socket:
 
 
 @contextmanager
-def _connected(to: Destination, closed: list[str] | None, timeout: float) -> Iterator[socket.socket]:
+def _connected(to: Destination, addresses: list[str], timeout: float) -> Iterator[socket.socket]:
     """A timer ends the connection: a server that sends a byte now and then never runs into a socket's timeout."""
-    with _connect(find_addresses(to, closed), to.port, timeout) as plain, plain.dup() as handle:
+    with _connect(addresses, to.port, timeout) as plain, plain.dup() as handle:
         is_late = threading.Event()
 
         def cut() -> None:
@@ -88,10 +78,11 @@ def _connected(to: Destination, closed: list[str] | None, timeout: float) -> Ite
         timer.start()
         try:
             plain.settimeout(None)
-            is_tls = to.scheme in ("https", "smtps")
-            with tls_context(to).wrap_socket(plain, server_hostname=to.host) if is_tls else plain as connection:
+            is_tls = to.scheme == "smtps"
+            connection = tls_context(to.authority).wrap_socket(plain, server_hostname=to.host) if is_tls else plain
+            with connection:
                 yield connection
-        except (OSError, http.client.HTTPException):
+        except OSError:
             if is_late.is_set():
                 raise TimeoutError from None
             raise
@@ -99,17 +90,14 @@ def _connected(to: Destination, closed: list[str] | None, timeout: float) -> Ite
             timer.cancel()
 
 
-def _post(connection: socket.socket, to: Destination, headers: dict[str, str], body: bytes) -> None:
-    url = urlsplit(to.url)
+def _post(to: Destination, addresses: list[str], headers: dict[str, str], body: bytes, timeout: float) -> None:
     if to.password:
         login = base64.b64encode(f"{to.username}:{to.password}".encode()).decode()
         headers["Authorization"] = f"Basic {login}" if to.username else f"Bearer {to.password}"
-    with closing(http.client.HTTPConnection(to.host, to.port)) as client:
-        client.sock = connection
-        path = f"{url.path or '/'}{'?' if url.query else ''}{url.query}"
-        client.request("POST", path, body, {"Host": url.netloc, **headers})
-        with client.getresponse() as answer:
-            status = answer.status
+    tls = tls_context(to.authority)
+    status = fetch(
+        "POST", to.url, headers=headers, body=body, timeout=timeout, max_bytes=0, tls=tls, addresses=addresses
+    ).status
     if not 200 <= status < 300:
         advice = "redirects are not followed, give the final URL" if status // 100 == 3 else "check the URL and login"
         raise DeliveryError(f"{to.host} answers with status {status}: {advice}")
@@ -145,7 +133,7 @@ def _mail(connection: socket.socket, to: Destination, message: AlertMessage, clu
     mail.set_content(text_of(message, cluster), cte="quoted-printable")
     with closing(_MailClient(connection, to)) as client:
         if to.scheme == "smtp":
-            client.starttls(context=tls_context(to))
+            client.starttls(context=tls_context(to.authority))
         if to.password:
             client.login(to.username, to.password)
         client.send_message(mail, to.sender, to.recipients)
@@ -156,8 +144,10 @@ def _mail(connection: socket.socket, to: Destination, message: AlertMessage, clu
 def _explain(error: Exception) -> str:
     """The texts of these errors may quote the server, or the URL."""
     match error:
+        case FetchError():
+            return _ADVICE[error.code].format(error)
         case ssl.SSLCertVerificationError():
-            return f"has an untrusted certificate ({error.verify_message}): check the name, or give its authority"
+            return _ADVICE["certificate"].format(error.verify_message)
         case smtplib.SMTPAuthenticationError():
             return "refuses the login: check the user name and the password"
         case smtplib.SMTPNotSupportedError():
@@ -167,10 +157,10 @@ def _explain(error: Exception) -> str:
         case smtplib.SMTPResponseException():
             return f"refuses the mail with code {error.smtp_code}: check the sender, and whether it needs a login"
         case TimeoutError():
-            return "does not answer in time: check the port and the firewall"
+            return _ADVICE["timeout"]
         case OSError(strerror=str(why)) if not isinstance(error, ssl.SSLError):
-            return f"cannot be reached ({why}): check the port and the firewall"
-    return "does not speak the protocol of the URL: check its scheme and port"
+            return _ADVICE["unreachable"].format(why)
+    return _ADVICE["protocol"]
 
 
 def deliver(
@@ -183,10 +173,11 @@ def deliver(
 ) -> None:
     """Return when the server has taken the message, or raise DeliveryError."""
     try:
-        with _connected(to, closed, timeout) as connection:
-            if form == "mail":
+        addresses = find_addresses(to, closed)
+        if form == "mail":
+            with _connected(to, addresses, timeout) as connection:
                 _mail(connection, to, message, cluster)
-            else:
-                _post(connection, to, *request_of(form, message, cluster))
-    except (OSError, http.client.HTTPException, ValueError) as error:
+        else:
+            _post(to, addresses, *request_of(form, message, cluster), timeout)
+    except (OSError, FetchError, ValueError) as error:
         raise DeliveryError(f"{to.host} {_explain(error)}") from None

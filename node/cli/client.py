@@ -1,4 +1,4 @@
-"""Requests to the API: the one home of httpx.
+"""The command line's HTTP client for the API.
 
 Explains what failed: no daemon, no such name, nothing listening, no Corral node, no key.  If a node is not ready
 (503 with Retry-After), the request is repeated for a few seconds, unless the change may have happened.

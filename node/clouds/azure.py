@@ -10,7 +10,7 @@ import secrets
 import time
 from collections.abc import Sequence
 from typing import Any
-from urllib.parse import quote
+from urllib.parse import quote, urlencode
 
 from node.clouds.calls import guarded, name_of_parts, send_json, unique_hostname, unless_missing
 from node.clouds.cloud import TAG, AzureSettings, CloudError, Instance, Offer, Offers, OpenPort
@@ -166,7 +166,14 @@ class Azure:
             )
             form = {"client_id": settings.client_id, "client_secret": settings.client_secret}
             form |= {"grant_type": "client_credentials", "scope": f"{self._endpoint}/.default"}
-            answer = send_json("POST", url, lambda error: (error["error"], error["error_description"]), data=form)
+            headers, content = {"Content-Type": "application/x-www-form-urlencoded"}, urlencode(form).encode()
+            answer = send_json(
+                "POST",
+                url,
+                lambda error: (error["error"], error["error_description"]),
+                headers=headers,
+                content=content,
+            )
             self._access_token, self._token_ends = (
                 answer["access_token"],
                 time.monotonic() + int(answer["expires_in"]) / 2,

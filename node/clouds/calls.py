@@ -1,17 +1,18 @@
 """What the drivers share: HTTP requests that are bounded in time and size, errors without keys, and names."""
 
 import functools
+import os
 import re
-import time
-from collections.abc import Callable, Iterator
+import ssl
+from collections.abc import Callable, Iterator, Mapping
 from typing import Any, Concatenate, ParamSpec, Protocol, TypeVar
-from urllib.parse import quote, urlsplit
+from urllib.parse import quote, urlencode, urlsplit
 
+import certifi
 import msgspec
-import requests
-import urllib3
 
 from node.clouds.cloud import REQUEST_TIMEOUT, CloudError, CloudSettings
+from node.http.client import FetchError, environment_proxy, fetch
 
 MAX_ANSWER_BYTES = 16 * 2**20
 MAX_PAGES = 50
@@ -61,31 +62,45 @@ def guarded(method: Callable[Concatenate[_D, _P], _R]) -> Callable[Concatenate[_
     return call
 
 
-def send(method: str, url: str, *, timeout: float = REQUEST_TIMEOUT, **arguments: Any) -> tuple[int, bytes]:
-    """Return the status and the body.  Redirects are not followed: they would take the keys elsewhere."""
-    if not all(value.isascii() and value.isprintable() for value in arguments.get("headers", {}).values()):
+@functools.cache
+def _tls_context() -> ssl.SSLContext:
+    """Return a TLS context that trusts the CAs named in the environment, or else those of certifi."""
+    path = os.environ.get("REQUESTS_CA_BUNDLE") or os.environ.get("CURL_CA_BUNDLE") or certifi.where()
+    return ssl.create_default_context(capath=path) if os.path.isdir(path) else ssl.create_default_context(cafile=path)
+
+
+def send(
+    method: str, url: str, headers: Mapping[str, str], body: bytes | None = None, *, timeout: float = REQUEST_TIMEOUT
+) -> tuple[int, bytes]:
+    """Send a request to a provider, and return the status and the body of its response."""
+    if not all(value.isascii() and value.isprintable() for value in headers.values()):
         raise CloudError("a key has a line break or another character that keys do not have", is_refusal=True)
-    host, deadline, body = urlsplit(url).hostname, time.monotonic() + timeout, bytearray()
     try:
-        # Without `auth`, a ~/.netrc would replace our header.
-        with requests.request(
-            method, url, timeout=timeout, stream=True, allow_redirects=False, auth=lambda same: same, **arguments
-        ) as answer:
-            while piece := answer.raw.read1(2**16, decode_content=True):
-                body += piece
-                if len(body) > MAX_ANSWER_BYTES or time.monotonic() > deadline:
-                    raise CloudError(f"the answer of {host} is too long or too slow")
-            return answer.status_code, bytes(body)
-    except (OSError, urllib3.exceptions.HTTPError) as error:
-        cause: BaseException = error
-        while cause.__context__ is not None:
-            cause = cause.__context__
-        raise CloudError(f"no answer from {host}: {cause}") from None
+        tls, proxy = _tls_context(), environment_proxy(url, use_all_proxy=True)
+        response = fetch(
+            method, url, headers=headers, body=body, timeout=timeout, max_bytes=MAX_ANSWER_BYTES, tls=tls, proxy=proxy
+        )
+    except (FetchError, OSError) as error:
+        raise CloudError(f"no answer from {urlsplit(url).hostname}: {error}") from None
+    return response.status, response.body
 
 
-def send_json(method: str, url: str, explain: Callable[[Any], tuple[str, str]], **arguments: Any) -> Any:
+def send_json(
+    method: str,
+    url: str,
+    explain: Callable[[Any], tuple[str, str]],
+    *,
+    headers: Mapping[str, str],
+    json: object = None,
+    content: bytes | None = None,
+    params: Mapping[str, object] | None = None,
+) -> Any:
     """Return the answer's JSON; `explain` finds the code and the message in that of an error."""
-    status, body = send(method, url, **arguments)
+    if params:
+        url += ("&" if "?" in url else "?") + urlencode(params)
+    if json is not None:
+        headers, content = {**headers, "Content-Type": "application/json"}, msgspec.json.encode(json)
+    status, body = send(method, url, headers, content)
     if status < 300:
         return msgspec.json.decode(body or b"{}")
     try:

@@ -94,7 +94,7 @@ class DigitalOcean:
                 break
         return items
 
-    def _call(self, method: str, path: str, body: object = None, query: object = None) -> Any:
+    def _call(self, method: str, path: str, body: object = None, query: dict[str, object] | None = None) -> Any:
         url = f"{self.settings.endpoint.rstrip('/') or 'https://api.digitalocean.com'}/v2/{path}"
         headers = {"Authorization": f"Bearer {self.settings.access_token}"}
         return send_json(method, url, lambda e: (e["id"], e["message"]), headers=headers, json=body, params=query)

@@ -222,7 +222,7 @@ class Ec2:
         _, headers = signer(settings.access_key, settings.secret_key, VERSION, scope).get_request_headers(
             {}, headers, "POST", url.path or "/", body
         )
-        status, text = send("POST", url.geturl(), data=body, headers=headers)
+        status, text = send("POST", url.geturl(), headers, body.encode())
         try:
             answer = fromstring(text)
         except ParseError:

@@ -102,7 +102,7 @@ class Hetzner:
                 break
         return items
 
-    def _call(self, method: str, path: str, body: object = None, query: object = None) -> Any:
+    def _call(self, method: str, path: str, body: object = None, query: dict[str, object] | None = None) -> Any:
         url = f"{self.settings.endpoint.rstrip('/') or 'https://api.hetzner.cloud'}/v1/{path}"
         headers = {"Authorization": f"Bearer {self.settings.api_token}"}
         return send_json(method, url, _explain, headers=headers, json=body, params=query)

@@ -93,10 +93,9 @@ def _deliver(*args: Any) -> None:
 
 
 def _check(to: Destination, closed: list[str] | None) -> None:
-    from node.alerts.sending import find_addresses, tls_context
+    from node.alerts.sending import check_destination
 
-    tls_context(to)
-    find_addresses(to, closed)
+    check_destination(to, closed)
 
 
 class Alerts:

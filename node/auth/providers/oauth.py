@@ -8,13 +8,8 @@ import hashlib
 import re
 import ssl
 import string
-import time
-import urllib.request
 from collections.abc import Mapping
 from dataclasses import dataclass
-from email.message import Message
-from functools import cached_property
-from http.client import HTTPException, HTTPResponse
 from ipaddress import ip_address
 from typing import TypeVar
 from urllib.parse import quote, urlencode, urlsplit
@@ -53,7 +48,7 @@ class JsonAnswer:
 
     url: str
     status: int
-    headers: Message
+    headers: Mapping[str, str]
     body: bytes
 
     def read(self, shape: type[T], step: Step, statuses: tuple[int, ...] = (200,)) -> T:
@@ -72,20 +67,7 @@ class OAuthClient:
     def __init__(self, authority: str, *, is_local: bool) -> None:
         """Only a server on this host may name addresses without TLS."""
         self._authority, self._is_local = authority, is_local
-
-    @cached_property
-    def _opener(self) -> urllib.request.OpenerDirector:
-        try:
-            context = ssl.create_default_context(cadata=self._authority or None)
-        except (ssl.SSLError, ValueError, TypeError):
-            raise ProviderError("certificate", "the authority is not a certificate in PEM format") from None
-        # Without the usual handlers, which follow redirects and open files.
-        opener = urllib.request.OpenerDirector()
-        proxies = {scheme: url for scheme, url in urllib.request.getproxies().items() if scheme == "https"}
-        opener.add_handler(urllib.request.ProxyHandler({} if self._is_local else proxies))
-        opener.add_handler(urllib.request.HTTPHandler())
-        opener.add_handler(urllib.request.HTTPSHandler(context=context))
-        return opener
+        self._tls: ssl.SSLContext | None = None
 
     def checked(self, url: str) -> str:
         """Return the URL if secrets may go there."""
@@ -95,29 +77,33 @@ class OAuthClient:
 
     def ask(self, url: str, authorization: str = "", form: Mapping[str, str] | None = None) -> JsonAnswer:
         """GET, or POST a form without its empty fields."""
-        headers = {"Accept": "application/json", "User-Agent": "Corral"}
+        # The event loop imports this module for its settings, so only this worker thread may load httpx.
+        from node.http.client import FetchError, environment_proxy, fetch, tls_context
+
+        headers = {"Accept": "application/json"}
+        headers |= {} if form is None else {"Content-Type": "application/x-www-form-urlencoded"}
         headers |= {"Authorization": authorization} if authorization else {}
         body, shown = None if form is None else _encode(form).encode(), url.partition("?")[0][:200]
         try:
-            with self._opener.open(urllib.request.Request(self.checked(url), body, headers), timeout=TIMEOUT) as answer:
-                return JsonAnswer(shown, answer.status, answer.headers, _read_body(answer))
-        except OSError as error:
-            reason = getattr(error, "reason", error)
-            if isinstance(reason, ssl.SSLCertVerificationError):
+            self._tls = self._tls or tls_context(self._authority)
+            response = fetch(
+                "GET" if form is None else "POST",
+                self.checked(url),
+                headers=headers,
+                body=body,
+                timeout=TIMEOUT,
+                max_bytes=MAX_ANSWER_BYTES,
+                tls=self._tls,
+                proxy=None if self._is_local else environment_proxy(url),
+            )
+        except FetchError as error:
+            if error.code == "certificate":
                 advice = "check the name, or give the authority that signed it"
-                raise ProviderError("certificate", f"{shown}: {reason.verify_message}: {advice}") from None
-            raise ProviderError("connection", f"{shown}: {reason}: check the address and the firewall") from None
-        except (HTTPException, ValueError):  # Their texts may quote a token.
-            raise ProviderError("connection", f"no valid HTTP exchange with {shown}: check the address") from None
-
-
-def _read_body(answer: HTTPResponse) -> bytes:
-    body, deadline = bytearray(), time.monotonic() + TIMEOUT
-    while part := answer.read1(64 * 1024):
-        body += part
-        if len(body) > MAX_ANSWER_BYTES or time.monotonic() > deadline:
-            raise OSError("the answer is too long")
-    return bytes(body)
+                raise ProviderError("certificate", f"{shown}: {error}: {advice}") from None
+            raise ProviderError("connection", f"{shown}: {error}: check the address and the firewall") from None
+        except ValueError:
+            raise ProviderError("connection", f"{shown} is not a valid URL: check the address") from None
+        return JsonAnswer(shown, response.status, response.headers, response.body)
 
 
 def _encode(fields: Mapping[str, str]) -> str:

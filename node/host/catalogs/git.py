@@ -5,12 +5,10 @@ All that it writes goes to files, whose size the kernel limits.
 """
 
 import base64
-import ipaddress
 import os
 import re
 import resource
 import signal
-import socket
 import subprocess
 import sys
 import tempfile
@@ -21,6 +19,7 @@ from urllib.parse import urlsplit
 import msgspec
 
 from node.host.catalogs.job import FetchJob, FetchResult
+from node.http.ssrf import is_link_local, resolve_checked
 
 USER = 65533
 """Of no account, so that no other process can read git's environment."""
@@ -56,6 +55,7 @@ class Git:
 
     def __init__(self, job: FetchJob, folder: Path) -> None:
         self._job, self._folder = job, folder
+        self._config = _CONFIG | _pin_addresses(job.url)
         self._user = USER if os.geteuid() == 0 else None
         if self._user is not None:
             os.chown(folder, USER, USER)
@@ -97,7 +97,7 @@ class Git:
             raise GitError("git cannot be run as another user: renew the service with `node install --now`") from None
 
     def _variables(self) -> dict[str, str]:
-        config = dict(_CONFIG)
+        config = dict(self._config)
         if self._job.login:
             config["http.extraHeader"] = f"Authorization: Basic {base64.b64encode(self._job.login.encode()).decode()}"
         variables = {name: os.environ[name] for name in _INHERITED if name in os.environ}
@@ -126,7 +126,6 @@ class Git:
 
 def fetch(job: FetchJob, git: Git) -> FetchResult:
     """Do the job; raises GitError."""
-    _refuse_link_local(job.url)
     ref = f"refs/heads/{job.branch}" if job.branch else "HEAD"
     git.run("init", "--quiet", "--bare", "--template=")
     listed = git.run("ls-remote", "--", job.url, ref, timeout=job.limits.answer_timeout).decode(errors="replace")
@@ -145,13 +144,21 @@ def fetch(job: FetchJob, git: Git) -> FetchResult:
     return FetchResult(commit=commit, digest=file_digest(path), size=path.stat().st_size, templates=templates)
 
 
-def _refuse_link_local(url: str) -> None:
-    """Clouds serve the credentials of a machine there."""
-    with suppress(OSError, ValueError):  # Git says so, too; or a proxy knows the name.
-        for *_, (text, *_) in socket.getaddrinfo(urlsplit(url).hostname, None):
-            address = ipaddress.ip_address(text)
-            if (getattr(address, "ipv4_mapped", None) or address).is_link_local:
-                raise GitError(f"{address} is a link-local address, from which no catalog is fetched")
+def _pin_addresses(url: str) -> dict[str, str]:
+    """Check the server's addresses, and return the configuration that makes git connect to them.
+
+    Git before 2.37 and git:// resolve the name again, so one blocked address is enough to raise GitError.
+    """
+    try:
+        parts = urlsplit(url)
+        host = parts.hostname or ""
+        allowed, blocked = resolve_checked(host, is_link_local)
+        if blocked:
+            raise GitError(f"{blocked[0]} is a link-local address, from which no catalog is fetched")
+        port = parts.port or (443 if parts.scheme == "https" else 80)
+    except (OSError, ValueError):  # Git reports the error itself, or a proxy knows the name.
+        return {}
+    return {} if ":" in host else {"http.curloptResolve": f"{host}:{port}:{','.join(allowed)}"}
 
 
 def _read_files(job: FetchJob, git: Git, commit: str) -> dict[str, bytes]:

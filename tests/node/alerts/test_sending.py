@@ -11,8 +11,9 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from node.alerts.destination import DeliveryError, Destination, closed_networks, is_closed
+from node.alerts.destination import DeliveryError, Destination, closed_networks
 from node.alerts.sending import deliver
+from node.http.ssrf import is_internal
 from node.joining.addresses import local_interfaces
 from node.model import AlertFormat, AlertItem, AlertMessage, RefusedError
 from node.orchestrators.kubernetes.layout import SERVICE_NETWORK
@@ -137,10 +138,10 @@ def test_hosts_overlay_and_metadata_are_closed_and_other_private_addresses_open(
     host = replica.apply(admit(1)).id
     closed = closed_networks(replica.state)
     own = replica.state.hosts[host].address
-    assert is_closed(SERVICE_NETWORK.partition("/")[0], closed)
+    assert is_internal(SERVICE_NETWORK.partition("/")[0], closed)
     for address in (own, "10.42.7.3", "169.254.169.254", "100.100.100.200", "fe80::1", "64:ff9b::a9fe:a9fe"):
-        assert is_closed(address, closed), address
-    assert not any(is_closed(address, closed) for address in ("192.168.77.5", "198.51.100.7"))
+        assert is_internal(address, closed), address
+    assert not any(is_internal(address, closed) for address in ("192.168.77.5", "198.51.100.7"))
 
 
 @pytest.mark.parametrize(

@@ -1,47 +1,14 @@
 """Providers that answer without end, too slowly, or with something else."""
 
-import socket
-import threading
-import time
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
-
 import pytest
 from cryptography.hazmat.primitives.serialization import load_ssh_public_key
 
 from node.clouds.calls import MAX_MESSAGE, send
 from node.clouds.cloud import CloudError, Ec2Settings, HetznerSettings, connect
 from node.clouds.ssh_keys import useless_key
+from tests.fakes.raw_http import OK, answering
 
 pytestmark = pytest.mark.tier(2)
-OK = b"HTTP/1.0 200 OK\r\n\r\n"
-
-
-@contextmanager
-def answering(start: bytes, forever: bytes | None = None, pause: float = 0) -> Iterator[str]:
-    done = threading.Event()
-
-    def serve() -> None:
-        with suppress(OSError):
-            while True:
-                with listener.accept()[0] as connection:
-                    connection.recv(2**16)
-                    connection.sendall(start)
-                    while forever is not None and not done.is_set():
-                        connection.sendall(forever)
-                        time.sleep(pause)
-                    connection.shutdown(socket.SHUT_WR)
-                    while connection.recv(2**16):
-                        pass
-
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        (thread := threading.Thread(target=serve)).start()
-        try:
-            yield f"http://127.0.0.1:{listener.getsockname()[1]}"
-        finally:
-            done.set()
-            listener.shutdown(socket.SHUT_RDWR)
-            thread.join()
 
 
 @pytest.mark.parametrize(
@@ -50,8 +17,8 @@ def answering(start: bytes, forever: bytes | None = None, pause: float = 0) -> I
     ids=["long", "slow", "silent"],
 )
 def test_answer_without_end_is_given_up(piece: bytes, pause: float, timeout: float) -> None:
-    with answering(OK, piece, pause) as url, pytest.raises(CloudError, match=r"too long or too slow|timed out"):
-        send("GET", url, timeout=timeout)
+    with answering(OK, piece, pause) as url, pytest.raises(CloudError, match=r"too long|timed out"):
+        send("GET", url, {}, timeout=timeout)
 
 
 @pytest.mark.parametrize(

@@ -51,6 +51,7 @@ async def test_archive_has_the_wanted_files_but_no_links_and_nothing_large(
 async def test_mistakes_are_told_in_plain_words(tmp_path: Path, repository: GitRepository) -> None:
     with repository.http() as url:
         assert (await fetch(tmp_path, url, login=LOGIN, branch="main")).templates == 1
+        assert (await fetch(tmp_path, url.replace("127.0.0.1", "localhost"), login=LOGIN)).templates == 1
         for words, asked, fields in (
             ("the user name and the password", url, {"login": "ada:hunter2"}),
             ("there is no repository", f"{url}s", {"login": LOGIN}),
