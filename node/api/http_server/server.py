@@ -2,7 +2,7 @@
 
 Everything that a client can grow has a limit (head, body, connections, time), and errors affect one connection only.
 The server knows no paths and no resources.  A connection that becomes a websocket counts as a socket from then on.
-Parsing: node.api.http_server.framing.  Rules: RFC 9112.
+Parsing: node.http.parser.  Rules: RFC 9112.
 """
 
 import logging
@@ -18,7 +18,6 @@ from functools import lru_cache, partial
 import trio
 
 from node.api.http_server.errors import http_error
-from node.api.http_server.framing import Body, Head, InvalidFraming, ReadBuffer, render_head
 from node.api.http_server.messages import Gate, Handler, HttpLimits, Relay, Relays, Request, Response, Tunnel, Tunneller
 from node.api.http_server.places import Places, Wait, count_down
 from node.api.http_server.tls import ClientIssuer, Contexts, TlsStream, begins_tls
@@ -31,12 +30,13 @@ from node.api.http_server.websocket import (
     run_socket,
     wants_websocket,
 )
+from node.http.parser import InvalidMessage, RequestHead, RequestParser
+from node.http.rendering import render_head
 from node.tasks.turns import Turns
 
 log = logging.getLogger(__name__)
 
 RECEIVE_BYTES = 16 * 1024
-"""The most that is parsed at once: some 2,700 of the smallest chunks."""
 FIRST_BYTES = 4 * 1024
 """The size of TLS's first read; a larger buffer would be kept for the life of the connection."""
 SMALL_ANSWER = 64 * 1024
@@ -219,15 +219,18 @@ class _Connection:
         self._stream = self._plain = stream
         self._pool = pool
         self._limits = pool.limits
-        self._inbox = ReadBuffer(pool.limits)
+        self._reset_parser()
         self.client, self._is_local = _peer(stream)
         self._waits: tuple[Wait, trio.CancelScope] | None = None
         self._first = True
-        self._head: Head | None = None
+        self._head: RequestHead | None = None
         """The head of the current request."""
         self._relay: Relay | None = None
         """What takes the current request, whose body is then unread."""
         self._held = 0
+
+    def _reset_parser(self, received: bytes = b"") -> None:
+        self._parser = RequestParser(self._limits.head_bytes, self._limits.chunks, received)
 
     def give_way(self, wait: Wait) -> bool:
         """Close the connection if it is waiting for `wait`; return whether it was."""
@@ -244,6 +247,7 @@ class _Connection:
         try:
             while await self._exchange():
                 self._release()
+                self._reset_parser(self._parser.buffered)
                 self._pool.places.touch(self)
         finally:
             self._release()
@@ -253,7 +257,7 @@ class _Connection:
         self._head = None
         try:
             request = await self._read_request()
-        except InvalidFraming as bad:
+        except InvalidMessage as bad:
             return await self._reject(http_error(bad.status, bad.detail))
         except _Refused as refused:
             return await self._reject(refused.response)
@@ -294,7 +298,7 @@ class _Connection:
             return
         with self._pool.socket_member(self) as going_away:
             await self._send(render_head(101, handshake_headers(request)))
-            socket = Socket(self._stream, trailing=self._inbox.take_all(), turns=self._pool.turns)
+            socket = Socket(self._stream, trailing=self._parser.buffered, turns=self._pool.turns)
             try:
                 await run_socket(socket, serve, going_away)
             except* Exception:
@@ -309,17 +313,17 @@ class _Connection:
             _keep_alive(self._plain)
         with self._pool.socket_member(self) as going_away, going_away:
             try:
-                await tunnel.serve(self._stream, self._inbox.take_all())
+                await tunnel.serve(self._stream, self._parser.buffered)
             except* (trio.BrokenResourceError, trio.ClosedResourceError):
                 pass
             except* Exception:
                 log.exception("the tunnel for %s failed", request.loggable_path)
 
     async def _read_request(self) -> Request | None:
-        if not self._inbox and not await self._wait_for_first_byte():
+        if not self._parser.buffered and not await self._wait_for_first_byte():
             return None
         await self._pool.turns.take()
-        self._head = self._inbox.take_head() or await self._read_head()
+        self._head = self._parser.take_head() or await self._read_head()
         if self._head is None:
             return None
         request = self._judge(self._head)
@@ -328,15 +332,15 @@ class _Connection:
             return request
         return replace(request, body=await self._read_body(self._head))
 
-    async def _read_head(self) -> Head | None:
+    async def _read_head(self) -> RequestHead | None:
         """Read the rest of a head; return None if the client is gone."""
         with self._waiting(Wait.HEAD, self._limits.head_timeout, _Refused(_HEAD_LATE)):
             while await self._receive_more():
-                if (head := self._inbox.take_head()) is not None:
+                if (head := self._parser.take_head()) is not None:
                     return head
         return None
 
-    def _judge(self, head: Head) -> Request:
+    def _judge(self, head: RequestHead) -> Request:
         """Return the request without its body, or raise the gate's refusal."""
         path, _, query = head.target.partition("?")
         request = Request(
@@ -365,8 +369,9 @@ class _Connection:
         self._first = False
         if not await self._receive_first(Wait.HEAD, self._limits.head_timeout, FIRST_BYTES):
             return False
-        if begins_tls(self._inbox.peek()) and self._speaks_tls:
-            await self._secure(self._inbox.take_all())
+        if begins_tls(self._parser.buffered[:1]) and self._speaks_tls:
+            await self._secure(self._parser.buffered)
+            self._reset_parser()
             return await self._receive_first(Wait.HEAD, self._limits.head_timeout)
         return True
 
@@ -391,7 +396,7 @@ class _Connection:
     async def _receive_more(self, most: int = RECEIVE_BYTES) -> bool:
         """Read more input; return False if the client is gone."""
         chunk = bytes(await self._stream.receive_some(most))
-        self._inbox.add(chunk)
+        self._parser.feed(chunk)
         return bool(chunk)
 
     @property
@@ -409,24 +414,24 @@ class _Connection:
             context, issuer = await self._pool.contexts(), self._pool.client_issuer()
             self._stream = await TlsStream.accept(self._stream, begun, context, self._pool.turns, issuer)
 
-    async def _read_body(self, head: Head) -> bytes:
+    async def _read_body(self, head: RequestHead) -> bytes:
         limit = self._limits.body_bytes
         if (head.length or 0) > limit:
             raise _too_large(limit)
-        if head.waits_for_continue and not self._inbox:
+        if head.waits_for_continue and not self._parser.buffered:
             await self._send(render_head(100))
-        incoming, body = Body(head.length, self._limits), bytearray()
+        body = bytearray()
         with self._waiting(Wait.BODY, self._limits.body_timeout, _Refused(_BODY_LATE)):
             while True:
-                piece = incoming.take(self._inbox)
+                piece = self._parser.take_body()
                 body += piece
                 self._hold(len(piece))
                 if len(body) > limit:
                     raise _too_large(limit)
-                if incoming.is_whole:
+                if self._parser.is_complete:
                     return bytes(body)
-                if not await self._receive_more():
-                    raise InvalidFraming("the connection ended before the request's body did")
+                if not piece and not await self._receive_more():
+                    raise InvalidMessage("the connection ended before the request's body did")
                 await self._pool.turns.take()
 
     def _hold(self, size: int) -> None:

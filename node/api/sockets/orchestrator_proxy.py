@@ -16,19 +16,22 @@ import trio
 from node.api.audit.entries import name_caller
 from node.api.calls.call import NodeContext
 from node.api.http_server.errors import ApiError
-from node.api.http_server.framing import Body, InvalidFraming, ReadBuffer, render_head
 from node.api.http_server.messages import HttpLimits, Request, Response, Tunnel
 from node.api.http_server.places import count_down
 from node.api.http_server.server import LINGER, RECEIVE_BYTES
 from node.api.sockets import orchestrator_rules as rules
-from node.api.sockets.http_heads import AnswerHead, InvalidAnswer
+from node.api.sockets.http_heads import copy_body
 from node.api.sockets.merged_logs import Opens
 from node.api.sockets.orchestrator_rules import Passage
+from node.api.sockets.proxying import receive_output
 from node.auth.access import Caller, still
 from node.error_groups import first_error
+from node.http.connection import ResponseReader, receive_body
+from node.http.parser import InvalidMessage, RequestParser
+from node.http.rendering import LAST_CHUNK, render_chunk, render_head
 from node.model import Host, host_of_node
 from node.peers.stream_ends import StreamClosed, StreamEnd
-from node.peers.stream_messages import Ended, ExecOutput, Input, InputEnd, ReachOrchestrator
+from node.peers.stream_messages import Input, InputEnd, ReachOrchestrator
 from node.peers.streams import StreamFailed
 from node.ports import Offload, Unavailable
 
@@ -117,10 +120,10 @@ class OrchestratorProxy:
             try:
                 with trio.move_on_after(CONNECT_TIMEOUT) as connecting:
                     async with self.streams.open(host.id, ReachOrchestrator(name)) as stream:
-                        await _receive(stream)
+                        await receive_output(stream, allow_empty=True)
                         connecting.deadline = float("inf")
                         return await transfer.run(stream)
-            except* (StreamFailed, InvalidAnswer) as errors:
+            except* (StreamFailed, InvalidMessage) as errors:
                 why = str(first_error(errors))
             reasons.append(why if why.startswith(f"host {host.name}") else f"host {host.name}: {why}")
             if transfer.is_sent:
@@ -128,21 +131,14 @@ class OrchestratorProxy:
         return rules.unavailable(name, "does not answer", reasons)
 
 
-async def _receive(stream: StreamEnd) -> bytes:
-    """Return the next output; StreamFailed at its end."""
-    if isinstance(message := await stream.receive(), ExecOutput):
-        return message.data
-    raise StreamFailed((message.error if isinstance(message, Ended) else "") or "the connection has ended")
-
-
-async def _read_whole(stream: StreamEnd, answer: AnswerHead) -> bytes:
-    """Return the content of an answer."""
-    content = bytearray(answer.body.unframe(answer.rest))
-    while not answer.body.is_complete:
-        if len(content) > rules.MAX_SPECS_BYTES:
-            raise InvalidAnswer("its answer is too long: ask with a filter")
-        content += answer.body.unframe(await _receive(stream))
-    return bytes(content)
+async def _read_specs(response: ResponseReader) -> bytes:
+    """Return the body of a response that lists services or tasks."""
+    try:
+        return await response.read_body(rules.MAX_SPECS_BYTES)
+    except InvalidMessage as error:
+        if error.status == 413:
+            raise InvalidMessage("its answer is too long: ask with a filter") from None
+        raise
 
 
 @dataclass(slots=True, eq=False)
@@ -160,7 +156,7 @@ class _Transfer:
     _error: ApiError | None = None
 
     async def run(self, stream: StreamEnd) -> ApiError | None:
-        """Copy both ways until the answer is complete or the client is gone; raises StreamFailed or InvalidAnswer."""
+        """Copy both ways until the answer is complete or the client is gone; raises StreamFailed or InvalidMessage."""
         self.is_sent = True
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._pass_input, stream, nursery.cancel_scope)
@@ -181,19 +177,18 @@ class _Transfer:
                 pass
 
     async def _pass_answer(self, stream: StreamEnd) -> None:
-        held = b""
-        while (answer := rules.take_answer(held, self.passage)) is None:
-            held += await _receive(stream)
-        if self.passage.hides_settings and answer.status == 200:
-            first = await self.offload(partial(rules.render_specs, await _read_whole(stream, answer)))
-        else:
-            first = answer.head + answer.body.take(answer.rest)
+        response = ResponseReader(self.passage.request.method, partial(receive_output, stream))
+        answer = rules.rewrite_answer(await response.read_head(), self.passage)
+        is_filtered = self.passage.hides_settings and answer.status == 200
+        first = (
+            await self.offload(partial(rules.render_specs, await _read_specs(response))) if is_filtered else answer.head
+        )
         self.status = answer.status
         self.audit(answer.status)
         self._answered.set()
         await self.client.send_all(first)
-        while not answer.body.is_complete:
-            await self.client.send_all(answer.body.take(await _receive(stream)))
+        if not is_filtered:
+            await copy_body(response, answer, self.client.send_all)
 
     async def _pass_input(self, stream: StreamEnd, scope: trio.CancelScope) -> None:
         try:
@@ -209,26 +204,23 @@ class _Transfer:
                 return
         except StreamClosed:
             return  # What the orchestrator has answered is still to be read.
-        except InvalidFraming as bad:
+        except InvalidMessage as bad:
             self._error = ApiError("Bad Request", bad.detail)
         scope.cancel()
 
     async def _pass_request(self, stream: StreamEnd) -> bytes:
         """Send head and body; return what has followed them."""
         length, limits = self.passage.length, HttpLimits()
-        inbox, body = ReadBuffer(limits), Body(length, limits)
-        inbox.add(self.trailing)
+        # The server has consumed the head, so a minimal one tells the parser how the body is delimited.
+        framing = b"Transfer-Encoding: chunked" if length is None else b"Content-Length: %d" % length
+        head = b"POST / HTTP/1.1\r\nHost: any\r\n%b\r\n\r\n" % framing
+        parser = RequestParser(limits.head_bytes, limits.chunks, head + self.trailing)
+        parser.take_head()
         if (self.passage.request.header("expect") or "").lower() == "100-continue":
             await self.client.send_all(render_head(100))
         await stream.send(Input(rules.render_request(self.passage)))
-        while True:
-            if piece := body.take(inbox):
-                await stream.send(Input(b"%x\r\n%b\r\n" % (len(piece), piece) if length is None else piece))
-            if body.is_whole:
-                break
-            if not (data := await self.client.receive_some(RECEIVE_BYTES)):
-                raise InvalidFraming("the connection ended before the request's body did")
-            inbox.add(bytes(data))
+        while piece := await receive_body(parser, partial(self.client.receive_some, RECEIVE_BYTES)):
+            await stream.send(Input(render_chunk(piece) if length is None else piece))
         if length is None:
-            await stream.send(Input(b"0\r\n\r\n"))
-        return inbox.take_all()
+            await stream.send(Input(LAST_CHUNK))
+        return parser.buffered

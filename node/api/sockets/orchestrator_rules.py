@@ -16,12 +16,13 @@ from node.api.audit.entries import account_of_caller, is_worth
 from node.api.calls import browser
 from node.api.calls.context import Scope, role_of, scope_of, urls_of
 from node.api.http_server.errors import JSON, ApiError
-from node.api.http_server.framing import render_head
 from node.api.http_server.messages import Request, Response
 from node.api.sockets import http_heads
-from node.api.sockets.http_heads import AnswerBody, AnswerHead, Headers, InvalidAnswer
+from node.api.sockets.http_heads import AnswerHead, Headers
 from node.api.sockets.socket_routes import check_origin
 from node.auth.access import Caller
+from node.http.parser import InvalidMessage, ResponseHead
+from node.http.rendering import render_head
 from node.model import AuditEntry, Host, State
 from node.state.tables.audit import MAX_WORD
 from protocol.ids import NodeId
@@ -189,33 +190,31 @@ def render_request(passage: Passage) -> bytes:
     )
 
 
-def take_answer(data: bytes, passage: Passage) -> AnswerHead | None:
-    """Return the head at the start of `data`, or None if it is incomplete.  Raises InvalidAnswer.
+def rewrite_answer(head: ResponseHead, passage: Passage) -> AnswerHead:
+    """Return the head that the client gets for an orchestrator's response.  Raises InvalidMessage.
 
     Any pod may have written it, through Kubernetes' own proxy.
     """
-    if (found := http_heads.split_answer(data)) is None:
-        return None
-    (status, headers, rest), request = found, passage.request
-    kept = _allowed(headers, passage)
+    status, headers, request = head.status, http_heads.checked_headers(head), passage.request
+    kept, is_chunked = _allowed(headers, passage), False
     if status != 101:
-        framing, body = http_heads.frame_answer(status, headers, request)
+        framing, is_chunked = http_heads.frame_answer(status, headers, request)
         own = [*framing, *_INERT, ("Cache-Control", "no-store"), ("Connection", "close")]
     elif passage.upgrade.lower() == "websocket":
-        own, body = http_heads.accept_websocket(headers, request), AnswerBody(None)
+        own = http_heads.accept_websocket(headers, request)
     elif passage.upgrade:
-        own, body = [("Connection", "Upgrade"), ("Upgrade", passage.upgrade)], AnswerBody(None)
+        own = [("Connection", "Upgrade"), ("Upgrade", passage.upgrade)]
     else:
-        raise InvalidAnswer("it switches protocols unasked")
-    return AnswerHead(status, render_head(status, [*kept, *own]), body, rest)
+        raise InvalidMessage("it switches protocols unasked")
+    return AnswerHead(status, render_head(status, [*kept, *own]), is_chunked)
 
 
 def render_specs(content: bytes) -> bytes:
-    """Return a whole answer with services or tasks, without what may hold a password.  Raises InvalidAnswer."""
+    """Return a whole answer with services or tasks, without what may hold a password.  Raises InvalidMessage."""
     try:
         body = msgspec.json.encode(_without_settings(msgspec.json.decode(content)))
     except (ValueError, RecursionError):
-        raise InvalidAnswer("its answer is no JSON") from None
+        raise InvalidMessage("its answer is no JSON") from None
     own = [("Content-Type", "application/json"), ("Content-Length", str(len(body))), ("Cache-Control", "no-store")]
     return render_head(200, [*own, *_INERT, ("Connection", "close")]) + body
 

@@ -14,12 +14,15 @@ import trio
 from node.api.definitions.streams import PROXY, why_lost
 from node.api.http_server.errors import ApiError, http_error
 from node.api.http_server.messages import Request, Response, Tunnel
-from node.api.sockets.http_heads import PATH, AnswerHead, InvalidAnswer, render_request, take_answer
+from node.api.sockets.http_heads import PATH, copy_body, render_request, rewrite_answer
 from node.api.sockets.merged_logs import Opens, Watched
 from node.api.sockets.streaming import INPUT_BYTES, container_of
 from node.auth import tickets
 from node.auth.ring import Signing
 from node.error_groups import first_error
+from node.http.connection import ResponseReader
+from node.http.parser import InvalidMessage
+from node.http.rendering import render_head
 from node.model import Container
 from node.peers.stream_ends import StreamClosed, StreamEnd
 from node.peers.stream_messages import Ended, ExecOutput, Input, ReachPort
@@ -62,8 +65,9 @@ class Proxying(msgspec.Struct, frozen=True):
         client = _Client(connection, trailing)
         try:
             async with self.streams.open(row.host_id or 0, ReachPort(row.id, port)) as stream:
-                why = await _pass(stream, request, data, client)
-        except* (StreamFailed, InvalidAnswer) as errors:
+                await _pass(stream, request, data, client)
+            return
+        except* (StreamFailed, InvalidMessage) as errors:
             why = str(first_error(errors))
         except* StreamClosed:
             why = "its host broke off"
@@ -108,35 +112,35 @@ def _token_of(request: Request) -> tuple[str, str]:
     return token.removeprefix("token="), "&".join(part for part in parts if part is not token)
 
 
-async def _pass(stream: StreamEnd, request: Request, data: bytes, client: _Client) -> str:
-    """Send the request and stream the answer to its end; return an error, or "".  Raises InvalidAnswer."""
+async def _pass(stream: StreamEnd, request: Request, data: bytes, client: _Client) -> None:
+    """Send the request and stream the answer to its end.  Raises InvalidMessage and StreamFailed."""
     async with trio.open_nursery() as nursery:
         nursery.start_soon(_send, stream, data)
-        answer = await _receive_head(stream, request)
-        if isinstance(answer, AnswerHead):
-            await client.write(answer.head)
-            await client.write(answer.body.take(answer.rest))
-            nursery.start_soon(client.pass_on, stream if answer.status == 101 else None, nursery.cancel_scope)
-            while not answer.body.is_complete and isinstance(message := await _next(stream), ExecOutput):
-                await client.write(answer.body.take(message.data))
+        response = ResponseReader(request.method, partial(_receive, stream))
+        answer = rewrite_answer(await response.read_head(), request)
+        await client.write(answer.head)
+        nursery.start_soon(client.pass_on, stream if answer.status == 101 else None, nursery.cancel_scope)
+        await copy_body(response, answer, client.write)
         nursery.cancel_scope.cancel()
-    return answer if isinstance(answer, str) else ""
 
 
-async def _receive_head(stream: StreamEnd, request: Request) -> AnswerHead | str:
-    held = b""
-    while isinstance(message := await _next(stream), ExecOutput):
-        held += message.data
-        if (answer := take_answer(held, request)) is not None:
-            return answer
-    return (message.error if isinstance(message, Ended) else "") or "it ended the connection without an answer"
+async def receive_output(stream: StreamEnd, *, allow_empty: bool = False) -> bytes:
+    """Return the next bytes from a proxied server.  Raises StreamFailed at their end.
+
+    The other host sends empty output to confirm that it has connected; this is skipped unless `allow_empty` is set.
+    """
+    while isinstance(message := await stream.receive(), ExecOutput):
+        if message.data or allow_empty:
+            return message.data
+    raise StreamFailed(
+        (message.error if isinstance(message, Ended) else "") or "it ended the connection without an answer"
+    )
 
 
-async def _next(stream: StreamEnd) -> ExecOutput | Ended | None:
+async def _receive(stream: StreamEnd) -> bytes:
     with trio.move_on_after(SILENCE):
-        message = await stream.receive()
-        return message if isinstance(message, ExecOutput | Ended) else None
-    return Ended(error=f"it said nothing for {SILENCE:g} s")
+        return await receive_output(stream)
+    raise StreamFailed(f"it said nothing for {SILENCE:g} s")
 
 
 async def _send(stream: StreamEnd, data: bytes) -> None:
@@ -146,6 +150,5 @@ async def _send(stream: StreamEnd, data: bytes) -> None:
 
 def _refusal(why: str) -> bytes:
     response = ApiError("Bad Gateway", why, status=502).response()
-    lines = [f"{name}: {value}" for name, value in response.headers]
-    head = ["HTTP/1.1 502 Bad Gateway", *lines, f"Content-Length: {len(response.body)}", "Connection: close"]
-    return "\r\n".join([*head, "", ""]).encode() + response.body
+    own = (("Content-Length", str(len(response.body))), ("Connection", "close"))
+    return render_head(502, (*response.headers, *own)) + response.body

@@ -7,28 +7,34 @@ import h11
 import pytest
 from hypothesis import given, strategies as st
 
-from node.api.http_server.framing import CHUNK_BYTES, MAX_FIELDS, Body, Head, InvalidFraming, ReadBuffer, render_head
 from node.api.http_server.messages import HttpLimits
+from node.http.parser import (
+    CHUNKS_PER_STEP,
+    MAX_FIELDS,
+    MIN_AVERAGE_CHUNK_BYTES,
+    InvalidMessage,
+    RequestHead,
+    RequestParser,
+)
+from node.http.rendering import render_head
 from tests.fakes.steps import processor_time
 
 LIMITS = HttpLimits()
 HOST = "Host: h\r\n"
 
 
-def read(data: bytes, sizes: tuple[int, ...] = ()) -> tuple[Head, bytes, bytes] | None:
+def read(data: bytes, sizes: tuple[int, ...] = ()) -> tuple[RequestHead, bytes, bytes] | None:
     """Read a request that arrives in pieces; return it with the remaining input."""
-    inbox, body, at = ReadBuffer(LIMITS), b"", 0
-    head: Head | None = None
-    incoming: Body | None = None
-    for size in (*sizes, len(data)):
-        inbox.add(data[at : at + size])
-        at += size
-        head = head or inbox.take_head()
-        if head is not None:
-            incoming = incoming or Body(head.length, LIMITS)
-            body += incoming.take(inbox)
-            if incoming.is_whole:
-                return head, body, inbox.take_all() + data[at:]
+    parser, body, at = RequestParser(LIMITS.head_bytes, LIMITS.chunks), b"", 0
+    head: RequestHead | None = None
+    remaining_sizes = iter(sizes)
+    while piece := data[at : at + next(remaining_sizes, 2**16)]:
+        parser.feed(piece)
+        at += len(piece)
+        if head := head or parser.take_head():
+            body += b"".join(iter(parser.take_body, b""))
+            if parser.is_complete:
+                return head, body, parser.buffered + data[at:]
     return None
 
 
@@ -67,7 +73,7 @@ def read(data: bytes, sizes: tuple[int, ...] = ()) -> tuple[Head, bytes, bytes] 
     ],
 )
 def test_request_that_could_be_read_in_two_ways_is_refused(text: str, status: int) -> None:
-    with pytest.raises(InvalidFraming) as caught:
+    with pytest.raises(InvalidMessage) as caught:
         read(text.encode())
     assert caught.value.status == status
 
@@ -75,22 +81,32 @@ def test_request_that_could_be_read_in_two_ways_is_refused(text: str, status: in
 @pytest.mark.parametrize(
     "body",
     ["1\na\r\n0\r\n\r\n", "1\r\nab\r\n0\r\n\r\n", "0x1\r\na\r\n", "-1\r\n", "\r\n", "g\r\n", "1 \r\na\r\n",
-     "1" * 9 + "\r\n", "1;" + "a" * 300 + "\r\na\r\n", "1;a\nb\r\na\r\n", "0\r\n" + "a: b\r\n" * 200 + "\r\n"],
+     "1" * 9 + "\r\n", "1;" + "a" * 300 + "\r\na\r\n", "1;a\nb\r\na\r\n", "0\r\n" + "a: b\r\n" * 200 + "\r\n",
+     "0\r\n\n", "0\r\na: b\n\n", "1;a\rb\r\na\r\n"],
 )  # fmt: skip
-def test_chunks_that_could_be_read_in_two_ways_are_refused(body: str) -> None:
-    with pytest.raises(InvalidFraming):
-        read(f"POST / HTTP/1.1\r\n{HOST}Transfer-Encoding: chunked\r\n\r\n{body}".encode())
+@pytest.mark.parametrize("sizes", [(), (1,) * 2000], ids=["whole", "bytes"])
+@pytest.mark.parametrize("first", ["", "1\r\na\r\n"])
+def test_chunks_that_could_be_read_in_two_ways_are_refused(first: str, body: str, sizes: tuple[int, ...]) -> None:
+    with pytest.raises(InvalidMessage):
+        read(f"POST / HTTP/1.1\r\n{HOST}Transfer-Encoding: chunked\r\n\r\n{first}{body}".encode(), sizes)
 
 
 def test_chunks_of_one_byte_are_refused_soon_and_small_ones_are_not() -> None:
     head = f"POST / HTTP/1.1\r\n{HOST}Transfer-Encoding: chunked\r\n\r\n".encode()
-    with pytest.raises(InvalidFraming) as caught:
+    with pytest.raises(InvalidMessage) as caught:
         read(head + b"1\r\na\r\n" * (LIMITS.chunks * 2))
     assert caught.value.status == 413
-    line = b"%x\r\n%s\r\n" % (CHUNK_BYTES, b"x" * CHUNK_BYTES)
+    line = b"%x\r\n%s\r\n" % (MIN_AVERAGE_CHUNK_BYTES, b"x" * MIN_AVERAGE_CHUNK_BYTES)
     found = read(head + line * 16_000 + b"0\r\n\r\n")
     assert found is not None
-    assert len(found[1]) == 16_000 * CHUNK_BYTES
+    assert len(found[1]) == 16_000 * MIN_AVERAGE_CHUNK_BYTES
+
+
+def test_one_call_parses_a_bounded_number_of_chunks() -> None:
+    head = f"POST / HTTP/1.1\r\n{HOST}Transfer-Encoding: chunked\r\n\r\n".encode()
+    parser = RequestParser(LIMITS.head_bytes, LIMITS.chunks, head + b"1\r\na\r\n" * (CHUNKS_PER_STEP + 1))
+    assert parser.take_head()
+    assert [len(piece) for piece in iter(parser.take_body, b"")] == [CHUNKS_PER_STEP, 1]
 
 
 @pytest.mark.tier(4)
@@ -98,7 +114,7 @@ def test_head_is_read_in_linear_time_whatever_is_in_it() -> None:
     """Spaces before a control character once took h11 two seconds."""
     with processor_time() as took:
         for filling in (" " * 32_000 + "\0", "a " * 16_000, " \t" * 16_000 + "\r", "a:" * 16_000):
-            with suppress(InvalidFraming):
+            with suppress(InvalidMessage):
                 read(f"GET / HTTP/1.1\r\n{HOST}X:{filling}\r\n\r\n".encode())
     assert took() < 0.1
 
@@ -149,7 +165,7 @@ def test_random_bytes_are_a_request_or_refused() -> None:
             text[rng.randrange(len(text))] = rng.choice(b"\r\n\0 \t:;0aZ\xff")
         try:
             read(bytes(text), tuple(rng.randrange(1, 30) for _ in range(5)))
-        except InvalidFraming:
+        except InvalidMessage:
             pass
         except Exception as error:
             raise AssertionError(f"seed {seed}: {bytes(text)!r}") from error

@@ -4,10 +4,17 @@ from contextlib import suppress
 from dataclasses import replace
 
 import pytest
+import trio
 from hypothesis import given, strategies as st
 
 from node.api.http_server.messages import Request
-from node.api.sockets.http_heads import MAX_HEAD_BYTES, InvalidAnswer, render_request, take_answer
+from node.api.sockets.http_heads import AnswerHead, copy_body, render_request, rewrite_answer
+from node.http.connection import ResponseReader
+from node.http.parser import (
+    MAX_RESPONSE_HEAD_BYTES,
+    InvalidMessage,
+    ResponseParser,
+)
 
 ASKED = Request(
     "GET",
@@ -38,6 +45,32 @@ HANDSHAKE = Request(
 ACCEPT = b"Sec-WebSocket-Accept: s3pPLMBiTxaQ9kYGzzhZRbK+xOo=\r\n"
 OWN = [b"Cache-Control: no-store", b"Connection: close"]
 CHUNKED = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n"
+
+
+def take_answer(data: bytes, request: Request) -> AnswerHead | None:
+    parser = ResponseParser(request.method)
+    parser.feed(data)
+    head = parser.take_head()
+    return None if head is None else rewrite_answer(head, request)
+
+
+def body_of(data: bytes, request: Request = ASKED, step: int = 4096) -> bytes:
+    """Return the body that the client gets from a container that sends `data` and keeps the connection open."""
+    pieces, sent = [data[at : at + step] for at in range(0, len(data), step)], bytearray()
+
+    async def receive() -> bytes:
+        assert pieces, "the proxy waits for more input"
+        return pieces.pop(0)
+
+    async def write(piece: bytes) -> None:
+        sent.extend(piece)
+
+    async def run() -> None:
+        response = ResponseReader(request.method, receive)
+        await copy_body(response, rewrite_answer(await response.read_head(), request), write)
+
+    trio.run(run)
+    return bytes(sent)
 
 
 def heads_of(data: bytes, request: Request = ASKED) -> list[bytes]:
@@ -95,7 +128,7 @@ def test_websocket_is_accepted_with_its_own_headers_only() -> None:
     ],
 )
 def test_101_is_refused_unless_it_accepts_a_handshake(asked: Request, headers: bytes) -> None:
-    with pytest.raises(InvalidAnswer):
+    with pytest.raises(InvalidMessage):
         take_answer(b"HTTP/1.1 101 x\r\n" + headers + b"\r\n", asked)
 
 
@@ -113,9 +146,10 @@ def test_answer_can_neither_set_cookies_here_nor_act_as_this_address() -> None:
 
 
 def test_answer_on_the_way_is_not_the_answer() -> None:
-    answer = take_answer(b"HTTP/1.1 103 Early Hints\r\nSet-Cookie: a=b\r\n\r\nHTTP/1.1 404 No\r\n\r\nrest", ASKED)
+    data = b"HTTP/1.1 103 Early Hints\r\nSet-Cookie: a=b\r\n\r\nHTTP/1.1 404 No\r\nContent-Length: 4\r\n\r\nrest"
+    answer = take_answer(data, ASKED)
     assert answer is not None
-    assert (answer.status, answer.rest) == (404, b"rest")
+    assert (answer.status, body_of(data)) == (404, b"rest")
     assert b"Cookie" not in answer.head
 
 
@@ -126,12 +160,15 @@ def test_head_that_is_not_whole_is_waited_for() -> None:
 @pytest.mark.parametrize(
     "data",
     [
+        b"HTTP/1.1 600 OK\r\n\r\n",
+        b"HTTP/1.1 200 OK\r\nA: \x01\r\n\r\n",
+        b"HTTP/1.1 200 OK\r\n" + b"A: b\r\n" * 257 + b"\r\n",
         b"SSH-2.0-OpenSSH\r\n\r\n",
         b"HTTP/1.1 200 OK\r\nA: b\rSet-Cookie: token=x\r\n\r\n",
         b"HTTP/1.1 200 OK\r\nA: b\r\n folded\r\n\r\n",
         b"HTTP/1.1 200 OK\r\nSet-Cookie : token=x\r\n\r\n",
         b"HTTP/1.1 200 OK\r\nA: \0\r\n\r\n",
-        b"HTTP/1.1 200 OK\r\nA: " + b"x" * MAX_HEAD_BYTES,
+        b"HTTP/1.1 200 OK\r\nA: " + b"x" * MAX_RESPONSE_HEAD_BYTES,
         b"HTTP/1.1 200 OK\r\nContent-Length: 1\r\nContent-Length: 2\r\n\r\n",
         b"HTTP/1.1 200 OK\r\nContent-Length: +1\r\n\r\n",
         b"HTTP/1.1 200 OK\r\nContent-Length: 1\r\nTransfer-Encoding: chunked\r\n\r\n",
@@ -141,7 +178,7 @@ def test_head_that_is_not_whole_is_waited_for() -> None:
     ],
 )
 def test_head_that_others_could_read_otherwise_is_refused(data: bytes) -> None:
-    with pytest.raises(InvalidAnswer):
+    with pytest.raises(InvalidMessage):
         take_answer(data, ASKED)
 
 
@@ -152,9 +189,8 @@ def test_header_behind_a_bare_line_feed_is_a_header_too() -> None:
 @pytest.mark.parametrize(("method", "status"), [("HEAD", 200), ("GET", 204), ("GET", 304)])
 @pytest.mark.parametrize("header", [b"A: b", b"Content-Length: 4", b"Transfer-Encoding: chunked"])
 def test_answer_that_has_no_body_gets_none(method: str, status: int, header: bytes) -> None:
-    answer = take_answer(b"HTTP/1.1 %d x\r\n%b\r\n\r\n" % (status, header), replace(ASKED, method=method))
-    assert answer is not None
-    assert (answer.body.is_complete, answer.body.take(b"4\r\nmore\r\n")) == (True, b"")
+    data = b"HTTP/1.1 %d x\r\n%b\r\n\r\n4\r\nmore\r\n" % (status, header)
+    assert body_of(data, replace(ASKED, method=method)) == b""
 
 
 @given(st.lists(st.binary(min_size=1, max_size=40), max_size=5), st.integers(1, 60), st.binary())
@@ -164,9 +200,7 @@ def test_chunks_are_written_again_without_extensions_trailers_or_what_follows(
     data = (
         b"".join(b"%X;a=b\r\n%b\r\n" % (len(each), each) for each in chunks) + b"0\r\nSet-Cookie: a=b\r\n\r\n" + behind
     )
-    answer = take_answer(CHUNKED, ASKED)
-    assert answer is not None
-    sent, content = b"".join(answer.body.take(data[at : at + step]) for at in range(0, len(data), step)), b""
+    sent, content = body_of(CHUNKED + data, step=step), b""
     while sent != b"0\r\n\r\n":
         size, _, sent = sent.partition(b"\r\n")
         content, sent = content + sent[: int(size, 16)], sent[int(size, 16) + 2 :]
@@ -175,10 +209,8 @@ def test_chunks_are_written_again_without_extensions_trailers_or_what_follows(
 
 @pytest.mark.parametrize("data", [b"x\r\n", b"1\n", b"-1\r\n", b"1;" + b"x" * 2000])
 def test_chunk_without_a_valid_size_ends_the_answer(data: bytes) -> None:
-    answer = take_answer(CHUNKED, ASKED)
-    assert answer is not None
-    with pytest.raises(InvalidAnswer):
-        answer.body.take(data)
+    with pytest.raises(InvalidMessage):
+        body_of(CHUNKED + data)
 
 
 @pytest.mark.parametrize("kind", [b"multipart/x-mixed-replace; boundary=a", b"text/plain, Multipart/Related"])
@@ -213,5 +245,5 @@ def test_redirect_stays_below_the_proxy(location: str, below: str | None) -> Non
 
 @given(st.text(st.characters(max_codepoint=255)), st.sampled_from(["Location", "Etag"]))
 def test_any_header_is_passed_on_or_refused(value: str, name: str) -> None:
-    with suppress(InvalidAnswer):
+    with suppress(InvalidMessage):
         take_answer(f"HTTP/1.1 200 OK\r\n{name}: {value}\r\n\r\n".encode("latin-1"), ASKED)
