@@ -138,7 +138,7 @@ class ControlClient:
         return response
 
     async def borrow_sockets(self) -> list[socket.socket]:
-        """Return the server's listening sockets, which it goes on using; none from release 0.3, or one that hangs."""
+        """Return the server's listening sockets, which it goes on using; none from a server that hangs."""
         with trio.move_on_after(STATUS_TIMEOUT), suppress(OSError, trio.BrokenResourceError):
             await self._stream.send_all(encode_frame(LendSockets()))
             _, rights, _, _ = await self._stream.socket.recvmsg(4096, socket.CMSG_SPACE(4 * MAX_SOCKETS))

@@ -187,7 +187,7 @@ def check_release(facts: JoinFacts, cluster: ClusterFacts) -> Finding:
     """Fail for a release that does not know what the cluster uses, or for a cluster too old; warn for a newer one."""
     if cluster.feature_level < OLDEST_FEATURE_LEVEL:
         what = f"the cluster (level {cluster.feature_level}) is too old for release {facts.version}"
-        return Finding("release", "fail", what, "start a new cluster with this release")
+        return Finding("release", "fail", what, "install the cluster's release here, or upgrade the cluster first")
     if facts.feature_level < cluster.feature_level:
         return Finding(
             "release",

@@ -12,7 +12,7 @@ import msgspec
 from protocol.errors import DecodeError
 
 WIRE_VERSION: Final = 1
-OLDEST_FEATURE_LEVEL: Final = 3
+OLDEST_FEATURE_LEVEL: Final = 4
 """The lowest feature level of a cluster that this release can be part of."""
 MAX_FRAME_BYTES: Final = 4 * 1024 * 1024
 """Longest envelope on a stream, its four length bytes not counted; a longer one is refused by its length alone."""

@@ -33,7 +33,6 @@ from node.api.definitions.stack_plans import (
     asks_for_plan,
     no_plan,
     plan_stack,
-    try_on_copy,
 )
 from node.api.definitions.stacks import STACK
 from node.api.derived.index import Index
@@ -401,10 +400,6 @@ class Api:
                 plan = await plan_stack(call, command)
                 if DRY_RUN in call.query:
                     return 200, render(call, STACK_PLAN, plan)
-            if is_restricted and self._replica.state.feature_level < 4:
-                # Hosts of release 0.3 cannot judge it, so this node does, by its own state.
-                await try_on_copy(self._replica.state, command, call.now)
-                command = _with_fields(command, is_restricted=False)
             done = await self._replica.submit(command)
         except RefusedError as refused:
             raise methods.explain_refusal(call, command, refused) from None

@@ -26,9 +26,9 @@ def container_secret(key: bytes, uuid: str) -> str:
 
 
 def key_holder(state: State, container_id: int) -> Container | None:
-    """Return a container if its key works now.  Hosts of release 0.3 would let restricted members into it."""
+    """Return a container if its key works now."""
     row = state.containers.get(container_id)
-    if row is None or row.removed is not None or row.desired != "running" or state.feature_level < 4:
+    if row is None or row.removed is not None or row.desired != "running":
         return None
     return row if asks_for_key(row.launch.labels) and not is_over(row) else None
 

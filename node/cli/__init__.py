@@ -34,8 +34,6 @@ def _yield_to_node_js() -> None:
     path = os.get_exec_path()
     if name != "node" or folder not in path or not os.path.islink(sys.argv[0]):
         return
-    if sys.argv[1:2] == ["start"] and "INVOCATION_ID" in os.environ:
-        return  # The systemd unit of release 0.3 calls the link.
     for other in (os.path.join(each, name) for each in path[path.index(folder) + 1 :] if os.path.isabs(each)):
         if os.path.isfile(other) and os.access(other, os.X_OK):
             with open(other, "rb") as program:

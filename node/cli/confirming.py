@@ -78,8 +78,6 @@ def name_lost_data(
     session: ApiSession, host_path: str, name: str, *, lose_data: bool, hands_over: bool = False
 ) -> None:
     """Print the data that is lost with a host; CliError if there is some, and the user has not given it up."""
-    if "localData" not in session.client.get(host_path)["links"]:
-        return  # The node is of an earlier release.
     data = session.client.get(f"{host_path}/localdata")
     if hands_over and data["isOnlyControl"]:
         data = {"count": data["count"] - 1, "volumes": data["volumes"][1:]}

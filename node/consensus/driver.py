@@ -72,8 +72,6 @@ INPUTS_PER_STEP = 256
 SNAPSHOT_EVERY = 4096
 """Entries applied since the last snapshot after which a new one is made."""
 COPY_RETRY = 1.0
-RELAYS_SINCE = 4
-"""The feature level from which a large cluster has relays."""
 
 KeepOld = Callable[[int, SavedState, Snapshot], None]
 """Keeps a copy of the log from before a generation; blocks, and raises StoreFailedError or OSError."""
@@ -506,7 +504,6 @@ class Consensus(LocalReplica):
         """Give the core what has arrived: messages before the timer, so that a late loop suspects no sound leader."""
         now = trio.current_time()
         self.fence.expire(now)
-        raft.may_relay = self.has_state and self.state.feature_level >= RELAYS_SINCE
         for sender, payload in self._inbox.take(INPUTS_PER_STEP):
             self._handle_message(raft, sender, payload, now)
         calls, self._calls = self._calls, []

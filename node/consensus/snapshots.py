@@ -19,6 +19,7 @@ from node.commands import AnyCommand
 from node.consensus.context import ConsensusContext
 from node.consensus.crash_loop import CrashLoopGuard
 from node.consensus.ports import NoRoomError, Storage, StoreFailedError
+from node.consensus.state_machine import check_level_supported
 from node.logs import describe_error
 from node.model import Refused, State
 from node.plan.host.problems import Problem
@@ -126,6 +127,7 @@ class Snapshots:
             )
             self._unreadable = Unreadable(snapshot.meta, len(snapshot.state), snapshot.checksum, applied, alarm)
             raise UnreadableSnapshotError(alarm) from None
+        check_level_supported(state.feature_level)  # Before it is saved: the leader may have a newer one next time.
         self._unreadable = None
         return state
 

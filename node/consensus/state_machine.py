@@ -16,7 +16,7 @@ from node.consensus.output_order import cut_piece
 from node.consensus.ports import Applied
 from node.consensus.proposals import UNREADABLE
 from node.consensus.quota_watch import QuotaWatch
-from node.failpoints import failpoint
+from node.failpoints import SNAPSHOT_VARIABLE, failpoint
 from node.logs import describe_error, trace_error
 from node.model import Change, Refused, Result, State
 from node.plan.leader.quotas.limits import why_over
@@ -115,7 +115,7 @@ class StateMachine:
 
     def install(self, index: Index, state: State) -> None:
         """Replace the state by that of a snapshot; OldDataError if it is too old."""
-        _check_age(state.feature_level)
+        check_level_supported(state.feature_level)
         self.index = index
         self._guard.note_applied(index)
         self._last_at = state.last_at
@@ -151,7 +151,7 @@ class StateMachine:
                 self._guard.stop_after(Index(entry.index - 1), why)
                 return entries[:place], read
             if self.state is None and not read and isinstance(proposal.command, InitCluster):
-                _check_age(proposal.command.feature_level)
+                check_level_supported(proposal.command.feature_level)
             self._last_at = next_time(self._last_at, proposal.at)
             read.append((entry.index, proposal))
             if _raised_level(proposal.command) > FEATURE_LEVEL:
@@ -208,10 +208,17 @@ class StateMachine:
             notify(self._listeners, self.state, changes)
 
 
-def _check_age(level: int) -> None:
-    """Refuse a feature level whose rules this release does not have."""
+def check_level_supported(level: int) -> None:
+    """Raise OldDataError if a snapshot or a log begins at a feature level whose rules this release does not have.
+
+    The cluster may have a higher level by now, but the entries before the rise would lead to another state here.
+    """
     if level < OLDEST_FEATURE_LEVEL:
-        raise OldDataError
+        # `node upgrade` shows only the first 300 characters of the log line.
+        raise OldDataError(
+            f"the log begins at feature level {level}, which this release cannot replay: start release 0.4 once with "
+            f'{SNAPSHOT_VARIABLE}=1 on each host; see "Clusters created with 0.3" in docs/operations.md'
+        )
 
 
 def _raised_level(command: AnyCommand) -> int:

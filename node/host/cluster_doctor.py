@@ -44,7 +44,7 @@ class ExamineReply(msgspec.Struct, frozen=True):
     own: tuple[Finding, ...] = ()
     pairs: dict[NodeId, Ways] = {}
     refusal: str = ""
-    """Why the request was not taken, as while a host has the earlier release."""
+    """Why the host refused the request."""
 
 
 EXAMINE = Rpc(Kind.EXAMINE, msgpack_codec(ExamineRequest), msgpack_codec(ExamineReply))

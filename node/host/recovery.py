@@ -38,7 +38,7 @@ from node.plan.host.recovery import (
 )
 from node.ports import Offload, Unavailable
 from node.state import apply_proposals
-from node.state.recovery import RECOVERY_SINCE, first_snapshot, next_generation, recovered_state
+from node.state.recovery import first_snapshot, next_generation, recovered_state
 from protocol.ids import Index, NodeId
 from protocol.messages import Kind
 from protocol.raft.core import Raft
@@ -190,8 +190,6 @@ class Recoverer:
     async def _survey(self) -> Survey:
         """Ask all hosts for their reports; RefusedError if they speak against a recovery."""
         consensus, state = self.consensus, self.consensus.state
-        if state.feature_level < RECOVERY_SINCE:
-            raise RefusedError("Conflict", f"this needs feature level {RECOVERY_SINCE}: bring back enough voters")
         voters, survey = consensus.raft.config.voters, dict[NodeId, LogReport]()
         known = {*host_names(state), *consensus.members} - state.removed_nodes.keys()
         async with trio.open_nursery() as nursery:

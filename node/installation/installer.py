@@ -85,10 +85,6 @@ def _apt_installs(missing: list[str]) -> bool:
 
 def link_commands(place: InstallDir, folder: Path, search_path: str) -> str:
     """Link `corral` into a folder, and `node` unless another program has that name; return a line that says which."""
-    if is_plain := (place.path / "pyvenv.cfg").exists():
-        # The plain environment of release 0.3: its unit calls these or the link `node`; its daemon may still run.
-        for name in ("corral", "node"):
-            _link(place.path / "bin" / name, place.current / "bin" / name)
     folder.mkdir(parents=True, exist_ok=True)
     _link(folder / "corral", place.program)
     nodes = [folder / "node", *(Path(each, "node") for each in search_path.split(":") if each)]
@@ -96,7 +92,7 @@ def link_commands(place: InstallDir, folder: Path, search_path: str) -> str:
     if other is None:
         _link(folder / "node", place.current / "bin" / "node")
         return f"the command is {folder / 'corral'}; `node` is the same program"
-    if place.has(folder / "node") and not is_plain:
+    if place.has(folder / "node"):
         (folder / "node").unlink()
     return f"the command is {folder / 'corral'}; type it where the documentation says `node`, which here is {other}"
 

@@ -42,7 +42,7 @@ from protocol.join import (
     TokenProof,
     decode_join_info,
 )
-from protocol.messages import SINCE, Kind
+from protocol.messages import Kind
 from protocol.pki import (
     ca_digest,
     certificate_from_der,
@@ -233,12 +233,11 @@ class _Attempt:
         """Run the pre-flight at this host's address; if it has none or is not reached, at the one that is seen."""
         own, mtu_at = self.joining.address, self.joining.mtu_at
         async with talk() as conversation:
-            may_ask = mtu_at is not None and info.feature_level >= SINCE[Kind.SEEN_FROM]
-            seen = await nat.ask_address(conversation) if may_ask else None
+            seen = await nat.ask_address(conversation) if mtu_at is not None else None
             found = await self.preflight(conversation, proof) if own else ()
         if seen is None or mtu_at is None:
-            why = "the cluster does not tell hosts their addresses yet"
-            return found if own else (Finding("address", "fail", why, "upgrade it, or give --advertise ADDRESS"),)
+            why = "the cluster did not tell this host its address"
+            return found if own else (Finding("address", "fail", why, "give --advertise ADDRESS"),)
         if own and seen in (own, *self.joining.addresses):
             return found
         if own and not nat.is_unreachable(self.facts, found):

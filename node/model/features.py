@@ -2,7 +2,7 @@
 
 Each release has a level (node.config.FEATURE_LEVEL).  The state has the highest level that all hosts support
 (State.feature_level); the leader raises it when all hosts gossip a higher one, and it never falls.  New things are
-marked where they are declared: a field with `Annotated[..., Since(4)]`, a command with `SINCE = 4`.  The leader
+marked where they are declared: a field with `Annotated[..., Since(5)]`, a command with `SINCE = 5`.  The leader
 proposes them only once the cluster has that level.  See "Two releases in one cluster" in docs/architecture.md.
 """
 

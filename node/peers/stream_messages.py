@@ -81,7 +81,7 @@ class ReachOrchestrator(_Record, frozen=True, tag="orchestrator"):
 
 
 class ReceiveVolumes(_Record, frozen=True, tag="volumes"):
-    """Receive one pass of the move with this uuid; only hosts of feature level 4 take part in moves."""
+    """Receive one pass of the move with this uuid."""
 
     move: str
     is_last: bool

@@ -22,7 +22,7 @@ from node.state.history_events import note_history
 from node.state.indexes import Indexes, is_only_counted
 from node.state.plans import apply_plan
 from node.state.protection import Protection, newly_confined
-from node.state.rules.bounds import BOUNDS_SINCE, check_bounds
+from node.state.rules.bounds import check_bounds
 from node.state.tables import (  # Each registers its handlers.
     accounts as accounts,
     alerts as alerts,
@@ -194,16 +194,14 @@ def _apply_rules(txn: Txn, command: SingleCommand, before: Mark, protection: Pro
 
     This is skipped if the leader or a host has made only routine writes: no rule here may be about those.
     """
-    if txn.feature_level >= BOUNDS_SINCE:
-        check_bounds(command, txn.changed_since(before))
-        system_stacks.check_system_stack(txn, command, txn.changed_since(before))
+    check_bounds(command, txn.changed_since(before))
+    system_stacks.check_system_stack(txn, command, txn.changed_since(before))
     follow_selectors(txn, txn.changed_since(before))
     if protection is not None:
         protection.check(txn.view(), txn.changed_since(before))
         for row in newly_confined(txn.changed_since(before)):
             txn.put(row)
-    if txn.feature_level >= domains.DOMAINS_SINCE:
-        domains.settle_domains(txn, command, txn.changed_since(before))
+    domains.settle_domains(txn, command, txn.changed_since(before))
     settle_vips(txn, txn.changed_since(before))
 
 

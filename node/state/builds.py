@@ -19,9 +19,9 @@ MAX_PINNED = 64
 report, too, and get the same build."""
 
 
-def build_for(txn: Txn, service: Service, launch: LaunchConfig) -> ImageBuild | None:
+def build_for(service: Service, launch: LaunchConfig) -> ImageBuild:
     """Return the build of a new container of a service."""
-    return service.builds.get(launch.image, UNRESOLVED) if txn.feature_level >= 4 else None
+    return service.builds.get(launch.image, UNRESOLVED)
 
 
 def kept_builds(builds: Mapping[str, ImageBuild], launches: Iterable[LaunchConfig]) -> dict[str, ImageBuild]:

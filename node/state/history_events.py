@@ -92,7 +92,7 @@ def _note_host_wishes(notes: Notes, of: int, old: Host, new: Host, why: str) -> 
         notes.add(of, "activate" if new.state == "active" else "deactivate", why=why)
     elif notes.who and (said := ", ".join(_changes(old, new))):
         notes.add(of, "update", detail=said)
-    elif notes.who and len(new.volumes) < len(old.volumes) and notes.txn.feature_level >= 4:
+    elif notes.who and len(new.volumes) < len(old.volumes):
         gone = sorted(dict(old.volumes).keys() - dict(new.volumes).keys())
         notes.add(of, "update", detail=f"gave up the data in {', '.join(gone)}")
 
@@ -144,7 +144,7 @@ def _note_service(notes: Notes, old: Service | None, new: Service, why: str) -> 
     is_upgraded_again = old.state in UNFINISHED and new.state == "upgrading" and old.launch_number != new.launch_number
     has_moved = old.state != new.state or is_upgraded_again
     if not has_moved and not notes.who:
-        only_starts = notes.txn.feature_level >= 4 and (new.state, new.health) == ("active", "initializing")
+        only_starts = (new.state, new.health) == ("active", "initializing")
         if new.message and new.message != old.message and not only_starts:
             _note_problem(notes, new, new.message)
         return
@@ -242,8 +242,6 @@ def _note_seen(notes: Notes, of: int, old: Container, new: Container) -> None:
     elif is_new and now.status == "exited" and new.desired == "running" and not _must_wait(notes, new):
         lasts = new.launch.labels.get(START_ONCE) != "true" and new.service_id is not None
         how = (now.message or "") if now.step_failed else "out of memory" if now.out_of_memory else ""
-        if notes.txn.feature_level < 4:
-            how = (now.message or "").partition("; ")[0]
         notes.add(of, "exit", about=new, detail=f"code {now.exit_code}", why=how, lasts=lasts)
     elif is_new and now.status == "error":
         notes.add(of, "error", about=new, why=now.message or "", lasts=True)

@@ -8,7 +8,6 @@ from node.state.resources.volumes import HostData, data_on_host
 
 MAX_NAMED = 10
 """Volumes in a message, and users of each."""
-LOSE_DATA_SINCE = 4
 
 
 def describe_data(state: State, found: Sequence[HostData]) -> list[str]:
@@ -96,7 +95,7 @@ def _is_needed_by_etcd(state: State, host: Host) -> bool:
 
 
 def host_removal(state: State, host: Host, *, lose_data: bool, who: str = "") -> RemoveHost:
-    """Return the command, or raise RefusedError.  While hosts of earlier releases are left, this is the only check."""
+    """Return the command that removes a host, or raise RefusedError if data would be lost without consent."""
     if not lose_data:
         check_has_no_data(state, host)
-    return RemoveHost(id=host.id, lose_data=lose_data and state.feature_level >= LOSE_DATA_SINCE, who=who)
+    return RemoveHost(id=host.id, lose_data=lose_data, who=who)

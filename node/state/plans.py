@@ -11,14 +11,13 @@ from node.commands import Batch, SingleCommand
 from node.model import Done, Refused, Result, State
 from node.state.txn import Txn
 
-PLANS_SINCE = 4
 OUTDATED = Refused(code="Conflict", message="another plan took effect after this one was made")
 _COUNTER = "planned"
 
 
-def plan_number(state: State) -> int | None:
-    """Return the number of a plan that is made from this state; None while some host does not know such numbers."""
-    return state.next_ids.get(_COUNTER, 1) if state.feature_level >= PLANS_SINCE else None
+def plan_number(state: State) -> int:
+    """Return the number of a plan that is made from this state."""
+    return state.next_ids.get(_COUNTER, 1)
 
 
 def apply_plan(txn: Txn, batch: Batch, apply_single: Callable[[Txn, SingleCommand], Result]) -> list[Result]:

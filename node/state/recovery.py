@@ -25,7 +25,6 @@ from protocol.ids import Index, NodeId, Term, new_node_id
 from protocol.raft.messages import SnapshotMeta, make_config
 from protocol.raft.vocabulary import Snapshot
 
-RECOVERY_SINCE = 4
 INDEX_GAP = 1 << 32
 """More entries than a group that is out of sight can add to the longest log that is known."""
 TERM_GAP = 1000
@@ -47,7 +46,7 @@ def recovered_state(
 ) -> State:
     """Return `state` with the record of a recovery, and without the nodes in `lost`, which are refused from now on.
 
-    `founder` must have a host in the state, and the feature level must be at least RECOVERY_SINCE.  All hosts that are
+    `founder` must have a host in the state.  All hosts that are
     not lost follow the founder as soon as it reaches them, whatever their logs hold.
     """
     at, before = next_time(state.last_at, now_ms), state.cluster.recovery

@@ -18,13 +18,7 @@ class NewerStateError(Exception):
 
 
 class OldDataError(Exception):
-    """The data on this host's disk is intact, but older than the oldest that this release reads."""
-
-    def __init__(self) -> None:
-        super().__init__(
-            "this host's data is from a release before 0.3.0, which this one cannot read: move the data folder away, "
-            "then start a new cluster or join one"
-        )
+    """A log or snapshot is intact, but older than the oldest that this release reads."""
 
 
 class NoRoomError(Exception):

@@ -230,7 +230,10 @@ class LogStore:
         with database.reading():
             (version,) = database.one("SELECT value FROM meta WHERE key = 'format'") or (0,)
             if version == 1:
-                raise OldDataError
+                raise OldDataError(
+                    "this host's data is from a release before 0.3.0, which this one cannot read: "
+                    "move the data folder away, then start a new cluster or join one"
+                )
             if version != FORMAT_VERSION:
                 raise CorruptStoreError(
                     self.path, "its format version", f"{version}, this release reads {FORMAT_VERSION}"

@@ -84,8 +84,6 @@ class Raft:
         self.leader: NodeId | None = None
         self.parent: NodeId | None = None
         """The relay from which we last heard of the leader; None if the leader spoke as to a voter."""
-        self.may_relay = False
-        """The driver sets it once all members can read the messages of relays."""
         self._timing = timing
         self._limits = limits
         self._log = Log(saved.snapshot, saved.entries)
@@ -562,7 +560,7 @@ class Raft:
         """Decide which learners we serve as we do voters: all, or in a large group only guests."""
         leadership = self._require_leader()
         learners: Collection[NodeId] = self.config.learners
-        if self.may_relay and self.is_large:
+        if self.is_large:
             relay = self._need_relay()
             relay.lead(now)
             learners = self._guests.choose(learners, relay.report(now)[1], leadership.status(now), now)

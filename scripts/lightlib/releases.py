@@ -6,6 +6,9 @@ from pathlib import Path
 
 from scripts.lightlib.cluster import ROOT
 
+PREVIOUS = "497f6cf37822cefdd6f2cfa44849217f2864443e"
+"""The commit of the release that this one upgrades from: 0.4.0, of feature level 4."""
+
 
 class NoHistoryError(Exception):
     """The history of this checkout does not hold the release."""

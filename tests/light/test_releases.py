@@ -3,7 +3,6 @@
 The earlier release is built from this repository's history.
 """
 
-import subprocess
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -12,12 +11,12 @@ import pytest
 
 from node.config import FEATURE_LEVEL, VERSION
 from scripts.lightlib.cluster import PATIENCE, ROOT, LightCluster, LightNode, Ran, eventually, run_node
-from scripts.lightlib.releases import NoHistoryError, install_release
+from scripts.lightlib.releases import PREVIOUS, NoHistoryError, install_release
 from tests.light.conftest import picture, says
 
 pytestmark = pytest.mark.tier(4)
 
-PREVIOUS = "8ed563d1167344e60acae4daa3e0d0520aa48469"
+BEFORE_PREVIOUS = "8ed563d1167344e60acae4daa3e0d0520aa48469"
 """Release 0.3.0, of feature level 3."""
 STACKS, SERVICES = "/v1/projects/1a5/environments", "/v1/projects/1a5/services"
 
@@ -90,14 +89,12 @@ def test_cluster_of_the_previous_release_is_upgraded_host_by_host(light: LightCl
         light.leader()
         says(run_node("cluster", "transfer-leader", leader.name, "--url", node.url), 0)
         work(light.nodes, f"under-{leader.name}")
-        assert all_at(light, 3)
-    assert "new features are off until these are upgraded: h3 (0.3.0)" in status(first)
+        assert all_at(light, 4)
+    assert "new features are off until these are upgraded: h3 (0.4.0)" in status(first)
     run_release(light, last, ROOT)
     eventually(lambda: all_at(light, FEATURE_LEVEL), "the feature level rises")
     assert f"level {FEATURE_LEVEL}, that of all hosts" in status(last)
     work(light.nodes, "after")
-    rows = partial(ask, last, "GET", f"{SERVICES}?limit=-1")
-    eventually(lambda: all(row["imageDigests"] for row in rows()["data"]), "earlier services have their builds")
     for node in light.nodes:
         assert before.items() <= services(node).items()
         assert "cannot read" not in node.log()
@@ -107,37 +104,44 @@ def test_cluster_of_the_previous_release_is_upgraded_host_by_host(light: LightCl
     light.launch(late, ["join", first.url, "--token", light.token, *late.flags()])
     assert late.process is not None
     ran = Ran(late.process.wait(PATIENCE), "", late.log())
-    says(ran, 1, "release 0.3.0 (level 3) is older than the cluster", f"install release {VERSION} on this host")
+    says(ran, 1, "release 0.4.0 (level 4) is older than the cluster", f"install release {VERSION} on this host")
 
 
-def spoken_to(light: LightCluster, node: LightNode) -> int:
-    """Return how many hosts a daemon has its own connection to."""
-    lines = subprocess.run(["ss", "-Htnp"], capture_output=True, text=True, check=True).stdout.splitlines()
-    ends = {line.split()[4] for line in lines if f"pid={node.pid}," in line}
-    return sum(f"{other.address}:{other.peer_port}" in ends for other in light.nodes)
+@pytest.mark.parametrize("has_snapshot", [False, True])
+def test_log_from_before_the_previous_release_is_refused_until_the_advice_is_followed(
+    light: LightCluster, previous: Path, tmp_path: Path, has_snapshot: bool
+) -> None:
+    def make_snapshot(node: LightNode) -> None:
+        assert light.stop(node) == 0
+        light.start(node, variables={"CORRAL_SNAPSHOT_EVERY": "1"})
+        eventually(lambda: "made a snapshot" in node.log(), f"{node.name} makes a snapshot")
 
-
-def reaches_all(light: LightCluster, name: str) -> None:
-    """Make a stack through the last host, and wait until each host has it."""
-    stack = ask(light.nodes[-1], "POST", STACKS, {"name": name})["id"]
+    oldest = install_release(BEFORE_PREVIOUS, tmp_path / "oldest")
+    first, second = light.found(release=oldest), light.join(release=oldest)
+    work(light.nodes, "before")
     for node in light.nodes:
-        eventually(partial(shows, node, f"{STACKS}/{stack}"), f"{node.name} knows {name}")
+        if has_snapshot:
+            make_snapshot(node)
+        run_release(light, node, previous)
+    eventually(lambda: all_at(light, 4), "the feature level rises")
+    before = services(first)
 
+    assert light.stop(second) == 0
+    second.release = ROOT
+    light.start(second, wait=False)
+    assert second.process is not None
+    assert second.process.wait(PATIENCE) != 0
+    shown_by_upgrade = second.log().splitlines()[-1][:300]
+    assert 'CORRAL_SNAPSHOT_EVERY=1 on each host; see "Clusters created with 0.3" in docs/' in shown_by_upgrade
 
-def test_large_cluster_has_relays_only_after_its_last_host_is_upgraded(light: LightCluster, previous: Path) -> None:
-    light.found(release=previous)
-    *_, last = (light.join(release=previous) for _ in range(12))
-    for node in light.nodes[:-1]:
+    second.release = previous
+    light.start(second)
+    for node in (second, first):
+        make_snapshot(node)
+    for node in light.nodes:
         run_release(light, node, ROOT)
-    assert light.leader() is not last
-    reaches_all(light, "before")
-    assert all_at(light, 3)
-    assert not last.cluster()["refused"], "the earlier release cannot read what a relay sends"
-    eventually(lambda: spoken_to(light, light.leader()) == 12, "the leader speaks to each host")
-    run_release(light, last, ROOT)
-    eventually(lambda: all_at(light, FEATURE_LEVEL), "the feature level rises")
-    eventually(lambda: spoken_to(light, light.leader()) < 12, "the leader leaves some hosts to relays", timeout=180)
-    reaches_all(light, "after")
+    light.join()
+    work(light.nodes, "after")
     for node in light.nodes:
-        assert not any("cannot read" in log.read_text() for log in node.logs)
+        assert before.items() <= services(node).items()
         assert not node.cluster()["alarms"]

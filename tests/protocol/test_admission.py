@@ -14,7 +14,7 @@ NOW = 1e9
 TOKEN = tokens.new_join_token("1a5", bytes(range(32)), Random(1))
 PROOF = admission.proof_of(TOKEN)
 CLUSTER = admission.ClusterFacts(
-    "0.3.0", 3, "wireguard", "10.42.0.0/16", (admission.KnownHost("h1", "1" * 32, is_live=True),)
+    "0.4.0", 4, "wireguard", "10.42.0.0/16", (admission.KnownHost("h1", "1" * 32, is_live=True),)
 )
 
 
@@ -98,7 +98,7 @@ def test_good_host_has_a_finding_for_each_check_and_none_failing() -> None:
         ({"docker_api": ""}, "docker", "did not answer", "systemctl start docker"),
         ({"docker_api": "1.9"}, "docker", "older than 1.24", "1.12 or later"),
         ({"docker_api": "x"}, "docker", "'x'", "1.12 or later"),
-        ({"feature_level": 2}, "release", "older than the cluster", "install release 0.3.0"),
+        ({"feature_level": 2}, "release", "older than the cluster", "install release 0.4.0"),
         ({"kernel": kernel(tun=False)}, "overlay", "no TUN", "--overlay vxlan"),
         ({"kernel": kernel(wireguard_go=False)}, "overlay", "no wireguard-go", "install wireguard-go"),
         ({"kernel": kernel(nft=False)}, "nftables", "nft", "install the package nftables"),
@@ -136,7 +136,7 @@ def test_name_of_a_host_that_is_down_is_refused_with_the_way_out() -> None:
 
 
 def test_newer_release_and_foreign_address_are_warned_of() -> None:
-    findings = admission.check_facts(facts(feature_level=4, advertise="192.0.2.1"), CLUSTER, NOW)
+    findings = admission.check_facts(facts(feature_level=5, advertise="192.0.2.1"), CLUSTER, NOW)
     assert [finding.check for finding in findings if finding.level == "warn"] == ["release", "address"]
 
 
@@ -147,8 +147,10 @@ def test_vxlan_needs_neither_tun_nor_wireguard() -> None:
 
 
 def test_cluster_below_the_oldest_feature_level_is_not_joined() -> None:
-    findings = admission.check_info(msgspec.structs.replace(INFO, feature_level=2), FACTS, NOW)
-    assert [finding.try_ for finding in findings if not finding.ok] == ["start a new cluster with this release"]
+    findings = admission.check_info(msgspec.structs.replace(INFO, feature_level=3), FACTS, NOW)
+    assert [finding.try_ for finding in findings if not finding.ok] == [
+        "install the cluster's release here, or upgrade the cluster first"
+    ]
 
 
 def test_kernel_wireguard_needs_no_tun() -> None:

@@ -76,13 +76,6 @@ BUGS: tuple[Bug, ...] = (
         "if status is not None and",
         TREE,
     ),
-    Bug(
-        "relays before all hosts know of them",
-        "node.consensus.driver",
-        "self.has_state and self.state.feature_level >= RELAYS_SINCE",
-        "self.has_state",
-        RELEASES,
-    ),
     # Recovery of a lost majority.
     Bug(
         "a recovery starts from any log",
@@ -240,15 +233,15 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "the host of a folder is forgotten",
         "node.state.tables.containers",
-        "local_data(launch) if txn.feature_level >= 4 else local_volumes(launch)",
-        "local_volumes(launch)",
+        "if names := local_data(row.launch):",
+        "if names := [each for each in local_data(row.launch) if not each.startswith('/')]:",
         SERVICES,
     ),
     Bug(
         "a new container starts while the old one writes to its volume",
         "node.state.tables.upgrades",
-        "txn.feature_level < 4 or why_old_stops_first(",
-        "True or why_old_stops_first(",
+        "return why_old_stops_first(",
+        "return True or why_old_stops_first(",
         SERVICES,
     ),
     # Elections.

@@ -19,7 +19,6 @@ import trio
 
 from node.commands import Proposal, encode_proposal
 from node.consensus.crash_loop import RECORD_BYTES
-from node.consensus.driver import RELAYS_SINCE
 from node.store.log import LogStore
 from protocol.ids import Index, NodeId, Term, new_node_id
 from protocol.raft.messages import Entry, EntryKind, encode_config, make_config
@@ -74,7 +73,6 @@ class ReleasesStory:
         self.raised_at: int | None = None
         """The entry from which on the cluster uses what is new."""
         self._raised_time = inf
-        self._may_relay = False
         self._trace = sha256()
         self._folder = in_memory_folder()
         self._wires = Wires(Random(self.rng.getrandbits(64)))
@@ -107,8 +105,6 @@ class ReleasesStory:
             self._nursery = nursery
             self._found(5 if has_relays(self.seed) else self.rng.choice([3, 3, 4]))
             for host in self._hosts:
-                if host is self._hosts[-1] and has_relays(self.seed):
-                    await trio.sleep(HEARD / 2)  # Until it is there, the cluster stays at a level without relays.
                 self._start(host, "this")
             for _ in range(2):
                 nursery.start_soon(self._write)
@@ -148,7 +144,7 @@ class ReleasesStory:
         ]
         hosts = [write_identity(each.folder, NodeId(each.node), each.name, each.place, self.rng) for each in seats]
         commands = [
-            *founding(hosts[0], self.rng, RELAYS_SINCE - 1 if has_relays(self.seed) else LEVEL - 1),
+            *founding(hosts[0], self.rng, LEVEL - 1),
             *(admission_of(each) for each in hosts[1:]),
         ]
         entries = [Entry(Index(1), Term(1), EntryKind.CONFIG, encode_config(make_config(nodes[:3], nodes[3:])))]
@@ -379,8 +375,6 @@ class ReleasesStory:
         if known != state:
             parts = [part for part in {**known, **state} if known.get(part) != state.get(part)]
             raise AssertionError(f"{host} has another state than others after entry {index}: {parts}")
-        self._require(self._may_relay or self._wires.relayed_at == inf, "relays before all hosts know of them")
-        self._may_relay |= state["feature_level"] >= RELAYS_SINCE
         is_raised = state["feature_level"] >= LEVEL
         if is_raised and self.raised_at is None:
             old = [str(each) for each in self._hosts if self._is_old(each, HEARD)]

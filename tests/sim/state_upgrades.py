@@ -36,7 +36,7 @@ def why_wrong_removal(command: SingleCommand, before: State, seen: State) -> str
 
 def why_data_is_lost(command: SingleCommand, before: State) -> str | None:
     """Return whose data went with its host although nobody had given it up."""
-    if not isinstance(command, RemoveHost) or command.lose_data or before.feature_level < 4:
+    if not isinstance(command, RemoveHost) or command.lose_data:
         return None
     rows = (row for row in before.containers.values() if row.host_id == command.id and row.removed is None)
     lost = (row for row in rows if OWN_DATA in row.launch.data_volumes and MOVE_LABEL not in row.launch.labels)

@@ -27,8 +27,6 @@ class TreeCluster(Cluster):
 
     def __init__(self, seed: int, rng: Random, timing: Timing, limits: Limits) -> None:
         super().__init__(seed, rng, timing, limits)
-        self.relays_from = rng.choice([0, 0, 30])
-        """The entry that allows relays, as a feature level does."""
         self.has_gossip = rng.random() < 0.7
         self.slandered = set[NodeId]()
         """Those whom gossip wrongly holds dead."""
@@ -51,7 +49,6 @@ class TreeCluster(Cluster):
         super()._obey(member)
         if (raft := member.raft) is None:
             return
-        raft.may_relay = member.machine.index >= self.relays_from
         most = self.limits.fan_out + (len(raft.config.voters) + 2 * self.limits.guests if raft.is_leader else 0)
         served = 0 if raft._relay is None else len(raft.last_heard())
         self.check.require(served <= most, f"{member.name[:4]} sends to {served} members")
@@ -155,12 +152,11 @@ class TreeStory(BoldStory):
         cluster.calls.clear()
         cluster.run_until(cluster.now + 2 * cluster.timing.heartbeat_interval)
         leader, self._is_quiet = self._leader(), False
-        if leader.may_relay:
-            callers = Counter(to for _, to in cluster.calls)
-            wrong = {name[:4]: callers[name] for name in cluster.members if callers[name] != (name != leader.me)}
-            cluster.check.require(not wrong, f"members with other than one parent: {wrong}")
-            called = sum(sender == leader.me and to in leader.config.learners for sender, to in cluster.calls)
-            cluster.check.require(called <= cluster.limits.fan_out, f"the leader sends to {called} learners")
+        callers = Counter(to for _, to in cluster.calls)
+        wrong = {name[:4]: callers[name] for name in cluster.members if callers[name] != (name != leader.me)}
+        cluster.check.require(not wrong, f"members with other than one parent: {wrong}")
+        called = sum(sender == leader.me and to in leader.config.learners for sender, to in cluster.calls)
+        cluster.check.require(called <= cluster.limits.fan_out, f"the leader sends to {called} learners")
 
     def _cut_island(self) -> None:
         """Learners that reach only each other soon know of no leader, and the others of theirs again."""

@@ -33,8 +33,8 @@ def _scope_for_new(call: Call) -> int:
 
 
 def _sender(call: Call) -> SendsAlerts:
-    if call.node.alerts is None or call.state.feature_level < AddAlertReceiver.SINCE:
-        raise ApiError("Conflict", "hosts of earlier releases send no alerts: upgrade all hosts first")
+    if call.node.alerts is None:
+        raise ApiError("Conflict", "this node sends no alerts")
     return call.node.alerts
 
 

@@ -52,8 +52,8 @@ def _values(call: Call, row: BackupRepository) -> Values:
 
 
 def _repositories(call: Call) -> ReadsRepositories:
-    if call.node.repositories is None or call.state.feature_level < SetBackupRepository.SINCE:
-        raise ApiError("Conflict", "hosts of earlier releases make no backups: upgrade all hosts first")
+    if call.node.repositories is None:
+        raise ApiError("Conflict", "this node makes no backups")
     return call.node.repositories
 
 

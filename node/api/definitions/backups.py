@@ -52,8 +52,6 @@ def check_backup_setting(name: str, value: str) -> None:
 def _backups(call: Call) -> MakesBackups:
     if call.node.backups is None:
         raise ApiError("ActionNotAvailable", "this node makes no backups while it runs like this")
-    if call.state.feature_level < 4:
-        raise ApiError("Conflict", "backups need feature level 4: upgrade all hosts; `node status` names them")
     return call.node.backups
 
 

@@ -43,8 +43,8 @@ KNOWN_SOURCES = (
 
 
 def _catalogs(call: Call) -> KeepsCatalogs:
-    if call.node.catalogs is None or call.state.feature_level < AddCatalogSource.SINCE:
-        raise ApiError("Conflict", "hosts of earlier releases have no catalogs: upgrade all hosts first")
+    if call.node.catalogs is None:
+        raise ApiError("Conflict", "this node has no catalogs")
     return call.node.catalogs
 
 

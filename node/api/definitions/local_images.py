@@ -78,8 +78,8 @@ LOCAL_IMAGES = (
 
 
 def _reach(call: Call) -> ReachesImages:
-    if call.node.images is None or call.state.feature_level < 4:
-        raise ApiError("Conflict", "hosts of earlier releases have no local images: upgrade all hosts first")
+    if call.node.images is None:
+        raise ApiError("Conflict", "this node has no local images")
     return call.node.images
 
 

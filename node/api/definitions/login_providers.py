@@ -89,8 +89,6 @@ def _read_config(kind: ProviderKind, data: Input) -> ProviderConfig:
 
 def _configure(kind: ProviderKind, call: Call, data: Input) -> Creation:
     """With `enabled`, change the site access of the active provider; without, try the settings and save a draft."""
-    if call.state.feature_level < DraftProvider.SINCE:
-        raise ApiError("Conflict", "hosts of earlier releases have no login providers: upgrade all hosts first")
     config, active = _read_config(kind, data), active_provider(call.state)
     secret = data.get(KINDS[kind].secret_field) or ""
     if not data.get("enabled"):

@@ -47,8 +47,8 @@ _LIVE = frozenset({"creating", "bootstrapping", "active", "error"})
 
 
 def _clouds(call: Call) -> CallsClouds:
-    if call.node.clouds is None or call.state.feature_level < CreateMachine.SINCE:
-        raise ApiError("Conflict", "hosts of earlier releases know no machines: upgrade all hosts first")
+    if call.node.clouds is None:
+        raise ApiError("Conflict", "this node manages no machines")
     return call.node.clouds
 
 

@@ -140,7 +140,7 @@ def _create(call: Call, data: Input) -> Creation:
         description=data.get("description"),
         members=members_of(call, members),
         orchestration=read_choice(data, "cattle") or "cattle",
-        creator=call.caller.account_id if call.caller.kind == "user" and call.state.feature_level >= 4 else None,
+        creator=call.caller.account_id if call.caller.kind == "user" else None,
     )
     return Creation(command)
 

@@ -46,7 +46,7 @@ from node.api.derived.domains import label_warnings
 from node.api.derived.reach import runs
 from node.api.http_server.errors import ApiError
 from node.commands import ActivateService, AnyCommand, CreateService, DeactivateService, RemoveService, UpdateService
-from node.model import Container, DependencyCondition, Domain, LaunchConfig, Service, ServiceConfig, ServiceKind, State
+from node.model import Container, DependencyCondition, Domain, LaunchConfig, Service, ServiceConfig, ServiceKind
 from node.state.launch_history import versions_of
 from node.state.protection import privileges_of
 from node.state.resources.volumes import anonymous_paths
@@ -141,12 +141,6 @@ def _domains_of(data: Input, launch: LaunchConfig) -> tuple[Domain, ...]:
         raise ApiError("InvalidFormat", str(error), field="domains") from None
 
 
-def has_vips(state: State) -> bool:
-    """If not, the wish for a stable address is dropped: compose files have it by default, and must also work while
-    hosts run the earlier release."""
-    return state.feature_level >= 4
-
-
 def _create(call: Call, data: Input) -> Creation:
     if data.get("launchConfig") is None:
         raise ApiError("MissingRequired", "a service needs a launchConfig with an imageUuid", field="launchConfig")
@@ -158,9 +152,8 @@ def _create(call: Call, data: Input) -> Creation:
         "stack_id": data["environmentId"],
         "launch": launch,
         "sidekicks": sidekicks,
-        "pace": pace_of(data.get("upgradePace")) if call.state.feature_level >= 4 else None,
+        "pace": pace_of(data.get("upgradePace")),
         "domains": _domains_of(data, launch),
-        "has_vip": bool(said.get("has_vip")) and has_vips(call.state),
     }
     return Creation(msgspec.convert(said | given, CreateService))
 
@@ -173,7 +166,7 @@ def _update(call: Call, row: Service, data: Input) -> UpdateService:
         if field in said:
             text = (said[field] or "").strip()
             said[field] = None if text == getattr(row, field) else text
-    if said.get("has_vip") == row.has_vip or not has_vips(call.state):
+    if said.get("has_vip") == row.has_vip:
         said.pop("has_vip", None)
     if said.get("depends_on") == row.depends_on == {}:
         del said["depends_on"]  # Clients send back what they have read, also to a cluster that lacks this feature.
@@ -306,7 +299,7 @@ def create_without_containers(call: Call, data: Input, kind: ServiceKind, **more
     """Return the command that makes an alias or an external service."""
     said = {field: data[name] for field, name in _API_NAMES.items() if data.get(name) is not None}
     given = {"uuid": call.draw_uuid(), "stack_id": data["environmentId"], "kind": kind, "scale": 0}
-    launch = labels_of(data.get("launchConfig")) if call.state.feature_level >= 4 else NO_LAUNCH
+    launch = labels_of(data.get("launchConfig"))
     return msgspec.convert(
         said | given | {"launch": launch, "domains": _domains_of(data, launch)} | more, CreateService
     )

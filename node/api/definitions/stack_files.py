@@ -13,9 +13,7 @@ import msgspec
 from node.api.calls.call import Call
 from node.api.definitions.common import LEAVING
 from node.api.definitions.definition import Input
-from node.api.definitions.services import has_vips
 from node.api.definitions.stack_secrets import StackSecrets
-from node.api.definitions.upgrades import abandons_data
 from node.api.http_server.errors import ApiError
 from node.api.http_server.turns import off_loop
 from node.commands import (
@@ -96,7 +94,6 @@ def _plan(
 
     state, project, running = secrets.call.state, secrets.take_configs(_read(stack.name, files, rows)), {}
     secrets.check_old_data(each.config for each in project.services.values())
-    project = project if has_vips(state) else _without_vips(project)
     with_data: dict[int | None, list[Container]] = {}
     for each in state.containers.values():
         if each.anonymous_volumes and each.removed is None:
@@ -116,14 +113,6 @@ def _plan(
         return plan, (*project.warnings, *(f"{each.name}: {each.note}" for each in plan if each.note))
     except PlanError as error:
         raise _refusal(error) from None
-
-
-def _without_vips(project: Project) -> Project:
-    services = {
-        name: replace(each, config=msgspec.structs.replace(each.config, has_vip=False))
-        for name, each in project.services.items()
-    }
-    return replace(project, services=services)
 
 
 def _refusal(error: "PlanError") -> ApiError:
@@ -198,7 +187,7 @@ async def upgrade_by_files(call: Call, row: Stack, data: Input) -> UpgradeStack:
         id=row.id,
         files=msgspec.structs.replace(files, warnings=warnings),
         services=tuple(_created(call, plan)),
-        changes=tuple(_changes(plan, {each.name.lower(): each.id for each in rows}, abandons_data(call, data))),
+        changes=tuple(_changes(plan, {each.name.lower(): each.id for each in rows}, bool(data.get("abandonData")))),
         links=_links(plan),
         routes=_routes(plan),
         secrets=await secrets.sealed(),
@@ -235,7 +224,7 @@ def _created(call: Call, plan: Sequence["Planned"]) -> Iterator[StackService]:
     for each in plan:
         if each.wanted and "create" in each.steps:
             said = msgspec.structs.asdict(each.wanted.config) | {"start_on_create": "start" in each.steps}
-            pace = each.wanted.strategy.as_usual if call.state.feature_level >= 4 else None
+            pace = each.wanted.strategy.as_usual
             yield StackService(uuid=call.draw_uuid(), pace=pace, **said)
 
 

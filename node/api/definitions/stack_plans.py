@@ -80,7 +80,7 @@ def no_plan() -> ApiError:
     return ApiError("InvalidOption", f"{DRY_RUN} and {IF_PLAN} are only for making and upgrading stacks", field=DRY_RUN)
 
 
-async def try_on_copy(state: State, command: AnyCommand, now: int) -> tuple[State, Done]:
+async def _try_on_copy(state: State, command: AnyCommand, now: int) -> tuple[State, Done]:
     """Return the state that a command would lead to, and its result; raises its refusal."""
     # In a thread: a replica keeps its indexes, but here they are built from all containers.  States never change.
     at = max(now, state.last_at)
@@ -95,7 +95,7 @@ async def plan_stack(call: Call, command: AnyCommand) -> StackPlan:
     """Return what a command would do; raises its refusal, or 412 if the caller expects another plan."""
     if not isinstance(command, CreateStack | UpgradeStack):
         raise no_plan()
-    after, done = await try_on_copy(call.state, command, call.now)
+    after, done = await _try_on_copy(call.state, command, call.now)
     stack = after.stacks[done.id]
     rows = [row for row in after.services.values() if row.stack_id == stack.id and row.removed is None]
     plan = StackPlan([], [], stack.warnings)

@@ -158,7 +158,7 @@ def _like_exec(name: str, states: frozenset[str], input: str | None, request: Ca
         return SocketAccess("exec/", {**claims_of(call, row), EXEC: opened}, longest="path")
 
     def when(call: Call, row: Container) -> bool:
-        return has_process(call, row) and call.state.feature_level >= 4 and (name != "forward" or bool(row.address))
+        return has_process(call, row) and (name != "forward" or bool(row.address))
 
     return Action(name, states, input=input, output="hostAccess", access=access, when=when, status=200)
 

@@ -28,7 +28,6 @@ from node.commands import (
 )
 from node.model import ImageBuild, LaunchVersion, Service, UsualPace
 from node.state.launch_history import version_numbered
-from node.state.rules.kept_data import ABANDON_SINCE
 from node.state.service_kinds import runs_containers
 from node.state.service_states import UNFINISHED, Move, may_upgrade, states_before
 
@@ -98,14 +97,9 @@ def upgrade_command(call: Call, row: Service, data: Input) -> UpgradeService | U
         start_first=bool(strategy.get("startFirst")),
         roll_back_after_ms=strategy.get("rollbackAfterMillis"),
         monitor_ms=strategy.get("monitorMillis") or 0,
-        abandon_data=abandons_data(call, strategy),
+        abandon_data=bool(strategy.get("abandonData")),
         skip_dependencies=tuple(strategy.get("skipDependencies") or ()),
     )
-
-
-def abandons_data(call: Call, data: Input) -> bool:
-    """Whether the request says so, and the cluster asks for that: hosts of earlier releases do not."""
-    return bool(data.get("abandonData")) and call.state.feature_level >= ABANDON_SINCE
 
 
 def _kept_builds(row: Service, number: int | None, sent: Collection[str]) -> dict[str, ImageBuild]:

@@ -153,8 +153,6 @@ def _remove(call: Call, row: Volume, data: Input | None = None) -> Deferred:
         host = state.hosts.get(row.host_id)
         if host is None or host.removed is not None or node.volumes is None:
             raise ApiError("Conflict", "its host cannot be asked: use `docker volume rm` there")
-        if state.feature_level < ForgetVolume.SINCE:
-            raise ApiError("Conflict", "hosts of earlier releases cannot remove volumes: upgrade all hosts first")
         try:
             if row.engine_name is not None:
                 await node.volumes.remove(host, row.engine_name)

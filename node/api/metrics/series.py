@@ -103,7 +103,7 @@ def _speaks_for_all(scrape: Scrape) -> bool:
     """Whether this is the oldest living host that the caller scrapes.  Not the leader: there may be none among them."""
     older = (row for row in visible_hosts(scrape.state, scrape.scope) if row.id < scrape.host.id)
     members = (scrape.members.get(row.node) for row in older)
-    return not any(each and each.status in ("alive", "suspect") and each.feature_level >= 4 for each in members)
+    return not any(each and each.status in ("alive", "suspect") for each in members)
 
 
 def _of_daemon(scrape: Scrape) -> Iterator[Series]:

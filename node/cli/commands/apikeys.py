@@ -6,7 +6,6 @@ import click
 
 from node.cli.completing import complete_names
 from node.cli.confirming import confirm, yes_option
-from node.cli.errors import CliError
 from node.cli.lazy import CliGroup
 from node.cli.names import NamedRow, pick
 from node.cli.options import list_options, one_options, reach_options, wait_options
@@ -40,9 +39,6 @@ def create(session: ApiSession, name: str, admin: bool, metrics: bool, descripti
     """Create an API key for the environment; its secret is shown only once."""
     body: Json = {"name": name} | ({"description": description} if description else {})
     if metrics:
-        # A host of an earlier release would ignore the field, and make a key with all rights.
-        if "metricsOnly" not in session.client.get("/v1/schemas/apikey")["resourceFields"]:
-            raise CliError("this host makes no keys for metrics", "its release is older", "upgrade it: `node upgrade`")
         body["metricsOnly"] = True
     made = session.client.post("/v1/apikeys" if admin else session.path("apikey"), body)
     if session.settings.template is None and not session.settings.json:

@@ -32,7 +32,7 @@ def rotate_ca(session: ApiSession, without: tuple[str, ...], yes: bool, dry_run:
 
     It waits for hosts that are off; they catch up when they return.
     """
-    cluster = read_cluster(session, "authority")
+    cluster = read_cluster(session)
     left_out = [_find_host(cluster, each) for each in without]
     is_new = cluster["authority"]["phase"] == "done"
     if is_new or left_out or dry_run:
@@ -91,7 +91,7 @@ def readmit(session: ApiSession, host: str, yes: bool, dry_run: bool) -> None:
 
     It keeps its identity, containers and volumes.
     """
-    cluster = read_cluster(session, "authority")
+    cluster = read_cluster(session)
     found = _find_host(cluster, host)
     name = clean(found.names[0])
     asks = [alarm for alarm in cluster["alarms"] if f"`node host readmit {name}`" in alarm]

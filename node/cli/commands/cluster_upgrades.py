@@ -69,8 +69,6 @@ def command(session: ApiSession, wheel: Path | None, rollback: bool, finish: boo
         raise click.UsageError("--finish with a wheel has to wait for the upgrade")
     session.client.tells_stale = False  # Leaders change on the way.
     cluster = session.client.get(CLUSTER)
-    if "upgrade" not in cluster:
-        raise CliError("this node's release has no such upgrades", try_="see Upgrading Corral in docs/operations.md")
     if "transferleader" not in cluster["actions"]:
         raise CliError("upgrades are for administrators", try_="run this as root on a host")
     if wheel is not None:

@@ -115,10 +115,8 @@ def _heard_of(row: Json) -> str | None:
 
 
 def describe_spare(cluster: Json) -> str:
-    """Return how many more voters may fail; a node of an earlier release does not tell."""
-    spare = cluster.get("spareVoters")
-    if spare is None:
-        return "-"
+    """Return how many more voters may fail."""
+    spare = cluster["spareVoters"]
     return "too many voters have failed" if spare < 0 else f"{spare or 'no'} more of the voters"
 
 

@@ -8,7 +8,7 @@ import click
 
 from node.cli.commands.authority import readmit
 from node.cli.commands.drains import drain
-from node.cli.commands.machines import create, fate_of, keys, machines_in, offers, remove_machine, wait_for_machines
+from node.cli.commands.machines import create, fate_of, keys, offers, remove_machine, wait_for_machines
 from node.cli.completing import complete_names
 from node.cli.confirming import lose_data_option, name_lost_data
 from node.cli.errors import CliError
@@ -124,7 +124,7 @@ def _reserved_of(row: Json) -> str:
 def ls(session: ApiSession) -> None:
     """List the hosts of the environment, with machines on their way, and what is used / what there is."""
     rows = session.list("host", include="instances")
-    rows += [{**row, "agentIpAddress": row["publicAddress"]} for row in machines_in(session) if not row["hostId"]]
+    rows += [{**row, "agentIpAddress": row["publicAddress"]} for row in session.list("machine") if not row["hostId"]]
     columns = [
         Column("ID", lambda row: row["id"]),
         Column("NAME", lambda row: row.get("name") or row.get("hostname")),
@@ -256,7 +256,7 @@ def rm(session: ApiSession, host: str, force: bool, lose_data: bool, keep: bool,
 
     A machine that `node host create` has made is destroyed.
     """
-    machines = {row["hostId"] or row["id"]: row for row in machines_in(session)}
+    machines = {row["hostId"] or row["id"]: row for row in session.list("machine")}
     for each in candidates_of([row for row in machines.values() if not row["hostId"]]):
         if each.is_full(host):
             remove_machine(session, each, keep=keep, yes=yes)

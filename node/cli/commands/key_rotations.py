@@ -40,7 +40,7 @@ def sessions(session: ApiSession, yes: bool, dry_run: bool) -> None:
 
 
 def _rotate(session: ApiSession, cause: str, *, yes: bool, dry_run: bool) -> None:
-    cluster = read_cluster(session, FIELD)
+    cluster = read_cluster(session)
     before = cluster[FIELD]
     is_begun = before["due"] == cause or (before["cause"] == cause and before["step"] != "done")
     effects = [

@@ -117,16 +117,10 @@ def _frames(session: ApiSession, body: Json) -> Iterator[Json]:
 
 def _read(session: ApiSession, body: Json) -> Iterator[Json]:
     """Yield the frames of one connection, with the pieces of long lines joined; raise SocketEnded at its end."""
-    from node.cli.client import ApiFailure
     from node.cli.sockets import connect_with
 
     begun: dict[tuple[str, str], str] = {}
-    try:
-        access = session.client.post(f"{session.scope}/?action=logs", body)
-    except ApiFailure as error:
-        if error.code == "InvalidAction":
-            error.why, error.try_ = "this node runs a release before 0.4.0", "upgrade it, or ask another with --url"
-        raise
+    access = session.client.post(f"{session.scope}/?action=logs", body)
     with closing(connect_with(session.target, access)) as socket:
         while True:
             for frame in json.loads(socket.receive()):

@@ -44,18 +44,6 @@ _set = click.option(
 )
 
 
-def machines_in(session: ApiSession) -> list[Json]:
-    """Return the environment's machines; a node of an earlier release may not know the type."""
-    from node.cli.client import ApiFailure
-
-    try:
-        return session.list("machine")
-    except ApiFailure as failure:
-        if failure.status != 404:
-            raise
-        return []
-
-
 def _keys(session: ApiSession, driver: str, *, may_ask: bool) -> Json:
     """Return the keys from the environment, or else from the terminal; never from arguments."""
     names = VARIABLES[driver]
@@ -96,8 +84,6 @@ def _names(session: ApiSession, name: str | None, driver: str, number: int) -> l
 
 def _print_user_data(session: ApiSession, number: int) -> None:
     made = session.client.post(session.path("token"), {"expires": int(time.time() + 3600) * 1000, "usesLeft": number})
-    if not made.get("userData"):
-        raise CliError("this node makes no user data", "it has an earlier release", "use `node token create`")
     session.note(f"with this user data {count(number, 'host')} can join{session.where}, before {made['expires']}")
     if session.settings.json:
         session.printer.one(made)

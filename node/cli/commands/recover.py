@@ -43,8 +43,6 @@ def command(session: ApiSession, typed_id: str | None, dry_run: bool) -> None:
         raise CliError("`node recover` works only on a host that is left", why, "run it there, as root")
     session.client.tells_stale = False
     cluster = session.client.get(CLUSTER)
-    if "recover" not in cluster["actions"]:
-        raise CliError("this host's daemon cannot recover a cluster", "it is of an earlier release", "upgrade it")
     plan = _ask(session, {})
     if dry_run:
         session.printer.one(plan, "\n".join(describe_plan(plan) + next_steps(plan)))

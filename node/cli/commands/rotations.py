@@ -40,11 +40,9 @@ def rotation_options(func: F) -> F:
     return all_options(options)(func)
 
 
-def read_cluster(session: ApiSession, field: str) -> Json:
-    """Return the cluster; CliError if the node's release lacks the `field` of a rotation, or the user the right."""
+def read_cluster(session: ApiSession) -> Json:
+    """Return the cluster; CliError if the user may not rotate its keys."""
     cluster = session.client.get(CLUSTER)
-    if field not in cluster:
-        raise CliError("this node's release cannot rotate that key", try_="see Upgrading Corral in docs/operations.md")
     if "transferleader" not in cluster["actions"]:
         raise CliError("rotations are for administrators", try_="run this as root on a host")
     return cluster

@@ -36,7 +36,7 @@ def command(session: ApiSession, data_dir: Path) -> None:
     own = own_member(cluster)
     host = session.client.get(f"/v1/hosts/{own['hostId']}") if own.get("hostId") else {}
     environment = session.client.get(f"/v1/projects/{host['accountId']}") if host.get("accountId") else {}
-    shown = {**cluster, "host": host, "environment": environment, "problems": _problems(session)}
+    shown = {**cluster, "host": host, "environment": environment, "problems": list_problems(session)}
     session.printer.one(
         shown,
         render_status(shown, own, host, environment, colour=session.printer.colour, width=session.printer.width),
@@ -107,26 +107,13 @@ def _releases(hosts: list[Json]) -> str:
     return ", ".join(f"{each['hostName']} ({each.get('version') or 'not heard of'})" for each in hosts)
 
 
-def _problems(session: ApiSession) -> list[Json] | None:
-    """Return None if the node is of an earlier release."""
-    from node.cli.client import ApiFailure
-
-    try:
-        return list_problems(session)
-    except ApiFailure as error:
-        if error.status != 404:
-            raise
-        return None
-
-
 def _render_problems(cluster: Json, *, colour: bool) -> list[str]:
     """Return the first problems, and what is none but has to be known."""
-    problems = cluster.get("problems")
+    problems = cluster["problems"]
     notes = [*open_alarms(cluster), *((cluster.get("authority") or {}).get("advice") or ())]
-    notes += cluster.get("alarms") or () if problems is None else ()
-    lines = [] if problems is None else [f"{'Problems':<12} {len(problems) or 'none'}"]
-    lines += render_problems((problems or [])[:MAX_SHOWN], colour=colour)
-    lines += ["   `node problems` lists the others"] if len(problems or ()) > MAX_SHOWN else []
+    lines = [f"{'Problems':<12} {len(problems) or 'none'}"]
+    lines += render_problems(problems[:MAX_SHOWN], colour=colour)
+    lines += ["   `node problems` lists the others"] if len(problems) > MAX_SHOWN else []
     return lines + [paint(clean(text), "alarm") if colour else f"!! {clean(text)}" for text in notes]
 
 

@@ -5,7 +5,6 @@ from typing import Any
 
 import click
 
-from node.cli.errors import CliError
 from node.cli.lazy import CliGroup
 from node.cli.options import list_options, one_options, reach_options, wait_options
 from node.cli.output import Column, age_column, parse_span
@@ -29,9 +28,6 @@ _uses = click.option("--uses", type=click.IntRange(1), metavar="NUMBER", help="H
 def _make(session: ApiSession, expires: str, uses: int | None) -> Json:
     body: Json = {} if expires == "never" else {"expires": int((time.time() + parse_span(expires)) * 1000)}
     made: Json = session.client.post(session.path("token"), body if uses is None else {**body, "usesLeft": uses})
-    if made.get("usesLeft") != uses:
-        session.act("token", made["id"], "deactivate")
-        raise CliError("this node cannot limit the uses of a token", "it has an earlier release", "leave out --uses")
     return made
 
 

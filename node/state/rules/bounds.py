@@ -14,7 +14,6 @@ from node.model import Container, EnvironmentKey, History, Host, PullTask, Refus
 from node.state.rules.affinity import RULE_PREFIX
 from node.state.rules.configs import MAX_LABEL
 
-BOUNDS_SINCE = 4
 MAX_VALUES = 4096
 MAX_LABELS = 512
 MAX_RULES = 4096

@@ -36,22 +36,11 @@ def check_health_check(launch: LaunchConfig) -> None:
             code = "MinLimitExceeded" if value < least else "MaxLimitExceeded"
             raise RefusedError(code, f"{name} of a health check is from {least} to {most}, got {value}", "healthCheck")
     if check.request_line and (len(check.request_line) > MAX_REQUEST or read_request_line(check.request_line) is None):
-        raise _no_request_line(check.request_line)
+        message = f"expected a requestLine such as GET /ping HTTP/1.0, got {check.request_line[:80]!a}"
+        raise RefusedError("InvalidFormat", message, "healthCheck")
     if launch.network_mode not in ("managed", "host"):
         message = f"other hosts cannot reach a container in the network mode {launch.network_mode}: use managed or host"
         raise RefusedError("InvalidOption", message, "healthCheck")
-
-
-def check_request_line_level(launch: LaunchConfig, feature_level: int) -> None:
-    """Refuse a request line that hosts of level 3 cannot read, while the cluster may have some."""
-    line = "" if launch.health_check is None else launch.health_check.request_line
-    if feature_level < 4 and _spelled_out(line) != line:
-        raise _no_request_line(line)
-
-
-def _no_request_line(line: str) -> RefusedError:
-    message = f"expected a requestLine such as GET /ping HTTP/1.0, got {line[:80]!a}"
-    return RefusedError("InvalidFormat", message, "healthCheck")
 
 
 def _spelled_out(line: str) -> str:

@@ -10,8 +10,6 @@ from node.state.resources.slot_volumes import takes_over
 from node.state.resources.volumes import MAX_NAME, START_FIRST_LABEL, may_lose_data, mounts_with_targets, sources_of
 from node.state.units import launches_of
 
-ABANDON_SINCE = 4
-"""The feature level from which these rules hold."""
 MAX_NAMED = 5
 
 

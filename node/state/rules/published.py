@@ -116,9 +116,9 @@ def own_ports(host: Host) -> dict[tuple[str, int], str]:
     }
 
 
-def check_dns_port(launch: LaunchConfig, *, binds_host: bool = True) -> None:
-    """Refuse a port that the DNS server has on every host; `binds_host` says whether all hosts know `bound_on`."""
-    taken = {*ANY_ADDRESS, NAMESERVER_ADDRESS} - (_ANY_IPV4 if binds_host else set())
+def check_dns_port(launch: LaunchConfig) -> None:
+    """Refuse a port that the DNS server has on every host."""
+    taken = {*ANY_ADDRESS, NAMESERVER_ADDRESS} - _ANY_IPV4
     for spec in wanted_ports(launch):
         if spec.public == DNS_PORT and spec.bind in taken:
             message = f"port {port_text(spec)} of every host is in use as the DNS server of Corral"

@@ -42,7 +42,6 @@ from node.state.resources.reservations import amounts_of, reserved_by, reserved_
 from node.state.resources.slot_volumes import bounded, handed_on, left_by, slot_number
 from node.state.resources.volumes import (
     local_data,
-    local_volumes,
     why_old_stops_first,
     with_volumes_of,
     without_volumes,
@@ -55,7 +54,6 @@ from node.state.rules.configs import (
     check_launch,
 )
 from node.state.rules.engine import check_for_engine
-from node.state.rules.health_checks import check_request_line_level
 from node.state.rules.published import find_twice, fits, own_port_name, port_text, wanted_ports
 from node.state.service_states import STAGES
 from node.state.tables.drains import as_its_host_runs_it, may_take_place
@@ -95,7 +93,6 @@ def create_container(txn: Txn, command: CreateContainer) -> Done:
     if command.name:
         check_container_name(command.name)
     check_launch(command.launch)
-    check_request_line_level(command.launch, txn.feature_level)
     check_image_name(command.launch.image, "imageUuid")
     check_for_engine(command.launch)
     check_published(txn, command.launch, command.environment_id)
@@ -136,7 +133,7 @@ def add_container(txn: Txn, command: AddContainer) -> Done:
         name=name,
         launch=service.launch,
         version_stamp=service.version_stamp,
-        build=build_for(txn, service, service.launch),
+        build=build_for(service, service.launch),
         service_id=service.id,
         stack_id=stack.id,
         create_index=service.create_index + 1,
@@ -192,7 +189,7 @@ def _add_sidekicks(txn: Txn, command: AddContainer, primary: Container, predeces
             uuid=uuid,
             name=service_container_name(stack, service, command.number, sidekick.name),
             launch=sidekick.launch,
-            build=build_for(txn, service, sidekick.launch),
+            build=build_for(service, sidekick.launch),
             sidekick=sidekick.name,
             desired="running" if sidekick.launch.start_on_create else "stopped",
             address=seat.address,
@@ -220,7 +217,7 @@ def _check_slot(txn: Txn, service: Service, command: AddContainer) -> tuple[Cont
     predecessors = tuple(holder for holder in holders if holder.number == number)
     alike = [holder for holder in predecessors if not _may_replace(service, holder)]
     is_free = not alike if command.replaces is None else may_take_place(txn, command, alike)
-    if command.replaces is not None and txn.feature_level >= 4:
+    if command.replaces is not None:
         # An upgrade that began during a move hides the first replacement from `alike`.
         is_free &= not any(each.replaces == command.replaces and each.desired != "removed" for each in predecessors)
     if not is_free:
@@ -288,7 +285,7 @@ def _check_reservation(txn: Txn, host: Host, launch: LaunchConfig, predecessors:
 
 
 def _has_pods(txn: Txn, host: Host) -> bool:
-    return txn.feature_level >= 4 and txn.table(Environment)[host.environment_id].orchestration == "kubernetes"
+    return txn.table(Environment)[host.environment_id].orchestration == "kubernetes"
 
 
 def _check_address(txn: Txn, host: Host, address: str | None, *, managed: bool) -> None:
@@ -350,7 +347,7 @@ def set_container_desired(txn: Txn, command: SetContainerDesired) -> Done:
 
 
 def _job_stop(txn: Txn, unit: Collection[Container], row: Container, desired: str) -> JobStop:
-    if desired != "stopped" or row.service_id is None or txn.feature_level < 4:
+    if desired != "stopped" or row.service_id is None:
         return ""
     return row.job_stop if row.desired == "stopped" else kind_of_stop(txn.table(Service)[row.service_id], unit, row)
 
@@ -366,7 +363,7 @@ def _with_desired(
     host = None if row.host_id is None else txn.table(Host)[row.host_id]
     is_absent = host is None or _is_out_of_reach(row, host)
     ends = desired == "removed" and is_absent
-    if txn.feature_level >= 4 and desired == "removed" and container_health(row) == "unhealthy":
+    if desired == "removed" and container_health(row) == "unhealthy":
         row = msgspec.structs.replace(row, was_unhealthy=True)
     return msgspec.structs.replace(
         row, desired=desired, restarts_wanted=wanted, job_stop=job_stop, removed=txn.at if ends else None
@@ -411,10 +408,10 @@ def report_containers(txn: Txn, command: ReportContainers) -> Done:
         row = msgspec.structs.replace(row, anonymous_volumes=bounded(row.anonymous_volumes | seen.anonymous_volumes))
         if seen.taken_address is not None:
             row, seen = _readdressed(txn, row, host, seen)
-        if txn.feature_level >= 4 and _has_completed(host, row, seen):
+        if _has_completed(host, row, seen):
             row = msgspec.structs.replace(row, completions=row.completions + 1)
         row = _note_host_volume(txn, row, seen.host_volume)
-        observed = _observed(_with_first_start(txn, row, seen), seen, txn.at)
+        observed = _observed(_with_first_start(row, seen), seen, txn.at)
         txn.put(observed)
         pin_build(txn, observed)
         _note_run(txn, observed)
@@ -438,13 +435,13 @@ def _note_run(txn: Txn, row: Container) -> None:
 def _note_end(txn: Txn, row: Container) -> None:
     if row.removed is not None:
         _retain_address(txn, row)
-    elif txn.feature_level >= 4 and is_used_up(row):
+    elif is_used_up(row):
         set_container_desired(txn, SetContainerDesired(id=row.id, desired="removed", why=""))
 
 
-def _with_first_start(txn: Txn, row: Container, seen: ContainerStatus) -> Container:
+def _with_first_start(row: Container, seen: ContainerStatus) -> Container:
     """Keep the time of the first start before a report replaces it."""
-    if txn.feature_level >= 4 and row.first_started is None and seen.started != row.seen.started:
+    if row.first_started is None and seen.started != row.seen.started:
         return msgspec.structs.replace(row, first_started=row.seen.started)
     return row
 
@@ -482,9 +479,9 @@ def _remember_volumes(txn: Txn, row: Container) -> None:
 
     def exists(service_id: int) -> bool:
         found = txn.table(Service).get(service_id)
-        return txn.feature_level >= 4 and found is not None and found.removed is None
+        return found is not None and found.removed is None
 
-    if names := _followed(txn, row.launch):
+    if names := local_data(row.launch):
         txn.put(with_volumes_of(txn.table(Host)[row.host_id], row, names, exists))
     service = txn.table(Service).get(row.service_id or 0)
     if row.anonymous_volumes and service is not None and service.state != "removing":
@@ -492,14 +489,9 @@ def _remember_volumes(txn: Txn, row: Container) -> None:
         txn.put(left_by(txn.table(Host)[row.host_id], row, slot_number(service.launch, row.number), others, exists))
 
 
-def _followed(txn: Txn, launch: LaunchConfig) -> list[str]:
-    """Return the named volumes and folders whose host is remembered."""
-    return local_data(launch) if txn.feature_level >= 4 else local_volumes(launch)
-
-
 def _forget_other_copies(txn: Txn, row: Container) -> None:
     """A container that was requested on a host has started there: so users say where its volumes are now."""
-    if row.launch.requested_host_id is None or not (names := _followed(txn, row.launch)):
+    if row.launch.requested_host_id is None or not (names := local_data(row.launch)):
         return
     for host in list(txn.table(Host).values()):
         if host.volumes and host.environment_id == row.environment_id and host.id != row.host_id:

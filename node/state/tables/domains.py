@@ -20,7 +20,6 @@ from node.state.traffic.domains import BUILT_IN_SERVICE, BUILT_IN_STACK, is_buil
 from node.state.traffic.traefik import read_labels
 from node.state.txn import Txn
 
-DOMAINS_SINCE = 4
 MAX_ENVIRONMENT_DOMAINS = 500
 """Each host renders a rule and opens a key for each of them."""
 MAX_HEIRS = 64

@@ -26,7 +26,7 @@ MAX_COPY_BYTES = 256
 @handles(AddEnvironmentKey)
 def add_environment_key(txn: Txn, command: AddEnvironmentKey) -> Done:
     """If two hosts make a key at the same moment, the second is refused and uses the other's key."""
-    if command.environment_id != CLUSTER_WIDE or txn.feature_level < 4:
+    if command.environment_id != CLUSTER_WIDE:
         live_environment(txn, command.environment_id)
     keys = keys_of(txn, command.environment_id)
     if command.after != (keys[-1].id if keys else 0):

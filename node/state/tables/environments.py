@@ -128,7 +128,7 @@ def create_own_environment(txn: Txn, command: CreateOwnEnvironment) -> Done:
     names = (command.name, *(f"{command.name}-{number}" for number in range(2, len(taken) + 3)))
     free = next(name for name in names if name.lower() not in taken)
     member = account_member(command.account_id, command.member_uuid, "owner")
-    creator = command.account_id if txn.feature_level >= 4 else None
+    creator = command.account_id
     return create_environment(txn, CreateEnvironment(uuid=command.uuid, name=free, members=(member,), creator=creator))
 
 

@@ -24,7 +24,7 @@ from node.model import MAX_LEFT_PODS, MAX_STATUS_MESSAGE, SILENT_ENGINE, Contain
 from node.model.cluster import MAX_ONSETS, MAX_PROBLEM_KEY
 from node.model.hosts import MAX_ALARM_TEXT, MAX_HOST_ALARMS
 from node.state.handlers import handles
-from node.state.host_removal import LOSE_DATA_SINCE, check_has_no_data
+from node.state.host_removal import check_has_no_data
 from node.state.jobs import outlives_host, without_host
 from node.state.resources.addresses import lowest_free_subnet, subnet_count
 from node.state.resources.volumes import data_on_host, without_volumes
@@ -160,7 +160,7 @@ def _return_use(txn: Txn, host: Host) -> None:
 def _free_subnet(txn: Txn) -> str:
     network, bits = txn.cluster.overlay_network, txn.cluster.overlay_subnet_bits
     used = {host.subnet for host in txn.table(Host).values() if host.removed is None}
-    if len(used) >= MOST_HOSTS and txn.feature_level >= 4:
+    if len(used) >= MOST_HOSTS:
         raise RefusedError("MaxLimitExceeded", f"a cluster has at most {MOST_HOSTS} hosts: remove one that is gone")
     subnet = lowest_free_subnet(network, bits, used)
     if subnet is None:
@@ -188,7 +188,7 @@ def _check_said(command: AdmitHost | ReportHost) -> None:
 def report_host(txn: Txn, command: ReportHost) -> Done:
     row = host_by_node(txn, command.node)
     _check_said(command)
-    if command.address == "" and txn.feature_level >= 4:
+    if command.address == "":
         raise RefusedError("InvalidFormat", "a host cannot give up its address: no other would reach it", "address")
     conditions = ("engine_trouble", "disk_is_full", "is_tunnel_down")
     said = {
@@ -287,12 +287,12 @@ def set_host_state(txn: Txn, command: SetHostState) -> Done:
 def remove_host(txn: Txn, command: RemoveHost) -> Done:
     """Remove the host; its containers count as gone at once, since no one is left to report them."""
     row = live_host(txn, command.id)
-    if txn.feature_level >= LOSE_DATA_SINCE and not command.lose_data:
+    if not command.lose_data:
         check_has_no_data(txn.view(), row)
     lost = data_on_host(txn.view(), row.id) if command.lose_data else ()
     with_data = {each for data in lost for each in data.container_ids}
     there = txn.allocations.rows_on_host.get(row.id, {}).values()
-    jobs = [each for each in there if txn.feature_level >= 4 and outlives_host(txn.allocations.unit_of(each))]
+    jobs = [each for each in there if outlives_host(txn.allocations.unit_of(each))]
     for job in sorted(jobs, key=lambda each: each.id):
         txn.put(without_host(job))
     for container in list(txn.table(Container).values()):
@@ -306,8 +306,7 @@ def remove_host(txn: Txn, command: RemoveHost) -> Done:
     if command.machine and (machine := machine_under(txn, row)) is not None:
         remove_machine(txn, RemoveMachine(id=machine.id, keeps_instance=command.machine == "keep"))
     txn.note_removed_node(row.node, REMEMBER_REMOVED_MS)
-    if txn.feature_level >= 4:
-        make_keys_due(txn, "removal")
+    make_keys_due(txn, "removal")
     drop_lost(txn)
     return Done("host", row.id)
 

@@ -57,7 +57,7 @@ def seal_ca_key(txn: Txn, command: SealCaKey) -> Done:
         raise RefusedError("InvalidReference", f"node {command.node} is no member of the cluster", "node")
     if command.sealed is None and not txn.sealed.keys() - {command.node}:
         raise RefusedError("Conflict", "this is the last copy of the CA key; seal one to another host first", "node")
-    if command.sealed is None and command.node in txn.sealed and txn.feature_level >= 4:
+    if command.sealed is None and command.node in txn.sealed:
         note_former_holder(txn, command.node)
     txn.set_sealed(command.node, command.sealed)
     return Done("cluster", 0)

@@ -39,9 +39,8 @@ from node.state.rules.configs import (
 )
 from node.state.rules.dependencies import check_dependencies
 from node.state.rules.engine import check_for_engine
-from node.state.rules.health_checks import check_request_line_level
 from node.state.rules.published import check_dns_port, has_address, wanted_ports
-from node.state.service_kinds import KINDS, NO_IMAGE, NO_LAUNCH, has_no_image, labels_only, runs_containers
+from node.state.service_kinds import KINDS, NO_IMAGE, has_no_image, labels_only, runs_containers
 from node.state.service_states import IN_WORDS, STAGES, Move, states_before
 from node.state.tables.health import RELAPSE_MS, fails
 from node.state.tables.registries import check_pull_login
@@ -73,7 +72,7 @@ def changeable_service(txn: Txn, service_id: int) -> Service:
 
 def _check_unique_name(txn: Txn, stack_id: int, name: str, what: str = "service", besides: int = 0) -> None:
     check_name(name, what)
-    if txn.feature_level >= 4 and not (besides and txn.table(Service)[besides].name == name):
+    if not (besides and txn.table(Service)[besides].name == name):
         check_new_service_name(name)
     of = txn.named.sidekicks.get((stack_id, name.lower()))
     if of is not None:
@@ -101,10 +100,6 @@ def refuse_without_containers(name: str, kind: ServiceKind, field: str | None = 
     if not KINDS[kind].has_containers:
         message = f"{name} is an {KINDS[kind].label} and has no containers of its own"
         raise RefusedError("InvalidOption", message, field)
-
-
-def _has_own_containers(txn: Txn, service: ServiceConfig) -> bool:
-    return runs_containers(service) if txn.feature_level >= 4 else KINDS[service.kind].has_containers
 
 
 def _check_targets(service: ServiceConfig) -> None:
@@ -141,7 +136,7 @@ def create_service(txn: Txn, command: CreateService) -> Done:
     check_metadata(command.metadata)
     _check_targets(command)
     launch, sidekicks = command.launch, command.sidekicks
-    if _has_own_containers(txn, command):
+    if runs_containers(command):
         check_scale(command.scale)
         check_launches(txn, launches_of(launch, sidekicks), stack.environment_id)
         check_unit(command.name, launch, sidekicks)
@@ -149,7 +144,7 @@ def create_service(txn: Txn, command: CreateService) -> Done:
             _check_unique_name(txn, stack.id, each.name, "sidekick")
         launch, sidekicks = choose_public_ports(txn, launch, sidekicks, stack.environment_id)
     else:
-        command = _without_containers(txn, command)
+        command = _without_containers(command)
         launch = command.launch
     row = txn.new_row(
         Service,
@@ -159,7 +154,7 @@ def create_service(txn: Txn, command: CreateService) -> Done:
         balancer=command.balancer or (BalancerConfig() if command.kind == "loadBalancerService" else None),
         environment_id=stack.environment_id,
         state="activating" if command.start_on_create else "inactive",
-        never_ran=txn.feature_level >= 4,
+        never_ran=True,
     )
     txn.put(row)
     _check_balancing(txn, row)
@@ -167,9 +162,9 @@ def create_service(txn: Txn, command: CreateService) -> Done:
     return Done("service", row.id)
 
 
-def _without_containers(txn: Txn, command: CreateService) -> CreateService:
+def _without_containers(command: CreateService) -> CreateService:
     """Return what is kept of a service that runs nothing.  Clients send a scale and an image all the same."""
-    if command.scale or command.sidekicks or (txn.feature_level < 4 and command.launch != NO_LAUNCH):
+    if command.scale or command.sidekicks:
         refuse_without_containers(command.name, command.kind, "scale")
     if command.sidekicks:
         raise RefusedError("InvalidOption", f"a service with the image {NO_IMAGE} has no sidekicks", "imageUuid")
@@ -190,7 +185,7 @@ def _addresses_of(host: Host) -> str:
 
 def check_published(txn: Txn, launch: LaunchConfig, environment_id: int) -> None:
     """Refuse to publish ports that no host of the environment can publish now or later."""
-    check_dns_port(launch, binds_host=txn.feature_level >= 4)
+    check_dns_port(launch)
     binds = {spec.bind for spec in wanted_ports(launch) if spec.bind}
     if not binds:
         return
@@ -209,7 +204,6 @@ def check_launches(txn: Txn, launches: Iterable[LaunchConfig], environment_id: i
         check_launch(launch)
         if launch.is_balancer:
             check_listeners(launch)
-        check_request_line_level(launch, txn.feature_level)
         check_image_name(launch.image, "imageUuid")
         check_requested_host(txn, launch, environment_id)
         check_pull_login(txn, launch, environment_id)
@@ -250,7 +244,7 @@ def update_service(txn: Txn, command: UpdateService) -> Done:
     said = {name: value for name in ServiceChange.__struct_fields__ if (value := getattr(command, name)) is not None}
     changed = msgspec.structs.replace(row, **said)
     _check_targets(changed)
-    if not _has_own_containers(txn, row):
+    if not runs_containers(row):
         changed = msgspec.structs.replace(changed, scale=0)
         if command.selector_container is not None or command.selector_link is not None:
             _check_selects(changed)
@@ -336,7 +330,7 @@ def set_service_state(txn: Txn, command: SetServiceState) -> Done:
     over |= {} if command.state == "restarting" else {"restart": None}
     told = {"state": command.state, "message": command.message, "health": command.health, "removed": removed}
     skipped = row.skip_dependencies if command.state == row.state else ()
-    row = _with_failure_times(txn, row, command) if txn.feature_level >= 4 else row
+    row = _with_failure_times(txn, row, command)
     txn.put(msgspec.structs.replace(row, is_stuck=command.is_stuck, skip_dependencies=skipped, **told, **over))
     if row.upgrade is not None and "upgrade" in over:
         drop_unneeded(txn, row.stack_id)

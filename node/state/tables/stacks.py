@@ -21,7 +21,7 @@ from node.commands import (
 from node.model import BalancerConfig, Done, PortRule, RefusedError, Service, ServiceConfig, Stack, WantedLink
 from node.state.handlers import handles
 from node.state.rules.configs import MAX_LABEL, check_name
-from node.state.rules.kept_data import ABANDON_SINCE, check_rename
+from node.state.rules.kept_data import check_rename
 from node.state.tables.environments import live_environment
 from node.state.tables.service_links import set_service_links
 from node.state.tables.services import create_service, update_service
@@ -117,7 +117,6 @@ def update_stack(txn: Txn, command: UpdateStack) -> Done:
         raise RefusedError("Conflict", f"stack {row.name} is being removed")
     if command.name is not None:
         _check_unique_name(txn, row.environment_id, command.name, besides=row.id)
-    if command.name is not None and txn.feature_level >= ABANDON_SINCE:
         services = (each for each in txn.table(Service).values() if each.stack_id == row.id and each.removed is None)
         check_rename(row, command.name, sorted(services, key=lambda each: each.id))
     txn.put(

@@ -50,7 +50,7 @@ from node.state.resources.volumes import anonymous_paths, why_old_stops_first
 from node.state.rules.affinity import is_global
 from node.state.rules.clashes import check_start_first
 from node.state.rules.configs import MAX_LABEL, MAX_SCALE
-from node.state.rules.kept_data import ABANDON_SINCE, abandoned_data, check_successor
+from node.state.rules.kept_data import abandoned_data, check_successor
 from node.state.service_kinds import KINDS, NO_IMAGE, has_no_image, labels_only
 from node.state.service_states import IN_WORDS, STAGES, may_upgrade, rolls_back_well, states_before
 from node.state.tables.containers import set_container_desired
@@ -102,7 +102,7 @@ def _check_times(command: UpgradeService) -> None:
 def upgrade_service(txn: Txn, command: UpgradeService) -> Done:
     """A service that runs keeps its old containers; one that is stopped has none to take back, and loses them."""
     row = changeable_service(txn, command.id)
-    command = _for_kind(txn, row, command)
+    command = _for_kind(row, command)
     check_pace(row, command)
     _check_times(command)
     sidekicks = _changed(row, command.sidekicks)
@@ -113,7 +113,7 @@ def upgrade_service(txn: Txn, command: UpgradeService) -> Done:
     _check_keeps_data(txn, row, command)
     if rolls_back_well(row):
         raise RefusedError("Conflict", f"service {row.name} is rolling-back: wait until it is active")
-    unfinished = row.upgrade if txn.feature_level >= 4 and may_upgrade(row) else None
+    unfinished = row.upgrade if may_upgrade(row) else None
     interim: tuple[int, ...] = ()
     superseded = None
     if unfinished is not None:
@@ -127,16 +127,15 @@ def upgrade_service(txn: Txn, command: UpgradeService) -> Done:
         raise RefusedError("Conflict", message)
     launch = keep_public_ports(command.launch, row.launch)
     launch, sidekicks = choose_public_ports(txn, launch, sidekicks, row.environment_id)
-    if command.start_first and STAGES[row.state].runs and txn.feature_level >= 4:
+    if command.start_first and STAGES[row.state].runs:
         old = (unfinished.previous, unfinished.previous_sidekicks) if unfinished else (row.launch, row.sidekicks)
         check_start_first(row.name, launches_of(*old), launches_of(launch, sidekicks))
     builds = kept_builds(command.builds, launches_of(launch, sidekicks))
     done = move_service(txn, row, "upgrade")
     moved = skipping(txn.table(Service)[row.id], command.skip_dependencies)
-    if txn.feature_level >= 4:
-        pace = UsualPace(**{name: getattr(command, name) for name in UsualPace.__struct_fields__})
-        moved = msgspec.structs.replace(moved, version_stamp=max(txn.at, row.version_stamp + 1), pace=pace)
-    moved = with_launch(moved, launch, sidekicks, builds, txn.at, is_new=txn.feature_level >= 4)
+    pace = UsualPace(**{name: getattr(command, name) for name in UsualPace.__struct_fields__})
+    moved = msgspec.structs.replace(moved, version_stamp=max(txn.at, row.version_stamp + 1), pace=pace)
+    moved = with_launch(moved, launch, sidekicks, builds, txn.at, is_new=True)
     if not STAGES[moved.state].upgrades:
         txn.put(moved)
         for container in list(txn.allocations.by_service.get(row.id, {}).values()):
@@ -160,24 +159,22 @@ def upgrade_service(txn: Txn, command: UpgradeService) -> Done:
     return done
 
 
-def _for_kind(txn: Txn, row: Service, command: UpgradeService) -> UpgradeService:
+def _for_kind(row: Service, command: UpgradeService) -> UpgradeService:
     """Return what an upgrade means for this kind of service: without containers, it only changes the labels."""
     if KINDS[row.kind].has_containers:
-        _refuse_no_image(txn, row.launch, command.launch)
+        _refuse_no_image(row.launch, command.launch)
         return command
-    if txn.feature_level < 4:
-        refuse_without_containers(row.name, row.kind)
     return msgspec.structs.replace(command, launch=labels_only(row.kind, command.launch))
 
 
-def _refuse_no_image(txn: Txn, *launches: LaunchConfig) -> None:
-    if txn.feature_level >= 4 and any(map(has_no_image, launches)):
+def _refuse_no_image(*launches: LaunchConfig) -> None:
+    if any(map(has_no_image, launches)):
         message = f"there is no upgrade from or to the image {NO_IMAGE}: change the selector, or make a new service"
         raise RefusedError("InvalidAction", message)
 
 
 def _check_keeps_data(txn: Txn, service: Service, command: UpgradeService) -> None:
-    if txn.feature_level < ABANDON_SINCE or command.abandon_data:
+    if command.abandon_data:
         return
     hosts = (host for host in txn.table(Host).values() if host.removed is None)
     paths = {each.path for host in hosts for each in host.anonymous_volumes if each.service_id == service.id}
@@ -235,7 +232,7 @@ def _may_overlap(txn: Txn, service: Service, new: tuple[LaunchConfig, ...]) -> b
     """Whether new containers may run beside the old ones."""
     rows = txn.allocations.by_service.get(service.id, {}).values()
     old = (row.launch for row in rows)
-    return txn.feature_level < 4 or why_old_stops_first(old, new, anonymous_paths(rows)) is None
+    return why_old_stops_first(old, new, anonymous_paths(rows)) is None
 
 
 def _give_rollback_up(txn: Txn, service: Service) -> Service:
@@ -280,7 +277,7 @@ def upgrade_to_service(txn: Txn, command: UpgradeToService) -> Done:
     row, successor = changeable_service(txn, command.id), changeable_service(txn, command.to_id)
     for each in (row, successor):
         refuse_without_containers(each.name, each.kind)
-        _refuse_no_image(txn, each.launch)
+        _refuse_no_image(each.launch)
         if is_global(each.launch.labels):
             raise RefusedError("InvalidOption", f"{each.name} runs on every host and has no scale to move")
     if row.id == successor.id or row.stack_id != successor.stack_id:
@@ -293,8 +290,7 @@ def upgrade_to_service(txn: Txn, command: UpgradeToService) -> Done:
         raise RefusedError("Conflict", f"service {row.name} is rolling-back: wait until it is active")
     if STAGES[successor.state].upgrades or not STAGES[successor.state].runs:
         raise RefusedError("Conflict", f"service {successor.name} is {successor.state}: start it first", "toServiceId")
-    if txn.feature_level >= 4:
-        check_successor(row, successor)
+    check_successor(row, successor)
     done = move_service(txn, row, "upgrade")
     succession = ToServiceUpgrade(
         batch_size=command.batch_size,
@@ -338,7 +334,7 @@ def roll_back_upgrade(txn: Txn, command: RollBackUpgrade) -> Done:
 def roll_back_failed_upgrade(txn: Txn, command: RollBackFailedUpgrade) -> Done:
     """Refused if people have decided otherwise in the meantime."""
     row = changeable_service(txn, command.id)
-    if row.state != "upgrading" or row.upgrade is None or not _may_undo_itself(txn, row, row.upgrade):
+    if row.state != "upgrading" or row.upgrade is None or not _may_undo_itself(row, row.upgrade):
         raise RefusedError("Conflict", f"service {row.name} is {row.state}, and does not roll back by itself")
     if not _give_place_back(txn, row, row.upgrade):
         roll_back_upgrade(txn, RollBackUpgrade(id=row.id))
@@ -346,9 +342,9 @@ def roll_back_failed_upgrade(txn: Txn, command: RollBackFailedUpgrade) -> Done:
     return Done("service", row.id)
 
 
-def _may_undo_itself(txn: Txn, service: Service, upgrade: Upgrade) -> bool:
+def _may_undo_itself(service: Service, upgrade: Upgrade) -> bool:
     """Whether people have asked for that, or it only takes the service to where it was."""
-    return upgrade.roll_back_after_ms is not None or (txn.feature_level >= 4 and can_be_withdrawn(service, upgrade))
+    return upgrade.roll_back_after_ms is not None or can_be_withdrawn(service, upgrade)
 
 
 def can_be_withdrawn(service: Service, upgrade: Upgrade) -> bool:
@@ -410,8 +406,6 @@ def upgrade_stack(txn: Txn, command: UpgradeStack) -> Done:
     stack = live_stack(txn, command.id)
     if stack.state != "active":
         raise RefusedError("Conflict", f"stack {stack.name} is being removed")
-    if stack.previous is not None and txn.feature_level < 4:
-        raise RefusedError("Conflict", f"stack {stack.name} is upgraded: finish that upgrade or roll it back first")
     add_secrets(txn, stack, command.secrets)
     for change in command.changes:
         row = changeable_service(txn, change.id)
@@ -455,7 +449,7 @@ def change_stack_upgrade(txn: Txn, command: ChangeStackUpgrade) -> Done:
     make, change = _FOR_EACH[command.move]
     for row in chosen:
         change(txn, make(id=row.id))
-    if stack.previous is not None and command.move == "rollback" and txn.feature_level >= 4:
+    if stack.previous is not None and command.move == "rollback":
         restore_references(txn, chosen, stack.variables, stack.previous.variables)
     drop_unneeded(txn, stack.id)
     return Done("stack", stack.id)

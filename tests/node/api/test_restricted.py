@@ -11,7 +11,6 @@ from msgspec.structs import replace
 from node import commands as c
 from node.api.definitions import DEFINITIONS
 from node.model import RefusedError, State
-from node.model.features import needed_level
 from node.plan.host.spec import render_spec
 from node.state.protection import Influences, ProtectionWatch
 from node.state.rules.privileges import host_privileges
@@ -137,12 +136,11 @@ ATTACKS: tuple[tuple[str, str, Any, str], ...] = (
 )
 
 
-@pytest.mark.parametrize("level", [3, 4])
 @pytest.mark.parametrize(("method", "what", "body", "reason"), ATTACKS, ids=[each[1] for each in ATTACKS])
 async def test_way_to_a_host_is_refused_with_the_reason_and_whom_to_ask(
-    site: Site, level: int, method: str, what: str, body: Any, reason: str
+    site: Site, method: str, what: str, body: Any, reason: str
 ) -> None:
-    before = replace(site.start, feature_level=level)
+    before = site.start
     site.world.replica.restore(before)
     answer = await site.ask(method, what, body)
     assert answer.status == 403, answer.body
@@ -151,9 +149,8 @@ async def test_way_to_a_host_is_refused_with_the_reason_and_whom_to_ask(
     assert site.world.replica.state is before
 
 
-@pytest.mark.parametrize("level", [3, 4])
-async def test_restricted_member_works_beside_privileged_containers(site: Site, level: int) -> None:
-    site.world.replica.restore(replace(site.start, feature_level=level))
+async def test_restricted_member_works_beside_privileged_containers(site: Site) -> None:
+    site.world.replica.restore(site.start)
     for method, what, body in (
         ("PUT", "stack free", {"environment": {"IMAGE": "mine"}}),
         ("PUT", "secret free", VALUE),
@@ -164,7 +161,6 @@ async def test_restricted_member_works_beside_privileged_containers(site: Site, 
         ("DELETE", "stack free", None),
     ):
         assert (answer := await site.ask(method, what, body)).status < 300, answer.body
-    assert needed_level(site.world.replica.submitted[-1]) <= level
 
 
 async def test_restricted_member_removes_a_container_with_data_from_a_host_that_is_down(site: Site) -> None:
@@ -306,12 +302,12 @@ class Attacker:
         yield "value", VALUE["value"]
 
 
-@pytest.mark.parametrize(("seed", "level"), [(0, 3), (1, 4), (2, 4)])
+@pytest.mark.parametrize("seed", range(3))
 async def test_no_requests_of_a_restricted_member_change_what_a_privileged_container_gets(
-    site: Site, seed: int, level: int
+    site: Site, seed: int
 ) -> None:
     replica, attacker, watch = site.world.replica, Attacker(site, seed), ProtectionWatch()
-    replica.restore(replace(site.start, feature_level=level))
+    replica.restore(site.start)
     wanted, changes = guarded(site.start), 0
     shut = tuple(f"/{site.made[name]['id']}?execute" for name in ("alone", "container writer", "container neighbour"))
     for _ in range(2):

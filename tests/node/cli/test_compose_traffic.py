@@ -7,7 +7,6 @@ from contextlib import closing
 from pathlib import Path
 from typing import Any
 
-import msgspec
 import pytest
 import trio
 
@@ -169,20 +168,6 @@ def test_files_that_are_silent_take_no_domain_and_no_stable_address_away(
     assert "it keeps shop.example.com, which the files do not name" in compose("up -d --upgrade").err
     web = services(served)["web"]
     assert ([each.name for each in web.domains], web.has_vip) == (["shop.example.com"], True)
-
-
-@pytest.mark.parametrize("sender", ["command line", "API"])
-def test_files_of_version_2_work_while_hosts_have_the_earlier_release(
-    compose: Compose, served: Served, sender: str
-) -> None:
-    for level, image in ((3, "a"), (3, "b"), (4, "b")):
-        served.do(served.replica.restore, msgspec.structs.replace(served.replica.state, feature_level=level))
-        write(text := f"services: {{web: {{image: {image}}}}}")
-        if sender == "API":
-            by_api(served, text)
-        else:
-            lines(compose("up -d --upgrade --confirm-upgrade"))
-        assert services(served)["web"].has_vip == (level == 4)
 
 
 def test_links_of_a_selector_stay_and_are_not_exported(deploy: Deploy, typed: Typed, served: Served) -> None:

@@ -513,9 +513,20 @@ async def test_log_or_snapshot_below_the_oldest_feature_level_is_refused_with_wh
     if has_snapshot:
         state = encode_state(grown(1, feature_level=OLDEST_FEATURE_LEVEL - 1))
         await disk.save_snapshot(Snapshot(SnapshotMeta(Index(100), Term(1), make_config([ME])), state))
-    with pytest.RaisesGroup(pytest.RaisesExc(OldDataError, match="move the data folder away"), flatten_subgroups=True):
+    with pytest.RaisesGroup(pytest.RaisesExc(OldDataError, match="CORRAL_SNAPSHOT_EVERY=1"), flatten_subgroups=True):
         async with running(make_consensus(disk)):
             await trio.sleep(60)
+
+
+async def test_leaders_snapshot_below_the_oldest_feature_level_is_not_saved(autojump_clock: MockClock) -> None:
+    follower = Follower(two_voters())
+    state = encode_state(grown(1, feature_level=OLDEST_FEATURE_LEVEL - 1))
+    meta = SnapshotMeta(Index(100), Term(2), make_config([ME, OTHER]))
+    with pytest.RaisesGroup(OldDataError, flatten_subgroups=True):
+        async with running(follower.consensus) as consensus:
+            consensus.deliver(OTHER, encode_message(SnapshotChunk(Term(2), meta, len(state), crc32(state), 0, state)))
+            await trio.sleep(60)
+    assert follower.disk.disk.snapshot is None
 
 
 async def test_state_on_the_own_disk_that_a_later_release_wrote_ends_the_start_and_says_so(

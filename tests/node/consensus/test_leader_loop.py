@@ -149,15 +149,14 @@ async def test_command_that_is_never_taken_costs_the_others_of_its_batch_nothing
     assert consensus.batches == 1 + 2 * 7
 
 
-@pytest.mark.parametrize(("level", "containers"), [(3, 2), (4, 1)])
 async def test_plan_that_is_committed_after_its_successor_does_nothing(
-    autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch, level: int, containers: int
+    autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """An upgrade has begun in between, so the slot and its port would take a second container."""
     stack = CreateStack(uuid="s", environment_id=DEFAULT_ENVIRONMENT_ID, name="shop")
     old = launch(ports=("8088:80/tcp",), network_mode="bridge")
     service = CreateService(uuid="w", stack_id=1, name="web", launch=old, start_on_create=True)
-    async with leading_alone(founded_disk(stack, service, feature_level=level)) as consensus:
+    async with leading_alone(founded_disk(stack, service)) as consensus:
         submit, late = consensus.submit, list[Batch]()
 
         async def delay_the_first(command: AnyCommand) -> Done:
@@ -175,7 +174,7 @@ async def test_plan_that_is_committed_after_its_successor_does_nothing(
             await submit(command)
         await submit(UpgradeService(id=1, launch=msgspec.structs.replace(old, image_uuid="docker:new")))
         await submit(late[0])
-        assert len(consensus.state.containers) == containers
+        assert len(consensus.state.containers) == 1
 
 
 async def test_planner_that_fails_is_replaced_and_its_error_logged_once(

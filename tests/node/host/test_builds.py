@@ -205,11 +205,10 @@ def test_one_report_changes_a_limited_number_of_containers_and_the_others_get_th
     assert {row.build for row in resolved(state, V2).containers.values()} == {V1}
 
 
-def test_containers_of_level_3_wait_for_nothing_and_later_give_their_service_its_build() -> None:
-    state = shop(hosts=1, scale=1)
-    old = planned(replace(state, feature_level=3))
-    assert old.containers[1].build is None
-    new = told(replace(old, feature_level=4), ImageBuild(id=V1.id))
+def test_container_that_release_0_3_made_without_a_build_gives_its_service_one() -> None:
+    state = planned(shop(hosts=1, scale=1))
+    old = replace(state, containers={1: replace(state.containers[1], build=None)})
+    new = told(old, ImageBuild(id=V1.id))
     assert list(new.services[1].builds.values()) == [ImageBuild(id=V1.id)]
 
 

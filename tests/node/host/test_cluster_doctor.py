@@ -77,9 +77,9 @@ async def test_dead_host_is_one_finding() -> None:
         assert bad(await doctor.examine(doctor.doctor.others()[1])) == [("host", "h3")]
 
 
-async def test_hosts_of_the_earlier_release_are_examined_from_here() -> None:
+async def test_hosts_that_refuse_the_request_are_examined_from_here() -> None:
     async with ward() as hosts:
-        hosts.feature_level = 3
+        hosts.refused_kinds = (Kind.EXAMINE,)
         rows = await ClusterDoctor(hosts.doctor(1)).examine()
         assert bad(rows) == [("own checks", "h2, h3")]
         assert "2 of 3 pairs" in rows[-1]["detail"]

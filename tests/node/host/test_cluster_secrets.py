@@ -7,7 +7,6 @@ from node.backups.keys import held_keys
 from node.commands import AddCatalogSource, CreateEnvironment, RemoveHost, SetHostState
 from node.host.cluster_secrets import ClusterSecrets
 from node.model import CLUSTER_WIDE
-from node.ports import Unavailable
 from node.sealing import git_purpose
 from node.state.secrets import keys_of
 from protocol.errors import AuthenticityError
@@ -51,10 +50,3 @@ async def test_removed_host_cannot_open_the_secrets_any_more() -> None:
     for each in (old, secret):
         with pytest.raises(AuthenticityError):
             on(site, 3).open(each, git_purpose(URL))
-
-
-async def test_there_is_no_key_while_a_host_has_the_earlier_release() -> None:
-    site = Site()
-    site.restore(replace(site.state, feature_level=3))
-    with pytest.raises(Unavailable):
-        await on(site, 1).seal("open sesame", "door")

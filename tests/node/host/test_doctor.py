@@ -13,7 +13,6 @@ import trio
 from trio.testing import MockClock
 
 from node.commands import CreateStack, SetSetting, UpdateEnvironment
-from node.config import FEATURE_LEVEL
 from node.consensus.crash_loop import MAX_ENDS, CrashLoopGuard, CrashSuspect, encode_suspect
 from node.consensus.driver import Consensus
 from node.engine.memory import MemoryEngine
@@ -33,7 +32,7 @@ from node.store.identity import Identity
 from protocol.errors import AuthenticityError, DecodeError
 from protocol.ids import Index, NodeId
 from protocol.join import Finding
-from protocol.messages import SINCE, Kind
+from protocol.messages import Kind
 from protocol.pki import certificate_from_pem, certificate_to_pem, issue, key_to_pem, new_csr, new_key
 from tests.fakes.loopback import free_port
 from tests.fakes.replica import FakeReplica
@@ -83,7 +82,7 @@ class Ward:
     doctors: dict[NodeId, Doctor] = field(default_factory=dict)
     down: set[NodeId] = field(default_factory=set)
     asked: list[NodeId] = field(default_factory=list)
-    feature_level: int = FEATURE_LEVEL
+    refused_kinds: tuple[Kind, ...] = ()
 
     def doctor(self, number: int) -> Doctor:
         return self.doctors[node_id(number)]
@@ -102,7 +101,7 @@ class Wire:
     async def request(self, node: NodeId, kind: Kind, payload: bytes, *, timeout: float) -> bytes:
         await trio.lowlevel.checkpoint()
         if node != self.me:
-            if SINCE.get(kind, 1) > self.ward.feature_level:
+            if kind in self.ward.refused_kinds:
                 raise RequestFailedError("this needs a later release on all hosts")
             self.ward.asked.append(node)
             if node in self.ward.down or self.me in self.ward.down:
@@ -281,20 +280,20 @@ class DeafStandIn:
 
 
 @pytest.mark.parametrize(
-    ("without_device", "level", "expected"),
+    ("without_device", "refused", "expected"),
     [
-        (0, 4, {"h2: containers": "fail"}),
-        (0, 3, {"h2: containers": "warn", "h3: containers": "warn"}),
-        (1, 4, {"containers": "warn"}),
-        (2, 4, {"h2: containers": "warn"}),
+        (0, (), {"h2: containers": "fail"}),
+        (0, (Kind.PROBE_BRIDGE,), {"h2: containers": "warn", "h3: containers": "warn"}),
+        (1, (), {"containers": "warn"}),
+        (2, (), {"h2: containers": "warn"}),
     ],
 )
 async def test_path_of_containers_fails_only_if_both_hosts_could_try_it(
-    without_device: int, level: int, expected: dict[str, str], autojump_clock: MockClock
+    without_device: int, refused: tuple[Kind, ...], expected: dict[str, str], autojump_clock: MockClock
 ) -> None:
     autojump_clock.autojump_threshold = IDLE
     async with ward() as hosts:
-        hosts.feature_level = level
+        hosts.refused_kinds = refused
         for number in (1, 2):
             doctor = hosts.doctor(number)
             replica = cast(FakeReplica, doctor.consensus)

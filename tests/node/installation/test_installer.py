@@ -60,22 +60,6 @@ def test_link_yields_to_a_node_js_that_came_later(tmp_path: Path) -> None:
     assert (version("node"), version("corral")) == ("v18", f"Corral {VERSION}")
 
 
-def test_unit_of_release_0_3_starts_the_node_beside_node_js(tmp_path: Path) -> None:
-    place, folder, usual = faked_release(tmp_path), tmp_path / "local", tmp_path / "usr"
-    (place.path / "pyvenv.cfg").touch()
-    folder.mkdir()
-    (folder / "node").symlink_to(program(place.path / "bin" / "node"))
-    program(usual / "node")
-    link_commands(place, folder, f"{folder}:{usual}")
-
-    def said(word: str, **more: str) -> str:
-        variables = {"PATH": f"{folder}:{usual}", **more}
-        return subprocess.check_output([folder / "node", word, "--help"], env=variables, text=True)
-
-    assert "Usage: node start" in said("start", INVOCATION_ID="1")
-    assert said("start") == said("server.js", INVOCATION_ID="1") == "v18\n"
-
-
 def install(tmp_path: Path, *words: str, **more: str) -> "subprocess.CompletedProcess[str]":
     """Run scripts/install as a release file, with no index, and with no need for apt-get."""
     for name in PACKAGES:
@@ -105,7 +89,6 @@ def test_wheel_without_an_installer_is_refused(tmp_path: Path) -> None:
 @pytest.mark.tier(4)
 def test_install_goes_over_a_plain_environment_and_over_itself(tmp_path: Path) -> None:
     place, index = InstallDir(tmp_path / "corral"), tmp_path / "index"
-    old = program(place.path / "bin" / "node")
     program(place.path / "bin" / "corral")
     (place.path / "pyvenv.cfg").touch()
     index.mkdir()
@@ -113,7 +96,6 @@ def test_install_goes_over_a_plain_environment_and_over_itself(tmp_path: Path) -
         (index / name).write_bytes(content)
     done = install(tmp_path, PIP_FIND_LINKS=str(index))
     assert (done.returncode, "corral start --detach" in done.stdout) == (0, True), done.stderr
-    assert subprocess.check_output([old, "--version"], text=True) == f"Corral {VERSION}\n", "the old unit calls it"
     assert all(each.stat().st_mode & 0o004 for each in (place.path / "releases").rglob("*")), "all users can run it"
     (first,) = place.releases()
 

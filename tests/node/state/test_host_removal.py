@@ -4,10 +4,8 @@ import msgspec
 import pytest
 
 from node.commands import Batch, RemoveHost, RemoveService
-from node.model import Refused, RefusedError, State, history_id
-from node.model.features import needed_level
+from node.model import Refused, State, history_id
 from node.state.apply import apply
-from node.state.host_removal import host_removal
 from tests.fakes.states import done, launch
 from tests.node.plan.leader.services.test_lifecycle import settled, shop
 
@@ -42,12 +40,3 @@ def test_volume_of_a_removed_service_still_counts() -> None:
 def test_host_without_data_of_its_own_needs_no_consent() -> None:
     assert not refusal(running("/etc/localtime:/etc/localtime", "/srv/conf:/conf:ro"))
     assert not refusal(running("cache:/data", labels={"corral.move": "always"}))
-
-
-def test_request_is_checked_while_earlier_releases_are_left() -> None:
-    state = msgspec.structs.replace(running("db:/data"), feature_level=3)
-    with pytest.raises(RefusedError, match="only h1 has db"):
-        host_removal(state, state.hosts[1], lose_data=False)
-    command = host_removal(state, state.hosts[1], lose_data=True)
-    assert needed_level(command) <= 3
-    assert done(state, command).hosts[1].state == "removed"

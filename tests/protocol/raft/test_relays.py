@@ -29,8 +29,8 @@ FAN_OUT, BEAT = DEFAULT_LIMITS.fan_out, TIMING.heartbeat_interval
 class LargeGroup:
     """Five voters and many learners on a network without delay.  The learners start with empty disks."""
 
-    def __init__(self, size: int, limits: Limits = DEFAULT_LIMITS, *, may_relay: bool = True) -> None:
-        self.rng, self.now, self._limits, self._may_relay = Random(size), 0.0, limits, may_relay
+    def __init__(self, size: int, limits: Limits = DEFAULT_LIMITS) -> None:
+        self.rng, self.now, self._limits = Random(size), 0.0, limits
         nodes = [NodeId(f"{self.rng.getrandbits(128):032x}") for _ in range(size)]
         self.voters, self.learners = nodes[:5], nodes[5:]
         first = make_entries(1, config=make_config(self.voters, self.learners))
@@ -48,7 +48,6 @@ class LargeGroup:
     def start(self, node: NodeId, saved: SavedState) -> None:
         rng, is_down = Random(node), self.gossiped_down.__contains__
         core = Raft(node, saved=saved, rng=rng, now=self.now, limits=self._limits, is_down=is_down)
-        core.may_relay = self._may_relay
         self.cores[node], self.disks[node] = core, Disk(saved)
 
     @property
@@ -121,12 +120,11 @@ def test_all_get_an_entry_at_once_though_nobody_sends_to_many(size: int) -> None
     assert {(peer.match, peer.is_caught_up) for peer in peers.values()} == {(group.leader.last_index, True)}
 
 
-@pytest.mark.parametrize(("size", "may_relay"), [(11, True), (20, False)])
-def test_a_small_group_has_no_relays_nor_has_one_with_an_earlier_release(size: int, may_relay: bool) -> None:
-    group = LargeGroup(size, may_relay=may_relay)
+def test_a_small_group_has_no_relays() -> None:
+    group = LargeGroup(11)
     assert group.write() == set()
     assert {core.parent for core in group.cores.values()} == {None}
-    assert len(group.called[group.leader.me]) == size - 1
+    assert len(group.called[group.leader.me]) == 10
 
 
 def test_relays_pass_on_only_what_is_committed_and_count_for_no_majority() -> None:

@@ -4,7 +4,6 @@ from dataclasses import dataclass
 from random import Random
 
 import pytest
-from msgspec.structs import replace
 
 from node import commands as c
 from node.auth.ring import MAX_FADING, Ring, open_ring, ring_of
@@ -93,10 +92,6 @@ def test_removal_during_a_rotation_is_followed_by_another_one() -> None:
     state = done(done(state, c.EndKeyStep(number=1, step="install")), c.EndKeyStep(number=1, step="use"))
     assert plan_key_rotation(state, GATHER) == "begin"
     assert ring_of(owner(2), rotation_of(begun(state, 1, 2))).first == FIRST.first
-
-
-def test_removal_rotates_nothing_while_hosts_of_the_earlier_release_are_left() -> None:
-    assert done(replace(grown(2), feature_level=3), c.RemoveHost(id=2)).cluster.key_rotation is None
 
 
 @pytest.mark.parametrize("ends", [False, True])

@@ -17,7 +17,7 @@ from node.commands import (
     UpdateService,
     UpgradeService,
 )
-from node.model import Done, Refused, Sidekick, State
+from node.model import Refused, Sidekick, State
 from node.state.apply import apply
 from node.state.rules.affinity import RULE_PREFIX
 from node.state.rules.bounds import MAX_LABELS, MAX_RULES, MAX_VALUES, WRITTEN_BY_CLUSTER
@@ -58,14 +58,13 @@ TOO_LARGE: dict[str, tuple[SingleCommand, str]] = {
 
 
 @pytest.mark.parametrize("what", TOO_LARGE)
-def test_row_beyond_a_bound_is_refused_from_level_four_on(what: str) -> None:
+def test_row_beyond_a_bound_is_refused(what: str) -> None:
     command, why = TOO_LARGE[what]
     state = with_service(with_stack(grown(1)))
     applied = apply(state, command, at=1)
     assert isinstance(applied.result, Refused)
     assert (applied.result.code, applied.state) == ("MaxLimitExceeded", state)
     assert why in applied.result.message
-    assert isinstance(apply(msgspec.structs.replace(state, feature_level=3), command, at=1).result, Done)
 
 
 def test_row_at_its_bounds_runs_and_is_upgraded() -> None:
@@ -85,8 +84,9 @@ def settled(state: State) -> State:
 @pytest.fixture(scope="module")
 def old() -> State:
     """A cluster that has got a large service at level 3."""
-    command = service(launch=launch(labels=many(5000)), start_on_create=True)
-    return settled(msgspec.structs.replace(done(with_stack(grown(2, feature_level=3)), command), feature_level=4))
+    state = done(with_stack(grown(2)), service(start_on_create=True))
+    large = msgspec.structs.replace(state.services[1], launch=launch(labels=many(5000)))
+    return settled(msgspec.structs.replace(state, services={1: large}))
 
 
 def test_large_row_from_before_is_scaled_stopped_and_removed(old: State) -> None:

@@ -8,7 +8,7 @@ from node.state import apply
 from node.state.rules.configs import check_ports
 from node.state.rules.engine import DNS_LABEL, check_for_engine
 from node.state.rules.published import mapping_text
-from tests.fakes.states import admit, done, found, grown, launch, with_stack
+from tests.fakes.states import done, grown, launch, with_stack
 from tests.node.engine.given import REFUSED, TAKEN, VALUES
 from tests.node.plan.leader.services.test_lifecycle import settled, shop
 
@@ -100,9 +100,6 @@ def test_port_is_published_once_for_each_ip_version() -> None:
 
 
 @pytest.mark.parametrize("port", ["53:53/udp", "53:5353/tcp", "0.0.0.0:53:53/udp"])
-def test_port_53_without_an_address_needs_level_4(port: str) -> None:
+def test_port_53_without_an_address_is_accepted(port: str) -> None:
     command = CreateContainer(uuid="u", environment_id=5, name="one", launch=launch(ports=(port,)))
     assert not isinstance(apply(grown(1), command, at=1).result, Refused)
-    refused = apply(done(found(feature_level=3), admit(1)), command, at=1).result
-    assert isinstance(refused, Refused)
-    assert "ADDRESS:53:53/udp" in refused.message

@@ -8,7 +8,7 @@ from node import commands as c
 from node.model import Refused, Sidekick, State
 from node.state import apply
 from node.state.resources.volumes import MAX_REMEMBERED, remembered
-from tests.fakes.states import done, grown, launch, with_service, with_stack
+from tests.fakes.states import done, launch, with_service
 from tests.node.plan.leader.placement.test_volume_homes import after, written
 from tests.node.plan.leader.services.test_lifecycle import shop
 
@@ -67,12 +67,6 @@ def test_stack_keeps_its_name_while_volumes_are_named_after_it() -> None:
     assert "`name: shop_db`" in refusal(state, c.UpdateStack(id=1, name="store"))
     assert not refusal(state, c.UpdateStack(id=1, name="Shop", description="same volumes"))
     assert not refusal(done(state, upgrade("db:/db", abandon_data=True)), c.UpdateStack(id=1, name="store"))
-
-
-def test_cluster_with_hosts_of_the_earlier_release_has_neither_rule() -> None:
-    state = with_service(with_stack(grown(1, feature_level=3)), launch=launch(data_volumes=("shop_db:/db",)))
-    assert not refusal(state, upgrade())
-    assert not refusal(state, c.UpdateStack(id=1, name="store"))
 
 
 @pytest.mark.parametrize("busy", [0, 2])

@@ -6,7 +6,7 @@ import msgspec
 import pytest
 from hypothesis import given, settings, strategies as st
 
-from node.commands import CreateService, HealthVerdict, MarkHostDown, ReportHealth
+from node.commands import HealthVerdict, MarkHostDown, ReportHealth
 from node.model import Container, ContainerStatus, EngineHealth, HealthCheck, Refused, State
 from node.state import apply
 from node.state.tables.health import (
@@ -18,7 +18,7 @@ from node.state.tables.health import (
     health_now,
     service_health,
 )
-from tests.fakes.states import admit, done, found, grown, launch, node_id, with_service, with_stack
+from tests.fakes.states import done, grown, launch, node_id, with_service, with_stack
 from tests.node.plan.leader.services.test_lifecycle import planned, report, settled
 
 HOSTS = st.frozensets(st.integers(1, 40), min_size=1)
@@ -44,13 +44,9 @@ def judged(state: State, *, healthy: bool, row: int = 1, why: str = "") -> State
 
 
 @pytest.mark.parametrize("line", ["/ping", "GET / HTTP/1.1\r\nAuthorization: hush"])
-def test_short_request_lines_and_line_breaks_need_level_4_and_messages_show_no_headers(line: str) -> None:
+def test_short_request_lines_and_line_breaks_are_accepted_and_messages_show_no_headers(line: str) -> None:
     service = checked(request_line=line).services[1]
     assert str(service.message).endswith(f"from {line.splitlines()[0]} on port 80")
-    old = with_stack(done(found(feature_level=3), admit(1)))
-    refused = apply(old, CreateService(uuid="u", stack_id=1, name="web", launch=service.launch), at=1).result
-    assert isinstance(refused, Refused)
-    assert refused.field == "healthCheck"
 
 
 def observers(state: State, row: int = 1) -> tuple[int, ...]:

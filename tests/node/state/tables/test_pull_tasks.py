@@ -3,7 +3,6 @@
 from typing import Literal
 
 import pytest
-from msgspec.structs import replace
 
 from node.commands import CreatePullTask, GiveUpPull, MarkHostDown, RemoveHost, ReportPull, SetHostState, UpdateHost
 from node.model import DEFAULT_ENVIRONMENT_ID, State
@@ -37,10 +36,9 @@ def test_pull_concerns_hosts_on_which_a_container_with_its_labels_may_run() -> N
     assert statuses(done(state, ask(labels={"tier": "front", "disk": "none"}))) == {"h1": "pulling", "h2": "pulling"}
 
 
-def test_name_of_a_host_is_a_label_only_when_all_replicas_take_it_for_one() -> None:
+def test_name_of_a_host_is_a_label() -> None:
     named = ask(labels={HOST_LABEL: "corral.host=h2"})
     assert statuses(done(grown(2), named)) == {"h2": "pulling"}
-    assert statuses(done(replace(grown(2), feature_level=3), named)) == {}
 
 
 @pytest.mark.parametrize(
