@@ -101,28 +101,6 @@ class Kind(IntEnum):
 
 
 SINCE: Mapping[Kind, int] = {
-    Kind.VOLUMES: 4,
-    Kind.REMOVE_VOLUME: 4,
-    Kind.WHEEL: 4,
-    Kind.PROBE_BRIDGE: 4,
-    Kind.BALANCER_STATUS: 4,
-    Kind.USAGE_HISTORY: 4,
-    Kind.SURVEY: 4,
-    Kind.RECOVER: 4,
-    Kind.SNAPSHOTS: 4,
-    Kind.KEY_ROTATION: 4,
-    Kind.READMIT: 4,
-    Kind.BACKUP_KEY: 4,
-    Kind.UNKNOWN_CONTAINERS: 4,
-    Kind.INTRODUCE: 4,
-    Kind.CATALOG_PART: 4,
-    Kind.CATALOG_FETCH: 4,
-    Kind.IMAGES: 4,
-    Kind.SEEN_FROM: 4,
-    Kind.ORCHESTRATOR: 4,
-    Kind.OUTAGE_ALERTS: 4,
-    Kind.EXAMINE: 4,
-    Kind.BUNDLE: 4,
     Kind.FIND_BUILDS: 5,
 }
 """The feature level that a new kind needs; all hosts know the others."""

@@ -6,7 +6,7 @@ keys), so that every replica applies it alike.  Planner commands carry a `why` f
 
 from collections.abc import Iterable
 from itertools import chain
-from typing import TYPE_CHECKING, Annotated, Any, Union
+from typing import TYPE_CHECKING, Any, Union
 
 import msgspec
 
@@ -36,7 +36,6 @@ from node.commands.swarm import *
 from node.commands.upgrades import *
 from node.commands.volume_backups import *
 from node.commands.volume_moves import *
-from node.model.features import Since
 
 MAX_COMMAND_BYTES = 1024 * 1024
 MAX_NESTED_LEVELS = 100
@@ -54,7 +53,7 @@ class Batch(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     """Several commands in one log entry, each refused or done on its own; batches do not nest."""
 
     commands: "tuple[SingleCommand, ...]"
-    plan: Annotated[int | None, Since(4)] = None
+    plan: int | None = None
     """Only in a leader's plan: its number, by which node.state.plans tells whether it is outdated."""
 
 

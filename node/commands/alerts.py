@@ -9,7 +9,6 @@ class AddAlertReceiver(Command, ReceiverConfig, frozen=True, kw_only=True, forbi
     """Add a webhook or a mailbox."""
 
     BY = "people"
-    SINCE = 4
     MAKES = "alert_receivers"
 
     uuid: str
@@ -19,7 +18,6 @@ class RemoveAlertReceiver(Command, frozen=True, kw_only=True, forbid_unknown_fie
     """Forget a receiver, with what waits for it."""
 
     BY = "people"
-    SINCE = 4
 
     id: int
 
@@ -28,7 +26,6 @@ class AddAlertSilence(Command, frozen=True, kw_only=True, forbid_unknown_fields=
     """Begin a silence, in place of one for the same problems."""
 
     BY = "people"
-    SINCE = 4
     MAKES = "alert_silences"
 
     uuid: str
@@ -43,7 +40,6 @@ class RemoveAlertSilence(Command, frozen=True, kw_only=True, forbid_unknown_fiel
     """End a silence early."""
 
     BY = "people"
-    SINCE = 4
 
     id: int
 
@@ -52,7 +48,6 @@ class QueueAlerts(Command, frozen=True, kw_only=True, forbid_unknown_fields=True
     """Put messages into a receiver's outbox, and note what it knows after them."""
 
     BY = "leader"
-    SINCE = 4
 
     id: int
     revision: int
@@ -65,7 +60,6 @@ class RecordAlertDelivery(Command, frozen=True, kw_only=True, forbid_unknown_fie
     """The outcome of an attempt to deliver a message."""
 
     BY = "leader"
-    SINCE = 4
 
     id: int
     message: str
@@ -77,7 +71,6 @@ class ReportOutageAlert(Command, frozen=True, kw_only=True, forbid_unknown_field
     """A receiver was told that there is no leader, while nothing could be written."""
 
     BY = "host"
-    SINCE = 4
 
     node: NodeId
     id: int

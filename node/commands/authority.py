@@ -9,7 +9,6 @@ class RotateCa(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, t
     """Begin to replace the CA, unless that is under way."""
 
     BY = "people"
-    SINCE = 4
 
     without: tuple[int, ...] = ()
     """Hosts not to wait for."""
@@ -19,7 +18,6 @@ class AnnounceCa(Command, frozen=True, kw_only=True, forbid_unknown_fields=True,
     """Leader: this is the next CA.  It needs no RotateCa if the key of the present one is lost."""
 
     BY = "leader"
-    SINCE = 4
 
     step: int
     next: NextCa
@@ -29,7 +27,6 @@ class ReportCaStep(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     """A host has done what a step of the rotation asks, and has that on its disk."""
 
     BY = "host"
-    SINCE = 4
 
     node: NodeId
     step: int
@@ -41,7 +38,6 @@ class FinishCaStep(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     """Leader: go on to the next phase; refused while it waits for a host."""
 
     BY = "leader"
-    SINCE = 4
 
     step: int
 
@@ -50,6 +46,5 @@ class ReadmitHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True
     """For a while, a host may get a certificate without showing a valid one."""
 
     BY = "people"
-    SINCE = 4
 
     id: int

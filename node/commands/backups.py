@@ -8,7 +8,6 @@ class RecordBackup(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     """A host has made a backup, or has tried to; the fields are those of StateBackup."""
 
     BY = "host"
-    SINCE = 4
 
     node: NodeId
     place: str = ""
@@ -20,4 +19,3 @@ class ResumeCluster(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     """End the pause after a restore: hosts make their containers match the restored state."""
 
     BY = "people"
-    SINCE = 4

@@ -8,7 +8,6 @@ class AddCatalogSource(Command, GitRemote, frozen=True, kw_only=True, forbid_unk
     """Add a repository with templates."""
 
     BY = "people"
-    SINCE = 4
     MAKES = "catalog_sources"
 
     uuid: str
@@ -20,7 +19,6 @@ class UpdateCatalogSource(Command, GitRemote, frozen=True, kw_only=True, forbid_
     """Replace the URL, the branch and the login of a source."""
 
     BY = "people"
-    SINCE = 4
     CHANGES = "catalog_sources"
 
     id: int
@@ -31,7 +29,6 @@ class RemoveCatalogSource(Command, frozen=True, kw_only=True, forbid_unknown_fie
     """Forget a source and its login; the stacks that were launched from it stay."""
 
     BY = "people"
-    SINCE = 4
 
     id: int
 
@@ -40,7 +37,6 @@ class ReportCatalogRefresh(Command, frozen=True, kw_only=True, forbid_unknown_fi
     """The outcome of a refresh; the leader sends it too, for its schedule."""
 
     BY = "people"
-    SINCE = 4
     CHANGES = "catalog_sources"
 
     id: int

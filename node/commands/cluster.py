@@ -1,10 +1,7 @@
 """Commands about the cluster itself."""
 
-from typing import Annotated
-
 from node.commands.command import Command
 from node.model import OverlayMode
-from node.model.features import Since
 from protocol.ids import NodeId
 
 
@@ -59,5 +56,5 @@ class SealCaKey(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, 
 
     node: NodeId
     sealed: bytes | None
-    ca_step: Annotated[int, Since(4)] = 0
+    ca_step: int = 0
     """`Cluster.ca_step` of the state that the key is from."""

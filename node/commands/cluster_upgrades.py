@@ -11,7 +11,6 @@ class UpgradeCluster(Command, frozen=True, kw_only=True, forbid_unknown_fields=T
     """Bring all hosts to the release in a wheel, which the host of `source` has."""
 
     BY = "people"
-    SINCE = 4
 
     wheel: Wheel
     source: NodeId
@@ -21,21 +20,18 @@ class RollBackClusterUpgrade(Command, frozen=True, kw_only=True, forbid_unknown_
     """Bring all hosts back to the releases that they had."""
 
     BY = "people"
-    SINCE = 4
 
 
 class FinishClusterUpgrade(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Give up the way back, so that the feature level may rise."""
 
     BY = "people"
-    SINCE = 4
 
 
 class ReportHostUpgrade(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """A host says how far it is."""
 
     BY = "host"
-    SINCE = 4
 
     node: NodeId
     number: int
@@ -49,7 +45,6 @@ class GiveUpgradeTurn(Command, frozen=True, kw_only=True, forbid_unknown_fields=
     """Planner: this host restarts now."""
 
     BY = "leader"
-    SINCE = 4
 
     number: int
     host_id: int
@@ -59,7 +54,6 @@ class EndClusterUpgrade(Command, frozen=True, kw_only=True, forbid_unknown_field
     """Planner: no host is left, or it cannot go on (`error`)."""
 
     BY = "leader"
-    SINCE = 4
 
     number: int
     error: str = ""

@@ -1,12 +1,11 @@
 """What all commands have in common."""
 
 import sys
-from typing import TYPE_CHECKING, Annotated, Any, ClassVar, Literal
+from typing import TYPE_CHECKING, Any, ClassVar, Literal
 
 import msgspec
 
 from node.model import Table
-from node.model.features import Since
 
 
 class CommandType(msgspec.StructMeta):
@@ -18,7 +17,7 @@ class CommandType(msgspec.StructMeta):
 
     def __new__(cls, name: str, bases: tuple[type[Any], ...], namespace: dict[str, Any], **config: Any) -> Any:
         if bases != (msgspec.Struct,):
-            fields = {**_annotations_in(namespace), "who": str, "is_restricted": Annotated[bool, Since(4)]}
+            fields = {**_annotations_in(namespace), "who": str, "is_restricted": bool}
             namespace.update(__annotations__=fields, who="", is_restricted=False)
         return super().__new__(cls, name, bases, namespace, **config)
 

@@ -1,12 +1,11 @@
 """Commands for containers: clients ask for them, the planner places them, agents report them."""
 
-from typing import Annotated, Literal
+from typing import Literal
 
 import msgspec
 
 from node.commands.command import Command
 from node.model import ContainerConfig, ContainerStatus, PortBinding
-from node.model.features import Since
 from protocol.ids import NodeId
 
 
@@ -88,7 +87,7 @@ class SetContainerDesired(Command, frozen=True, kw_only=True, forbid_unknown_fie
     id: int
     desired: Literal["running", "stopped", "removed"]
     why: str
-    kills: Annotated[bool, Since(4)] = False
+    kills: bool = False
     """Whether its current run ends at once, even if it is being stopped already."""
 
 

@@ -9,7 +9,6 @@ class AddControlPlane(Command, frozen=True, kw_only=True, forbid_unknown_fields=
     """A host has made the authorities; if two do so at once, the second is refused."""
 
     BY = "host"
-    SINCE = 4
 
     uuid: str
     environment_id: int
@@ -20,7 +19,6 @@ class SetControlHosts(Command, frozen=True, kw_only=True, forbid_unknown_fields=
     """A host changes the control hosts; refused if another was faster."""
 
     BY = "host"
-    SINCE = 4
 
     id: int
     revision: int
@@ -32,7 +30,6 @@ class RecoverEtcd(Command, frozen=True, kw_only=True, forbid_unknown_fields=True
     """Name the host that becomes the only control host, and its source."""
 
     BY = "people"
-    SINCE = 4
 
     host_id: int
     epoch: int
@@ -45,7 +42,6 @@ class KeepSystemServices(Command, frozen=True, kw_only=True, forbid_unknown_fiel
     """A host says which services of the system stack it runs, once their files are there."""
 
     BY = "host"
-    SINCE = 4
 
     uuid: str
     """For the stack, if that is missing; those of new services are derived from it."""

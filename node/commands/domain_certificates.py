@@ -10,7 +10,6 @@ class AddDomainIssuer(Command, frozen=True, kw_only=True, forbid_unknown_fields=
     """A host makes its environment's authority and ACME account; if two do so at once, the second is refused."""
 
     BY = "host"
-    SINCE = 4
 
     uuid: str
     environment_id: int
@@ -23,7 +22,6 @@ class StoreDomainCertificate(Command, frozen=True, kw_only=True, forbid_unknown_
     """A host has the first or the next certificate for a name."""
 
     BY = "host"
-    SINCE = 4
 
     uuid: str
     """For the row, if the name has none."""
@@ -42,7 +40,6 @@ class ClaimDomainOrder(Command, frozen=True, kw_only=True, forbid_unknown_fields
     """A host is about to order.  The order counts from here on, also if the host dies and never says how it ended."""
 
     BY = "host"
-    SINCE = 4
 
     environment_id: int
     name: str
@@ -57,7 +54,6 @@ class ReportDomainProblem(Command, frozen=True, kw_only=True, forbid_unknown_fie
     """A host says why a check or an order failed."""
 
     BY = "host"
-    SINCE = 4
 
     environment_id: int
     name: str
@@ -72,7 +68,6 @@ class DropDomainCertificate(Command, frozen=True, kw_only=True, forbid_unknown_f
     """A host drops the certificate of a name that no service has any more."""
 
     BY = "host"
-    SINCE = 4
 
     environment_id: int
     name: str
@@ -83,7 +78,6 @@ class RenewDomainCertificate(Command, frozen=True, kw_only=True, forbid_unknown_
     """Ask for a new certificate without waiting for the back-off or the renewal; the limits on orders still hold."""
 
     BY = "people"
-    SINCE = 4
 
     environment_id: int
     name: str

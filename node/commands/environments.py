@@ -1,12 +1,11 @@
 """Commands for environments, their members, join tokens and API keys."""
 
-from typing import Annotated, Literal
+from typing import Literal
 
 import msgspec
 
 from node.commands.command import Command
 from node.model import JoinTokenConfig, MemberRole, Orchestration
-from node.model.features import Since
 
 
 class Member(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
@@ -28,8 +27,8 @@ class CreateEnvironment(Command, frozen=True, kw_only=True, forbid_unknown_field
     name: str
     description: str | None = None
     members: tuple[Member, ...] = ()
-    creator: Annotated[int | None, Since(4)] = None
-    orchestration: Annotated[Orchestration, Since(4)] = "cattle"
+    creator: int | None = None
+    orchestration: Orchestration = "cattle"
 
 
 class CreateOwnEnvironment(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
@@ -52,10 +51,10 @@ class UpdateEnvironment(Command, frozen=True, kw_only=True, forbid_unknown_field
     id: int
     name: str | None = None
     description: str | None = None
-    orchestration: Annotated[Orchestration | None, Since(4)] = None
+    orchestration: Orchestration | None = None
     """Changes only while the environment is empty."""
-    kubernetes_version: Annotated[str | None, Since(4)] = None
-    kubernetes_image_prefix: Annotated[str | None, Since(4)] = None
+    kubernetes_version: str | None = None
+    kubernetes_image_prefix: str | None = None
 
 
 class SetEnvironmentState(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
@@ -130,8 +129,8 @@ class CreateApiKey(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     public: str
     secret_hash: bytes
     role: MemberRole | None = None
-    metrics_only: Annotated[bool, Since(4)] = False
-    proxy_for: Annotated[int | None, Since(4)] = None
+    metrics_only: bool = False
+    proxy_for: int | None = None
 
 
 class UpdateApiKey(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):

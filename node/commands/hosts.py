@@ -1,10 +1,9 @@
 """Commands for hosts: the leader admits them, they report about themselves, clients change them."""
 
-from typing import Annotated, Literal
+from typing import Literal
 
 from node.commands.command import Command
 from node.model import EngineProblem, HostFacts, OrchestratorStatus
-from node.model.features import Since
 from node.model.hosts import HostAlarm
 from protocol.ids import NodeId
 
@@ -28,9 +27,9 @@ class AdmitHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, 
     facts: HostFacts = HostFacts()
     feature_level: int = 1
     """The feature level of its release; refused if the cluster uses a higher one."""
-    counted_token: Annotated[int | None, Since(4)] = None
+    counted_token: int | None = None
     """The join token of which a new host takes a use; refused if it has none left."""
-    ca_step: Annotated[int, Since(4)] = 0
+    ca_step: int = 0
     """`Cluster.ca_step` when its certificate was signed."""
 
 
@@ -46,15 +45,14 @@ class ReportHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True,
     overlay_port: int | None = None
     facts: HostFacts | None = None
     engine_trouble: EngineProblem | None = None
-    disk_is_full: Annotated[bool | None, Since(4)] = None
-    is_tunnel_down: Annotated[bool | None, Since(4)] = None
+    disk_is_full: bool | None = None
+    is_tunnel_down: bool | None = None
 
 
 class ReportOrchestrator(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """A host reports how Kubernetes or Swarm stands on it; None: it has neither."""
 
     BY = "host"
-    SINCE = 4
 
     node: NodeId
     status: OrchestratorStatus | None = None
@@ -64,7 +62,6 @@ class ReportAlarms(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     """A host reports all its alarms."""
 
     BY = "host"
-    SINCE = 4
 
     node: NodeId
     alarms: tuple[HostAlarm, ...] = ()
@@ -74,7 +71,6 @@ class NoteOnsets(Command, frozen=True, kw_only=True, forbid_unknown_fields=True,
     """Replace `Cluster.onsets`; a problem that is noted there keeps its time."""
 
     BY = "leader"
-    SINCE = 4
 
     onsets: dict[str, int] = {}
 
@@ -136,9 +132,9 @@ class RemoveHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True,
     BY = "people"
 
     id: int
-    lose_data: Annotated[bool, Since(4)] = False
+    lose_data: bool = False
     """Without it, a host that holds data is not removed."""
-    machine: Annotated[Literal["", "destroy", "keep"], Since(4)] = ""
+    machine: Literal["", "destroy", "keep"] = ""
     """What becomes of its machine at a cloud provider; empty: that stays, and is reported."""
 
 
@@ -146,7 +142,6 @@ class ForgetVolume(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     """A person has removed a volume from a host, or given up a folder there: it draws no containers any more."""
 
     BY = "people"
-    SINCE = 4
 
     host_id: int
     name: str

@@ -11,7 +11,6 @@ class RotateKeys(Command, frozen=True, kw_only=True, forbid_unknown_fields=True,
     """Ask for new keys; with `sessions`, all sessions end."""
 
     BY = "people"
-    SINCE = 4
 
     cause: Literal["gossip", "sessions"]
 
@@ -20,7 +19,6 @@ class InstallKeys(Command, frozen=True, kw_only=True, forbid_unknown_fields=True
     """Planner: begin the rotation that is due; refused unless the copies are for exactly the present hosts."""
 
     BY = "leader"
-    SINCE = 4
 
     node: NodeId
     """The leader, which has drawn the keys."""
@@ -34,7 +32,6 @@ class ConfirmKeyStep(Command, frozen=True, kw_only=True, forbid_unknown_fields=T
     """A host has taken a step of a rotation."""
 
     BY = "host"
-    SINCE = 4
 
     node: NodeId
     number: int
@@ -45,7 +42,6 @@ class EndKeyStep(Command, frozen=True, kw_only=True, forbid_unknown_fields=True,
     """Planner: no host is waited for any more, so the next step begins."""
 
     BY = "leader"
-    SINCE = 4
 
     number: int
     step: KeyStep

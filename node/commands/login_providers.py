@@ -8,7 +8,6 @@ class DraftProvider(Command, ProviderConfig, frozen=True, kw_only=True, forbid_u
     """Save settings in place of the earlier draft.  They have no effect before an administrator logs in with them."""
 
     BY = "people"
-    SINCE = 4
     MAKES = "login_providers"
 
     uuid: str
@@ -18,7 +17,6 @@ class SetSiteAccess(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     """Say who of the provider's people may log in."""
 
     BY = "people"
-    SINCE = 4
     CHANGES = "login_providers"
 
     id: int
@@ -30,14 +28,12 @@ class DisableProvider(Command, frozen=True, kw_only=True, forbid_unknown_fields=
     """Make the active provider the draft; its accounts lose their access.  Access control stays on."""
 
     BY = "people"
-    SINCE = 4
 
 
 class AdmitPerson(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Record a login through a provider; the first one makes the account."""
 
     BY = "people"
-    SINCE = 4
 
     uuid: str
     provider_id: int
@@ -53,7 +49,6 @@ class ConfirmPerson(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     """Record what the provider says of an account now; ignored if it was confirmed or has logged in meanwhile."""
 
     BY = "leader"
-    SINCE = 4
 
     id: int
     before: int
@@ -70,6 +65,5 @@ class EndAllSessions(Command, frozen=True, kw_only=True, forbid_unknown_fields=T
     """Log an account without a password out everywhere."""
 
     BY = "people"
-    SINCE = 4
 
     id: int

@@ -8,7 +8,6 @@ class CreateMachine(Command, MachineWish, frozen=True, kw_only=True, forbid_unkn
     """Note the wish; the leader calls the provider."""
 
     BY = "people"
-    SINCE = 4
     MAKES = "machines"
 
     uuid: str
@@ -18,7 +17,6 @@ class SetMachineKeys(Command, frozen=True, kw_only=True, forbid_unknown_fields=T
     """Replace the keys with which the provider is called."""
 
     BY = "people"
-    SINCE = 4
     CHANGES = "machines"
 
     id: int
@@ -29,7 +27,6 @@ class RemoveMachine(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     """Have a machine destroyed; refused while it has a host."""
 
     BY = "people"
-    SINCE = 4
 
     id: int
     keeps_instance: bool = False
@@ -40,7 +37,6 @@ class ClaimMachine(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     """Take the one right to call `create`, and make the machine's join token."""
 
     BY = "leader"
-    SINCE = 4
 
     id: int
     token_uuid: str
@@ -55,7 +51,6 @@ class ReportMachine(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     """What has become of a machine; refused if its state is not `before` any more."""
 
     BY = "leader"
-    SINCE = 4
 
     id: int
     before: MachineState

@@ -1,10 +1,7 @@
 """Commands for images that hosts pull before a container needs them."""
 
-from typing import Annotated
-
 from node.commands.command import Command
 from node.model import ImageBuild, PullTaskConfig
-from node.model.features import Since
 from protocol.ids import NodeId
 
 
@@ -26,7 +23,7 @@ class ReportPull(Command, frozen=True, kw_only=True, forbid_unknown_fields=True,
     error: str | None = None
     warning: str | None = None
     """Why the host could only keep the image that it had."""
-    build: Annotated[ImageBuild | None, Since(4)] = None
+    build: ImageBuild | None = None
 
 
 class GiveUpPull(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):

@@ -8,7 +8,6 @@ class AddWebhook(Command, frozen=True, kw_only=True, forbid_unknown_fields=True,
     """Give a stack one more webhook."""
 
     BY = "people"
-    SINCE = 4
 
     id: int
     webhook: Webhook
@@ -18,7 +17,6 @@ class RemoveWebhook(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     """Revoke a webhook."""
 
     BY = "people"
-    SINCE = 4
 
     id: int
     key: str
@@ -28,7 +26,6 @@ class RedeployStack(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     """Ask for the next redeploy; all requests before it begins share it."""
 
     BY = "people"
-    SINCE = 4
 
     id: int
 
@@ -37,7 +34,6 @@ class AdvanceRedeploy(Command, frozen=True, kw_only=True, forbid_unknown_fields=
     """Leader: begin the redeploy with this number, note the step of a service, or end it."""
 
     BY = "leader"
-    SINCE = 4
 
     id: int
     number: int

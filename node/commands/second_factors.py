@@ -8,7 +8,6 @@ class AddSecondFactor(Command, frozen=True, kw_only=True, forbid_unknown_fields=
     """Require codes of an account, and end all its sessions but one."""
 
     BY = "people"
-    SINCE = 4
     MAKES = "second_factors"
 
     uuid: str
@@ -23,7 +22,6 @@ class RemoveSecondFactor(Command, frozen=True, kw_only=True, forbid_unknown_fiel
     """The account's password is enough again."""
 
     BY = "people"
-    SINCE = 4
 
     account_id: int
 
@@ -32,7 +30,6 @@ class TrySecondFactor(Command, frozen=True, kw_only=True, forbid_unknown_fields=
     """Use up the code of a time step, or a recovery code; with neither, count a wrong code."""
 
     BY = "people"
-    SINCE = 4
 
     id: int
     failures: int
@@ -45,7 +42,6 @@ class ApproveLogin(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     """Replace the account's approval."""
 
     BY = "people"
-    SINCE = 4
 
     account_id: int
     approval: LoginApproval
@@ -55,7 +51,6 @@ class UseLoginApproval(Command, frozen=True, kw_only=True, forbid_unknown_fields
     """Drop the account's approval; refused unless it is for this request."""
 
     BY = "people"
-    SINCE = 4
 
     account_id: int
     request: str

@@ -3,13 +3,12 @@
 Secrets are sealed before they become part of a command; that needs only the environment's public key.
 """
 
-from typing import Annotated, Literal, get_args
+from typing import Literal
 
 import msgspec
 
 from node.commands.command import Command
 from node.model import RegistryConfig, SealedSecret
-from node.model.features import Since
 
 SecretTable = Literal[
     "registry_credentials", "certificates", "tokens", "secrets", "domain_issuers", "domain_certificates",
@@ -157,10 +156,7 @@ class ShareEnvironmentKey(Command, frozen=True, kw_only=True, forbid_unknown_fie
 class Resealed(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
     """One secret, sealed to another key; ignored if the secret is not `before` any more."""
 
-    table: Annotated[
-        SecretTable,
-        Since(4, get_args(SecretTable)[4:]),
-    ]
+    table: SecretTable
     id: int
     before: SealedSecret
     secret: SealedSecret | None

@@ -1,7 +1,5 @@
 """Commands for stacks, their services, and links between services."""
 
-from typing import Annotated
-
 import msgspec
 
 from node.commands.command import Command
@@ -17,7 +15,6 @@ from node.model import (
     UsualPace,
     WantedLink,
 )
-from node.model.features import Since
 
 StackLinks = dict[str, tuple[tuple[str, str], ...]]
 """All links of services, by their names: alias and target as in StackService, but an alias may have several targets."""
@@ -29,7 +26,7 @@ class StackService(ServiceConfig, frozen=True, kw_only=True, forbid_unknown_fiel
     uuid: str
     links: dict[str, str] = {}
     """Alias → service: `db` in the same stack, or `other/db`."""
-    pace: Annotated[UsualPace | None, Since(4)] = None
+    pace: UsualPace | None = None
 
 
 class StackRoutes(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
@@ -59,8 +56,8 @@ class CreateStack(Command, StackConfig, frozen=True, kw_only=True, forbid_unknow
     uuid: str
     services: tuple[StackService, ...] = ()
     links: StackLinks = {}
-    routes: Annotated[dict[str, StackRoutes], Since(4)] = {}
-    secrets: Annotated[tuple[StackSecret, ...], Since(4)] = ()
+    routes: dict[str, StackRoutes] = {}
+    secrets: tuple[StackSecret, ...] = ()
 
 
 class UpdateStack(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
@@ -98,14 +95,13 @@ class CreateService(Command, ServiceConfig, frozen=True, kw_only=True, forbid_un
 
     uuid: str
     stack_id: int
-    pace: Annotated[UsualPace | None, Since(4)] = None
+    pace: UsualPace | None = None
 
 
 class AddBuiltInBalancer(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Planner: make the balancer that serves the domains of an environment, and its stack if that is missing."""
 
     BY = "leader"
-    SINCE = 4
 
     environment_id: int
     stack_uuid: str
@@ -120,7 +116,7 @@ class UpdateService(Command, ServiceChange, frozen=True, kw_only=True, forbid_un
     BY = "people"
 
     id: int
-    skip_dependencies: Annotated[tuple[str, ...] | None, Since(4)] = None
+    skip_dependencies: tuple[str, ...] | None = None
     """For the start or the upgrade that is on its way."""
 
 

@@ -8,7 +8,6 @@ class ClaimSwarm(Command, frozen=True, kw_only=True, forbid_unknown_fields=True,
     """A host asks to found the swarm; refused once there is one."""
 
     BY = "host"
-    SINCE = 4
 
     node: NodeId
     chosen_at: int
@@ -20,7 +19,6 @@ class RecordSwarm(Command, frozen=True, kw_only=True, forbid_unknown_fields=True
     """The founder has made the swarm, or has recovered it."""
 
     BY = "host"
-    SINCE = 4
 
     node: NodeId
     chosen_at: int
@@ -32,7 +30,6 @@ class RecoverSwarm(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     """Name the host that becomes the only manager; all other managers give up their data."""
 
     BY = "people"
-    SINCE = 4
 
     host_id: int
     chosen_at: int

@@ -1,11 +1,10 @@
 """Commands that replace a service's containers by new ones, and take that back."""
 
-from typing import Annotated, Literal
+from typing import Literal
 
 from node.commands.command import Command
 from node.commands.services import StackLinks, StackRoutes, StackSecret, StackService, UpdateService
 from node.model import ImageBuild, LaunchConfig, Sidekick, StackFiles
-from node.model.features import Since
 from node.model.upgrades import UpgradePace
 
 UpgradeMove = Literal["finishupgrade", "rollback", "cancelupgrade", "continueupgrade"]
@@ -26,13 +25,13 @@ class UpgradeService(Command, UpgradePace, frozen=True, kw_only=True, forbid_unk
     """Those that change; the others stay as they are."""
     roll_back_after_ms: int | None = None
     """As in `Upgrade`."""
-    builds: Annotated[dict[str, ImageBuild], Since(4)] = {}
+    builds: dict[str, ImageBuild] = {}
     """By the name of the image; all other images are resolved again."""
-    monitor_ms: Annotated[int, Since(4)] = 0
+    monitor_ms: int = 0
     """As in `Upgrade`."""
-    abandon_data: Annotated[bool, Since(4)] = False
+    abandon_data: bool = False
     """A person accepts that the new containers lack volumes or folders that the old ones write to."""
-    skip_dependencies: Annotated[tuple[str, ...], Since(4)] = ()
+    skip_dependencies: tuple[str, ...] = ()
     """As in `Service`."""
 
 
@@ -111,8 +110,8 @@ class UpgradeStack(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     """New ones."""
     changes: tuple[UpdateService | UpgradeService, ...] = ()
     links: StackLinks = {}
-    routes: Annotated[dict[str, StackRoutes], Since(4)] = {}
-    secrets: Annotated[tuple[StackSecret, ...], Since(4)] = ()
+    routes: dict[str, StackRoutes] = {}
+    secrets: tuple[StackSecret, ...] = ()
 
 
 class ChangeStackUpgrade(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):

@@ -11,7 +11,6 @@ class SetBackupRepository(Command, frozen=True, kw_only=True, forbid_unknown_fie
     """Give an environment a repository, in place of the one that it has."""
 
     BY = "people"
-    SINCE = 4
     MAKES = "backup_repositories"
 
     uuid: str
@@ -24,7 +23,6 @@ class RemoveBackupRepository(Command, frozen=True, kw_only=True, forbid_unknown_
     """Forget a repository and its password; its backups stay."""
 
     BY = "people"
-    SINCE = 4
 
     id: int
 
@@ -33,7 +31,6 @@ class CreateVolumeTask(Command, VolumeTaskConfig, frozen=True, kw_only=True, for
     """Have a host back up or restore volumes; hosts send it too, for their schedules."""
 
     BY = "people"
-    SINCE = 4
     MAKES = "volume_tasks"
 
     uuid: str
@@ -45,7 +42,6 @@ class CancelVolumeTask(Command, frozen=True, kw_only=True, forbid_unknown_fields
     """End a backup or a restore that is not finished."""
 
     BY = "people"
-    SINCE = 4
 
     id: int
 
@@ -54,7 +50,6 @@ class ReportVolumeTask(Command, frozen=True, kw_only=True, forbid_unknown_fields
     """A host says how far it is with a backup or a restore."""
 
     BY = "host"
-    SINCE = 4
 
     node: NodeId
     id: int

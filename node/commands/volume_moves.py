@@ -10,7 +10,6 @@ class MoveVolume(Command, frozen=True, kw_only=True, forbid_unknown_fields=True,
     """Move a volume of a host, and all that must move with it; refused unless `volumes` are exactly those."""
 
     BY = "people"
-    SINCE = 4
 
     uuid: str
     host_id: int
@@ -23,7 +22,6 @@ class CancelVolumeMove(Command, frozen=True, kw_only=True, forbid_unknown_fields
     """Call off a move that is not done."""
 
     BY = "people"
-    SINCE = 4
 
     uuid: str
     host_id: int
@@ -33,7 +31,6 @@ class ReportVolumeMove(Command, frozen=True, kw_only=True, forbid_unknown_fields
     """The source takes a step.  `done` is the point of no return; `progress` changes only `sent_bytes`."""
 
     BY = "host"
-    SINCE = 4
 
     node: NodeId
     uuid: str
@@ -46,7 +43,6 @@ class ReleaseVolumes(Command, frozen=True, kw_only=True, forbid_unknown_fields=T
     """The target of a move that has failed has deleted what it had received."""
 
     BY = "host"
-    SINCE = 4
 
     node: NodeId
     uuid: str

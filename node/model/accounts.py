@@ -1,10 +1,9 @@
 """Rows of accounts and passwords, and sessions that have ended."""
 
-from typing import Annotated, ClassVar, Literal
+from typing import ClassVar, Literal
 
 import msgspec
 
-from node.model.features import Since
 from node.model.row import Row
 from node.model.second_factors import LoginApproval, SparedSession
 
@@ -26,8 +25,8 @@ class Account(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """Raised by a new password or by deactivation: sessions with a smaller number are invalid."""
     preferences: dict[str, str] = {}
     """What a UI stores for this account, by name."""
-    spared_session: Annotated[SparedSession | None, Since(4)] = None
-    approval: Annotated[LoginApproval | None, Since(4)] = None
+    spared_session: SparedSession | None = None
+    approval: LoginApproval | None = None
 
 
 class PasswordConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):

@@ -1,13 +1,12 @@
 """What is decided about the cluster itself."""
 
-from typing import Annotated, Literal
+from typing import Literal
 
 import msgspec
 
 from node.model.authority import CaRotation
 from node.model.backups import Restore, StateBackup
 from node.model.cluster_upgrades import ClusterUpgrade
-from node.model.features import Since
 from node.model.key_rotations import KeyRotation
 from protocol.ids import NodeId
 
@@ -43,16 +42,16 @@ class Cluster(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknow
     """Prefix length of each host's own subnet inside `overlay_network`."""
     open_access: bool = False
     """True while access control was turned off with `--access-control none`."""
-    upgrade: Annotated[ClusterUpgrade | None, Since(4)] = None
-    recovery: Annotated[ClusterRecovery | None, Since(4)] = None
-    backups: Annotated[tuple[StateBackup, ...], Since(4)] = ()
+    upgrade: ClusterUpgrade | None = None
+    recovery: ClusterRecovery | None = None
+    backups: tuple[StateBackup, ...] = ()
     """The latest ones, oldest first."""
-    restore: Annotated[Restore | None, Since(4)] = None
-    key_rotation: Annotated[KeyRotation | None, Since(4)] = None
-    ca_rotation: Annotated[CaRotation | None, Since(4)] = None
-    former_ca_holders: Annotated[tuple[NodeId, ...], Since(4)] = ()
+    restore: Restore | None = None
+    key_rotation: KeyRotation | None = None
+    ca_rotation: CaRotation | None = None
+    former_ca_holders: tuple[NodeId, ...] = ()
     """Hosts whose copy of this CA's key was dropped, and one such node that is no host any more: they may know it."""
-    onsets: Annotated[dict[str, int], Since(4)] = {}
+    onsets: dict[str, int] = {}
     """When the present problems began, by their keys, where no row says that: node.plan.problems."""
 
     @property

@@ -1,11 +1,10 @@
 """Rows of containers: what is wanted of them, and what their hosts have seen."""
 
-from typing import Annotated, Literal
+from typing import Literal
 
 import msgspec
 
 from node.model.builds import ImageBuild
-from node.model.features import Since
 from node.model.health import EngineHealth, Health
 from node.model.launch import LaunchConfig
 from node.model.row import StatefulRow
@@ -50,11 +49,11 @@ class ContainerStatus(
     """That of the files with which it has started: `secrets_version` in node.state.tables.secret_files."""
     step_failed: bool = False
     """Whether `message` tells why the host's last step failed: a container that Docker cannot start stays `exited`."""
-    build: Annotated[ImageBuild | None, Since(4)] = None
+    build: ImageBuild | None = None
     """What its host has for its image: told only while the container has no build, or if it has got another."""
-    anonymous_volumes: Annotated[dict[str, str], Since(4)] = {}
+    anonymous_volumes: dict[str, str] = {}
     """Those with data: path in the container → name."""
-    host_volume: Annotated[str, Since(4)] = ""
+    host_volume: str = ""
     """One of its volumes that has options or another driver than `local`, and so may lead to any folder of the host."""
 
     @property
@@ -107,26 +106,26 @@ class Container(StatefulRow, ContainerConfig, frozen=True, kw_only=True, forbid_
     seen: ContainerStatus = ContainerStatus()
     health: Health | None = None
     """None: no host has told of a health check yet."""
-    anonymous_volumes: Annotated[dict[str, str], Since(4)] = {}
+    anonymous_volumes: dict[str, str] = {}
     """Those with data, path in the container → name: all that its host has reported or that it has taken over."""
-    build: Annotated[ImageBuild | None, Since(4)] = None
+    build: ImageBuild | None = None
     """That of its version (node.state.builds); it is not created while this is UNRESOLVED.  None: its tag counts."""
-    was_unhealthy: Annotated[bool, Since(4)] = False
+    was_unhealthy: bool = False
     """Whether it was unhealthy when it was to be removed: the next container of its slot prefers another host."""
-    job_stop: Annotated[JobStop, Since(4)] = ""
+    job_stop: JobStop = ""
     """Set while it is stopped and is not to run again: node.state.jobs."""
-    completions: Annotated[int, Since(4)] = 0
+    completions: int = 0
     """How often it has ended by itself with 0 soon after its start, as a job does."""
-    first_started: Annotated[int | None, Since(4)] = None
+    first_started: int | None = None
     """When it first ran, in milliseconds since the epoch; None while `seen.started` says that."""
-    version_stamp: Annotated[int, Since(4)] = 0
+    version_stamp: int = 0
     """That of its service when it was made."""
-    is_confined: Annotated[bool, Since(4)] = False
+    is_confined: bool = False
     """Whether a restricted member has written its launch config: then it gets no volume that may lead to
     the host, unless it declares that."""
-    host_volume: Annotated[str, Since(4)] = ""
+    host_volume: str = ""
     """The last one that its host has reported."""
-    killed_start: Annotated[int | None, Since(4)] = None
+    killed_start: int | None = None
     """The `started` of the run that is to end at once; later runs get their time to stop again."""
 
     @property

@@ -1,10 +1,9 @@
 """Rows of environments, their members, join tokens and API keys."""
 
-from typing import Annotated, ClassVar, Literal
+from typing import ClassVar, Literal
 
 import msgspec
 
-from node.model.features import Since
 from node.model.orchestration import Orchestration, SwarmRecord
 from node.model.row import Row
 from node.model.secrets import SealedSecret
@@ -23,15 +22,15 @@ class Environment(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
     description: str | None = None
     state: Literal["active", "inactive", "removed"] = "active"
     """Inactive: containers keep running, nothing inside can be changed, and members do not see it."""
-    creator: Annotated[int | None, Since(4)] = None
+    creator: int | None = None
     """The account whose quota it uses while it has no hosts: unlike an owner, it cannot be changed."""
-    orchestration: Annotated[Orchestration, Since(4)] = "cattle"
-    chosen_at: Annotated[int, Since(4)] = 0
+    orchestration: Orchestration = "cattle"
+    chosen_at: int = 0
     """When `orchestration` last changed: a host that was away tells by this that its Swarm or Kubernetes has ended."""
-    kubernetes_version: Annotated[str, Since(4)] = ""
-    kubernetes_image_prefix: Annotated[str, Since(4)] = ""
+    kubernetes_version: str = ""
+    kubernetes_image_prefix: str = ""
     """Both as people have set them; empty: what runs, or at first the default of Corral."""
-    swarm: Annotated[SwarmRecord | None, Since(4)] = None
+    swarm: SwarmRecord | None = None
 
 
 class ProjectMember(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -40,7 +39,7 @@ class ProjectMember(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
     environment_id: int
     external_id: str
     external_id_type: str = "rancher_id"
-    realm: Annotated[str, Since(4)] = ""
+    realm: str = ""
     """Of a provider's person or group: where the id is from."""
     role: MemberRole = "member"
     name: str | None = None
@@ -63,9 +62,9 @@ class ApiKey(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
     state: Literal["active", "inactive", "removed"] = "active"
     role: MemberRole | None = None
     """The member role that the key has in its environment; None: all rights there."""
-    metrics_only: Annotated[bool, Since(4)] = False
+    metrics_only: bool = False
     """Whether it opens only `/metrics`."""
-    proxy_for: Annotated[int | None, Since(4)] = None
+    proxy_for: int | None = None
     """The environment at whose proxy to Kubernetes or Swarm it works, and nowhere else."""
 
 
@@ -79,7 +78,7 @@ class JoinTokenConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_
     expires: int | None = None
     secret: SealedSecret | None = None
     """For administrators, who may see the token again; None: it was shown once."""
-    uses_left: Annotated[int | None, Since(4)] = None
+    uses_left: int | None = None
     """How many more hosts may join with it; None: any number."""
 
 

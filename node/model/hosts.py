@@ -1,11 +1,10 @@
 """Rows of hosts, and what they report about themselves."""
 
-from typing import Annotated, Literal
+from typing import Literal
 
 import msgspec
 
 from node.model.drain import Drain
-from node.model.features import Since
 from node.model.orchestration import OrchestratorStatus
 from node.model.row import StatefulRow
 from node.model.volume_moves import Hold, VolumeMove
@@ -43,7 +42,7 @@ class HostFacts(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unkn
     mtu: int = 0
     addresses: tuple[str, ...] = ()
     """Its IPv4 addresses without loopback; empty: unknown."""
-    gpus: Annotated[dict[str, int], Since(4)] = {}
+    gpus: dict[str, int] = {}
     """The number of its graphics cards, by Docker's name of their driver."""
 
 
@@ -110,33 +109,33 @@ class Host(StatefulRow, frozen=True, kw_only=True, forbid_unknown_fields=True):
     engine_trouble: EngineProblem = ""
     engine_silent_since: int | None = None
     """When its Docker ceased to answer; None while it does."""
-    disk_is_full: Annotated[bool, Since(4)] = False
+    disk_is_full: bool = False
     """Whether Docker's disk is nearly full: node.plan.host.disk."""
-    is_tunnel_down: Annotated[bool, Since(4)] = False
+    is_tunnel_down: bool = False
     """Whether it reports that its tunnel reaches no other host: node.plan.tunnel_health."""
     start: str = ""
     """The last start of its node that the cluster has granted: see node.plan.host.claims."""
     place: str = ""
     """Where that was."""
-    counted_token: Annotated[int | None, Since(4)] = None
+    counted_token: int | None = None
     """The join token of which it has taken a use, if that has a limit."""
-    readmitted: Annotated[int | None, Since(4)] = None
+    readmitted: int | None = None
     """When an administrator last let it return without a valid certificate."""
     drain: Drain | None = None
     """Set while the host is drained; its state is inactive then."""
     volumes: tuple[tuple[str, int], ...] = ()
     """Named volumes and, by their paths, folders that containers have left there, oldest first, each with the last
     one's service (0: none)."""
-    anonymous_volumes: Annotated[tuple[SlotVolume, ...], Since(4)] = ()
+    anonymous_volumes: tuple[SlotVolume, ...] = ()
     """Oldest first."""
-    volume_moves: Annotated[tuple[VolumeMove, ...], Since(4)] = ()
+    volume_moves: tuple[VolumeMove, ...] = ()
     """The latest ones from this host; those that are not over are in the order in which it makes them."""
-    holds: Annotated[tuple[Hold, ...], Since(4)] = ()
-    outdated_volumes: Annotated[tuple[str, ...], Since(4)] = ()
+    holds: tuple[Hold, ...] = ()
+    outdated_volumes: tuple[str, ...] = ()
     """Copies that moves have left here: no container runs with one."""
-    orchestrator: Annotated[OrchestratorStatus | None, Since(4)] = None
+    orchestrator: OrchestratorStatus | None = None
     """None: neither Kubernetes nor Swarm is set up on it."""
-    alarms: Annotated[tuple[HostAlarm, ...], Since(4)] = ()
+    alarms: tuple[HostAlarm, ...] = ()
 
     @property
     def is_placeholder(self) -> bool:

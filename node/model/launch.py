@@ -1,10 +1,9 @@
 """How to run a container: one record, used by the API, the state and the engine."""
 
-from typing import Annotated, Literal
+from typing import Literal
 
 import msgspec
 
-from node.model.features import Since
 from node.model.health import HealthCheck
 
 CAPABILITIES = (
@@ -58,7 +57,7 @@ class SecretMount(msgspec.Struct, frozen=True, gc=False, forbid_unknown_fields=T
     gid: int = 0
     mode: int = msgspec.field(default_factory=lambda: 0o444)
     """Always written: msgspec knows a plain default by its identity, which differs between replicas for this number."""
-    kind: Annotated[Literal["file", "folder", "seed"], Since(4)] = "file"
+    kind: Literal["file", "folder", "seed"] = "file"
     """The value of the last two is an archive (node.archive).  A folder is mounted like a file.  A seed is not mounted:
     `target` is a path on the host, where it is unpacked if nothing is there."""
 
@@ -159,13 +158,13 @@ class LaunchConfig(
     """By the name that a volume has in `data_volumes`."""
     net_alias: tuple[str, ...] = ()
     """More DNS names of the container in its stack."""
-    device_requests: Annotated[tuple[DeviceRequest, ...], Since(4)] = ()
-    is_balancer: Annotated[bool, Since(4)] = False
+    device_requests: tuple[DeviceRequest, ...] = ()
+    is_balancer: bool = False
     """Whether it runs a load balancer: then `ports` and `expose` are listeners, `[bind:]port[:target][/tcp]`.  Clients
     neither set nor see it."""
-    is_system: Annotated[bool, Since(4)] = False
+    is_system: bool = False
     """Whether it is of the system stack: node.state.tables.system_stacks.  Clients neither set nor see it."""
-    secret_references: Annotated[tuple[str, ...], Since(4)] = ()
+    secret_references: tuple[str, ...] = ()
     """The secrets whose values its host puts in the place of `${secret:NAME}`: node.state.rules.secret_references."""
 
     @property

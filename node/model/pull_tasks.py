@@ -1,11 +1,10 @@
 """Rows of images that hosts pull before a container needs them."""
 
-from typing import Annotated, Literal
+from typing import Literal
 
 import msgspec
 
 from node.model.builds import ImageBuild
-from node.model.features import Since
 from node.model.row import Row
 
 
@@ -18,7 +17,7 @@ class HostPull(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unkno
     status: Literal["pulling", "done", "failed"] = "pulling"
     message: str | None = None
     """Why it failed; if it is done, why the host kept the image that it had."""
-    build: Annotated[ImageBuild | None, Since(4)] = None
+    build: ImageBuild | None = None
     """What the host has in the end."""
 
 

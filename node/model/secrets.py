@@ -4,11 +4,10 @@ Every host has these rows, but only hosts of the environment can open the secret
 which hosts get the key; node.sealing has the encryption.
 """
 
-from typing import Annotated, ClassVar, Literal
+from typing import ClassVar, Literal
 
 import msgspec
 
-from node.model.features import Since
 from node.model.row import Row
 
 CLUSTER_WIDE = 0
@@ -93,5 +92,5 @@ class Secret(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
     version: int = 1
     """Raised by each new value, but not by a new key."""
     state: Literal["active", "removed"] = "active"
-    owner: Annotated[int | None, Since(4)] = None
+    owner: int | None = None
     """The stack that has made it, and removes it when nothing needs it: node.state.tables.stack_secrets."""

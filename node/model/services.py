@@ -1,11 +1,10 @@
 """Rows of stacks and their services, and links between services."""
 
-from typing import Annotated, Any, ClassVar, Literal
+from typing import Any, ClassVar, Literal
 
 import msgspec
 
 from node.model.builds import ImageBuild
-from node.model.features import Since
 from node.model.health import ServiceHealth
 from node.model.launch import LaunchConfig, Sidekick
 from node.model.redeploys import Redeploy, RedeployRequest, Webhook
@@ -40,9 +39,9 @@ class Stack(StatefulRow, StackConfig, frozen=True, kw_only=True, forbid_unknown_
     state: Literal["active", "removing", "removed"] = "active"
     previous: StackFiles | None = None
     """Its files before an upgrade that is neither finished nor rolled back."""
-    webhooks: Annotated[tuple[Webhook, ...], Since(4)] = ()
-    redeploy: Annotated[Redeploy | None, Since(4)] = None
-    redeploy_request: Annotated[RedeployRequest | None, Since(4)] = None
+    webhooks: tuple[Webhook, ...] = ()
+    redeploy: Redeploy | None = None
+    redeploy_request: RedeployRequest | None = None
     """Set while the next one has yet to begin."""
 
 
@@ -75,9 +74,9 @@ class ServiceLink(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_un
     name: str = ""
     """The alias; empty: the name of the other service."""
     created: int = 0
-    is_selected: Annotated[bool, Since(4)] = False
+    is_selected: bool = False
     """Whether the service's `selector_link` has made it, and will drop it."""
-    ports: Annotated[tuple[str, ...], Since(4)] = ()
+    ports: tuple[str, ...] = ()
     """Of a load balancer: its rules for this target, as they were sent (node.state.traffic.listeners)."""
 
 
@@ -86,7 +85,7 @@ class WantedLink(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
 
     service_id: int
     name: str = ""
-    ports: Annotated[tuple[str, ...], Since(4)] = ()
+    ports: tuple[str, ...] = ()
 
 
 ServiceKind = Literal["service", "dnsService", "externalService", "loadBalancerService"]
@@ -105,20 +104,20 @@ class ServiceChange(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
     scale: int | None = None
     metadata: dict[str, Any] | None = None
     depends_on: dict[str, DependencyCondition] | None = None
-    has_vip: Annotated[bool | None, Since(4)] = None
-    domains: Annotated[tuple[Domain, ...] | None, Since(4)] = None
-    selector_link: Annotated[str | None, Since(4)] = None
-    selector_container: Annotated[str | None, Since(4)] = None
-    balancer: Annotated[BalancerConfig | None, Since(4)] = None
+    has_vip: bool | None = None
+    domains: tuple[Domain, ...] | None = None
+    selector_link: str | None = None
+    selector_container: str | None = None
+    balancer: BalancerConfig | None = None
     """Only a `loadBalancerService` has one."""
-    external: Annotated[ExternalTarget | None, Since(4)] = None
+    external: ExternalTarget | None = None
     """Only an `externalService` has one."""
 
 
 class ServiceConfig(ServiceChange, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """The fields of a service that a client sets when it creates one: the row and the commands have them."""
 
-    kind: Annotated[ServiceKind, Since(4, ("externalService", "loadBalancerService"))] = "service"
+    kind: ServiceKind = "service"
     """Chosen when it is made; node.state.service_kinds says what follows."""
     name: str
     scale: int = 1
@@ -130,12 +129,12 @@ class ServiceConfig(ServiceChange, frozen=True, kw_only=True, forbid_unknown_fie
     retain_ip: bool = False
     depends_on: dict[str, DependencyCondition] = {}
     """By the name of a service in the same stack, which need not exist yet."""
-    has_vip: Annotated[bool, Since(4)] = False
+    has_vip: bool = False
     """Whether it is to have a stable address: the API's assignServiceIpAddress."""
-    domains: Annotated[tuple[Domain, ...], Since(4)] = ()
-    selector_link: Annotated[str, Since(4)] = ""
+    domains: tuple[Domain, ...] = ()
+    selector_link: str = ""
     """It is linked to each service whose launch config has matching labels."""
-    selector_container: Annotated[str, Since(4)] = ""
+    selector_container: str = ""
     """Its name also leads to the containers with matching labels."""
 
 
@@ -150,36 +149,36 @@ class Service(StatefulRow, ServiceConfig, frozen=True, kw_only=True, forbid_unkn
     health: ServiceHealth = ""
     is_stuck: bool = False
     """Whether it may wait for ever: no host has room, a dependency has failed, or its rollback fails."""
-    failing_since: Annotated[int | None, Since(4)] = None
+    failing_since: int | None = None
     """When it last began to fail or got stuck; a failure soon after `mended_at` is still the same."""
-    mended_at: Annotated[int | None, Since(4)] = None
+    mended_at: int | None = None
     """When it was ready again after that; None until then."""
     create_index: int = 0
     """How many containers it has ever created."""
     retained: dict[str, str] = {}
     """Slot → the address of its last container, for the next one; only with `retain_ip`."""
     links: tuple[ServiceLink, ...] = ()
-    vip: Annotated[str, Since(4)] = ""
+    vip: str = ""
     """Its stable address, while it `has_vip` and can use one: node.state.traffic.vips."""
-    label_domains: Annotated[tuple[Domain, ...], Since(4)] = ()
+    label_domains: tuple[Domain, ...] = ()
     """Those that Traefik's labels ask for, and that no other stack had."""
-    refused_names: Annotated[tuple[str, ...], Since(4)] = ()
+    refused_names: tuple[str, ...] = ()
     """The names of the others."""
     launch_number: int = 1
     """Which version of its launch config the service has now."""
-    version_stamp: Annotated[int, Since(4)] = 0
+    version_stamp: int = 0
     """0 at first; another one with each upgrade, even to an equal launch config.  A rollback restores it."""
-    builds: Annotated[dict[str, ImageBuild], Since(4)] = {}
+    builds: dict[str, ImageBuild] = {}
     """What the images of that version stand for, by their names, once a host has resolved them."""
-    never_ran: Annotated[bool, Since(4)] = False
+    never_ran: bool = False
     """Whether no container of that version has started yet; False if it is from an earlier release."""
     launch_history: tuple[LaunchVersion, ...] = ()
     """The others, limited by node.state.launch_history; the one that was replaced last is at the end."""
-    skip_dependencies: Annotated[tuple[str, ...], Since(4)] = ()
+    skip_dependencies: tuple[str, ...] = ()
     """Names in `depends_on` that it does not wait for, until its state changes."""
     upgrade: Upgrade | None = None
     """The upgrade that is neither finished nor rolled back."""
-    pace: Annotated[UsualPace | None, Since(4)] = None
+    pace: UsualPace | None = None
     """That of its last upgrade, or else of its compose file; redeploys use it."""
     upgrade_failure: str = ""
     """Why its last upgrade has rolled back by itself, for users; until they ask for something else."""
@@ -187,8 +186,8 @@ class Service(StatefulRow, ServiceConfig, frozen=True, kw_only=True, forbid_unkn
     """The same for an upgrade to another service."""
     restart: RollingRestart | None = None
     """The restart in progress."""
-    is_confined: Annotated[bool, Since(4)] = False
+    is_confined: bool = False
     """Whether a restricted member has written one of its launch configs: then it gets no volume that may lead to
     the host, unless it declares that."""
-    host_volume: Annotated[str, Since(4)] = ""
+    host_volume: str = ""
     """The last one that a host has reported of its containers."""

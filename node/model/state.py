@@ -6,7 +6,7 @@ API names differ: an Environment is the API's `project`, a Stack is its `environ
 """
 
 from collections.abc import Mapping
-from typing import Annotated, Any, Literal, TypeVar, get_args, get_origin, get_type_hints
+from typing import Any, Literal, TypeVar, get_args, get_origin, get_type_hints
 
 import msgspec
 
@@ -19,7 +19,6 @@ from node.model.containers import Container
 from node.model.control_plane import ControlPlane
 from node.model.domain_certificates import DomainCertificate, DomainIssuer
 from node.model.environments import ApiKey, Environment, JoinToken, ProjectMember
-from node.model.features import Since
 from node.model.history import History
 from node.model.hosts import Host
 from node.model.login_providers import ExternalAccount, LoginProvider
@@ -57,24 +56,24 @@ class State(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_
     """Accounts that were created or changed; `node.state.tables.accounts` also knows the fixed ones."""
     passwords: dict[int, Password] = {}
     members: dict[int, ProjectMember] = {}
-    login_providers: Annotated[dict[int, LoginProvider], Since(4)] = {}
-    external_accounts: Annotated[dict[int, ExternalAccount], Since(4)] = {}
+    login_providers: dict[int, LoginProvider] = {}
+    external_accounts: dict[int, ExternalAccount] = {}
     pull_tasks: dict[int, PullTask] = {}
     registries: dict[int, Registry] = {}
     registry_credentials: dict[int, RegistryCredential] = {}
     certificates: dict[int, Certificate] = {}
     secrets: dict[int, Secret] = {}
     environment_keys: dict[int, EnvironmentKey] = {}
-    domain_issuers: Annotated[dict[int, DomainIssuer], Since(4)] = {}
-    domain_certificates: Annotated[dict[int, DomainCertificate], Since(4)] = {}
-    backup_repositories: Annotated[dict[int, BackupRepository], Since(4)] = {}
-    machines: Annotated[dict[int, CloudMachine], Since(4)] = {}
-    volume_tasks: Annotated[dict[int, VolumeTask], Since(4)] = {}
-    catalog_sources: Annotated[dict[int, CatalogSource], Since(4)] = {}
-    second_factors: Annotated[dict[int, SecondFactor], Since(4)] = {}
-    control_planes: Annotated[dict[int, ControlPlane], Since(4)] = {}
-    alert_receivers: Annotated[dict[int, AlertReceiver], Since(4)] = {}
-    alert_silences: Annotated[dict[int, AlertSilence], Since(4)] = {}
+    domain_issuers: dict[int, DomainIssuer] = {}
+    domain_certificates: dict[int, DomainCertificate] = {}
+    backup_repositories: dict[int, BackupRepository] = {}
+    machines: dict[int, CloudMachine] = {}
+    volume_tasks: dict[int, VolumeTask] = {}
+    catalog_sources: dict[int, CatalogSource] = {}
+    second_factors: dict[int, SecondFactor] = {}
+    control_planes: dict[int, ControlPlane] = {}
+    alert_receivers: dict[int, AlertReceiver] = {}
+    alert_silences: dict[int, AlertSilence] = {}
     settings: dict[str, str] = {}
     """Settings that were changed, by name; the API has the defaults."""
     ended_sessions: dict[str, EndedSession] = {}

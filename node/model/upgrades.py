@@ -1,12 +1,10 @@
 """Upgrades and restarts of a service: what it remembers of them until they are over."""
 
 from bisect import bisect_left
-from typing import Annotated
 
 import msgspec
 
 from node.model.builds import ImageBuild
-from node.model.features import Since
 from node.model.launch import LaunchConfig, Sidekick
 
 
@@ -18,8 +16,8 @@ class LaunchVersion(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
     sidekicks: tuple[Sidekick, ...] = ()
     until: int | None = None
     """When another one replaced it; None: it is the present one."""
-    builds: Annotated[dict[str, ImageBuild], Since(4)] = {}
-    never_ran: Annotated[bool, Since(4)] = False
+    builds: dict[str, ImageBuild] = {}
+    never_ran: bool = False
 
 
 class UpgradePace(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
@@ -57,8 +55,8 @@ class Upgrade(UpgradePace, frozen=True, kw_only=True, forbid_unknown_fields=True
     previous: LaunchConfig
     """The launch config that a rollback restores."""
     previous_sidekicks: tuple[Sidekick, ...] = ()
-    previous_builds: Annotated[dict[str, ImageBuild], Since(4)] = {}
-    previous_stamp: Annotated[int, Since(4)] = 0
+    previous_builds: dict[str, ImageBuild] = {}
+    previous_stamp: int = 0
     after: int
     """The service's create_index when the upgrade began: the containers made since are the new ones."""
     until: int | None = None
@@ -66,14 +64,14 @@ class Upgrade(UpgradePace, frozen=True, kw_only=True, forbid_unknown_fields=True
     roll_back_after_ms: int | None = None
     """How long new containers may take to run and be healthy before the upgrade rolls back by itself; None: it waits
     for people."""
-    monitor_ms: Annotated[int, Since(4)] = 0
+    monitor_ms: int = 0
     """How long the new containers of each batch must keep running before the next batch, or the end."""
     is_complete: bool = False
     """Whether it was finished from `upgraded`: then no old container stays, as some do after a cancel."""
-    interim: Annotated[tuple[int, ...], Since(4)] = ()
+    interim: tuple[int, ...] = ()
     """The sorted create_indexes of containers that an unfinished upgrade had made before this one took its place.  The
     upgrade replaces them as old ones, and its rollback as new ones: they do not have the launch config `previous`."""
-    superseded: Annotated[Superseded | None, Since(4)] = None
+    superseded: Superseded | None = None
     """The last such upgrade that has made any.  With `interim` it returns if this one fails before it begins."""
 
     def made(self, create_index: int) -> bool:
