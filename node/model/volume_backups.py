@@ -7,6 +7,12 @@ import msgspec
 from node.model.row import Row
 from node.model.secrets import SealedSecret
 
+REPLACING = "replacing the data"
+"""The code that a host reports as a task's message before the last step of a restore.
+
+Logs hold it and replicas of all releases compare it, so it is part of the format and must never be reworded.
+"""
+
 
 class BackupRepository(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """Where restic keeps the backups of an environment; each has at most one."""
@@ -64,3 +70,8 @@ class VolumeTask(Row, VolumeTaskConfig, frozen=True, kw_only=True, forbid_unknow
     has_failed: bool = False
     message: str = ""
     """How far it is; in the end what it has done, or why it has failed."""
+
+    @property
+    def is_replacing(self) -> bool:
+        """Whether a restore has reached its last step, which cannot be canceled."""
+        return self.message == REPLACING

@@ -15,11 +15,11 @@ from node.host.volume_backups.confining import open_without_links
 from node.host.volume_backups.quiescing import Quiescer
 from node.host.volume_backups.swapping import is_empty, make_staging, remove_staging, restored_in, swap_all
 from node.model import State, TaskVolume, VolumeTask
+from node.model.volume_backups import REPLACING
 from node.plan.host.snapshots import TAG, tag_of
 from node.ports import EngineError, ExecSpec, Offload, StreamingEngine, VolumeFiles
 from node.state.resources.volumes import is_folder
 from node.state.rules.backups import KEPT, MAX_KEPT_NAME
-from node.state.tables.volume_tasks import REPLACING
 
 COPY_TIMEOUT = 24 * 3600.0
 HELD_TIMEOUT = 3600.0

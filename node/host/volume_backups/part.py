@@ -20,11 +20,12 @@ from node.host.restic import ResticError, open_repository
 from node.host.volume_backups.copying import VolumeCopy, kept_suffix
 from node.host.volume_backups.quiescing import Quiescer
 from node.model import Host, RefusedError, VolumeTask, host_of_node
+from node.model.volume_backups import REPLACING
 from node.parts import Part
 from node.plan.host.volume_backups import next_backup
 from node.ports import EngineError, Offload, Replica, StreamingEngine, Unavailable
 from node.state.tables.backup_repositories import repository_of
-from node.state.tables.volume_tasks import MAX_TOLD, REPLACING
+from node.state.tables.volume_tasks import MAX_TOLD
 from node.tasks.wakeup import Wakeup
 from protocol.ids import NodeId
 
@@ -113,7 +114,7 @@ class VolumeBackups:
     async def _carry_out(self, task: VolumeTask) -> ReportVolumeTask:
         if task.started is not None:
             either = f"; the data may be replaced, and then the old is in *{kept_suffix(task)}"
-            said = f"it was interrupted{either if task.message == REPLACING else ''}: run it again"
+            said = f"it was interrupted{either if task.is_replacing else ''}: run it again"
             return self._report(task, "failed", said)
         if task.operation == "restore" and self.now_ms() - task.created > STALE_MS:
             return self._report(task, "failed", "it could not begin within an hour: run it again")

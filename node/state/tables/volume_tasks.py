@@ -35,8 +35,6 @@ MAX_OPEN = 16
 MAX_TASK_VOLUMES = 256
 MAX_TOLD = 2000
 """Characters of a task's message."""
-REPLACING = "replacing the data"
-"""A host reports this before the last step of a restore, which cannot be canceled."""
 _ASKED = VolumeTaskConfig.__struct_fields__
 _VOLUME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]+")
 _CONTROL = re.compile(r"[\x00-\x1f\x7f]")
@@ -158,7 +156,7 @@ def _open_task(txn: Txn, task_id: int) -> VolumeTask:
 @handles(CancelVolumeTask)
 def cancel_volume_task(txn: Txn, command: CancelVolumeTask) -> Done:
     row = _open_task(txn, command.id)
-    if row.message == REPLACING:
+    if row.is_replacing:
         raise RefusedError("Conflict", "its host is replacing the data already; what it replaces is kept")
     txn.put(replace(row, finished=txn.at, has_failed=True, message="it was canceled"))
     return Done("volumeTask", row.id)
@@ -171,8 +169,8 @@ def report_volume_task(txn: Txn, command: ReportVolumeTask) -> Done:
         raise RefusedError("Conflict", f"task 1vt{row.id} is for another host than {host.name}")
     state, message = command.state, command.message[:MAX_TOLD]
     dead = txn.table(Host).get(row.dead_host_id)
-    if state == "running" and row.message == REPLACING:
-        message = REPLACING  # An earlier report has come late.
+    if state == "running" and row.is_replacing:
+        message = row.message  # An earlier report has come late.
     if state == "done" and row.dead_host_id and (dead is None or dead.up or dead.removed is not None):
         state = "failed"
         message = f"the host is back or was removed meanwhile; `docker volume ls` on {host.name} shows unused copies"

@@ -17,7 +17,7 @@ from node.sealing import copy_key, repository_purpose, seal_secret
 from node.state.resources.volumes import data_on_host
 from node.state.rules.backups import read_schedule
 from node.state.secrets import keys_of
-from node.state.tables.volume_tasks import MAX_OPEN, REPLACING
+from node.state.tables.volume_tasks import MAX_OPEN
 from protocol.seal import new_private_key, public_of
 from tests.fakes.replica import FakeReplica
 from tests.fakes.sealed import PRIVATE
@@ -126,7 +126,7 @@ def test_tasks_are_bounded_and_the_last_good_one_stays() -> None:
 def test_the_last_step_of_a_restore_cannot_be_canceled() -> None:
     replica = with_database()
     replica.apply(rescue(host_id=1, dead_host_id=0))
-    report(replica, "running", REPLACING)
+    report(replica, "running", "replacing the data")  # The code that released hosts send.
     report(replica, "running", "an earlier report that comes late")
     with pytest.raises(RefusedError, match="replacing"):
         replica.apply(c.CancelVolumeTask(id=1))
