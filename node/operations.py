@@ -21,7 +21,7 @@ from node.host.local_identity import LocalIdentity
 from node.host.recovery import Recoverer
 from node.model import ADMIN_ACCOUNT_ID, AuditEntry, Host, RefusedError, host_of_node
 from node.plan.host.secret_keys import would_lose_secrets
-from node.ports import EngineError, Unavailable
+from node.ports import EngineError, OutcomeUnknown, Unavailable
 from node.state.host_removal import host_removal
 from node.state.tables.audit import LEAVE
 from node.store.identity import seeds_with
@@ -192,7 +192,7 @@ class NodeOperations:
                 await trio.sleep(0.1)
             await trio.sleep(SETTLE)
             return
-        raise Unavailable("no other host has taken over this host's vote; see `node status`, or leave with --force")
+        raise OutcomeUnknown("no other host has taken over this host's vote; see `node status`, or leave with --force")
 
     async def _remove_traces(self) -> None:
         try:

@@ -562,6 +562,10 @@ class Unavailable(Exception):
         self.retry_after = retry_after
 
 
+class OutcomeUnknown(Unavailable):
+    """A change was sent but not confirmed.  It may have happened or may still happen, so it must not be repeated."""
+
+
 class HasState(Protocol):
     """A replica, for those that only read it."""
 
@@ -596,8 +600,8 @@ class Replica(Protocol):
     async def submit(self, command: AnyCommand, *, timeout: float = 10.0) -> Done:
         """Submit a command, and wait until this node has applied it.
 
-        Raises RefusedError if the state refuses it, and Unavailable if no leader accepted it in time.  In the second
-        case it may still take effect later; a command with the same proposal id is applied only once.
+        Raises RefusedError if the state refuses it, and Unavailable if no leader accepted it in time.  After
+        OutcomeUnknown it may still take effect; a command with the same proposal id is applied only once.
         """
 
     async def wait_changed(self, since: State) -> State:

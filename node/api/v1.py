@@ -36,7 +36,7 @@ from node.api.definitions.stack_plans import (
 )
 from node.api.definitions.stacks import STACK
 from node.api.derived.index import Index
-from node.api.http_server.errors import JSON, ApiError
+from node.api.http_server.errors import JSON, ApiError, unavailable_error
 from node.api.http_server.messages import Request, Response
 from node.api.http_server.websocket import SocketServer
 from node.api.join_script import script
@@ -148,7 +148,7 @@ class Api:
         except RefusedError as refused:
             response = ApiError(refused.code, with_current_example(str(refused)), field=refused.field).response()
         except Unavailable as missing:
-            response = ApiError("ServiceUnavailable", str(missing), retry_after=missing.retry_after).response()
+            response = unavailable_error(missing).response()
         if exchange.audited is not None:
             self._audit(exchange.audited, response)
         if exchange.call is not None:

@@ -14,7 +14,7 @@ from node.api.calls.call import NodeContext
 from node.api.definitions.definition import Values
 from node.api.definitions.stacks import redeploy_values
 from node.api.definitions.webhooks import PATH, WebhookRow, find_webhook
-from node.api.http_server.errors import JSON, ApiError
+from node.api.http_server.errors import JSON, ApiError, unavailable_error
 from node.api.http_server.messages import Request, Response
 from node.auth.keys import secret_matches
 from node.commands import RedeployStack
@@ -79,7 +79,7 @@ class Webhooks:
         except RefusedError as refused:
             error = ApiError(refused.code, str(refused))
         except Unavailable as missing:
-            error = ApiError("ServiceUnavailable", str(missing), retry_after=missing.retry_after)
+            error = unavailable_error(missing)
         else:
             self._audit(request, row, 202, is_new=is_new)
             stack = node.replica.state.stacks[row.stack.id]
@@ -107,7 +107,8 @@ class Webhooks:
 
     async def _wait(self, stack_id: int, number: int) -> Response:
         if self._waiting[stack_id] >= MAX_WAITING:
-            raise ApiError("ServiceUnavailable", f"it will be redeployed, but {MAX_WAITING} calls wait already")
+            detail = f"it will be redeployed, but {MAX_WAITING} calls wait already"
+            raise ApiError("ServiceUnavailable", detail, extra={"mayHaveHappened": True})
         self._waiting[stack_id] += 1
         give_up_at = trio.current_time() + WAIT_TIMEOUT
         try:

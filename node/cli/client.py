@@ -49,18 +49,17 @@ RETRY_SECONDS = 8.0
 """How long to retry if a node answers with Retry-After."""
 MAX_JOIN_INFO = 256 * 1024
 STALE_SINCE = "X-Corral-Stale-Since"
-_MAY_HAPPEN = "may still happen"
-"""A node says this if a change was sent to the leader but not confirmed: never retry such a change."""
 _NOT_OURS = "check the URL: the API of a Corral node has port 8080 by default"
 
 
 class ApiFailure(CliError):
-    """The API answered with an error."""
+    """The API answered with an error; `body` has its fields."""
 
-    def __init__(self, status: int, code: str, detail: str | None, what: str, try_: str | None = None) -> None:
-        super().__init__(what, detail or code, try_)
+    def __init__(self, status: int, body: Mapping[str, Any], what: str, try_: str | None = None) -> None:
         self.status = status
-        self.code = code
+        self.body = body
+        self.code = str(body.get("code") or status)
+        super().__init__(what, body.get("detail") or self.code, try_)
 
 
 def tls_context(target: Target) -> ssl.SSLContext:
@@ -155,7 +154,7 @@ class Client:
         answer = self.send(method, path, content, params=params, timeout=timeout, is_patient=is_patient)
         found = _parse(answer, self.target)
         if answer.status_code >= 400:
-            raise failure_of(answer.status_code, found, self.target)
+            raise failure_of(method, answer.status_code, found, self.target)
         return found
 
     def send(
@@ -176,7 +175,8 @@ class Client:
             pause = _retry_after(answer)
             if pause is None or self._clock() + pause > give_up_at:
                 return answer
-            self._note(f"the cluster cannot do this yet ({_detail(answer)}); trying again in {pause:.0f} s")
+            why = _error_body(answer).get("detail") or "no reason given"
+            self._note(f"the cluster cannot do this yet ({why}); trying again in {pause:.0f} s")
             self._sleep(pause)
 
     def _send(
@@ -230,12 +230,11 @@ def _parse(answer: httpx.Response, target: Target) -> Json:
     return found
 
 
-def failure_of(status: int, found: Mapping[str, Any], target: Target) -> ApiFailure:
+def failure_of(method: str, status: int, found: Mapping[str, Any], target: Target) -> ApiFailure:
     """Explain an error of the API."""
-    code, detail = str(found.get("code") or status), found.get("detail")
     field = f" ({found['fieldName']})" if found.get("fieldName") else ""
     if status == 401 and target.session is not None:
-        return ApiFailure(status, code, detail, f"the session at {target.place} has ended", "log in: `node login`")
+        return ApiFailure(status, found, f"the session at {target.place} has ended", "log in: `node login`")
     if status == 401:
         what, try_ = (
             f"{target.place} needs a key",
@@ -244,27 +243,30 @@ def failure_of(status: int, found: Mapping[str, Any], target: Target) -> ApiFail
         if target.access_key is not None:
             what = f"{target.place} does not accept this key"
             try_ = "check that its account still has access, or run `node apikey create NAME` on a host of the cluster"
-        return ApiFailure(status, code, detail, what, try_)
-    if status == 503 and _MAY_HAPPEN in str(detail):
+        return ApiFailure(status, found, what, try_)
+    if status == 503 and _may_have_happened(method, found):
         try_ = "check whether it happened before you try again: `node status`, then list what you changed"
-        return ApiFailure(status, code, detail, "the cluster did not confirm the change in time", try_)
-    if status == 503 and str(detail).startswith("the login provider"):
+        return ApiFailure(status, found, "the cluster did not confirm the change in time", try_)
+    if found.get("reason") == "LoginProviderDown":
         try_ = "an administrator finds the reason in the log of that host"
-        return ApiFailure(status, code, detail, "the login provider cannot be asked", try_)
+        return ApiFailure(status, found, "the login provider cannot be asked", try_)
     if status == 503:
         try_ = "see `node status`; containers keep running, and changes work again after a leader is elected"
-        return ApiFailure(status, code, detail, "the cluster accepts no changes now; nothing was changed", try_)
-    return ApiFailure(
-        status, code, detail, f"refused: {code}{field}", _advice(status, code, str(detail), found.get("fieldName"))
-    )
+        return ApiFailure(status, found, "the cluster accepts no changes now; nothing was changed", try_)
+    return ApiFailure(status, found, f"refused: {found.get('code') or status}{field}", _advice(found))
 
 
-def _advice(status: int, code: str, detail: str, field: str | None) -> str | None:
-    if field == "abandonData":
+def _may_have_happened(method: str, error: Mapping[str, Any]) -> bool:
+    """Whether a request that got 503 may have changed something.  Proxies and release 0.4 do not say, so it may."""
+    return method not in ("GET", "HEAD") and error.get("mayHaveHappened") is not False
+
+
+def _advice(error: Mapping[str, Any]) -> str | None:
+    if error.get("fieldName") == "abandonData":
         return "with --abandon-data the upgrade goes on; that data stays on its host until you remove it"
-    if status == 405 and detail.endswith("for you"):
+    if error.get("reason") == "NotPermitted":
         return "your role or key does not allow this: ask an owner of the environment, or an administrator"
-    return "choose another name, or change what has this one" if code == "NotUnique" else None
+    return "choose another name, or change what has this one" if error.get("code") == "NotUnique" else None
 
 
 def unreachable(error: httpx.HTTPError | httpx.InvalidURL, target: Target) -> CliError:
@@ -322,16 +324,20 @@ def _causes(error: BaseException) -> Iterator[BaseException]:
 
 def _retry_after(answer: httpx.Response) -> float | None:
     text = answer.headers.get("Retry-After", "")
-    if answer.status_code != 503 or not text.isdigit() or _MAY_HAPPEN in _detail(answer):
+    if (
+        answer.status_code != 503
+        or not text.isdigit()
+        or _may_have_happened(answer.request.method, _error_body(answer))
+    ):
         return None
     return max(1.0, float(text))
 
 
-def _detail(answer: httpx.Response) -> str:
+def _error_body(answer: httpx.Response) -> Json:
     try:
-        return str(answer.json().get("detail") or "no reason given")
-    except (ValueError, AttributeError):
-        return "no reason given"
+        return dict(answer.json())
+    except (ValueError, TypeError):
+        return {}
 
 
 def fetch_join_info(base: str) -> bytes:

@@ -19,7 +19,7 @@ from node.logs import describe_error
 from node.model import Done, Refused, RefusedError, Result, State
 from node.peers.rpc import Codec, PeerCaller, Rpc, RpcError, msgpack_codec
 from node.plan.authorization import authorize_command
-from node.ports import Unavailable
+from node.ports import OutcomeUnknown, Unavailable
 from node.state import FAULTY, TOO_OLD, count_results, find_result, is_sweeping
 from protocol.errors import AuthenticityError, DecodeError, ProtocolError
 from protocol.ids import NodeId
@@ -165,16 +165,18 @@ class Proposals:
             case Done() as done:
                 return done
             case Refused(code=TOO_OLD.code):
-                raise Unavailable(f"the change was not confirmed: {TOO_OLD.message}; look whether it did")
+                raise OutcomeUnknown(f"the change was not confirmed: {TOO_OLD.message}; look whether it did")
             case Refused(code="Service Unavailable", message=why) if waiting.is_out:
                 # The leader refuses changes now, but it may have taken an earlier copy.
-                raise Unavailable(f"the change was not confirmed: {why}; an earlier attempt may still happen")
+                raise OutcomeUnknown(f"the change was not confirmed: {why}; an earlier attempt may still happen")
             case Refused() as refused:
                 raise RefusedError(refused.code, refused.message, refused.field)
             case None if self._blocked is not None:
-                raise Unavailable(f"the change was not confirmed: {self._blocked}; it may still happen")
+                raise OutcomeUnknown(f"the change was not confirmed: {self._blocked}; it may still happen")
             case None:
-                raise Unavailable(f"the change was not confirmed within {timeout:g} s: {detail}; it may still happen")
+                raise OutcomeUnknown(
+                    f"the change was not confirmed within {timeout:g} s: {detail}; it may still happen"
+                )
 
     def _seen(self) -> int | None:
         """Return how many results the state here has counted."""

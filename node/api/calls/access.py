@@ -316,7 +316,7 @@ def provider_failure(error: ProviderError, *, sets_up: bool) -> ApiError:
         return ApiError("ProviderFailed", f"the step {error.step} has failed: {error}", field=error.step, status=422)
     log.warning("the login provider fails at the step %s: %s", error.step, error)
     why = "the login provider does not answer: try again later; local logins still work"
-    return ApiError("ServiceUnavailable", why, retry_after=5)
+    return ApiError("ServiceUnavailable", why, retry_after=5, extra={"reason": "LoginProviderDown"})
 
 
 def _too_many(why: str, wait: float) -> ApiError:

@@ -209,7 +209,8 @@ def _check_kept(row: Stack, data: Input, rows: Sequence[Service], plan: Sequence
     if guarded and kept and not _has_privileged_files(row, rows):
         names = ", ".join(name for _, name in kept)[:500]
         detail = f"service {guarded[0]}, and other members can have set {names}"
-        raise ApiError("MissingRequired", f"{detail}: send these too, with the values that you want", field=kept[0][0])
+        detail += ": send these too, with the values that you want"
+        raise ApiError("MissingRequired", detail, field=kept[0][0], extra={"reason": "UntrustedVariables"})
 
 
 def _has_privileged_files(row: Stack, rows: Sequence[Service]) -> bool:

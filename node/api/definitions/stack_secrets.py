@@ -119,12 +119,12 @@ class StackSecrets:
         hosts = (each for each in self.call.state.hosts.values() if each.environment_id == self.environment_id)
         left = {name for host in hosts if host.removed is None for name, _ in host.volumes}
         if data := sorted(name for name in left if name in mounted or name.startswith(f"{self.stack.lower()}_")):
-            answers = " ".join(f"{name}={reference_to(old)}" for name, old in self._passed_over.items())
+            answers = [f"{name}={reference_to(old)}" for name, old in self._passed_over.items()]
             detail = (
                 f"an earlier stack {self.stack} has left data in {data[0]}, with other passwords: to go on with that "
-                f"data answer {answers[:2000]}; else choose another name, or remove the data or those secrets"
+                f"data answer {' '.join(answers)[:2000]}; else choose another name, or remove the data or those secrets"
             )
-            raise ApiError("Conflict", detail, field="environment")
+            raise ApiError("Conflict", detail, field="environment", extra={"keptAnswers": answers})
 
     def take_configs(self, project: Project) -> Project:
         """Return a project whose inline configs are named by their content, so that a change is an upgrade."""

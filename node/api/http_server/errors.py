@@ -1,11 +1,13 @@
 """The error format of the v1 API, and its codes."""
 
 import uuid
+from collections.abc import Mapping
 from math import ceil
 
 import msgspec
 
 from node.api.http_server.messages import Response
+from node.ports import OutcomeUnknown, Unavailable
 
 JSON = "application/json; charset=utf-8"
 
@@ -41,6 +43,7 @@ class ApiError(Exception):
     """A request that is answered with an error.
 
     `detail` says what is wrong and what to do; `field` names the invalid input field; `retry_after` is in seconds.
+    `extra` holds further fields of the body, for everything that a client acts on: clients never parse `detail`.
     """
 
     def __init__(
@@ -52,11 +55,13 @@ class ApiError(Exception):
         status: int | None = None,
         retry_after: float | None = None,
         headers: tuple[tuple[str, str], ...] = (),
+        extra: Mapping[str, object] | None = None,
     ) -> None:
         super().__init__(detail or code)
         self.code = code
         self.detail = detail
         self.field = field
+        self.extra = extra or {}
         self.status = status or STATUS_OF_CODE.get(code, 422)
         self.retry_after = None if retry_after is None else max(1, ceil(retry_after))
         self.headers = headers if retry_after is None else (*headers, ("Retry-After", str(self.retry_after)))
@@ -77,7 +82,16 @@ class ApiError(Exception):
             body["fieldName"] = self.field
         if self.retry_after is not None:
             body["retryAfter"] = self.retry_after
+        if self.status == 503:
+            body["mayHaveHappened"] = False
+        body.update(self.extra)
         return Response(self.status, msgspec.json.encode(body), (("Content-Type", JSON), *self.headers))
+
+
+def unavailable_error(error: Unavailable, headers: tuple[tuple[str, str], ...] = ()) -> ApiError:
+    """Return the 503 for a request that the cluster cannot serve now; it says whether a change may have happened."""
+    extra = {"mayHaveHappened": isinstance(error, OutcomeUnknown)}
+    return ApiError("ServiceUnavailable", str(error), retry_after=error.retry_after, headers=headers, extra=extra)
 
 
 def http_error(status: int, detail: str | None = None, *, retry_after: int | None = None) -> Response:

@@ -17,7 +17,7 @@ from functools import lru_cache, partial
 
 import trio
 
-from node.api.http_server.errors import http_error
+from node.api.http_server.errors import ApiError, http_error
 from node.api.http_server.messages import Gate, Handler, HttpLimits, Relay, Relays, Request, Response, Tunnel, Tunneller
 from node.api.http_server.places import Places, Wait, count_down
 from node.api.http_server.tls import ClientIssuer, Contexts, TlsStream, begins_tls
@@ -48,7 +48,13 @@ LINGER = 1.0
 
 _SEE_LOG = "see this node's log"
 _BUSY = http_error(503, "too many connections; try again in a moment", retry_after=1)
-_ANSWERS_BUSY = http_error(503, "too many large answers are being read; try again in a moment", retry_after=1)
+_ANSWERS_BUSY = ApiError(
+    "Service Unavailable",
+    "too many large answers are being read; try again in a moment",
+    retry_after=1,
+    extra={"mayHaveHappened": True},
+).response()
+"""Replaces the response to a request that was carried out."""
 _HEAD_LATE = http_error(408, "the request's head did not arrive in time")
 _BODY_LATE = http_error(408, "the request's body did not arrive in time")
 _SOCKETS_BUSY = http_error(503, "too many websockets are open here; close some, or use another node", retry_after=10)

@@ -288,7 +288,7 @@ class ResourceWriter:
         self.written += len(text)
         self._included = self._included + len(text) if is_included and self.is_list else 0
         if self.written > LARGE_BYTES and sum(each.written for each in _WRITERS) > MAX_WRITTEN_BYTES:
-            raise ApiError("Service Unavailable", TOO_MANY_LARGE)
+            raise ApiError("Service Unavailable", TOO_MANY_LARGE, extra={"mayHaveHappened": True})
         if self.left < self._included:
             detail = (
                 f"the answer has more than {MAX_ANSWER_BYTES >> 20} MiB: ask for fewer rows (limit=100), or no include"

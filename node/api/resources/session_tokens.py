@@ -14,7 +14,7 @@ from node.api.calls.call import Urls
 from node.api.calls.context import session_cookie
 from node.api.calls.ids import format_id
 from node.api.definitions.identities import external_values, identities_of
-from node.api.http_server.errors import ApiError
+from node.api.http_server.errors import ApiError, unavailable_error
 from node.api.http_server.messages import Request
 from node.api.resources.listing import empty_collection
 from node.api.resources.output import Json
@@ -150,7 +150,7 @@ async def _log_out(audited: AuditedRequest, urls: Urls, access: Access) -> Heade
     try:
         await end(session)
     except Unavailable as missing:
-        raise ApiError("ServiceUnavailable", str(missing), retry_after=missing.retry_after, headers=headers) from None
+        raise unavailable_error(missing, headers=headers) from None
     return headers
 
 

@@ -1,6 +1,5 @@
 """Makes or upgrades a stack from a version of a template: the plan, the question, the change, the wait, the result."""
 
-import re
 import shlex
 import sys
 from collections.abc import Iterator, Mapping, Sequence
@@ -20,8 +19,6 @@ from node.compose.project import DOCKER_FILE, RANCHER_FILE
 Json = dict[str, Any]
 
 SWARM_TIMEOUT = 90.0
-
-_KEPT_ANSWER = re.compile(r"\b\w++=\$\{secret:[\w.-]{1,128}\}")
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,10 +45,10 @@ class TemplateLaunch:
             return self.session.client.post(self.session.path("stack", self.stack_id), body, params=params)
         except ApiFailure as failure:
             failure.why = failure.why and clean(failure.why)  # It may quote the template.
-            if failure.code == "MissingRequired" and "other members" in (failure.why or ""):
+            if failure.body.get("reason") == "UntrustedVariables":
                 failure.try_ = f"check them with `node stack inspect {self.name}`, then add --trust-stack-variables"
-            if failure.code == "Conflict" and (answers := _KEPT_ANSWER.findall(failure.why or "")):
-                options = shlex.join(word for each in answers for word in ("--set", each))
+            if answers := failure.body.get("keptAnswers"):
+                options = shlex.join(word for each in answers for word in ("--set", clean(each)))
                 failure.try_ = f"add {options} to keep the data, or --name; `node volume rm` deletes it"
             raise
 

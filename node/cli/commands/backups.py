@@ -94,7 +94,7 @@ def create(
         body = json.dumps({"recipient": recipient, "allowIncomplete": allow_incomplete}).encode()
         answer = session.client.send("POST", f"{CLUSTER}?action=backup", body, timeout=MAKE_TIMEOUT)
         if answer.status_code != 200:
-            failure = failure_of(answer.status_code, answer.json(), session.target)
+            failure = failure_of(answer.request.method, answer.status_code, answer.json(), session.target)
             is_incomplete = answer.json().get("fieldName") == "allowIncomplete"
             try_ = "start one of these hosts; or add --allow-incomplete" if is_incomplete else failure.try_
             raise CliError("no backup was made", failure.why, try_)

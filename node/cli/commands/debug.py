@@ -43,7 +43,7 @@ def bundle(session: ApiSession, file: Path | None) -> None:
     answer = session.client.send("POST", f"{CLUSTER}?action=debugbundle", timeout=TIMEOUT)
     try:
         if answer.status_code != 200:
-            raise failure_of(answer.status_code, answer.json(), session.target)
+            raise failure_of(answer.request.method, answer.status_code, answer.json(), session.target)
         summary = json.loads(zipfile.ZipFile(io.BytesIO(answer.content)).read("bundle.json"))
         with open(path, "xb", opener=lambda name, flags: os.open(name, flags, 0o600)) as made:
             made.write(answer.content)

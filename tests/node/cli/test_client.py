@@ -1,10 +1,11 @@
 """Requests: what is asked again, what is not, and how failures are told."""
 
+import json
 import socket
 import threading
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from datetime import datetime
 
 import pytest
@@ -14,6 +15,7 @@ from node.auth.providers.provider import ProviderError
 from node.cli.client import ApiFailure, Client, failure_of, fetch_join_info
 from node.cli.errors import CliError
 from node.cli.reach import Target
+from node.ports import OutcomeUnknown
 from tests.node.cli.conftest import Typed
 from tests.node.cli.served import Served
 
@@ -81,11 +83,35 @@ def test_change_is_given_up_after_some_seconds_with_the_reason(served: Served) -
     assert "too few to elect one" in (caught.value.why or "")
 
 
-def test_change_that_may_still_happen_is_not_claimed_to_have_failed() -> None:
-    found = {"code": "ServiceUnavailable", "detail": "not confirmed within 10 s; it may still happen"}
-    failure = failure_of(503, found, Target("http://h1:8080"))
-    assert "did not confirm" in failure.message
-    assert "nothing was changed" not in failure.message
+def test_change_with_an_unknown_outcome_is_sent_once_whatever_the_message_says(
+    served: Served, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    clock, submitted = Time(), list[object]()
+
+    async def lose_the_result(command: object) -> None:
+        submitted.append(command)
+        raise OutcomeUnknown("its result is forgotten")
+
+    monkeypatch.setattr(served.replica, "submit", lose_the_result)
+    client = Client(Target("http://localhost", str(served.socket)), sleep=clock.sleep, clock=clock.clock)
+    with closing(client), pytest.raises(ApiFailure) as caught:
+        client.post("/v1/projects/1a5/environments", {"name": "web"})
+    assert (len(submitted), caught.value.message) == (1, "the cluster did not confirm the change in time")
+
+
+def test_change_has_an_unknown_outcome_if_the_node_does_not_say() -> None:
+    clock, raw = Time(), b'HTTP/1.0 503 No\r\nRetry-After: 1\r\n\r\n{"type": "error", "detail": "no leader"}'
+    with (
+        answering(raw) as url,
+        closing(Client(Target(url), sleep=clock.sleep, clock=clock.clock)) as client,
+        pytest.raises(ApiFailure, match="did not confirm"),
+    ):
+        client.delete("/v1/hosts/1h1")
+    assert not clock.slept
+
+
+def test_read_never_has_an_unknown_outcome() -> None:
+    assert "nothing was changed" in failure_of("GET", 503, {}, Target("http://h1:8080")).message
 
 
 def test_list_follows_every_page(served: Served) -> None:
@@ -152,5 +178,5 @@ def test_node_without_a_leader_says_once_how_old_its_answers_are(served: Served,
 
 def test_login_provider_that_is_down_is_not_taken_for_a_lost_leader() -> None:
     error = provider_failure(ProviderError("connection", "refused"), sets_up=False)
-    failure = failure_of(error.status, {"detail": error.detail}, Target("http://h1:8080"))
+    failure = failure_of("POST", error.status, json.loads(error.response().body), Target("http://h1:8080"))
     assert "the login provider cannot be asked" in failure.message

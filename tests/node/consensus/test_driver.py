@@ -28,7 +28,7 @@ from node.consensus.snapshots import EVERY_BYTES
 from node.model import DEFAULT_ENVIRONMENT_ID, Change, HostFacts, RefusedError, State, history_id
 from node.model.features import Since
 from node.peers.rpc import PeerCaller
-from node.ports import Unavailable
+from node.ports import OutcomeUnknown, Unavailable
 from node.state import encode_state, state_digest
 from node.state.handlers import HANDLERS
 from node.store.errors import NewerStateError, OldDataError
@@ -122,7 +122,7 @@ async def test_submit_says_that_a_change_may_still_happen_when_no_majority_confi
     follower.transport.answer = take
     async with running(follower.consensus) as consensus:
         await follower.append(last, (), 3)
-        with pytest.raises(Unavailable, match="it may still happen"):
+        with pytest.raises(OutcomeUnknown, match="it may still happen"):
             await consensus.submit(stack("shop"), timeout=0.5)
 
 

@@ -13,7 +13,7 @@ from node.commands import AnyCommand, CreateStack, RemoveStack, encode_command
 from node.consensus.proposals import SUBMIT, Offered, Proposals, encode_result
 from node.model import DEFAULT_ENVIRONMENT_ID, Done, Refused, RefusedError, State
 from node.peers.rpc import LinkDownError, PeerCaller
-from node.ports import Unavailable
+from node.ports import OutcomeUnknown, Unavailable
 from node.state import MAX_RECENT
 from protocol.ids import NodeId
 from protocol.messages import Kind, Submit, SubmitReply, decode_submit, encode as encode_record
@@ -193,7 +193,7 @@ async def test_change_that_may_be_in_the_log_is_not_called_refused_when_the_lead
         rng=Random(1),
         retry_interval=0.1,
     )
-    with pytest.raises(Unavailable, match="the log is full; an earlier attempt may still happen"):
+    with pytest.raises(OutcomeUnknown, match="the log is full; an earlier attempt may still happen"):
         await proposals.submit(stack("shop"), timeout=5)
     with pytest.raises(RefusedError, match="the log is full"):
         await proposals.submit(stack("shop"), timeout=5)
