@@ -11,7 +11,7 @@ import trio
 from node.consensus.context import ConsensusContext
 from node.model import RefusedError
 from node.peers.rpc import BYTES, PeerCaller, Rpc, RpcError, msgpack_codec
-from node.ports import Unavailable
+from node.ports import OutcomeUnknown, Unavailable
 from protocol.errors import DecodeError, ProtocolError
 from protocol.ids import NodeId
 from protocol.messages import Kind, TransferReply
@@ -84,7 +84,7 @@ class LeadershipTransfer:
         try:
             reply = await TRANSFER.call(self.context.transport, leader, (to or "").encode())
         except RpcError as error:
-            raise Unavailable(f"the leader {leader[:8]} did not transfer leadership: {error}") from None
+            raise OutcomeUnknown(f"the leader {leader[:8]} did not transfer leadership: {error}") from None
         if reply.leader is None:
             raise RefusedError(CANNOT_BE, reply.refusal)
         return reply.leader

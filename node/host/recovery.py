@@ -36,7 +36,7 @@ from node.plan.host.recovery import (
     why_locked_out,
     why_no_recovery,
 )
-from node.ports import Offload, Unavailable
+from node.ports import Offload, OutcomeUnknown, Unavailable
 from node.state import apply_proposals
 from node.state.recovery import first_snapshot, next_generation, recovered_state
 from protocol.ids import Index, NodeId
@@ -136,7 +136,9 @@ class Recoverer:
             return await RECOVER.call(self.link, node, order)
         except RpcError as error:
             why = f"the host with the most complete log did not finish: {error}"
-            raise Unavailable(f"{why}; see `node status`, and run `node recover` again if there is no leader") from None
+            raise OutcomeUnknown(
+                f"{why}; see `node status`, and run `node recover` again if there is no leader"
+            ) from None
 
     async def _obey(self, order: RecoveryOrder) -> RecoveryAnswer:
         try:

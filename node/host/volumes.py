@@ -25,7 +25,7 @@ from node.peers.rpc import (
     fan_out,
     msgpack_codec,
 )
-from node.ports import EngineError, EngineVolume, HasState, Unavailable
+from node.ports import EngineError, EngineVolume, HasState, OutcomeUnknown
 from node.tasks.wakeup import Wakeup
 from protocol.messages import Kind
 
@@ -108,7 +108,7 @@ class Volumes:
         try:
             refusal = await REMOVE_VOLUME.call(self.link, host.node, name)
         except RpcError as error:
-            raise Unavailable(f"{host.name} does not answer ({error}): try again later") from None
+            raise OutcomeUnknown(f"{host.name} does not answer ({error}): try again later") from None
         if refusal:
             raise EngineError("failed", refusal[:1000])
         self._known.get(host.id, {}).pop(name, None)
