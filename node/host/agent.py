@@ -24,6 +24,7 @@ from node.logs import describe_error
 from node.model import Host, RefusedError, State, host_of_node
 from node.model.builds import UNRESOLVED
 from node.model.local_images import is_local
+from node.model.secret_purposes import password_purpose
 from node.parts import Part
 from node.plan.host.agent import cut_report, host_steps, pick_own, plan_ended, running_ids, without_holds
 from node.plan.host.agent_steps import (
@@ -55,7 +56,7 @@ from node.plan.host.agent_steps import (
 )
 from node.plan.host.logins import CANNOT_READ, SealedLogin, explain_pull, how_to_log_in, is_refusal, warn_of_login
 from node.ports import Engine, EngineContainer, EngineError, Login, SecretFiles, Unavailable
-from node.sealing import open_copy, open_secret, password_purpose
+from node.sealing import open_copy, open_secret
 from node.state.rules.privileges import asks_for_key
 from node.tasks.slices import in_slices
 from node.tasks.wakeup import Wakeup

@@ -27,7 +27,6 @@ from node.peers.rpc import PeerClient
 from node.plan.alerts import GIVE_UP_MS, Watch, delay_ms, is_due, plan_alerts, receivers_of
 from node.plan.problems.problem import Problem
 from node.ports import Offload, Unavailable
-from node.sealing import receiver_purpose
 from node.tasks.wakeup import Wakeup
 from protocol.errors import AuthenticityError
 
@@ -67,7 +66,7 @@ class AlertPost:
         if row.secret is None:
             raise DeliveryError("its URL is lost with the cluster's key: remove the receiver, and add it again")
         try:
-            to = msgspec.json.decode(self.secrets.open(row.secret, receiver_purpose(row.uuid)), type=Destination)
+            to = msgspec.json.decode(self.secrets.open(row.secret, row.secret_purpose), type=Destination)
         except (AuthenticityError, msgspec.DecodeError):
             raise DeliveryError("this host cannot read its URL yet: try again shortly") from None
         cluster = self.secrets.replica.state.cluster.id

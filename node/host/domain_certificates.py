@@ -16,11 +16,12 @@ from node.acme.internet import AcmeOrder, AcmeOutcome, Internet
 from node.certificates import BadCertificate, describe
 from node.commands import AddDomainIssuer, ClaimDomainOrder, DropDomainCertificate, StoreDomainCertificate
 from node.model import DomainCertificate, DomainIssuer, RefusedError, SealedSecret, host_of_node
+from node.model.secret_purposes import domain_purpose, issuer_purpose
 from node.parts import Part
 from node.plan.host import domain_certificates as plan
 from node.plan.host.domain_certificates import CertificateDuty
 from node.ports import Replica, Unavailable
-from node.sealing import domain_purpose, issuer_purpose, open_bytes, open_key, seal_secret
+from node.sealing import open_bytes, open_key, seal_secret
 from node.state.secrets import keys_of
 from node.state.traffic.certificates import CA_SETTING, EMAIL_SETTING, acme_directory, certificate_of, issuer_of
 from node.tasks.wakeup import Wakeup
@@ -196,7 +197,7 @@ class DomainCertifier:
         if issuer is None or issuer.secret is None:
             raise AuthenticityError("the keys of the authority are lost")
         private = open_key(self._seal_private, state.environment_keys[issuer.secret.key_id])
-        opened = open_bytes(private, issuer.secret, issuer_purpose(issuer.uuid))
+        opened = open_bytes(private, issuer.secret, issuer.secret_purpose)
         return issuer, msgspec.json.decode(opened, type=keys.IssuerKeys)
 
     def _storing(

@@ -13,7 +13,7 @@ from node.model import JoinToken, State
 from node.parts import Part
 from node.peers.rpc import TEXT, PeerCaller, PeerClient, Rpc
 from node.plan.host.secret_keys import hosts_to_ask
-from node.sealing import open_key, open_secret, token_purpose
+from node.sealing import open_key, open_secret
 from protocol.errors import AuthenticityError
 from protocol.ids import NodeId
 from protocol.messages import Kind
@@ -86,6 +86,6 @@ class JoinSecrets:
         if key is None or token.secret is None:
             return None
         try:
-            return open_secret(open_key(self._seal_private, key), token.secret, token_purpose(token.token_id))
+            return open_secret(open_key(self._seal_private, key), token.secret, token.secret_purpose)
         except AuthenticityError:
             return None

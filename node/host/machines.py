@@ -25,7 +25,6 @@ from node.parts import Part
 from node.plan.leader import machines as plan
 from node.plan.tokens import Maker, new_token_uuid
 from node.ports import Offload, Replica, Unavailable
-from node.sealing import cloud_purpose
 from node.state.tables.machines import live_machines
 from node.tasks.wakeup import Wakeup
 from protocol.errors import AuthenticityError
@@ -97,7 +96,7 @@ class CloudMachines:
         if row.secret is None:
             raise CloudError(f"its keys are lost: give them again with `node host keys {row.name}`")
         try:
-            keys = self.secrets.open(row.secret, cloud_purpose(row.driver, row.settings))
+            keys = self.secrets.open(row.secret, row.secret_purpose)
         except AuthenticityError:
             raise CloudError("this host cannot read the keys yet") from None
         return msgspec.convert(row.settings | msgspec.json.decode(keys), DRIVERS[row.driver][0])

@@ -17,7 +17,8 @@ import trio
 
 from node.installation.container import on_host
 from node.model import SealedSecret, State
-from node.sealing import open_bytes, open_key, repository_purpose
+from node.model.secret_purposes import repository_purpose
+from node.sealing import open_bytes, open_key
 from node.state.tables.backup_repositories import NO_REPOSITORY, SFTP, repository_of
 from protocol.errors import AuthenticityError
 

@@ -4,9 +4,9 @@ Runs on every host.  Does not keep, log or store any secret that it opens.
 """
 
 import logging
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Iterable
 from random import Random
-from typing import Any
+from typing import cast
 
 import trio
 
@@ -14,52 +14,19 @@ from node.commands import AddEnvironmentKey, Resealed, ResealSecrets, ShareEnvir
 from node.commands.secrets import SecretTable
 from node.consensus.driver import Consensus
 from node.model import (
-    AlertReceiver,
-    BackupRepository,
-    CatalogSource,
-    Certificate,
-    CloudMachine,
-    ControlPlane,
-    DomainCertificate,
-    DomainIssuer,
+    TABLE_OF,
     EnvironmentKey,
-    ExternalAccount,
     Host,
-    JoinToken,
-    LoginProvider,
     RefusedError,
-    RegistryCredential,
     SealedSecret,
-    SecondFactor,
-    Secret,
     State,
 )
 from node.parts import Part
 from node.plan.host.secret_keys import AnyDuty, MakeKey, Reseal, ShareKey, secrets_steps
 from node.plan.leader.builder import Steps, finish
 from node.ports import Unavailable
-from node.sealing import (
-    certificate_purpose,
-    cloud_purpose,
-    control_plane_purpose,
-    copy_key,
-    domain_purpose,
-    draw_key,
-    file_purpose,
-    git_purpose,
-    issuer_purpose,
-    open_bytes,
-    open_key,
-    password_purpose,
-    person_purpose,
-    provider_purpose,
-    receiver_purpose,
-    repository_purpose,
-    seal_secret,
-    token_purpose,
-    totp_purpose,
-)
-from node.state.secrets import SecretRow
+from node.sealing import copy_key, draw_key, open_bytes, open_key, seal_secret
+from node.state.secrets import SecretRow, purpose_of
 from node.tasks.slices import in_slices
 from node.tasks.wakeup import Wakeup
 from protocol.errors import AuthenticityError
@@ -176,52 +143,10 @@ def _copy_steps(private: bytes, hosts: Iterable[Host], rng: Random) -> Steps[dic
 def _reseal(
     row: SecretRow, secret: SealedSecret, private: bytes, to: EnvironmentKey, purpose: str, rng: Random
 ) -> Resealed:
-    table = _TABLES[type(row)]
+    table = cast("SecretTable", TABLE_OF[type(row)])
     try:
         again = seal_secret(to, open_bytes(private, secret, purpose), purpose, rng)
     except AuthenticityError:
         log.error("the secret of row %d of %s cannot be opened and is dropped", row.id, table)
         return Resealed(table=table, id=row.id, before=secret, secret=None)
     return Resealed(table=table, id=row.id, before=secret, secret=again)
-
-
-_TABLES: Mapping[type[SecretRow], SecretTable] = {
-    RegistryCredential: "registry_credentials",
-    Certificate: "certificates",
-    JoinToken: "tokens",
-    LoginProvider: "login_providers",
-    ExternalAccount: "external_accounts",
-    Secret: "secrets",
-    DomainIssuer: "domain_issuers",
-    DomainCertificate: "domain_certificates",
-    CloudMachine: "machines",
-    BackupRepository: "backup_repositories",
-    CatalogSource: "catalog_sources",
-    SecondFactor: "second_factors",
-    ControlPlane: "control_planes",
-    AlertReceiver: "alert_receivers",
-}
-
-
-def purpose_of(state: State, row: SecretRow) -> str:
-    """Return the purpose that the secret of a row is sealed for."""
-    if isinstance(row, RegistryCredential):
-        return password_purpose(state.registries[row.registry_id].address)
-    return _PURPOSES[type(row)](row)
-
-
-_PURPOSES: Mapping[type[SecretRow], Callable[[Any], str]] = {
-    AlertReceiver: lambda row: receiver_purpose(row.uuid),
-    BackupRepository: lambda row: repository_purpose(row.location),
-    CatalogSource: lambda row: git_purpose(row.url),
-    Certificate: lambda row: certificate_purpose(row.uuid),
-    CloudMachine: lambda row: cloud_purpose(row.driver, row.settings),
-    ControlPlane: lambda row: control_plane_purpose(row.uuid),
-    DomainCertificate: lambda row: domain_purpose(row.name),
-    DomainIssuer: lambda row: issuer_purpose(row.uuid),
-    ExternalAccount: lambda row: person_purpose(row.realm, row.identity.id),
-    JoinToken: lambda row: token_purpose(row.token_id),
-    LoginProvider: lambda row: provider_purpose(row.kind, row.settings),
-    SecondFactor: lambda row: totp_purpose(row.account_id),
-    Secret: lambda row: file_purpose(row.uuid),
-}

@@ -13,7 +13,7 @@ import trio
 from node.model import Host, LaunchConfig, Service, State
 from node.plan.host.secret_files import HostSecrets, SealedFiles, SealedValue
 from node.ports import EngineError, SecretFiles
-from node.sealing import file_purpose, open_bytes, open_copy
+from node.sealing import open_bytes, open_copy
 from node.state.rules.secret_references import MAX_ADDED, Expander, map_launch, map_texts, reference_to, references_in
 from protocol.errors import AuthenticityError
 
@@ -26,7 +26,7 @@ def _open(sealed: SealedValue, seal_private: bytes) -> bytes:
     if sealed.key is None:
         raise EngineError("failed", f"this host cannot read the secret {row.name} yet; another host gives it the key")
     try:
-        return open_bytes(open_copy(seal_private, sealed.key), row.secret, file_purpose(row.uuid))
+        return open_bytes(open_copy(seal_private, sealed.key), row.secret, row.secret_purpose)
     except AuthenticityError:
         raise EngineError("failed", f"this host cannot read the secret {row.name}: {again}") from None
 

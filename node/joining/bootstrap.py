@@ -26,8 +26,9 @@ from node.commands import (
 from node.config import FEATURE_LEVEL, USUAL_API_TLS, ApiTls
 from node.joining.admission import ROLE, seal_ca_key
 from node.model import DEFAULT_ENVIRONMENT_ID, HostFacts, OverlayMode, SealedSecret
+from node.model.secret_purposes import token_purpose
 from node.plan.tokens import Maker, new_token_uuid
-from node.sealing import draw_key, seal_key_to, seal_text, token_purpose
+from node.sealing import draw_key, seal_key_to, seal_text
 from node.store.identity import DataFolder, Identity
 from node.store.log import LogStore
 from protocol.ids import Index, NodeId, Term, new_node_id

@@ -5,6 +5,7 @@ from typing import ClassVar, Literal
 import msgspec
 
 from node.model.row import Row
+from node.model.secret_purposes import receiver_purpose
 from node.model.secrets import CLUSTER_WIDE, SealedSecret
 
 AlertFormat = Literal["json", "slack", "ntfy", "mail"]
@@ -83,6 +84,10 @@ class AlertReceiver(Row, ReceiverConfig, frozen=True, kw_only=True, forbid_unkno
     def problem_key(self) -> str:
         """Of the problem that it fails."""
         return f"receiver-{self.id}"
+
+    @property
+    def secret_purpose(self) -> str:
+        return receiver_purpose(self.uuid)
 
 
 class AlertSilence(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):

@@ -5,6 +5,7 @@ from typing import ClassVar, Literal
 import msgspec
 
 from node.model.row import Row
+from node.model.secret_purposes import git_purpose
 from node.model.secrets import CLUSTER_WIDE, SealedSecret
 
 
@@ -46,3 +47,7 @@ class CatalogSource(Row, GitRemote, frozen=True, kw_only=True, forbid_unknown_fi
     error: str = ""
     """Why the latest refresh has failed."""
     state: Literal["active", "removed"] = "active"
+
+    @property
+    def secret_purpose(self) -> str:
+        return git_purpose(self.url)

@@ -5,6 +5,7 @@ from typing import Literal
 import msgspec
 
 from node.model.row import Row
+from node.model.secret_purposes import control_plane_purpose
 from node.model.secrets import SealedSecret
 
 SYSTEM_STACK = "kubernetes"
@@ -64,3 +65,7 @@ class ControlPlane(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
     def epoch(self) -> int:
         """Grows with each recovery; a time and no count, since a restored state forgets recoveries."""
         return self.recovery.at if self.recovery else 0
+
+    @property
+    def secret_purpose(self) -> str:
+        return control_plane_purpose(self.uuid)

@@ -4,6 +4,7 @@ node.plan.host.domain_certificates decides when.  These rows are never `removed`
 """
 
 from node.model.row import Row
+from node.model.secret_purposes import domain_purpose, issuer_purpose
 from node.model.secrets import SealedSecret
 
 ORDER_MS = 180_000
@@ -20,6 +21,10 @@ class DomainIssuer(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """Of the account's key (RFC 7638); the answer to each challenge ends with it."""
     secret: SealedSecret | None = None
     """The keys of both in PEM; None: the last host that could read them has left, and the next one makes new ones."""
+
+    @property
+    def secret_purpose(self) -> str:
+        return issuer_purpose(self.uuid)
 
 
 class DomainCertificate(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -61,3 +66,7 @@ class DomainCertificate(Row, frozen=True, kw_only=True, forbid_unknown_fields=Tr
 
     def is_being_ordered(self, now: int) -> bool:
         return self.is_ordering and bool(self.orders) and now < self.orders[-1] + ORDER_MS
+
+    @property
+    def secret_purpose(self) -> str:
+        return domain_purpose(self.name)

@@ -6,6 +6,7 @@ import msgspec
 
 from node.model.orchestration import Orchestration, SwarmRecord
 from node.model.row import Row
+from node.model.secret_purposes import token_purpose
 from node.model.secrets import SealedSecret
 
 DEFAULT_ENVIRONMENT_ID = 5
@@ -94,3 +95,7 @@ class JoinToken(Row, JoinTokenConfig, frozen=True, kw_only=True, forbid_unknown_
     @property
     def is_used_up(self) -> bool:
         return self.uses_left is not None and self.uses_left <= 0
+
+    @property
+    def secret_purpose(self) -> str:
+        return token_purpose(self.token_id)

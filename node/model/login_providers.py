@@ -5,6 +5,7 @@ from typing import ClassVar, Literal
 import msgspec
 
 from node.model.row import Row
+from node.model.secret_purposes import person_purpose, provider_purpose
 from node.model.secrets import CLUSTER_WIDE, SealedSecret
 
 ProviderKind = Literal["openldapconfig", "ldapconfig", "githubconfig", "oidcconfig"]
@@ -42,6 +43,10 @@ class LoginProvider(Row, ProviderConfig, frozen=True, kw_only=True, forbid_unkno
     def environment_id(self) -> int:
         return CLUSTER_WIDE
 
+    @property
+    def secret_purpose(self) -> str:
+        return provider_purpose(self.kind, self.settings)
+
 
 class ExternalAccount(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """What the provider has last said of the account with the same id."""
@@ -58,3 +63,7 @@ class ExternalAccount(Row, frozen=True, kw_only=True, forbid_unknown_fields=True
     @property
     def environment_id(self) -> int:
         return CLUSTER_WIDE
+
+    @property
+    def secret_purpose(self) -> str:
+        return person_purpose(self.realm, self.identity.id)

@@ -5,6 +5,7 @@ from typing import ClassVar, Literal
 import msgspec
 
 from node.model.row import Row
+from node.model.secret_purposes import cloud_purpose
 from node.model.secrets import CLUSTER_WIDE, SealedSecret
 
 MachineState = Literal["creating", "bootstrapping", "active", "error", "removing", "removed"]
@@ -52,3 +53,7 @@ class CloudMachine(Row, MachineWish, frozen=True, kw_only=True, forbid_unknown_f
     token: int | None = None
     """The row of its join token, by which its host is known."""
     instance: MachineInstance | None = None
+
+    @property
+    def secret_purpose(self) -> str:
+        return cloud_purpose(self.driver, self.settings)

@@ -5,6 +5,7 @@ from typing import ClassVar
 import msgspec
 
 from node.model.row import Row
+from node.model.secret_purposes import totp_purpose
 from node.model.secrets import CLUSTER_WIDE, SealedSecret
 
 
@@ -23,6 +24,10 @@ class SecondFactor(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """Wrong codes since the last right one."""
     failed: int = 0
     """When the latest of them was tried."""
+
+    @property
+    def secret_purpose(self) -> str:
+        return totp_purpose(self.account_id)
 
 
 class SparedSession(msgspec.Struct, frozen=True, gc=False, forbid_unknown_fields=True, omit_defaults=True):

@@ -9,6 +9,7 @@ from typing import ClassVar, Literal
 import msgspec
 
 from node.model.row import Row
+from node.model.secret_purposes import certificate_purpose, file_purpose
 
 CLUSTER_WIDE = 0
 """In place of an environment's id: the key and the secrets of the whole cluster, which every host can open."""
@@ -80,6 +81,10 @@ class Certificate(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """The private key in PEM; None as for a RegistryCredential."""
     state: Literal["active", "removed"] = "active"
 
+    @property
+    def secret_purpose(self) -> str:
+        return certificate_purpose(self.uuid)
+
 
 class Secret(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """The contents of a file for containers; launch configs refer to it by its name, which never changes."""
@@ -94,3 +99,7 @@ class Secret(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
     state: Literal["active", "removed"] = "active"
     owner: int | None = None
     """The stack that has made it, and removes it when nothing needs it: node.state.tables.stack_secrets."""
+
+    @property
+    def secret_purpose(self) -> str:
+        return file_purpose(self.uuid)

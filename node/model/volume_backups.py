@@ -5,6 +5,7 @@ from typing import Literal
 import msgspec
 
 from node.model.row import Row
+from node.model.secret_purposes import repository_purpose
 from node.model.secrets import SealedSecret
 
 REPLACING = "replacing the data"
@@ -23,6 +24,10 @@ class BackupRepository(Row, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     secret: SealedSecret | None = None
     """Its password and credentials, as JSON; None: the last host that could read them has left."""
     state: Literal["active", "removed"] = "active"
+
+    @property
+    def secret_purpose(self) -> str:
+        return repository_purpose(self.location)
 
 
 BackupMode = Literal["live", "paused", "stopped"]

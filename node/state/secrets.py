@@ -5,63 +5,61 @@ kept without a secret.  When the last host with a key leaves, its secrets are dr
 """
 
 from collections.abc import Iterator
+from itertools import chain
+from typing import TYPE_CHECKING, cast
 
 import msgspec
 
 from node.model import (
     CLUSTER_WIDE,
+    TABLES,
     AlertReceiver,
     AlertSilence,
-    BackupRepository,
-    CatalogSource,
-    Certificate,
-    CloudMachine,
-    ControlPlane,
-    DomainCertificate,
-    DomainIssuer,
     EnvironmentKey,
-    ExternalAccount,
     Host,
-    JoinToken,
-    LoginProvider,
     RefusedError,
     Registry,
     RegistryCredential,
+    Row,
     SealedSecret,
-    SecondFactor,
-    Secret,
     State,
 )
+from node.model.secret_purposes import password_purpose
 from node.state.txn import Txn
 
 MAX_SECRET_BYTES = 65 * 1024
 MAX_VALUE_BYTES = 500 * 1024
 """Of a secret for containers.  The command that seals it again has it twice, and must fit into a log entry."""
 MAX_SEALED_VALUE_BYTES = MAX_VALUE_BYTES + 1024
-SecretRow = (
-    RegistryCredential | Certificate | JoinToken | Secret | DomainIssuer | DomainCertificate | BackupRepository
-    | CatalogSource | CloudMachine | SecondFactor | LoginProvider | ExternalAccount | ControlPlane | AlertReceiver
-)  # fmt: skip
+
+SECRET_ROW_TYPES = tuple(kind for kind in TABLES.values() if "secret" in kind.__struct_fields__)
+"""A row declares that it holds a secret by the field `secret`.  Its key is then kept, and rotations seal it again."""
+
+if TYPE_CHECKING:
+
+    class SecretRow(Row, frozen=True, kw_only=True):
+        """The attributes of a row with a secret.  As a real base class it would change the order of stored fields."""
+
+        secret: SealedSecret | None
+        environment_id: int
+        """The environment to whose key the secret is sealed, or CLUSTER_WIDE."""
+        secret_purpose: str
+        """One of node.model.secret_purposes; read it with `purpose_of`."""
+else:
+    SecretRow = Row
 
 
 def secret_rows(tables: Txn | State) -> tuple[SecretRow, ...]:
-    """All rows that can hold a secret."""
-    return (
-        *tables.table(RegistryCredential).values(),
-        *tables.table(Certificate).values(),
-        *tables.table(JoinToken).values(),
-        *tables.table(LoginProvider).values(),
-        *tables.table(ExternalAccount).values(),
-        *tables.table(Secret).values(),
-        *tables.table(DomainIssuer).values(),
-        *tables.table(DomainCertificate).values(),
-        *tables.table(CloudMachine).values(),
-        *tables.table(BackupRepository).values(),
-        *tables.table(CatalogSource).values(),
-        *tables.table(SecondFactor).values(),
-        *tables.table(ControlPlane).values(),
-        *tables.table(AlertReceiver).values(),
-    )
+    """Return all rows that can hold a secret."""
+    rows = chain.from_iterable(tables.table(kind).values() for kind in SECRET_ROW_TYPES)
+    return cast("tuple[SecretRow, ...]", tuple(rows))
+
+
+def purpose_of(state: State, row: Row) -> str:
+    """Return the purpose that a row's secret is sealed for.  That of a registry login depends on a second row."""
+    if isinstance(row, RegistryCredential):
+        return password_purpose(state.registries[row.registry_id].address)
+    return cast("SecretRow", row).secret_purpose
 
 
 def keys_of(tables: Txn | State, environment_id: int) -> list[EnvironmentKey]:
@@ -125,10 +123,10 @@ def remove_secrets(txn: Txn, environment_id: int) -> None:
     for row in secret_rows(txn):
         if row.environment_id != environment_id or row.removed is not None:
             continue
-        if isinstance(row, DomainIssuer | DomainCertificate | LoginProvider | ExternalAccount | ControlPlane):
-            txn.drop(type(row), row.id)
-        else:
+        if "state" in row.__struct_fields__:
             txn.put(msgspec.structs.replace(row, state="removed", removed=txn.at, secret=None))
+        else:
+            txn.drop(type(row), row.id)
     for key in keys_of(txn, environment_id):
         txn.drop(EnvironmentKey, key.id)
     alerts: list[AlertReceiver | AlertSilence] = [*txn.table(AlertReceiver).values(), *txn.table(AlertSilence).values()]

@@ -20,9 +20,10 @@ from node.model import (
     Service,
     State,
 )
+from node.model.secret_purposes import certificate_purpose
 from node.plan.host.balancers.layout import BalancerLayout, plan_layout
 from node.plan.host.balancers.targets import TargetFinder
-from node.sealing import certificate_purpose, draw_key, seal_key_to, seal_secret
+from node.sealing import draw_key, seal_key_to, seal_secret
 from protocol.ids import NodeId
 from tests.fakes.states import grown, launch, with_stack
 

@@ -8,7 +8,6 @@ from node.auth.sessions import times_ended
 from node.commands import TrySecondFactor, UseLoginApproval
 from node.model import Account, SealedSecret, SecondFactor
 from node.ports import Replica, Unavailable
-from node.sealing import totp_purpose
 from node.state.tables.second_factors import factor_of
 from protocol.errors import AuthenticityError
 
@@ -46,7 +45,7 @@ def _step_of(row: SecondFactor, open_: OpenSecret, code: str, now: int) -> int |
     if row.secret is None:
         return None
     try:
-        return totp.step_of(open_(row.secret, totp_purpose(row.account_id)), code, now, after=row.step)
+        return totp.step_of(open_(row.secret, row.secret_purpose), code, now, after=row.step)
     except AuthenticityError:
         raise Unavailable("this host does not have the key for second factors yet: try another one", 2.0) from None
 

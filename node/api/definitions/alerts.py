@@ -16,7 +16,7 @@ from node.api.definitions.definition import Action, Creation, Definition, Input,
 from node.api.http_server.errors import ApiError
 from node.commands import AddAlertReceiver, AddAlertSilence, AnyCommand, RemoveAlertReceiver, RemoveAlertSilence
 from node.model import CLUSTER_WIDE, AlertFormat, AlertReceiver, AlertSilence
-from node.sealing import receiver_purpose
+from node.model.secret_purposes import receiver_purpose
 from node.state.tables.alerts import MAX_SILENCE_SECONDS, MAX_TEXT
 
 _ACTIVE = frozenset({"active"})

@@ -13,9 +13,9 @@ from node.api.definitions.stacks import environment_for_new
 from node.api.http_server.errors import ApiError
 from node.commands import AnyCommand, RemoveBackupRepository, SetBackupRepository
 from node.model import BackupRepository, State
+from node.model.secret_purposes import repository_purpose
 from node.plan.host.snapshots import MAX_SNAPSHOTS, VolumeSnapshot
 from node.plan.host.volume_backups import HostVolume, volumes_in
-from node.sealing import repository_purpose
 from node.state.resources.volumes import is_within, shared_folders
 from node.state.tables.backup_repositories import MAX_LOCATION, check_location
 from node.tasks.slices import in_slices

@@ -20,7 +20,7 @@ from node.commands import (
     UpdateCatalogSource,
 )
 from node.model import CatalogSource, GitRemote, SealedSecret, State
-from node.sealing import git_purpose
+from node.model.secret_purposes import git_purpose
 from node.state.tables.catalog_sources import MAX_TEXT, check_new_name, check_remote, sources_of
 
 URL_SETTING = "catalog.url"

@@ -24,7 +24,7 @@ from node.api.http_server.errors import ApiError
 from node.certificates import BadCertificate, check_chain, check_pair, describe, has_same_key, warnings_of
 from node.commands import AnyCommand, CreateCertificate, UpdateCertificate
 from node.model import Certificate, SealedSecret
-from node.sealing import certificate_purpose
+from node.model.secret_purposes import certificate_purpose
 from node.state.traffic.balancers import why_in_use
 
 NO_KEY = "its key is gone with the last host that could read it: set key again"

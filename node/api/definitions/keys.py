@@ -32,9 +32,9 @@ from node.commands import AnyCommand, CreateApiKey, CreateToken, SetTokenState, 
 from node.config import api_url
 from node.installation.wheels import digests
 from node.model import ApiKey, JoinToken, host_of_node
+from node.model.secret_purposes import token_purpose
 from node.plan.tokens import Maker, new_token_uuid, why_over
 from node.ports import Unavailable
-from node.sealing import token_purpose
 from protocol.tokens import DIGEST_BYTES, ParsedToken, new_join_token, render_token, token_secret_hash
 
 KEY_TIMEOUT = 1.0

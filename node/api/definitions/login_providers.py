@@ -16,7 +16,7 @@ from node.auth.providers.kinds import DIRECTORIES, KINDS, settings_of, site_url_
 from node.auth.providers.provider import ProviderError
 from node.commands import AnyCommand, DisableProvider, DraftProvider, SetSiteAccess
 from node.model import ExternalIdentity, LoginProvider, ProviderConfig, ProviderKind
-from node.sealing import provider_purpose
+from node.model.secret_purposes import provider_purpose
 from node.state.site_access import active_provider, draft_provider
 from node.state.tables.login_providers import MAX_IDENTITIES
 from node.state.tables.members import find_account

@@ -34,7 +34,7 @@ from node.commands import AnyCommand, CreateMachine, RemoveMachine, SetMachineKe
 from node.config import is_loopback
 from node.installation.wheels import digests
 from node.model import CloudMachine, SealedSecret
-from node.sealing import cloud_purpose
+from node.model.secret_purposes import cloud_purpose
 from node.state.tables.machines import host_on
 from protocol.join import JoinLabels
 

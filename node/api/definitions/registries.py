@@ -34,7 +34,7 @@ from node.commands import (
 )
 from node.model import Registry, RegistryCredential
 from node.model.images import registry_of
-from node.sealing import password_purpose
+from node.model.secret_purposes import password_purpose
 
 State = Literal["active", "inactive", "removed"]
 

@@ -10,7 +10,7 @@ from node.auth import totp
 from node.auth.sessions import times_ended
 from node.commands import AddSecondFactor, AnyCommand, RemoveSecondFactor
 from node.model import Account, SparedSession
-from node.sealing import totp_purpose
+from node.model.secret_purposes import totp_purpose
 from node.state.tables.members import all_accounts
 from node.state.tables.second_factors import factor_of
 

@@ -21,8 +21,8 @@ from node.api.definitions.stacks import environment_for_new
 from node.api.http_server.errors import ApiError
 from node.commands import AnyCommand, CreateSecret, RemoveSecret, UpdateSecret
 from node.model import Secret
+from node.model.secret_purposes import file_purpose
 from node.ports import Unavailable
-from node.sealing import file_purpose
 from node.state.rules.engine import LAST_USER
 from node.state.secrets import MAX_VALUE_BYTES
 from node.state.tables.secret_files import MAX_MODE, MAX_NAME, MAX_TARGET, NAME_CHARS

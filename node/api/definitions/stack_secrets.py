@@ -19,8 +19,8 @@ from node.api.http_server.turns import off_loop
 from node.commands import StackSecret
 from node.compose.project import RANCHER_FILE, ComposeFiles, ComposeService, Project
 from node.model import LaunchConfig, Secret, ServiceConfig, StackFiles
+from node.model.secret_purposes import file_purpose
 from node.ports import Unavailable
-from node.sealing import file_purpose
 from node.state.rules.secret_references import reference_to, referred_by
 from node.state.tables.secret_files import secrets_by_name
 from node.state.units import launches_of

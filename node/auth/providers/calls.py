@@ -13,7 +13,7 @@ from node.auth.providers.provider import Person, Provider, ProviderError, Provid
 from node.auth.sessions import SESSION_MS
 from node.auth.throttle import address_key
 from node.model import ExternalAccount, ExternalIdentity, LoginProvider, ProviderConfig, ProviderKind, SealedSecret
-from node.sealing import person_purpose, provider_purpose
+from node.model.secret_purposes import person_purpose, provider_purpose
 from node.state.tables.login_providers import MAX_IDENTITIES, MAX_TEXT
 from protocol.errors import AuthenticityError
 
@@ -85,7 +85,7 @@ class ProviderCalls:
 
     def token_of(self, row: ExternalAccount | None) -> str:
         """Return the token of an account; raises ProviderError."""
-        return "" if row is None else self._open(row.secret, person_purpose(row.realm, row.identity.id))
+        return "" if row is None else self._open(row.secret, row.secret_purpose)
 
     async def seal_token(self, realm: str, person: Person) -> SealedSecret | None:
         if not person.token:

@@ -22,10 +22,10 @@ from node.host.catalogs.job import FetchJob, FetchLimits
 from node.host.catalogs.store import CATALOG_PART, GRACE, ArchiveStore
 from node.host.cluster_secrets import ClusterSecrets
 from node.model import CatalogCopy, CatalogSource, GitRemote, Host, RefusedError, host_of_node
+from node.model.secret_purposes import git_purpose
 from node.parts import Part
 from node.peers.rpc import PeerCaller, Rpc, RpcError, msgpack_codec
 from node.ports import Replica, Unavailable
-from node.sealing import git_purpose
 from node.state.tables.catalog_sources import BUILTIN, MAX_TEXT, check_new_name, check_remote, sources_of
 from node.tasks.wakeup import Wakeup
 from protocol.errors import AuthenticityError

@@ -2,9 +2,10 @@
 
 from node.commands import AddControlPlane
 from node.model import Host, State, control_plane_of
+from node.model.secret_purposes import control_plane_purpose
 from node.orchestrators.keeper import KeeperOutside, OrchestratorError
 from node.orchestrators.kubernetes.pki import KubeAuthorities, make_authorities, read_authorities
-from node.sealing import control_plane_purpose, open_bytes, open_key, seal_secret
+from node.sealing import open_bytes, open_key, seal_secret
 from node.state.secrets import keys_of
 
 START_ANEW = "choose cattle for the environment and then kubernetes, which starts an empty one"
@@ -22,7 +23,7 @@ async def open_authorities(outside: KeeperOutside, state: State, host: Host) -> 
     if host.seal_name not in key.copies:
         return None
     private = open_key(outside.seal_private, key)
-    return read_authorities(open_bytes(private, plane.secret, control_plane_purpose(plane.uuid)))
+    return read_authorities(open_bytes(private, plane.secret, plane.secret_purpose))
 
 
 async def _make(outside: KeeperOutside, state: State, host: Host) -> None:

@@ -3,7 +3,7 @@
 import msgspec
 
 from node.model import DomainCertificate, DomainIssuer, SealedSecret, Service, State
-from node.sealing import certificate_purpose, domain_purpose
+from node.model.secret_purposes import domain_purpose
 from node.state.traffic.domains import domains_of
 
 DIRECTORY_SETTING, EMAIL_SETTING, CA_SETTING = "acme.directory", "acme.email", "acme.ca"
@@ -45,9 +45,7 @@ def served_certificates(state: State, service: Service) -> tuple[ServedCertifica
     default = service.balancer.default_certificate_id
     rows = (state.certificates.get(each or 0) for each in dict.fromkeys((default, *service.balancer.certificate_ids)))
     return tuple(
-        ServedCertificate(
-            row.uuid, f"{row.cert}\n{row.chain or ''}", row.secret, certificate_purpose(row.uuid), row.id == default
-        )
+        ServedCertificate(row.uuid, f"{row.cert}\n{row.chain or ''}", row.secret, row.secret_purpose, row.id == default)
         for row in rows
         if row is not None and row.secret is not None
     )

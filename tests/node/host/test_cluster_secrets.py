@@ -7,7 +7,7 @@ from node.backups.keys import held_keys
 from node.commands import AddCatalogSource, CreateEnvironment, RemoveHost, SetHostState
 from node.host.cluster_secrets import ClusterSecrets
 from node.model import CLUSTER_WIDE
-from node.sealing import git_purpose
+from node.model.secret_purposes import git_purpose
 from node.state.secrets import keys_of
 from protocol.errors import AuthenticityError
 from protocol.seal import public_of

@@ -22,9 +22,9 @@ from node.commands import (
 from node.host.cluster_secrets import ClusterSecrets
 from node.host.machines import CloudMachines
 from node.model import CloudMachine, Done, RefusedError, Restore
+from node.model.secret_purposes import cloud_purpose
 from node.plan.leader import machines as plan
 from node.plan.tokens import refuse_token
-from node.sealing import cloud_purpose
 from node.state.recovery import recovered_state
 from node.state.tables.machines import MAX_MACHINES
 from protocol.admission import proof_of

@@ -10,9 +10,9 @@ from msgspec.structs import replace
 from node.auth import totp
 from node.auth.approvals import APPROVAL_MS, request_of
 from node.commands import SetAccountState, SetPassword, TrySecondFactor
-from node.host.secret_keys import purpose_of
 from node.model import RefusedError
-from node.sealing import totp_purpose
+from node.model.secret_purposes import totp_purpose
+from node.state.secrets import purpose_of
 from protocol.seal import public_of
 from tests.fakes.replica import FakeReplica
 from tests.fakes.sealed import PRIVATE

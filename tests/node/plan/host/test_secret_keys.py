@@ -22,12 +22,13 @@ from node.commands import (
     SetHostState,
     UpdateRegistryCredential,
 )
-from node.host.secret_keys import command_for, purpose_of
+from node.host.secret_keys import command_for
 from node.model import DEFAULT_ENVIRONMENT_ID, Done, Registry, SealedSecret, State
+from node.model.secret_purposes import password_purpose
 from node.plan.host.secret_keys import MakeKey, Reseal, ShareKey, key_holders, plan_secrets, would_lose_secrets
-from node.sealing import open_copy, open_secret, password_purpose, seal_secret
+from node.sealing import open_copy, open_secret, seal_secret
 from node.state import apply
-from node.state.secrets import keys_of, living_seal_names, secrets_of
+from node.state.secrets import keys_of, living_seal_names, purpose_of, secrets_of
 from protocol.errors import AuthenticityError
 from protocol.ids import NodeId
 from protocol.seal import new_private_key, public_of

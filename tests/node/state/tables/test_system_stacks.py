@@ -2,6 +2,7 @@
 
 from pathlib import Path
 from random import Random
+from typing import Any, cast
 
 import pytest
 from msgspec.structs import replace
@@ -17,12 +18,13 @@ from node.model import (
     SealedSecret,
     State,
 )
+from node.model.secret_purposes import control_plane_purpose
 from node.orchestrators.kubernetes.components import launch_of
 from node.orchestrators.kubernetes.release import DEFAULT_RELEASE, release_of, wanted_release
 from node.plan.authorization import authorize_command
 from node.plan.host.secret_keys import Reseal
 from node.plan.leader.rounds import ClusterView
-from node.sealing import control_plane_purpose, copy_key, draw_key, open_bytes, seal_secret
+from node.sealing import copy_key, draw_key, open_bytes, seal_secret
 from node.state.apply import apply
 from node.state.protection import ProtectionWatch
 from node.state.tables.control_planes import MAX_CONTROL_HOSTS
@@ -171,7 +173,10 @@ def test_the_authorities_are_sealed_again_with_a_new_key() -> None:
     new = replace(old, id=2, public=next_public)
     state = replace(state, control_planes={1: row}, environment_keys={1: old, 2: new})
     command = command_for(
-        state, Reseal(environment_id=DEV, turn=0, why="", key=old, to=new, secrets=((row, secret),)), own, rng
+        state,
+        Reseal(environment_id=DEV, turn=0, why="", key=old, to=new, secrets=((cast("Any", row), secret),)),
+        own,
+        rng,
     )
     assert command is not None
     resealed = done(state, command).control_planes[1].secret
