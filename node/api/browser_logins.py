@@ -138,7 +138,7 @@ class _Visit:
 
     async def _provider(self, login: BrowserLogin) -> LoginProvider:
         """Return the very settings with which a login has begun."""
-        if login.is_setup and self._node.linearizable_read is not None:
+        if login.is_setup:
             with suppress(Unavailable):  # The draft may have been saved on another host a moment ago.
                 await self._node.linearizable_read(READ_TIMEOUT)
         wanted = login.provider, "draft" if login.is_setup else "active"

@@ -100,7 +100,7 @@ class Api:
         self.webhooks = Webhooks(context)
         self.answer_login = partial(answer_login, context, RateLimit(MAX_STEPS))
         self._compressor = Compressor(context.offload)
-        self._catch_up = None if context.linearizable_read is None else CatchUp(context.linearizable_read)
+        self._catch_up = CatchUp(context.linearizable_read)
 
     async def upgrade(self, request: Request) -> Response | SocketServer:
         """Check the handshake of a websocket."""
@@ -289,7 +289,7 @@ class Api:
         except ApiError:
             has_credentials = request.header("authorization") or session_cookie(request) or query.get("token")
             may_be_new = has_credentials or request.certificate
-            if not may_be_new or self._catch_up is None or self._replica.stale_since is not None:
+            if not may_be_new or self._replica.stale_since is not None:
                 raise
         await self._catch_up.wait()
         return self._caller(request, query)
@@ -323,8 +323,7 @@ class Api:
             return False
         if consistency != "linearizable":
             raise ApiError("InvalidOption", "X-Corral-Read is `local` or `linearizable`", field="X-Corral-Read")
-        if self._node.linearizable_read is not None:
-            await self._node.linearizable_read(READ_TIMEOUT)
+        await self._node.linearizable_read(READ_TIMEOUT)
         return True
 
     def _call(
@@ -382,7 +381,7 @@ class Api:
         planned = _plan(call, definition, path, method, data, action)
         _check_has_plan(call, planned)
         if isinstance(planned, methods.Operation):
-            answer = await methods.operate(call, planned, self._node.operations)
+            answer = await methods.operate(call, planned)
             return (200 if planned.action.output != definition.id else 202), answer
         if isinstance(planned, methods.Submission):
             return await self._submit(exchange, call, planned)

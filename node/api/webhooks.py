@@ -69,8 +69,7 @@ class Webhooks:
         node, row = self._node, self._find(request)
         try:
             # In an older state the webhook may not be revoked yet, or a redeploy wait that has begun.
-            if node.linearizable_read is not None:
-                await node.linearizable_read(READ_TIMEOUT)
+            await node.linearizable_read(READ_TIMEOUT)
             row = self._find(request)
             is_new = not is_requested(row.stack, is_restricted=row.hook.is_confined)
             if is_new:

@@ -18,7 +18,7 @@ BUSY = Usage(
 
 @dataclass(slots=True)
 class FakeUsages:
-    """Implements node.api.calls.call.HostUsages."""
+    """Stands in for node.host.usage.Usages."""
 
     asked: list[int] = field(default_factory=list)
     _known: dict[int, SeenUsage] = field(default_factory=dict)

@@ -88,8 +88,6 @@ class CatalogApi:
 
     async def _open(self, call: Call, source: str) -> RenderedCatalog:
         _check_source(call, source)
-        if call.node.catalogs is None:
-            raise Unavailable("this node keeps no catalogs")
         opened = await call.node.catalogs.open(source)
         if (found := self._rendered.get(source)) is None or found.files is not opened.files:
             render = partial(RenderedCatalog, source, opened.files, opened.templates)

@@ -9,7 +9,7 @@ import msgspec
 
 from node.alerts.destination import DeliveryError, Destination
 from node.api.calls.access import Access
-from node.api.calls.call import Call, SendsAlerts
+from node.api.calls.call import Call
 from node.api.calls.ids import format_id
 from node.api.definitions.common import common_fields, common_values, find_in, rows_of
 from node.api.definitions.definition import Action, Creation, Definition, Input, Values, define
@@ -30,12 +30,6 @@ def _scope_for_new(call: Call) -> int:
     if call.caller.kind != "admin" and not any(hosts):
         raise ApiError("Conflict", "this environment has no host: add one first")
     return call.scope or CLUSTER_WIDE
-
-
-def _sender(call: Call) -> SendsAlerts:
-    if call.node.alerts is None:
-        raise ApiError("Conflict", "this node sends no alerts")
-    return call.node.alerts
 
 
 def _common_values(row: AlertReceiver | AlertSilence, kind: str, state: str, error: str | None = None) -> Values:
@@ -65,10 +59,9 @@ def _add_receiver(call: Call, data: Input) -> Creation:
 
     async def check_and_seal(access: Access) -> AnyCommand:
         try:
-            await _sender(call).check(to, scope, is_by_admin=is_admin)
+            await call.node.alerts.check(to, scope, is_by_admin=is_admin)
         except DeliveryError as error:
             raise ApiError("InvalidOption", str(error)) from None
-        assert call.node.cluster_secrets is not None
         uuid = call.draw_uuid()
         return AddAlertReceiver(
             uuid=uuid,
@@ -86,7 +79,7 @@ def _add_receiver(call: Call, data: Input) -> Creation:
 
 async def _test(call: Call, row: AlertReceiver, data: Input) -> AlertReceiver:
     try:
-        await _sender(call).test(row)
+        await call.node.alerts.test(row)
     except DeliveryError as error:
         raise ApiError("Conflict", f"{row.name} did not get the message: {error}") from None
     return row

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 import msgspec
 
 from node.api.calls.access import Access
-from node.api.calls.call import Call, ReadsRepositories
+from node.api.calls.call import Call
 from node.api.calls.ids import format_id
 from node.api.definitions.common import account_of, common_fields, common_values, find_in, may_see_owned, rows_of
 from node.api.definitions.definition import Action, Creation, Definition, Input, Relationship, Values, define
@@ -51,12 +51,6 @@ def _values(call: Call, row: BackupRepository) -> Values:
     return {**values, **dict.fromkeys(_KEYS), "location": row.location}
 
 
-def _repositories(call: Call) -> ReadsRepositories:
-    if call.node.repositories is None:
-        raise ApiError("Conflict", "this node makes no backups")
-    return call.node.repositories
-
-
 def _create(call: Call, data: Input) -> Creation:
     """The repository is tried first, so that a mistake does not replace one that works."""
     location, environment_id = data["location"], environment_for_new(call)
@@ -67,7 +61,7 @@ def _create(call: Call, data: Input) -> Creation:
 
     async def try_and_seal(access: Access) -> AnyCommand:
         secret = await access.seal(environment_id, msgspec.json.encode(keys), repository_purpose(location))
-        await _repositories(call).look(location, secret, may_create=True)
+        await call.node.repositories.look(location, secret, may_create=True)
         uuid = call.draw_uuid()
         return SetBackupRepository(uuid=uuid, environment_id=environment_id, location=location, secret=secret)
 
@@ -79,7 +73,7 @@ def _remove(call: Call, row: BackupRepository, data: Input | None = None) -> Any
 
 
 async def _snapshots(call: Call, row: BackupRepository, data: Input) -> SnapshotList:
-    return SnapshotList(await _repositories(call).look(row.location, row.secret, volume=data.get("volume") or ""))
+    return SnapshotList(await call.node.repositories.look(row.location, row.secret, volume=data.get("volume") or ""))
 
 
 async def find_volumes(call: Call, environment_id: int) -> list[HostVolume]:

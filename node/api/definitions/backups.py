@@ -6,7 +6,7 @@ network: the file would travel next to it.
 
 from typing import Any
 
-from node.api.calls.call import Call, MakesBackups
+from node.api.calls.call import Call
 from node.api.calls.times import format_time
 from node.api.definitions.definition import Action, Definition, Input, Values, define
 from node.api.http_server.errors import ApiError
@@ -49,14 +49,8 @@ def check_backup_setting(name: str, value: str) -> None:
         raise ApiError("InvalidFormat", str(error), field="value") from None
 
 
-def _backups(call: Call) -> MakesBackups:
-    if call.node.backups is None:
-        raise ApiError("ActionNotAvailable", "this node makes no backups while it runs like this")
-    return call.node.backups
-
-
 async def _download(call: Call, row: Cluster, data: Input) -> Response:
-    backups, passphrase = _backups(call), data.get("passphrase")
+    backups, passphrase = call.node.backups, data.get("passphrase")
     if bool(passphrase) == bool(data.get("recipient")):
         raise ApiError("MissingRequired", "a backup needs either a passphrase or a recipient", field="recipient")
     if passphrase and not (call.caller.is_local or is_loopback(call.client) or call.urls.base.startswith("https:")):
@@ -76,8 +70,6 @@ async def _download(call: Call, row: Cluster, data: Input) -> Response:
 
 
 async def _preview(call: Call, row: Cluster, data: Input) -> Any:
-    if call.node.restored is None:
-        raise ApiError("ActionNotAvailable", "this node cannot ask other hosts while it runs like this")
     return await call.node.restored.effects_of_resuming()
 
 

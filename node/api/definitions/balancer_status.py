@@ -8,7 +8,7 @@ from node.api.definitions.definition import File, Values
 from node.api.definitions.services import containers_of
 from node.api.http_server.messages import Response
 from node.model import Service
-from node.plan.host.balancer_status import BalancerStatus, Counts, TargetStatus, judged
+from node.plan.host.balancer_status import Counts, TargetStatus, judged
 
 _JSON = "application/json"
 
@@ -32,9 +32,7 @@ def _target(call: Call, row: TargetStatus) -> Values:
 async def _write(call: Call, row: Service) -> Response:
     running = [each for each in containers_of(call, row) if each.seen.status == "running" and each.removed is None]
     hosts = (call.state.hosts[host_id] for host_id in sorted({each.host_id or 0 for each in running}))
-    status = BalancerStatus()
-    if call.node.balancers is not None:
-        status = judged(await call.node.balancers.status_of(row.id, [host for host in hosts if host.up]))
+    status = judged(await call.node.balancers.status_of(row.id, [host for host in hosts if host.up]))
     targets = [_target(call, each) for each in status.targets]
     values = {"type": "balancerStatus", "containers": len(running), "answered": status.containers}
     values |= {**_counts(status), "targets": targets}

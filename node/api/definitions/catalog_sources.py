@@ -6,7 +6,7 @@ A repository is fetched before it becomes a source, so that a mistake is refused
 import msgspec
 
 from node.api.calls.access import Access
-from node.api.calls.call import Call, KeepsCatalogs
+from node.api.calls.call import Call
 from node.api.definitions.common import common_fields, common_values, find_in, rows_of, text_or_keep
 from node.api.definitions.definition import Action, Creation, Deferred, Definition, Input, Values, define
 from node.api.http_server.errors import ApiError
@@ -42,12 +42,6 @@ KNOWN_SOURCES = (
 )
 
 
-def _catalogs(call: Call) -> KeepsCatalogs:
-    if call.node.catalogs is None:
-        raise ApiError("Conflict", "this node has no catalogs")
-    return call.node.catalogs
-
-
 def _values(call: Call, row: CatalogSource) -> Values:
     error = row.error or None
     return {
@@ -77,20 +71,21 @@ async def _remote(call: Call, data: Input, old: GitRemote) -> GitRemote:
 
 
 async def _seal(call: Call, password: str, url: str) -> SealedSecret:
-    assert call.node.cluster_secrets is not None
     return await call.node.cluster_secrets.seal(password, git_purpose(url))
 
 
 async def _add(call: Call, data: Input) -> AddCatalogSource:
-    catalogs, remote = _catalogs(call), await _remote(call, data, GitRemote(url=""))
-    copy = await catalogs.fetch(data["name"], remote)
+    remote = await _remote(call, data, GitRemote(url=""))
+    copy = await call.node.catalogs.fetch(data["name"], remote)
     return AddCatalogSource(uuid=call.draw_uuid(), name=data["name"], copy=copy, **msgspec.structs.asdict(remote))
 
 
 async def _change(call: Call, row: CatalogSource, data: Input) -> UpdateCatalogSource:
     old = GitRemote(url=row.url, branch=row.branch, username=row.username, secret=row.secret)
-    catalogs, remote = _catalogs(call), await _remote(call, data, old)
-    return UpdateCatalogSource(id=row.id, copy=await catalogs.fetch(row.name, remote), **msgspec.structs.asdict(remote))
+    remote = await _remote(call, data, old)
+    return UpdateCatalogSource(
+        id=row.id, copy=await call.node.catalogs.fetch(row.name, remote), **msgspec.structs.asdict(remote)
+    )
 
 
 def _create(call: Call, data: Input) -> Creation:
@@ -105,9 +100,8 @@ def _remove(call: Call, row: CatalogSource, data: Input | None = None) -> AnyCom
 def _refresh(call: Call, row: CatalogSource, data: Input) -> Deferred:
     async def check(access: Access) -> AnyCommand:
         # The state drops the report of a host that has not seen the latest copy.
-        if call.node.linearizable_read is not None:
-            await call.node.linearizable_read(READ_TIMEOUT)
-        return await _catalogs(call).check(access.state.catalog_sources.get(row.id, row))
+        await call.node.linearizable_read(READ_TIMEOUT)
+        return await call.node.catalogs.check(access.state.catalog_sources.get(row.id, row))
 
     return check
 

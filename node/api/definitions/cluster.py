@@ -4,7 +4,7 @@ import hashlib
 from collections.abc import Mapping
 from typing import Any
 
-from node.api.calls.call import Call, Operations
+from node.api.calls.call import Call
 from node.api.calls.ids import format_id
 from node.api.definitions.authority import AUTHORITY_ACTIONS, authority_values
 from node.api.definitions.backups import BACKUP_ACTIONS, backup_values
@@ -14,9 +14,9 @@ from node.api.definitions.key_rotations import KEY_ROTATION_ACTIONS, key_rotatio
 from node.api.definitions.problems import may_see_problem
 from node.api.definitions.recovery import RECOVER_ACTION
 from node.api.derived.reach import describe_isolation, isolated_since, spare_voters
-from node.api.http_server.errors import ApiError
 from node.api.http_server.messages import Response
 from node.model import Cluster, Host
+from node.operations import NodeOperations
 from node.plan.problems import undated_problems
 from node.plan.problems.cluster import problems_of_cluster
 from node.plan.problems.hosts import problems_of_alarms
@@ -74,8 +74,6 @@ def _members(call: Call) -> list[Values]:
 
 def _alarms(call: Call) -> list[str]:
     """Return the problems that hosts report, and the like, as texts; this looks at no container."""
-    if call.node.problems is None:
-        return []
     state, view = call.state, call.node.problems.local_view()
     own = (each for each in problems_of_alarms(state, view) if each.kind == "alarm")
     found = (*own, *undated_problems(state, view, call.now), *problems_of_cluster(state, view, call.now))
@@ -121,30 +119,28 @@ def _values(call: Call, row: Cluster) -> Values:
     }
 
 
-async def _doctor(operations: Operations, data: Input) -> Values:
+async def _doctor(operations: NodeOperations, data: Input) -> Values:
     findings = [dict(finding) for finding in await operations.doctor(data.get("hostId"))]
     return {"id": None, "type": "doctorReport", "links": {}, "actions": {}, "findings": findings}
 
 
 async def _bundle(call: Call, row: Cluster, data: Input) -> Response:
-    if call.node.bundle is None:
-        raise ApiError("ActionNotAvailable", "this node makes no bundle while it runs like this")
     disposition = ("Content-Disposition", 'attachment; filename="corral-debug.zip"')
     headers = (("Content-Type", "application/zip"), disposition, ("Cache-Control", "no-store"))
     return Response(200, await call.node.bundle(), headers)
 
 
-async def _transfer(operations: Operations, data: Input) -> Values:
+async def _transfer(operations: NodeOperations, data: Input) -> Values:
     await operations.transfer(data.get("hostId"))
     return {}
 
 
-async def _contact(operations: Operations, data: Input) -> Values:
+async def _contact(operations: NodeOperations, data: Input) -> Values:
     await operations.contact(data["addresses"])
     return {}
 
 
-async def _leave(operations: Operations, data: Input) -> Values:
+async def _leave(operations: NodeOperations, data: Input) -> Values:
     await operations.leave(force=bool(data.get("force")), lose_data=bool(data.get("loseData")))
     return {}
 

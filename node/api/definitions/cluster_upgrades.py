@@ -7,12 +7,13 @@ import base64
 from collections.abc import Mapping
 from typing import Any, get_args
 
-from node.api.calls.call import Call, KeepsWheels
+from node.api.calls.call import Call
 from node.api.calls.ids import format_id
 from node.api.definitions.definition import Action, Deferred, Definition, Input, Values, define
 from node.api.http_server.errors import ApiError
 from node.commands import FinishClusterUpgrade, RollBackClusterUpgrade, UpgradeCluster
 from node.config import is_loopback
+from node.host.wheel_store import WheelStore
 from node.model import Cluster, ClusterUpgrade, ClusterUpgradeState, Host, HostUpgradeStatus
 from node.plan.leader.cluster_upgrades import has_trouble
 
@@ -84,9 +85,7 @@ def _why_no_wheel(call: Call, row: Cluster) -> str | None:
     return None
 
 
-def _wheels(call: Call) -> KeepsWheels:
-    if call.node.wheels is None:
-        raise ApiError("ActionNotAvailable", "this node takes no wheels while it runs like this")
+def _wheels(call: Call) -> WheelStore:
     if (upgrade := call.state.cluster.upgrade) is not None and upgrade.is_moving:
         raise ApiError("Conflict", f"the cluster is {upgrade.state}: `node upgrade` shows how far it is")
     return call.node.wheels

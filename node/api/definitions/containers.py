@@ -30,12 +30,13 @@ from node.api.definitions.stacks import environment_for_new
 from node.api.definitions.streams import CONTAINER_LINKS, CONTAINER_STREAMS
 from node.api.definitions.usage import USAGE_FILE
 from node.api.derived.conditions import CONDITION, container_condition, describe_silence
-from node.api.derived.container_states import container_message, container_state
+from node.api.derived.container_states import container_message
 from node.api.derived.exits import EXIT_CAUSES, exit_cause, exit_reason
 from node.api.derived.rows import Label, Volume, mounts_of, ports_of, volumes_on
 from node.api.http_server.errors import ApiError
 from node.commands import AnyCommand, CreateContainer, RestartContainer, SetContainerDesired, UpdateContainer
 from node.model import Container, Host, Service
+from node.plan.conditions import container_state
 from node.plan.engine_health import answers, describe_engine
 from node.plan.host.spec import render_labels
 from node.state.builds import build_in_use

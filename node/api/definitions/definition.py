@@ -10,10 +10,11 @@ from typing import Any, Literal
 
 import msgspec
 
-from node.api.calls.call import Call, Operations
+from node.api.calls.call import Call
 from node.api.calls.ids import PREFIXES
 from node.api.http_server.messages import Response
 from node.commands import AnyCommand
+from node.operations import NodeOperations
 
 Role = Literal[
     "admin", "project", "user", "owner", "member", "restricted", "readonly", "readAdmin", "service", "superadmin"
@@ -116,7 +117,7 @@ class Action:
     input: str | None = None
     output: str | None = None
     command: Callable[[Call, Any, Input], AnyCommand | Deferred] | None = None
-    operate: Callable[[Operations, Input], Awaitable[Values]] | None = None
+    operate: Callable[[NodeOperations, Input], Awaitable[Values]] | None = None
     """For actions that concern this node and not the state."""
     access: Callable[[Call, Any, Input], Any] | None = None
     """For actions that change nothing and give access to a websocket: returns the row to answer with."""

@@ -29,7 +29,7 @@ _MEMORY = {
 def info_of(call: Call, row: Host) -> Values:
     """Return what is known about a host; unknown values are left out."""
     facts = row.facts
-    seen = None if call.node.usages is None else call.node.usages.latest(row.id)
+    seen = call.node.usages.latest(row.id)
     parts: Values = {
         "osInfo": {
             "dockerVersion": _docker(facts),

@@ -56,8 +56,6 @@ def _addresses(call: Call, row: Host) -> list[IpAddressRow]:
 
 async def _refresh(call: Call, text: str | None) -> None:
     """Request the load of the hosts that the answer will show."""
-    if call.node.usages is None:
-        return
     rows = rows_of("hosts")(call) if text is None else [find_in("hosts")(call, text)]
     await call.node.usages.refresh([row for row in rows if row and row.up and may_see_owned(call, row)])
 

@@ -99,7 +99,7 @@ def _token_values(call: Call, row: JoinToken) -> Values:
     why = None
     if row.state == "active":
         why = why_over(call.state, row) or ("has expired" if _is_spent(call, row) else None)
-    secret = None if call.node.join_secrets is None else call.node.join_secrets.latest(row)
+    secret = call.node.join_secrets.latest(row)
     shown = {}
     if secret is not None and row.state == "active" and why is None:
         environment, digest = format_id("project", row.environment_id) or "", ca_digest(call)
@@ -131,8 +131,6 @@ def _shown(call: Call, token: ParsedToken) -> Values:
 
 async def _open_tokens(call: Call, text: str | None) -> None:
     """Have the secrets opened that the answer will show."""
-    if call.node.join_secrets is None:
-        return
     rows = rows_of("tokens")(call) if text is None else [find_in("tokens")(call, text)]
     shown = [
         row for row in rows if row and row.state == "active" and not _is_spent(call, row) and may_see_owned(call, row)
@@ -162,8 +160,7 @@ def _create_token(call: Call, data: Input) -> Creation:
             secret = await access.seal(environment_id, token.secret, token_purpose(token.token_id), timeout=KEY_TIMEOUT)
         except Unavailable:
             return command  # The token works, and is shown only now.
-        if call.node.join_secrets is not None:
-            call.node.join_secrets.note(command.secret_hash, token.secret)
+        call.node.join_secrets.note(command.secret_hash, token.secret)
         return msgspec.structs.replace(command, secret=secret)
 
     return Creation(seal, shown)

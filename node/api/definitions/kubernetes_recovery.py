@@ -4,7 +4,6 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 import msgspec
-import trio
 
 from node.api.calls.call import Call
 from node.api.calls.ids import format_id
@@ -12,6 +11,7 @@ from node.api.definitions.definition import Action, Deferred, Definition, Input,
 from node.commands import RecoverEtcd
 from node.model import ControlPlane, Environment, Host, RefusedError, control_plane_of
 from node.orchestrators.keeper import OrchestratorError
+from node.peers.rpc import fan_out
 
 if TYPE_CHECKING:
     from node.orchestrators.kubernetes.recovery_plan import EtcdRecoveryPlan
@@ -35,17 +35,13 @@ async def _plan(call: Call, row: Environment, data: Input) -> "EtcdRecoveryPlan"
     hosts = [each for each in call.state.hosts.values() if each.removed is None]
 
     async def ask(host: Host) -> None:
-        if (orchestrator := call.node.orchestrator) is not None:
-            held.update(dict.fromkeys(await list_snapshots(orchestrator.ask, host, plane.uuid), host))
-            with suppress(OrchestratorError, msgspec.DecodeError):
-                if host.environment_id == row.id:
-                    answer = await orchestrator.ask(host, msgspec.json.encode(AskEtcd()))
-                    said[host.id] = msgspec.json.decode(answer, type=EtcdReport)
+        held.update(dict.fromkeys(await list_snapshots(call.node.orchestrator.ask, host, plane.uuid), host))
+        with suppress(OrchestratorError, msgspec.DecodeError):
+            if host.environment_id == row.id:
+                answer = await call.node.orchestrator.ask(host, msgspec.json.encode(AskEtcd()))
+                said[host.id] = msgspec.json.decode(answer, type=EtcdReport)
 
-    with trio.move_on_after(ASK_TIMEOUT):
-        async with trio.open_nursery() as nursery:
-            for host in (each for each in hosts if each.up):
-                nursery.start_soon(ask, host)
+    await fan_out((each for each in hosts if each.up), ask, timeout=ASK_TIMEOUT)
     own = [each for each in hosts if each.environment_id == row.id and each.address]  # Without one it was given up.
     return plan_etcd_recovery(plane, own, said, held, data.get("snapshot") or "")
 

@@ -8,7 +8,7 @@ from typing import Any
 
 import msgspec
 
-from node.api.calls.call import Call, ReachesImages
+from node.api.calls.call import Call
 from node.api.calls.ids import format_id
 from node.api.definitions.definition import Action, Definition, Input, Values, define
 from node.api.definitions.streams import HOLDER, SocketAccess
@@ -77,14 +77,8 @@ LOCAL_IMAGES = (
 )
 
 
-def _reach(call: Call) -> ReachesImages:
-    if call.node.images is None:
-        raise ApiError("Conflict", "this node has no local images")
-    return call.node.images
-
-
 async def _list(call: Call, environment_id: int, hosts: list[Host]) -> ImageList:
-    found = await _reach(call).ask(hosts)
+    found = await call.node.images.ask(hosts)
     users = await in_slices(find_image_users(call.state, environment_id))
     rows: dict[str, Values] = {}
     held = [(image, host_id) for host_id, each in found.items() for image in each.images]
@@ -112,14 +106,13 @@ async def _of_environment(call: Call, row: Environment, data: Input) -> ImageLis
 
 async def _remove(call: Call, row: Host, data: Input) -> ImageList:
     try:
-        await _reach(call).request(row, RemoveImage(data["image"]))
+        await call.node.images.request(row, RemoveImage(data["image"]))
     except EngineError as error:
         raise ApiError("Conflict", f"{data['image']} stays on {row.name}: {error}") from None
     return await _list(call, row.environment_id, [row])
 
 
 def _ticket(call: Call, row: Host, name: str, build: BuildOptions | None) -> SocketAccess:
-    _reach(call)
     if not is_image_name(name):
         raise ApiError("InvalidFormat", "a name has lower-case letters and digits, such as shop-web", field="name")
     claim = {"hostId": row.id, "request": msgspec.to_builtins(AddImage(name, build))}

@@ -201,8 +201,6 @@ async def _write_file(call: Call, row: Any) -> Response:
     query, form = _download_query(call, row), call.query.get("format", "text")
     if form not in ("text", "json"):
         raise ApiError("InvalidOption", "format is one of text, json", field="format")
-    if call.node.logs is None:
-        raise ApiError("ActionNotAvailable", "this node reads no logs")
     is_json = form == "json"
     kept = _Kept(
         (lambda frames: encode_frames(frames, times=query.times)[1:-1]) if is_json else _TextWriter(query).write

@@ -35,8 +35,6 @@ async def _look_up(call: Call, row: Container, data: Input) -> Lookup:
         raise ApiError("InvalidFormat", "expected a DNS message in base64", field="query") from None
     if not 12 < len(query) <= MAX_QUERY_BYTES:
         raise ApiError("InvalidFormat", f"expected a DNS message of at most {MAX_QUERY_BYTES} bytes", field="query")
-    if call.node.lookups is None:
-        raise ApiError("ActionNotAvailable", "this node has no containers to ask from")
     try:
         return await call.node.lookups.ask(row, query)
     except LookupFailed as failed:

@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 import msgspec
 
 from node.api.calls.access import Access
-from node.api.calls.call import Call, CallsClouds
+from node.api.calls.call import Call
 from node.api.calls.ids import format_id
 from node.api.definitions.common import MACHINE_STATES, common_fields, common_values, find_in, refused, rows_of
 from node.api.definitions.definition import (
@@ -46,12 +46,6 @@ _CONFIGS = {f"{driver}Config": driver for driver in DRIVERS}
 _LIVE = frozenset({"creating", "bootstrapping", "active", "error"})
 
 
-def _clouds(call: Call) -> CallsClouds:
-    if call.node.clouds is None:
-        raise ApiError("Conflict", "this node manages no machines")
-    return call.node.clouds
-
-
 def _given(data: Input) -> tuple[str, Input]:
     """Return the driver, and those of its settings that are not empty."""
     named = [name for name in _CONFIGS if data.get(name) is not None]
@@ -65,7 +59,7 @@ def _account_of(call: Call, driver: str, row: CloudMachine) -> Input:
     if row.driver != driver:
         raise ApiError("InvalidReference", f"{row.name} is at {row.driver}, not at {driver}", field="keysFrom")
     try:
-        settings = _clouds(call).settings_of(row)
+        settings = call.node.clouds.settings_of(row)
     except CloudError as error:
         raise ApiError("Conflict", f"{row.name}: {error}") from None
     return {
@@ -97,7 +91,7 @@ def _read(call: Call, data: Input) -> tuple[str, CloudSettings]:
 
 async def _ask(call: Call, driver: str, settings: CloudSettings, question: Callable[[Cloud], T]) -> T:
     try:
-        answer: T = await _clouds(call).ask(driver, settings, question)
+        answer: T = await call.node.clouds.ask(driver, settings, question)
     except CloudError as error:
         raise ApiError("InvalidOption", f"{driver}: {error}", field=f"{driver}Config") from None
     return answer
@@ -105,7 +99,6 @@ async def _ask(call: Call, driver: str, settings: CloudSettings, question: Calla
 
 async def _seal(call: Call, driver: str, settings: CloudSettings) -> tuple[Input, SealedSecret]:
     """Return the settings without the keys, and the keys."""
-    assert call.node.cluster_secrets is not None
     public: Input = msgspec.to_builtins(settings)
     keys = msgspec.json.encode({name: public.pop(name) for name in settings.KEYS}).decode()
     return public, await call.node.cluster_secrets.seal(keys, cloud_purpose(driver, public))

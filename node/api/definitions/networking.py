@@ -18,7 +18,6 @@ from node.api.definitions.common import (
 )
 from node.api.definitions.definition import Definition, Relationship, Values, define
 from node.api.definitions.storage import find_place
-from node.api.derived.container_states import container_state
 from node.api.derived.rows import (
     HostPart,
     IpAddressRow,
@@ -35,6 +34,7 @@ from node.api.derived.rows import (
     ports_of,
 )
 from node.model import Container, Host
+from node.plan.conditions import container_state
 
 _ADDRESS_STATES = tuple(sorted((*DEFAULT_STATES, "associated", "associating", "disassociating")))
 _PORTS = "ports are published by a container's launch configuration"

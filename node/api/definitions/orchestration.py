@@ -46,8 +46,6 @@ def read_choice(data: Input, current: Orchestration) -> Orchestration | None:
 
 async def check_no_contents(call: Call, row: Environment) -> None:
     """Raise RefusedError unless the environment's Kubernetes or Swarm is known to hold nothing of users."""
-    if call.node.orchestrator is None:
-        return
     is_cattle = row.orchestration == "cattle"  # Its hosts may have one that a restored state does not know.
     name = "the hosts' orchestrator" if is_cattle else row.orchestration.capitalize()
     try:

@@ -14,7 +14,7 @@ def may_see_problem(call: Call, row: Problem) -> bool:
 
 
 async def fetch_problems(call: Call) -> Sequence[Problem]:
-    return () if call.node.problems is None else await call.node.problems.current()
+    return await call.node.problems.current()
 
 
 def _cause_of(call: Call, row: Problem) -> str | None:

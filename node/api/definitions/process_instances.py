@@ -11,11 +11,12 @@ import msgspec
 from node.api.calls.call import Call
 from node.api.calls.ids import format_id, parse_id
 from node.api.definitions.definition import Definition, Values, define
-from node.api.derived.container_states import container_message, container_state
+from node.api.derived.container_states import container_message
 from node.api.derived.index import Index
 from node.api.derived.processes import PROCESSES
 from node.api.derived.rows import AT_ONCE, digest_id
 from node.model import Container, Host, PullTask, Service, Stack, State
+from node.plan.conditions import container_state
 
 MAX_NAMED = 5
 """The most hosts that a reason names."""

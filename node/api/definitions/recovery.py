@@ -1,10 +1,10 @@
 """The action `recover` of the cluster, with its input and its plan."""
 
-from node.api.calls.call import Operations
 from node.api.definitions.definition import Action, Definition, Input, Values, define
+from node.operations import NodeOperations
 
 
-async def _recover(operations: Operations, data: Input) -> Values:
+async def _recover(operations: NodeOperations, data: Input) -> Values:
     plan = await operations.recover(data.get("founder"), data.get("giveUp") or ())
     return {"id": None, "type": "recoveryPlan", "links": {}, "actions": {}, **plan}
 

@@ -62,7 +62,6 @@ async def _enable(call: Call, row: Account, data: Input) -> Values:
     await _check_password(call, row, data["password"])
     if (step := totp.step_of(data["secret"], data[FIELD], call.now)) is None:
         raise wrong_code(403)
-    assert call.node.cluster_secrets is not None
     codes, session = totp.new_recovery_codes(call.rng), call.caller.session
     counter = row.sessions + 1 + times_ended(call.state)
     command = AddSecondFactor(

@@ -77,19 +77,15 @@ def _update(call: Call, row: Secret, data: Input) -> AnyCommand | Deferred:
     value = _read_value(data)
 
     async def seal(access: Access) -> AnyCommand:
-        same_as = row.version if await _has_value(call, row, value) else None
+        same_as = row.version if await call.node.comparer.has_value(row, value) else None
         secret = await access.seal(row.environment_id, value, file_purpose(row.uuid))
         return replace(command, secret=secret, same_as=same_as)
 
     return seal
 
 
-async def _has_value(call: Call, row: Secret, value: bytes) -> bool | None:
-    return None if call.node.comparer is None else await call.node.comparer.has_value(row, value)
-
-
 async def _compare(call: Call, row: Secret, data: Input) -> Comparison:
-    is_equal = await _has_value(call, row, _read_value(data))
+    is_equal = await call.node.comparer.has_value(row, _read_value(data))
     if is_equal is None:
         raise Unavailable(f"no host that can read the secret {row.name} answers: see `node host ls`", 2.0)
     return Comparison(is_equal)

@@ -4,7 +4,6 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 import msgspec
-import trio
 
 from node.api.calls.call import Call
 from node.api.calls.ids import format_id
@@ -12,6 +11,7 @@ from node.api.definitions.definition import Action, Deferred, Definition, Input,
 from node.commands import RecoverSwarm
 from node.model import Environment, Host, RefusedError
 from node.orchestrators.keeper import OrchestratorError
+from node.peers.rpc import fan_out
 
 if TYPE_CHECKING:
     from node.orchestrators.swarm.recovery import SwarmRecovery
@@ -30,14 +30,10 @@ async def _plan(call: Call, row: Environment, data: Input) -> "SwarmRecovery":
 
     async def ask(host: Host) -> None:
         with suppress(OrchestratorError, msgspec.DecodeError):
-            if call.node.orchestrator is not None:
-                answer = await call.node.orchestrator.ask(host, msgspec.json.encode(AskSurvival()))
-                said[host.id] = msgspec.json.decode(answer, type=Survival)
+            answer = await call.node.orchestrator.ask(host, msgspec.json.encode(AskSurvival()))
+            said[host.id] = msgspec.json.decode(answer, type=Survival)
 
-    with trio.move_on_after(ASK_TIMEOUT):
-        async with trio.open_nursery() as nursery:
-            for host in hosts:
-                nursery.start_soon(ask, host)
+    await fan_out(hosts, ask, timeout=ASK_TIMEOUT)
     return plan_recovery(row.swarm, hosts, said)
 
 

@@ -39,7 +39,7 @@ async def _ask(
     lost, said = call.node.lost(), data or {}
     hosts = (each for each in call.state.hosts.values() if each.environment_id == call.scope and each.removed is None)
     managers = [each for each in hosts if each.orchestrator and each.orchestrator.serves_api and each.node not in lost]
-    if not managers or call.node.orchestrator is None:
+    if not managers:
         raise Unavailable("no manager of the swarm is ready: see `node swarm status`", 2.0)
     external_id = text_or_keep(said, "externalId")
     request = StackRequest(verb, name, said.get("templates", {}), said.get("environment", {}), external_id)

@@ -29,8 +29,8 @@ async def _write(call: Call, row: Host | Container | Service) -> Response:
     period = next((each for each in STEPS if each == call.query.get("period", "hour")), None)
     if period is None:
         raise ApiError("InvalidOption", "period is `hour` or `day`", field="period")
-    (subject, hosts), history = _sources(call, row), call.node.usage_history
-    found = {} if history is None else await history.ask([host for host in hosts if host.up], subject, period)
+    subject, hosts = _sources(call, row)
+    found = await call.node.usage_history.ask([host for host in hosts if host.up], subject, period)
     values = {
         "type": "usage",
         "step": STEPS[period],

@@ -45,7 +45,7 @@ _BY_CONTAINERS = "a volume is made for the first container whose dataVolumes nam
 
 
 def _on_disk(call: Call, host_id: int) -> Mapping[str, EngineVolume]:
-    return {} if call.node.volumes is None else call.node.volumes.latest(host_id)
+    return call.node.volumes.latest(host_id)
 
 
 def prepare_volumes(index: Index, host_id: int) -> Iterator[None]:
@@ -69,8 +69,7 @@ def volumes_of(call: Call, host_id: int | None = None) -> Iterator[Volume | None
 async def _refresh(call: Call, text: str | None) -> None:
     """Ask the hosts whose volumes the answer will show."""
     hosts = call.index.rows("hosts") if text is None else [call.state.hosts.get(host_of_volume(parse_id(text) or 0))]
-    if call.node.volumes is not None:
-        await call.node.volumes.refresh([row for row in hosts if row and row.up and may_see_owned(call, row)])
+    await call.node.volumes.refresh([row for row in hosts if row and row.up and may_see_owned(call, row)])
 
 
 def _state_of(row: Volume) -> str:
@@ -146,12 +145,11 @@ def _remove(call: Call, row: Volume, data: Input | None = None) -> Deferred:
 
     async def remove(access: object) -> ForgetVolume:
         node = call.node
-        if node.linearizable_read is not None:
-            await node.linearizable_read(READ_TIMEOUT)
+        await node.linearizable_read(READ_TIMEOUT)
         state = node.replica.state
         await _check_unused(state, row)
         host = state.hosts.get(row.host_id)
-        if host is None or host.removed is not None or node.volumes is None:
+        if host is None or host.removed is not None:
             raise ApiError("Conflict", "its host cannot be asked: use `docker volume rm` there")
         try:
             if row.engine_name is not None:

@@ -1,10 +1,9 @@
-"""The state of a container in the API (docs/processes.md), from its desired state and what its host has reported."""
+"""The message that the API shows beside a container's state (docs/processes.md)."""
 
 from collections.abc import Mapping
 
 from node.api.definitions.common import api_name
 from node.model import Container
-from node.plan.conditions import container_state as container_state
 from node.state.jobs import START_ONCE
 from node.state.rules.engine import DNS_LABEL, uses_names
 

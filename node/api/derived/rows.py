@@ -13,9 +13,9 @@ from itertools import count
 
 import msgspec
 
-from node.api.derived.container_states import container_state
 from node.api.derived.index import Index
 from node.model import Container, Environment, Host, PortBinding, Service
+from node.plan.conditions import container_state
 from node.state.resources.volumes import is_folder
 
 PLACES = 10_000

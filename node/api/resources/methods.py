@@ -6,7 +6,7 @@ from typing import Any, NoReturn
 
 import msgspec
 
-from node.api.calls.call import Call, Operations
+from node.api.calls.call import Call
 from node.api.calls.ids import format_id
 from node.api.definitions import BY_ID, changed_as, definition_of_row
 from node.api.definitions.definition import Action, Creation, Deferred, Definition, Effect, File, Input
@@ -230,15 +230,14 @@ def _action_input(call: Call, definition: Definition, action: Action, data: Mapp
     return {}
 
 
-async def operate(call: Call, operation: Operation, operations: Operations | None) -> Json | Response:
+async def operate(call: Call, operation: Operation) -> Json | Response:
     """Run the operation, or compute the answer."""
     action = operation.action
     if action.answer is not None:
         found = await action.answer(call, operation.row, operation.data)
         return found if isinstance(found, Response) else render(call, BY_ID[action.output or ""], found)
-    if operations is None or action.operate is None:
-        raise ApiError("ActionNotAvailable", f"this node cannot {action.name} while it runs like this")
-    answer = await action.operate(operations, operation.data)
+    assert action.operate is not None
+    answer = await action.operate(call.node.operations, operation.data)
     return answer or render(call, operation.definition, operation.row)
 
 

@@ -15,7 +15,6 @@ from typing import Protocol
 import trio
 
 from node.api.calls.ids import format_id
-from node.api.derived.container_states import container_state
 from node.api.derived.exits import exit_reason
 from node.api.derived.logs import (
     BILLION,
@@ -39,6 +38,7 @@ from node.model import Container, Service, State
 from node.peers.stream_ends import StreamClosed, StreamEnd
 from node.peers.stream_messages import Ended, Lines, ReadLog, StreamRequest
 from node.peers.streams import StreamFailed
+from node.plan.conditions import container_state
 from node.state.tables.drains import as_its_host_runs_it
 from node.state.units import launches_of
 

@@ -1,16 +1,18 @@
 """A client for the tests: sends requests to an Api, and reads answers as strictly as typed clients do."""
 
 import base64
-from collections.abc import Awaitable, Callable, Mapping
+import os
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
 from math import inf
+from pathlib import Path
 from typing import Any
 
 import msgspec
 import trio
 
 from node.api.calls.access import Access
-from node.api.calls.call import HostUsages, NodeContext, OpensJoinSecrets, Operations, ReadsLogs
+from node.api.calls.call import NodeContext
 from node.api.derived.problems import ProblemList
 from node.api.http_server.messages import Request, Response
 from node.api.routes import make_routes
@@ -18,17 +20,31 @@ from node.api.sockets.socket_routes import SocketRoutes
 from node.api.v1 import Api
 from node.auth.providers.calls import ProviderCalls
 from node.backups.file import BackupHeader
+from node.engine.memory import MemoryEngine
+from node.host.balancers.counters import BalancerCounters
 from node.host.cluster_secrets import ClusterSecrets
+from node.host.join_secrets import JoinSecrets
+from node.host.machine import Machine
 from node.host.machines import CloudMachines
-from node.model import AuditEntry
+from node.host.restored import RestoredHosts
+from node.host.usage import Usages
+from node.host.usage_history import UsageHistory
+from node.host.volumes import Volumes
+from node.host.wheel_store import WheelStore
+from node.model import AuditEntry, RefusedError
+from node.orchestrators.keeper import OrchestratorError
+from node.plan.host.balancer_status import BalancerStatus
 from node.plan.problems.problem import LocalView
-from node.ports import Offload
+from node.ports import Offload, UsageCounters
+from protocol.ids import NodeId
 from protocol.seal import Keyring
 from tests.fakes.alerts import SendsNothing
 from tests.fakes.catalogs import EmptyCatalogs
+from tests.fakes.consensus import run_here
 from tests.fakes.directory import AnyProvider
 from tests.fakes.lookups import FakeLookups
 from tests.fakes.machines import FakeCloud
+from tests.fakes.peers import LoopbackLink
 from tests.fakes.replica import FakeReplica
 from tests.fakes.sealed import PRIVATE, EmptyRepository, KeyHolder
 from tests.fakes.signing import FixedKeys, derive_keys
@@ -51,6 +67,26 @@ class Answer:
         assert self.status == 200, self.body
         assert self.body["type"] == "collection"
         return list(self.body["data"])
+
+
+class QuietOperations:
+    """A node that does as it is told, and nothing happens."""
+
+    async def doctor(self, host_id: int | None) -> Sequence[Mapping[str, Any]]:
+        return []
+
+    async def contact(self, addresses: Sequence[str]) -> None:
+        """There are no other hosts."""
+
+    async def transfer(self, host_id: int | None) -> None:
+        pass
+
+    async def recover(self, founder: str | None, give_up: Sequence[str]) -> dict[str, Any]:
+        """Refuse, as a node with a leader does."""
+        raise RefusedError("Conflict", "the cluster works")
+
+    async def leave(self, *, force: bool, lose_data: bool = False) -> None:
+        pass
 
 
 class NoImages:
@@ -91,6 +127,47 @@ async def empty_bundle() -> bytes:
     return b"{}"
 
 
+class NoOrchestrator:
+    """Hosts on which no Kubernetes or Swarm has been set up."""
+
+    async def contents(self, environment_id: int) -> list[str]:
+        return []
+
+    async def ask(self, host: object, payload: bytes) -> bytes:
+        raise OrchestratorError("nothing is set up on this host")
+
+
+def _parts_of_a_lone_node(replica: FakeReplica) -> dict[str, Any]:
+    """Return the parts of a node that no host answers, with stand-ins for those that would run a program."""
+    me, engine, link = replica.consensus.node, MemoryEngine(replica.now_ms), LoopbackLink(NodeId(""))
+
+    async def no_traffic(service_id: int) -> BalancerStatus:
+        return BalancerStatus()
+
+    return {
+        "alerts": SendsNothing(),
+        "backups": EmptyBackups(),
+        "balancers": BalancerCounters(no_traffic, link, run_here),
+        "bundle": empty_bundle,
+        "catalogs": EmptyCatalogs(),
+        "cluster_secrets": ClusterSecrets(PRIVATE, replica, replica.rng),
+        "comparer": KeyHolder(),
+        "images": NoImages(),
+        "join_secrets": JoinSecrets(me, PRIVATE, lambda: replica.state, link),
+        "linearizable_read": lambda timeout: trio.lowlevel.checkpoint(),
+        "logs": NoLogs(),
+        "lookups": FakeLookups(),
+        "operations": QuietOperations(),
+        "orchestrator": NoOrchestrator(),
+        "repositories": EmptyRepository(),
+        "restored": RestoredHosts(me, replica, engine, link, run_here),
+        "usage_history": UsageHistory(me, replica, engine, link, UsageCounters, None, replica.now_ms, run_here),
+        "usages": Usages(Machine(), link, replica.now_ms),
+        "volumes": Volumes(replica, engine, link),
+        "wheels": WheelStore(Path(os.devnull), link, run_here),
+    }
+
+
 def context_of(replica: FakeReplica, **fields: Any) -> NodeContext:
     """Return the context of an API on this replica; `fields` add to it or replace the usual ones."""
     usual = {
@@ -115,7 +192,8 @@ def context_of(replica: FakeReplica, **fields: Any) -> NodeContext:
         return msgspec.structs.replace(LocalView.of(replica), quotas=tuple(replica.quotas.alarms))
 
     usual["problems"] = ProblemList(replica, replica.now_ms, fields.get("lost", frozenset), view)
-    return NodeContext(replica=replica, **{**usual, **fields})
+    given = {name: value for name, value in fields.items() if value is not None}
+    return NodeContext(replica=replica, **{**_parts_of_a_lone_node(replica), **usual, **given})
 
 
 class Client:
@@ -128,12 +206,12 @@ class Client:
         key: tuple[str, str] | None = None,
         token: str | None = None,
         is_local: bool = False,
-        operations: Operations | None = None,
+        operations: object = None,
         keys: FixedKeys | None = None,
         sockets: SocketRoutes | None = None,
-        usages: HostUsages | None = None,
-        join_secrets: OpensJoinSecrets | None = None,
-        logs: ReadsLogs | None = None,
+        usages: object = None,
+        join_secrets: object = None,
+        logs: object = None,
         offload: Offload = trio.to_thread.run_sync,
         linearizable_read: Callable[[float], Awaitable[None]] | None = None,
     ) -> None:
@@ -144,17 +222,8 @@ class Client:
             operations=operations,
             keys=keys or KEYS,
             usages=usages,
-            backups=EmptyBackups(),
-            bundle=empty_bundle,
-            comparer=KeyHolder(),
-            images=NoImages(),
-            repositories=EmptyRepository(),
-            catalogs=EmptyCatalogs(),
-            cluster_secrets=ClusterSecrets(PRIVATE, replica, replica.rng),
-            alerts=SendsNothing(),
-            lookups=FakeLookups(),
             join_secrets=join_secrets,
-            logs=logs or NoLogs(),
+            logs=logs,
             audit=self.audited.append,
             offload=offload,
             linearizable_read=linearizable_read,

@@ -26,7 +26,7 @@ from tests.node.api.crowded import crowded, with_extremes
 from tests.node.api.extremes import large_bodies, raw_bodies
 from tests.node.api.samples import Maker
 from tests.node.api.walk import Operation, operations_of
-from tests.node.api.world import OWN, QuietOperations, World
+from tests.node.api.world import OWN, World
 
 pytestmark = pytest.mark.tier(4)
 
@@ -73,7 +73,7 @@ class Trial:
     def __init__(self, world: World, state: State) -> None:
         self.clock = StepClock()
         self.replica = FullReplica(state, self.clock)
-        self.client = Client(self.replica, is_local=True, operations=QuietOperations())
+        self.client = Client(self.replica, is_local=True)
         self.maker: Maker = world.maker(OWN, "new")
 
     async def ask(self, name: str, method: str, url: str, body: object = b"") -> bytes:

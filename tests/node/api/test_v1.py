@@ -411,11 +411,6 @@ async def test_doctor_answers_administrators_and_leaving_needs_the_unix_socket()
     assert operations.left == [True]
 
 
-async def test_operations_are_refused_politely_where_the_node_has_none() -> None:
-    answer = await Client(FakeReplica(), is_local=True).post("/v1/clusters/cluster/?action=doctor")
-    assert (answer.status, answer.body["code"]) == (422, "ActionNotAvailable")
-
-
 async def test_secrets_are_in_no_answer_but_the_first() -> None:
     replica = FakeReplica(open_access=True)
     client = Client(replica)

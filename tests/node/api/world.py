@@ -4,16 +4,15 @@ What can be made through the API is made through it, from the schemas, so that a
 defined.  A state is a value: who changes something puts the old one back.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
-from typing import Any
 
 from node.api.definitions import DEFINITIONS
 from node.api.definitions.catalog_sources import CATALOG_SOURCE
 from node.api.definitions.definition import Definition
 from node.auth.sessions import issue_session
 from node.commands import CreateAccount, CreateEnvironment, Member, RecordAudit, SetMembers
-from node.model import MemberRole, RefusedError
+from node.model import MemberRole
 from node.state.tables.members import find_account
 from tests.fakes.replica import ME, FakeReplica
 from tests.fakes.sealed import give_key
@@ -34,26 +33,6 @@ LAUNCH = {
 """Without privileges, and without data that ties it: neither keeps a caller from anything."""
 SIGNING = b"k" * 32
 """As tests.node.api.client signs sessions."""
-
-
-class QuietOperations:
-    """A node that does as it is told, and nothing happens."""
-
-    async def doctor(self, host_id: int | None) -> Sequence[Mapping[str, Any]]:
-        return []
-
-    async def contact(self, addresses: Sequence[str]) -> None:
-        """There are no other hosts."""
-
-    async def transfer(self, host_id: int | None) -> None:
-        pass
-
-    async def recover(self, founder: str | None, give_up: Sequence[str]) -> dict[str, Any]:
-        """Refuse, as a node with a leader does."""
-        raise RefusedError("Conflict", "the cluster works")
-
-    async def leave(self, *, force: bool, lose_data: bool = False) -> None:
-        pass
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,7 +57,7 @@ class World:
 
     def __init__(self) -> None:
         self.replica = FakeReplica()
-        self.root = Client(self.replica, is_local=True, operations=QuietOperations())
+        self.root = Client(self.replica, is_local=True)
         self.schemas: dict[str, Schema] = {}
         self.callers: tuple[Caller, ...] = ()
         self.strangers: tuple[str, ...] = ()

@@ -8,6 +8,7 @@ import msgspec
 import pytest
 import trio
 import trio.testing
+from trio.testing import MockClock
 
 from node.auth.access import Credentials, decide, still
 from node.auth.approvals import request_of
@@ -199,7 +200,7 @@ async def test_restricted_site_access_is_not_kept_by_an_environment_of_ones_own(
     assert await statuses(key) == [200]
 
 
-async def test_who_is_disabled_loses_sessions_keys_and_sockets(office: Office) -> None:
+async def test_who_is_disabled_loses_sessions_keys_and_sockets(autojump_clock: MockClock, office: Office) -> None:
     await office.set_up()
     bob, key = await office.log_in("bob")
     replica = office.replica

@@ -5,8 +5,9 @@ from typing import Any
 import msgspec
 import pytest
 
-from node.api.derived.container_states import container_message, container_state
+from node.api.derived.container_states import container_message
 from node.model import Container, ContainerStatus, LaunchConfig
+from node.plan.conditions import container_state
 from node.state.rules.engine import DNS_LABEL
 
 PLACED = Container(

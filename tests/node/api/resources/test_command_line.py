@@ -2,6 +2,8 @@
 
 from hashlib import sha256
 
+from trio.testing import MockClock
+
 from node.auth import tickets
 from node.config import VERSION
 from node.installation.wheels import NAME, make_wheel
@@ -28,7 +30,7 @@ async def test_everybody_who_may_log_in_gets_the_package_and_a_line_to_paste() -
     assert (await caller.get(f"{URL}/corral-0.0.1-py3-none-any.whl")).status == 404
 
 
-async def test_url_to_paste_is_good_for_five_minutes_and_for_nothing_else() -> None:
+async def test_url_to_paste_is_good_for_five_minutes_and_for_nothing_else(autojump_clock: MockClock) -> None:
     replica, admin = await enabled()
     url, stranger = (await admin.get(URL)).body["url"], Client(replica)
     assert (await stranger.raw("GET", url)).body == make_wheel()

@@ -5,6 +5,7 @@ from typing import Any
 
 import msgspec
 import pytest
+from trio.testing import MockClock
 
 from node.api.http_server.messages import Request, Response
 from node.api.sockets.socket_routes import SocketRoute
@@ -106,7 +107,7 @@ async def test_page_learns_who_is_logged_in_and_nothing_about_others() -> None:
     assert (opened["security"], opened["accountId"]) == (False, None)
 
 
-async def test_session_that_is_over_is_told_apart_and_locks_nobody_out() -> None:
+async def test_session_that_is_over_is_told_apart_and_locks_nobody_out(autojump_clock: MockClock) -> None:
     replica, _ = await enabled()
     page = Page(replica)
     never_in = await page.ask("GET", "/v1/projects")
