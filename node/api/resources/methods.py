@@ -273,7 +273,5 @@ def require(call: Call, definition: Definition, letter: str, method: str) -> Non
 
 
 def not_allowed(method: str, definition: Definition) -> NoReturn:
-    detail = f"{method} is not permitted on {definition.plural}"
-    if definition.later is None:
-        raise ApiError("Method not allowed", f"{detail} for you", extra={"reason": "NotPermitted"})
-    raise ApiError("Method not allowed", f"{detail} here: {definition.later}")
+    reason = "for you" if definition.later is None else f"here: {definition.later}"
+    raise ApiError("Method not allowed", f"{method} is not permitted on {definition.plural} {reason}")
