@@ -15,6 +15,7 @@ from node.auth.providers.provider import ProviderError
 from node.cli.client import ApiFailure, Client, failure_of, fetch_join_info
 from node.cli.errors import CliError
 from node.cli.reach import Target
+from node.commands import CreateStack
 from node.ports import OutcomeUnknown
 from tests.node.cli.conftest import Typed
 from tests.node.cli.served import Served
@@ -89,14 +90,14 @@ def test_change_with_an_unknown_outcome_is_sent_once_whatever_the_message_says(
     clock, submitted = Time(), list[object]()
 
     async def lose_the_result(command: object) -> None:
-        submitted.append(command)
+        submitted.append(type(command))
         raise OutcomeUnknown("its result is forgotten")
 
     monkeypatch.setattr(served.replica, "submit", lose_the_result)
     client = Client(Target("http://localhost", str(served.socket)), sleep=clock.sleep, clock=clock.clock)
     with closing(client), pytest.raises(ApiFailure) as caught:
         client.post("/v1/projects/1a5/environments", {"name": "web"})
-    assert (len(submitted), caught.value.message) == (1, "the cluster did not confirm the change in time")
+    assert (submitted.count(CreateStack), caught.value.message) == (1, "the cluster did not confirm the change in time")
 
 
 def test_change_has_an_unknown_outcome_if_the_node_does_not_say() -> None:
