@@ -58,7 +58,10 @@ def _upgrades_of(session: ApiSession, stacks: list[Json]) -> dict[str, Json]:
     """Return for each stack's id the latest upgrade within its major version, or else the next major version."""
     if not any((row.get("externalId") or "").startswith("catalog://") for row in stacks):
         return {}
-    rows = session.client.list("/v1-catalog/upgrades", projectId=session.environment["id"])
+    try:
+        rows = session.client.list("/v1-catalog/upgrades", projectId=session.environment["id"])
+    except CliError:  # Stacks are listed even while the catalog cannot be read.
+        return {}
     found = {row["id"]: f"{row['majorUpgrades'][0]['version']} (major)" for row in rows if row.get("majorUpgrades")}
     found |= {row["id"]: row["upgrades"][-1]["version"] for row in rows if row["upgrades"]}
     return {stack_id: {"upgradeAvailable": version} for stack_id, version in found.items()}
