@@ -12,10 +12,10 @@ from typing import IO, Any
 import click
 
 from node.cli.errors import CliError, Interrupted
-from node.cli.output import clean, render_size
+from node.cli.output import clean
+from node.cli.progress import Transfer, display_for
 from node.cli.session import ApiSession
 from node.cli.sockets import ClientSocket, SocketEnded, connect_with
-from node.cli.waiting import display_for
 
 Json = dict[str, Any]
 PIECE_BYTES = 96 * 1024
@@ -96,7 +96,7 @@ class _Upload(io.RawIOBase):
         self._far.post(base64.b64encode(piece).decode())
         before, self._sent = self._sent, self._sent + len(piece)
         if before // SHOW_EVERY_BYTES != self._sent // SHOW_EVERY_BYTES:
-            self._display.show([f"sent {render_size(self._sent)}"])
+            self._display.show([Transfer("uploading", self._sent)])
         return len(piece)
 
     def finish(self) -> str:

@@ -3,6 +3,7 @@
 They may come before or after the name of the command; the later one counts.
 """
 
+import math
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any, TypeVar
 
@@ -142,34 +143,40 @@ def list_options() -> Callable[[F], F]:
     )
 
 
-def wait_options() -> Callable[[F], F]:
+def timeout_option(default: float, help: str = "How long to wait") -> Callable[[F], F]:
+    """Return the option --wait-timeout; `default` is only for the help."""
+    limit = "no limit" if default == math.inf else f"{default:g}"
+    return _option("--wait-timeout", type=float, metavar="SECONDS", help=f"{help}; default: {limit}.")
+
+
+def wait_options(default_timeout: float = WAIT_TIMEOUT) -> Callable[[F], F]:
     """Whether and how a change is waited for."""
     return all_options(
         [
             _option("--wait/--no-wait", help="Wait until it is done (the default), or return once it is accepted."),
             _flag("--detach", "-d", wait=False, help="The same as --no-wait."),
-            progress_options("How long to wait", steady=2),
+            progress_options("How long to wait", steady=2, default_timeout=default_timeout),
             _option("--quiet", "-q", is_flag=True, help="Print ids only."),
         ]
     )
 
 
-def follow_options() -> Callable[[F], F]:
+def follow_options(default_timeout: float = WAIT_TIMEOUT) -> Callable[[F], F]:
     """Whether and how long the work of the cluster itself is followed."""
     return all_options(
         [
             _option("--wait/--no-wait", help="Wait until it is done (the default), or return once it has begun."),
-            _option("--wait-timeout", type=float, metavar="SECONDS", help=f"How long; default: {WAIT_TIMEOUT:g}."),
+            timeout_option(default_timeout),
             _option("--progress", type=click.Choice(["auto", "plain", "none"]), help="How to show progress."),
         ]
     )
 
 
-def progress_options(timeout: str, *, steady: float) -> Callable[[F], F]:
+def progress_options(timeout: str, *, steady: float, default_timeout: float = WAIT_TIMEOUT) -> Callable[[F], F]:
     """How a change is waited for; the arguments are for the help."""
     return all_options(
         [
-            _option("--wait-timeout", type=float, metavar="SECONDS", help=f"{timeout}; default: {WAIT_TIMEOUT:g}."),
+            timeout_option(default_timeout, timeout),
             _option(
                 "--steady",
                 type=click.FloatRange(min=0),

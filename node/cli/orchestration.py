@@ -1,22 +1,22 @@
 """What `swarm` and `kubernetes` share: the check of the choice, `status`, and the leaving of a control host."""
 
 import shlex
-import time
 from collections.abc import Sequence
+from contextlib import suppress
 from typing import Any
 
 import click
 
-from node.cli.errors import CliError, Interrupted, NotConverged
+from node.cli.errors import CliError, NotConverged
+from node.cli.following import PollResult, follow
 from node.cli.lazy import CliCommand
 from node.cli.names import AWAY, GONE
-from node.cli.options import list_options, reach_options
+from node.cli.options import list_options, reach_options, timeout_option
 from node.cli.output import Column, clean
 from node.cli.session import ApiSession, pass_session
-from node.cli.waiting import display_for
 
 Json = dict[str, Any]
-POLL_SECONDS = 0.5
+READY_SECONDS = 600.0
 HAND_OVER_SECONDS = 300.0
 COLUMNS = (
     Column("ID", lambda row: row["id"]),
@@ -65,16 +65,16 @@ def _look(session: ApiSession, name: str) -> list[Json]:
     return [host_status(host, name) for host in session.list("host") if host["state"] not in GONE]
 
 
-def _wait(session: ApiSession, name: str, seconds: float) -> list[Json]:
-    display, end = display_for(session), time.monotonic() + seconds
-    try:
-        while lacking(rows := _look(session, name)) and time.monotonic() < end:
-            lines = [clean(f"host {row['host']}: {row['message'] or row['phase']}") for row in rows]
-            display.show(lines or ["waits for a host to join"])
-            time.sleep(POLL_SECONDS)
-    except KeyboardInterrupt:
-        raise Interrupted("stopped waiting; the hosts go on", try_=f"`node {name} status`") from None
-    return rows
+def _wait(session: ApiSession, name: str) -> None:
+    def poll() -> PollResult[None]:
+        rows = _look(session, name)
+        if not lacking(rows):
+            return PollResult(None, is_done=True)
+        lines = [clean(f"host {row['host']}: {row['message'] or row['phase']}") for row in rows]
+        return PollResult(None, False, lines or ["waits for a host to join"])
+
+    with suppress(NotConverged):  # The caller prints the hosts first, and has advice for their state.
+        follow(session, poll, f"the start of {name}", f"`node {name} status`", default_timeout=READY_SECONDS)
 
 
 def _others(session: ApiSession, host: Json) -> list[Json]:
@@ -101,34 +101,34 @@ def can_hand_over(session: ApiSession, host_path: str) -> bool:
 
 def hand_over(session: ApiSession, host_path: str, name: str) -> None:
     """Deactivate a host, and return when it is not needed as a manager or control host any more."""
-    display, end = display_for(session), time.monotonic() + HAND_OVER_SECONDS
-    try_ = f"`node leave` again, perhaps with --force; or `node host activate {name}` to stay"
-    try:
-        if session.client.get(host_path)["state"] == "active":
-            session.client.post(f"{host_path}/?action=deactivate")
-        while _is_needed(session, host := session.client.get(host_path)):
-            told = clean(host_status(host, "")["message"])
-            display.show([f"{name} hands its control role to another host{told and f': {told}'}"])
-            if time.monotonic() > end:
-                raise NotConverged(f"{name} has not left: no other host has taken its control role", told, try_)
-            time.sleep(POLL_SECONDS)
-    except KeyboardInterrupt:
-        raise Interrupted(f"{name} has not left, and is inactive", try_=try_) from None
+    if session.client.get(host_path)["state"] == "active":
+        session.client.post(f"{host_path}/?action=deactivate")
+
+    def poll() -> PollResult[None]:
+        host = session.client.get(host_path)
+        message = clean(host_status(host, "")["message"])
+        line = f"{name} hands its control role to another host{message and f': {message}'}"
+        return PollResult(None, not _is_needed(session, host), [line])
+
+    advice = f"{name} has not left: `node leave` again, perhaps with --force; or `node host activate {name}` to stay"
+    follow(session, poll, "the handover", advice, default_timeout=HAND_OVER_SECONDS, must_finish=True)
 
 
 def status_command(name: str) -> click.Command:
     """Return `status` for the group `name`."""
 
     @click.command("status", cls=CliCommand, examples=(f"node {name} status", f"node {name} status --wait"))
-    @click.option("--wait", "waits", is_flag=True, help="Wait until all hosts are ready, and the API is served.")
-    @click.option("--wait-timeout", "seconds", type=float, default=600, metavar="SECONDS", help="Default: 600.")
+    @click.option("--wait/--no-wait", "waits", help="Wait until all hosts are ready, and the API is served.")
+    @timeout_option(READY_SECONDS)
     @list_options()
     @reach_options()
     @pass_session
-    def status(session: ApiSession, waits: bool, seconds: float) -> None:
+    def status(session: ApiSession, waits: bool) -> None:
         """Show each host's role, and what it waits for or lacks.  Exits with 1 unless all is ready; --wait with 3."""
         require_choice(session, name)
-        rows = _wait(session, name, seconds) if waits else _look(session, name)
+        if waits:
+            _wait(session, name)
+        rows = _look(session, name)
         session.printer.rows(COLUMNS, rows)
         if why := lacking(rows):
             try_ = _advice(rows, name, clean(session.environment["name"]))

@@ -32,7 +32,8 @@ class Settings:
     no_trunc: bool = False
     wide: bool = False
     wait: bool = True
-    wait_timeout: float = WAIT_TIMEOUT
+    wait_timeout: float | None = None
+    """None: the default of the command."""
     steady: float | None = None
     progress: Progress = "auto"
 

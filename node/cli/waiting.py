@@ -4,27 +4,23 @@ Each resource shows whether it is still changing (`transitioning`), and why.
 """
 
 import math
-import shutil
-import sys
 import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import Any, Protocol
-
-import click
+from typing import Any
 
 from node.cli.crashes import CrashWatch, cannot_run, describe_crash, describe_end, is_completed, is_ended, last_lines
-from node.cli.errors import CliError, Interrupted, NotConverged
+from node.cli.errors import CliError, NotConverged
+from node.cli.following import PollResult, follow
 from node.cli.names import GONE, LEAVING, is_sidekick
-from node.cli.output import clean, fold
+from node.cli.output import clean
+from node.cli.progress import NoDisplay, display_for
 from node.cli.session import ApiSession
+from node.cli.settings import WAIT_TIMEOUT
 
 Json = dict[str, Any]
 
 GLOBAL_LABEL = "io.rancher.scheduler.global"
-POLL_SECONDS = 0.15
-SLOW_POLL_SECONDS = 1.0
-SLOW_AFTER = 10.0
 STEADY = 2.0
 """Seconds that started containers must keep running."""
 _RUNS = ("active", "upgraded", "canceled-upgrade")
@@ -69,63 +65,6 @@ class GoalStatus:
     """Seconds for which its upgrade monitors new containers: a timeout is that much longer."""
 
 
-class Display(Protocol):
-    """Shows the progress of goals."""
-
-    def show(self, lines: Sequence[str]) -> None:
-        """Show the current lines."""
-
-
-class PlainDisplay:
-    """Prints each line when it changes."""
-
-    def __init__(self) -> None:
-        self._shown: dict[int, str] = {}
-
-    def show(self, lines: Sequence[str]) -> None:
-        """Print lines that have changed."""
-        for place, line in enumerate(lines):
-            if self._shown.get(place) != line:
-                self._shown[place] = line
-                click.echo(line, err=True)
-
-
-class TerminalDisplay:
-    """Updates its lines in place."""
-
-    def __init__(self, width: int = 80) -> None:
-        self._width = width
-        self._shown: list[str] = []
-
-    def show(self, lines: Sequence[str]) -> None:
-        """Go back to the first line and write all lines again; long ones are folded, so that their number is known."""
-        folded = [part for line in lines for part in fold(line, self._width)]
-        if folded == self._shown:
-            return
-        back = f"\x1b[{len(self._shown)}A" if self._shown else ""
-        rest = "\x1b[J" if len(folded) < len(self._shown) else ""
-        sys.stderr.write(back + "".join(f"\r\x1b[2K{line}\n" for line in folded) + rest)
-        sys.stderr.flush()
-        self._shown = folded
-
-
-class NoDisplay:
-    """Shows nothing."""
-
-    def show(self, lines: Sequence[str]) -> None:
-        """Show nothing."""
-
-
-def display_for(session: ApiSession) -> Display:
-    """Return the requested display; by default in place on a terminal and plain lines elsewhere."""
-    chosen = session.settings
-    if chosen.progress == "none" or chosen.quiet or (chosen.json and chosen.progress == "auto"):
-        return NoDisplay()
-    if chosen.progress == "auto" and sys.stderr.isatty() and session.variables.get("TERM") != "dumb":
-        return TerminalDisplay(shutil.get_terminal_size().columns)
-    return PlainDisplay()
-
-
 _BEGUN = {
     "removed": "removing",
     "started": "starting",
@@ -145,15 +84,11 @@ def outcome(session: ApiSession, done: str) -> str:
     return done if session.settings.wait else _BEGUN.get(done, done)
 
 
-def poll_pause(waited: float) -> float:
-    """Return the seconds until the next look, after so many seconds of waiting."""
-    return POLL_SECONDS if waited < SLOW_AFTER else SLOW_POLL_SECONDS
-
-
 def wait_for(
     session: ApiSession,
     goals: Sequence[Goal],
     *,
+    default_timeout: float = WAIT_TIMEOUT,
     clock: Callable[[], float] = time.monotonic,
     sleep: Callable[[float], None] = time.sleep,
 ) -> None:
@@ -163,39 +98,40 @@ def wait_for(
     """
     if not session.settings.wait or not goals:
         return
-    started = counted = clock()
-    display = display_for(session)
     watches = [CrashWatch({}, is_new=True) if goal.is_new else CrashWatch() for goal in goals]
     steady = STEADY if session.settings.steady is None else session.settings.steady
+    seen, counted_at = list[GoalStatus](), -math.inf
+
+    def poll() -> PollResult[None]:
+        nonlocal seen, counted_at
+        if clock() - counted_at >= COUNT_EVERY:
+            counted_at, seen = clock(), [look(session, goal) for goal in goals]
+        else:
+            seen = [look(session, goal, each) for goal, each in zip(goals, seen, strict=True)]
+        _raise_failures(goals, seen)
+        now = clock()
+        for watch, each in zip(watches, seen, strict=True):
+            watch.note(each.containers, now)
+        _raise_crashes(session, goals, seen, watches, now, is_over=False)
+        is_reached = all(each.is_done for each in seen)
+        return PollResult(
+            None,
+            is_reached and all(watch.is_steady(now, steady) for watch in watches),
+            [
+                f"{goal.noun} {clean(goal.name)}: {each.text}{each.reason}"
+                for goal, each in zip(goals, seen, strict=True)
+            ],
+            extra_timeout=max(each.monitored for each in seen),
+            min_pause=COUNT_EVERY / 2 if is_reached else 0.0,
+        )
+
+    subject, advice = f"the change of {', '.join(goal.name for goal in goals)}", f"watch with `node {goals[0].noun} ls`"
     try:
-        seen = [look(session, goal) for goal in goals]
-        while True:
-            display.show(
-                [
-                    f"{goal.noun} {clean(goal.name)}: {each.text}{each.reason}"
-                    for goal, each in zip(goals, seen, strict=True)
-                ]
-            )
-            _raise_failures(goals, seen)
-            now = clock()
-            passed = now - started
-            for watch, each in zip(watches, seen, strict=True):
-                watch.note(each.containers, now)
-            is_over = passed >= session.settings.wait_timeout + max(each.monitored for each in seen)
-            is_done = all(each.is_done for each in seen)
-            _raise_crashes(session, goals, seen, watches, now, is_over=is_done and is_over)
-            if is_done and (is_over or all(watch.is_steady(now, steady) for watch in watches)):
-                return
-            if is_over:
-                raise _not_converged(session, goals, seen, watches, is_shown=not isinstance(display, NoDisplay))
-            sleep(COUNT_EVERY / 2 if is_done else poll_pause(passed))
-            is_due = clock() - counted >= COUNT_EVERY
-            counted = clock() if is_due else counted
-            seen = [look(session, goal, None if is_due else each) for goal, each in zip(goals, seen, strict=True)]
-    except KeyboardInterrupt:
-        names = ", ".join(goal.name for goal in goals)
-        try_ = f"watch with `node {goals[0].noun} ls`"
-        raise Interrupted(f"stopped waiting; the change of {names} was accepted and continues", try_=try_) from None
+        follow(session, poll, subject, advice, default_timeout=default_timeout, clock=clock, sleep=sleep)
+    except NotConverged as timeout:
+        if not all(each.is_done for each in seen):
+            raise _explain_timeout(session, timeout, goals, seen, watches) from None
+        _raise_crashes(session, goals, seen, watches, clock(), is_over=True)
 
 
 def look(session: ApiSession, goal: Goal, before: GoalStatus | None = None) -> GoalStatus:
@@ -364,22 +300,18 @@ def _hint_for_jobs(goal: Goal, row: Json) -> str:
     return "; a job that may end needs `--label io.rancher.container.start_once=true`" if is_job else ""
 
 
-def _not_converged(
+def _explain_timeout(
     session: ApiSession,
+    timeout: NotConverged,
     goals: Sequence[Goal],
     seen: Sequence[GoalStatus],
     watches: Sequence[CrashWatch],
-    *,
-    is_shown: bool,
 ) -> NotConverged:
-    """Return the error of a wait that is over; the reasons stand above it already if the progress `is_shown`."""
+    """Return the timeout with the goals that are late; their reasons are left out if the progress has shown them."""
+    is_shown = not isinstance(display_for(session), NoDisplay)
     late = [(goal, each) for goal, each in zip(goals, seen, strict=True) if not each.is_done]
     why = "; ".join(f"{goal.noun} {goal.name} is {each.text}{'' if is_shown else each.reason}" for goal, each in late)
-    noun = late[0][0].noun
+    goal, status = late[0]
     crashed = next((watch.crashed for watch in watches if watch.crashed is not None), None)
-    return NotConverged(
-        f"accepted, but not complete after {session.settings.wait_timeout:g} s",
-        why,
-        f"it continues: see `node {noun} inspect {late[0][0].name}`{late[0][1].undo}",
-        log=() if crashed is None else last_lines(session, crashed),
-    )
+    try_ = f"it continues: see `node {goal.noun} inspect {goal.name}`{status.undo}"
+    return NotConverged(timeout.message, why, try_, log=() if crashed is None else last_lines(session, crashed))

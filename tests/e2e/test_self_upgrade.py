@@ -165,7 +165,7 @@ def test_broken_release_is_taken_back_and_a_good_one_reaches_all_hosts_without_a
         eventually(lambda: "prepares" in terminal.output(), "the upgrade has begun")
         terminal.send_signal(signal.SIGINT)
         terminal.wait(PATIENCE)
-        assert "the cluster goes on by itself" in terminal.output()
+        assert "the upgrade continues" in terminal.output()
         followed = installed.upgrade("h1", "--json")
         assert json.loads(followed.stdout)["state"] == "upgraded", followed.stderr
         assert (installed.versions(), installed.level()) == ({"1.2"}, FEATURE_LEVEL)

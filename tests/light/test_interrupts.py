@@ -126,7 +126,7 @@ def test_interrupted_wait_says_that_the_change_goes_on(cluster: LightCluster) ->
         assert process.stderr is not None
         assert b"shop/web" in process.stderr.readline()
         ran = interrupt(process, 0.1)
-    says(ran, INTERRUPTED, "stopped waiting", "was accepted and continues", "try:")
+    says(ran, INTERRUPTED, "stopped waiting", "continues", "try:")
     service = node.ask("GET", "/v1/services?limit=-1").body["data"][0]
     assert service["scale"] == 5
     for host in hosts:

@@ -38,8 +38,8 @@ def rotate_ca(session: ApiSession, without: tuple[str, ...], yes: bool, dry_run:
     if is_new or left_out or dry_run:
         if not agree(session, _effects(cluster, left_out, is_new=is_new), yes=yes, dry_run=dry_run):
             return
-        cluster = session.client.post(f"{CLUSTER}/?action=rotateca", {"without": [each.id for each in left_out]})
-    cluster = follow_rotation(session, cluster, lambda now: list(filter(None, [now["authority"]["progress"]])))
+        session.client.post(f"{CLUSTER}/?action=rotateca", {"without": [each.id for each in left_out]})
+    cluster = follow_rotation(session, lambda now: list(filter(None, [now["authority"]["progress"]])))
     follow_ca(session, cluster)
     authority = cluster["authority"]
     lines = [*([] if authority["progress"] else [f"the CA is now {cluster['caDigest']}"]), *authority["advice"]]

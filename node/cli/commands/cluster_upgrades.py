@@ -5,15 +5,17 @@ The cluster does the work, so this command may end at any time.  The node that i
 
 import base64
 import hashlib
+import math
 import time
 from pathlib import Path
 from typing import Any
 
 import click
 
-from node.cli.errors import CliError, Interrupted, NotConverged, typed
+from node.cli.errors import CliError, NotConverged, typed
+from node.cli.following import PollResult, follow
 from node.cli.lazy import CliCommand
-from node.cli.options import one_options, reach_options
+from node.cli.options import follow_options, one_options, reach_options
 from node.cli.output import Column, clean, render_table
 from node.cli.session import CLUSTER, ApiSession, pass_session
 
@@ -52,11 +54,11 @@ _NEXT = {
 @click.argument("wheel", required=False, type=click.Path(path_type=Path))
 @click.option("--rollback", is_flag=True, help="Bring all hosts back to the release that they had.")
 @click.option("--finish", is_flag=True, help="Give up the way back, and turn new features on; with WHEEL, at the end.")
-@click.option("--no-wait", is_flag=True, help="Do not follow the progress.")
+@follow_options(math.inf)
 @one_options()
 @reach_options()
 @pass_session
-def command(session: ApiSession, wheel: Path | None, rollback: bool, finish: bool, no_wait: bool) -> None:
+def command(session: ApiSession, wheel: Path | None, rollback: bool, finish: bool) -> None:
     """Upgrade Corral on all hosts to the release in WHEEL; without it, show the progress.
 
     Each host installs the release beside the running one.  Then they restart one at a time; containers, the overlay
@@ -65,7 +67,7 @@ def command(session: ApiSession, wheel: Path | None, rollback: bool, finish: boo
     """
     if rollback and (wheel is not None or finish):
         raise click.UsageError("--rollback takes neither a wheel nor --finish")
-    if wheel is not None and finish and no_wait:
+    if wheel is not None and finish and not session.settings.wait:
         raise click.UsageError("--finish with a wheel has to wait for the upgrade")
     session.client.tells_stale = False  # Leaders change on the way.
     cluster = session.client.get(CLUSTER)
@@ -78,7 +80,7 @@ def command(session: ApiSession, wheel: Path | None, rollback: bool, finish: boo
     if cluster["upgrade"] is None:
         session.printer.one({}, "this cluster has had no upgrade")
         return
-    upgrade = cluster["upgrade"] if no_wait else _follow(session, cluster)
+    upgrade = _follow(session, cluster)
     if wheel is not None and finish and upgrade["state"] == "upgraded":
         upgrade = _act(session, "finishupgrade")["upgrade"]
     _show(session, upgrade)
@@ -117,30 +119,26 @@ def _upload(session: ApiSession, wheel: Path) -> str:
 
 
 def _follow(session: ApiSession, cluster: Json) -> Json:
-    """Print each step of a host until the upgrade stands still, and return it then."""
-    told: dict[str, str] = {}
-    upgrade: Json = cluster["upgrade"]
-    index, heard_at = cluster["appliedIndex"], time.monotonic()
-    try:
-        while upgrade["state"] in MOVING:
-            for host in upgrade["hosts"]:
-                if told.get(host["hostId"]) != host["status"]:
-                    told[host["hostId"]] = host["status"]
-                    session.note(clean(f"{host['hostName']} {_DOING.get(host['status'], host['status'])}"))
-            time.sleep(POLL)
-            try:
-                cluster = session.client.ask("GET", CLUSTER, is_patient=False)
-            except CliError as error:
-                if time.monotonic() > heard_at + SILENT_FOR:
-                    raise NotConverged(error.message, error.why, "`node upgrade` on another host") from None
-                continue
-            heard_at = time.monotonic()
+    """Show the step of each host until the upgrade stands still, and return the upgrade then."""
+    answered_at = time.monotonic()
+
+    def poll() -> PollResult[Json]:
+        nonlocal cluster, answered_at
+        try:
+            latest = session.client.ask("GET", CLUSTER, is_patient=False)
+        except CliError as error:
+            if time.monotonic() > answered_at + SILENT_FOR:
+                raise NotConverged(error.message, error.why, "`node upgrade` on another host") from None
+        else:
+            answered_at = time.monotonic()
             # A node that has just started shows older states, while it reads its log.
-            if cluster["appliedIndex"] >= index:
-                upgrade, index = cluster["upgrade"], cluster["appliedIndex"]
-    except KeyboardInterrupt:
-        raise Interrupted("the cluster goes on by itself", try_="`node upgrade` shows how far it is") from None
-    return upgrade
+            cluster = latest if latest["appliedIndex"] >= cluster["appliedIndex"] else cluster
+        upgrade = cluster["upgrade"]
+        is_moving = upgrade["state"] in MOVING
+        lines = [clean(f"{host['hostName']} {_DOING.get(host['status'], host['status'])}") for host in upgrade["hosts"]]
+        return PollResult(upgrade, not is_moving, lines if is_moving else (), min_pause=POLL)
+
+    return follow(session, poll, "the upgrade", "`node upgrade` shows how far it is", default_timeout=math.inf)
 
 
 def _show(session: ApiSession, upgrade: Json) -> None:

@@ -1,5 +1,6 @@
 """`host drain`: moves the containers of hosts elsewhere, and shows what still moves and what stays."""
 
+import math
 import time
 from collections.abc import Callable, Sequence
 from typing import Any
@@ -16,13 +17,12 @@ from node.cli.commands.volume_moves import (
 )
 from node.cli.completing import complete_names
 from node.cli.confirming import count
-from node.cli.errors import Interrupted, NotConverged
+from node.cli.following import PollResult, follow
 from node.cli.lazy import CliCommand
 from node.cli.names import NamedRow
 from node.cli.options import reach_options, wait_options
 from node.cli.output import clean, parse_span
 from node.cli.session import ApiSession, pass_session
-from node.cli.waiting import display_for, poll_pause
 
 Json = dict[str, Any]
 
@@ -78,33 +78,25 @@ def wait_for_drains(
 
     Raises NotConverged if nothing has moved for the time that one waits; before a deadline it goes on.
     """
-    display, names = display_for(session), ", ".join(clean(each.names[0]) for each in found)
-    total: dict[str, int] = {}
-    started = moved = clock()
-    before: object = None
-    try:
-        while True:
-            rows = [session.client.get(session.path("host", each.id)) for each in found]
-            for row in rows:
-                total[row["id"]] = max(total.get(row["id"], 0), len(_left(row)))
-            lines = [
-                describe_progress(one.names[0], row, total[row["id"]]) for one, row in zip(found, rows, strict=True)
-            ]
-            display.show(lines)
-            left, now = [_left(row) for row in rows], clock()
-            if not any(left) and all(drain_of(row)["state"] != "draining" for row in rows):
-                return rows
-            if left != before:
-                before, moved = left, now
-            if now - max(moved, started + (deadline or 0)) >= session.settings.wait_timeout:
-                what = f"accepted, but nothing has moved for {session.settings.wait_timeout:g} s"
-                try_ = f"it continues: see `node host ls`; `node host activate {names}` takes it back"
-                why = "; ".join(_describe(each) for rest in left for each in rest)
-                raise NotConverged(what, why or "; ".join(lines), try_)
-            sleep(poll_pause(now - started))
-    except KeyboardInterrupt:
-        try_ = f"`node host ls` shows how far it is; `node host activate {names}` takes it back"
-        raise Interrupted(f"stopped waiting; the drain of {names} continues", try_=try_) from None
+    names, total = ", ".join(clean(each.names[0]) for each in found), dict[str, int]()
+    deadline_at = clock() + (deadline or 0)
+
+    def poll() -> PollResult[list[Json]]:
+        rows = [session.client.get(session.path("host", each.id)) for each in found]
+        for row in rows:
+            total[row["id"]] = max(total.get(row["id"], 0), len(_left(row)))
+        left, is_before_deadline = [_left(row) for row in rows], clock() < deadline_at
+        return PollResult(
+            rows,
+            not any(left) and all(drain_of(row)["state"] != "draining" for row in rows),
+            [describe_progress(one.names[0], row, total[row["id"]]) for one, row in zip(found, rows, strict=True)],
+            why="; ".join(_describe(each) for rest in left for each in rest),
+            milestone=(left, is_before_deadline),
+            extra_timeout=math.inf if is_before_deadline else 0.0,
+        )
+
+    advice = f"see `node host ls`; `node host activate {names}` takes it back"
+    return follow(session, poll, f"the drain of {names}", advice, clock=clock, sleep=sleep)
 
 
 def _read_deadline(ctx: click.Context, param: click.Parameter, value: str | None) -> float | None:

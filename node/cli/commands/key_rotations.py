@@ -54,7 +54,7 @@ def _rotate(session: ApiSession, cause: str, *, yes: bool, dry_run: bool) -> Non
     if not is_begun:
         cluster = session.client.post(f"{CLUSTER}/?action=rotate{cause}")
     number = cluster[FIELD]["number"] + (cluster[FIELD]["due"] in (cause, "sessions"))
-    after = follow_rotation(session, cluster, lambda each: _describe(each[FIELD], number))[FIELD]
+    after = follow_rotation(session, lambda each: _describe(each[FIELD], number))[FIELD]
     said = "the rotation has begun" if _describe(after, number) else "the old gossip key is retired"
     session.printer.one({"id": number, **after}, clean(said))
 

@@ -11,8 +11,8 @@ import click
 from node.cli.confirming import lose_data_option, name_lost_data
 from node.cli.errors import CliError, Interrupted, NotConverged, program
 from node.cli.lazy import CliCommand
-from node.cli.options import reach_options
-from node.cli.orchestration import can_hand_over, hand_over
+from node.cli.options import reach_options, timeout_option
+from node.cli.orchestration import HAND_OVER_SECONDS, can_hand_over, hand_over
 from node.cli.session import CLUSTER, ApiSession, own_member, pass_session
 from node.config import DATA_DIR, Folders
 from node.installation.container import LEFT, read_membership
@@ -31,6 +31,7 @@ END_TIMEOUT = 30.0
 @click.option("--yes", "-y", is_flag=True, help="Do not ask.")
 @click.option("--data-dir", type=click.Path(path_type=Path), help=f"Of a stopped daemon; default: {DATA_DIR}.")
 @click.option("--engine", type=click.Choice(["docker", "memory"]), default="docker", help="Of a stopped daemon.")
+@timeout_option(HAND_OVER_SECONDS, "How long to wait for another host to take its control role")
 @reach_options()
 @pass_session
 def command(session: ApiSession, force: bool, lose_data: bool, yes: bool, data_dir: Path | None, engine: str) -> None:

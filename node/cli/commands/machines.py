@@ -4,7 +4,6 @@ import itertools
 import sys
 import time
 from collections.abc import Sequence
-from dataclasses import replace
 from typing import Any
 
 import click
@@ -17,7 +16,6 @@ from node.cli.names import GONE, NamedRow
 from node.cli.options import list_options, one_options, reach_options, wait_options
 from node.cli.output import Column
 from node.cli.session import ApiSession, pass_session
-from node.cli.settings import META_KEY
 from node.cli.waiting import Goal, wait_for
 
 Json = dict[str, Any]
@@ -93,11 +91,9 @@ def _print_user_data(session: ApiSession, number: int) -> None:
 
 def wait_for_machines(session: ApiSession, rows: Sequence[Json], *, is_removal: bool = False) -> None:
     """Show the progress; a provider needs longer than other changes."""
-    if "wait_timeout" not in click.get_current_context().meta.get(META_KEY, {}):
-        session.settings = replace(session.settings, wait_timeout=WAIT_SECONDS)
     goals = [Goal("machine", row["name"], row["id"], is_removal=is_removal) for row in rows]
     try:
-        wait_for(session, goals)
+        wait_for(session, goals, default_timeout=WAIT_SECONDS)
     except CliError as error:
         error.try_ = "see `node host ls`; `node host rm NAME` destroys a machine"
         raise
@@ -119,7 +115,7 @@ def wait_for_machines(session: ApiSession, rows: Sequence[Json], *, is_removal: 
 @click.option("--label", "labels", multiple=True, metavar="KEY=VALUE", help="A label of the hosts.")
 @click.option("--open-port", "ports", multiple=True, type=click.IntRange(1, 65535), help="A TCP port to let in.")
 @click.option("--user-data", is_flag=True, help="Only print the cloud-init text, for any other cloud.")
-@wait_options()
+@wait_options(WAIT_SECONDS)
 @reach_options()
 @pass_session
 def create(

@@ -6,13 +6,13 @@ from typing import Any
 
 import click
 
-from node.cli.errors import CliError, Interrupted, NotConverged
+from node.cli.errors import CliError
+from node.cli.following import PollResult, follow
 from node.cli.inputs import check_image, read_pairs
 from node.cli.lazy import CliCommand
 from node.cli.options import reach_options, wait_options
 from node.cli.output import clean
 from node.cli.session import ApiSession, pass_session
-from node.cli.waiting import display_for, poll_pause
 
 Json = dict[str, Any]
 
@@ -54,29 +54,17 @@ def command(session: ApiSession, image: str, labels: tuple[str, ...], cached: bo
     session.printer.one(row, f"{row['id']}  {image}")
 
 
-def watch(
-    session: ApiSession,
-    row: Json,
-    *,
-    clock: Callable[[], float] = time.monotonic,
-    sleep: Callable[[float], None] = time.sleep,
-) -> Json:
+def watch(session: ApiSession, row: Json, *, sleep: Callable[[float], None] = time.sleep) -> Json:
     """Return the task when every host is done or has failed."""
-    path, started, display = f"{session.scope}/pulltasks/{row['id']}", clock(), display_for(session)
-    later = f"the hosts continue: see `node api GET {path}`"
-    try:
-        while True:
-            display.show([f"{clean(host)}: {clean(text)}" for host, text in sorted(row["status"].items())])
-            if row["transitioning"] != "yes":
-                return row
-            passed = clock() - started
-            if passed >= session.settings.wait_timeout:
-                message = str(row["transitioningMessage"])
-                raise NotConverged(f"not all hosts have it after {session.settings.wait_timeout:g} s", message, later)
-            sleep(poll_pause(passed))
-            row = session.client.get(path)
-    except KeyboardInterrupt:
-        raise Interrupted(f"stopped waiting for {row['image']}", try_=later) from None
+    path = f"{session.scope}/pulltasks/{row['id']}"
+
+    def poll() -> PollResult[Json]:
+        task = session.client.get(path)
+        lines = [f"{clean(host)}: {clean(text)}" for host, text in sorted(task["status"].items())]
+        return PollResult(task, task["transitioning"] != "yes", lines, why=str(task["transitioningMessage"]))
+
+    advice = f"see `node api GET {path}`"
+    return follow(session, poll, f"the pull of {row['image']}", advice, sleep=sleep, must_finish=True)
 
 
 def has_other_build(task: Json, service: Json) -> bool:

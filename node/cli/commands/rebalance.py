@@ -1,20 +1,19 @@
 """`rebalance`: shows which containers would move so that all hosts have equal shares, asks, and moves them."""
 
-import time
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from typing import Any
 
 import click
 
 from node.cli.completing import complete_names
 from node.cli.confirming import count
-from node.cli.errors import CliError, Interrupted, NotConverged
+from node.cli.errors import CliError
+from node.cli.following import PollResult, follow
 from node.cli.lazy import CliCommand
 from node.cli.names import GONE
 from node.cli.options import reach_options, wait_options
 from node.cli.output import Column, clean
 from node.cli.session import ApiSession, pass_session
-from node.cli.waiting import display_for, poll_pause
 
 Json = dict[str, Any]
 
@@ -72,37 +71,23 @@ def _columns(session: ApiSession) -> list[Column]:
     ]
 
 
-def wait_for_moves(
-    session: ApiSession,
-    moves: Sequence[Json],
-    *,
-    clock: Callable[[], float] = time.monotonic,
-    sleep: Callable[[float], None] = time.sleep,
-) -> None:
+def wait_for_moves(session: ApiSession, moves: Sequence[Json]) -> None:
     """Return once all have moved; CliError names those that stay, NotConverged those that are not done in time."""
-    display = display_for(session)
     left, staying = {move["containerId"]: move for move in moves}, list[Json]()
-    started = moved = clock()
-    try:
-        while True:
-            rows = {row["id"]: row for row in session.list("container")}
-            for each in list(left):
-                row = rows.get(each)
-                if row is None or row["state"] in (*GONE, "removing", "stopping"):
-                    del left[each]
-                    moved = clock()
-                elif row.get("movesToHostId") is None:
-                    staying.append(left.pop(each))
-            done = len(moves) - len(left) - len(staying)
-            display.show([f"{done} of {count(len(moves), 'container')} moved"])
-            if not left:
-                break
-            if clock() - moved >= session.settings.wait_timeout:
-                what = f"accepted, but nothing has moved for {session.settings.wait_timeout:g} s"
-                raise NotConverged(what, _names(left.values()), "it continues: see `node container ls`")
-            sleep(poll_pause(clock() - started))
-    except KeyboardInterrupt:
-        raise Interrupted("stopped waiting; the containers continue to move", try_="`node container ls`") from None
+
+    def poll() -> PollResult[None]:
+        rows = {row["id"]: row for row in session.list("container")}
+        for each in list(left):
+            row = rows.get(each)
+            if row is None or row["state"] in (*GONE, "removing", "stopping"):
+                del left[each]
+            elif row.get("movesToHostId") is None:
+                staying.append(left.pop(each))
+        done = len(moves) - len(left) - len(staying)
+        lines = [f"{done} of {count(len(moves), 'container')} moved"]
+        return PollResult(None, not left, lines, why=_names(left.values()), milestone=done)
+
+    follow(session, poll, "the rebalancing", "see `node container ls`")
     if staying:
         what = f"{count(len(staying), 'container')} could not move: {_names(staying)}"
         raise CliError(what, "the new host cannot have it any more", "run `node rebalance` again")

@@ -4,23 +4,20 @@ The cluster does the work, so these commands may end at any time.  Run again, th
 """
 
 import sys
-import time
 from collections.abc import Callable, Sequence
 from typing import Any, TypeVar
 
 import click
 
-from node.cli.errors import CliError, Interrupted, NotConverged
+from node.cli.errors import CliError
+from node.cli.following import PollResult, follow
 from node.cli.lazy import CliGroup
 from node.cli.options import all_options, follow_options, one_options, reach_options
 from node.cli.output import clean
 from node.cli.session import CLUSTER, ApiSession
-from node.cli.waiting import display_for
 
 F = TypeVar("F", bound=Callable[..., Any])
 Json = dict[str, Any]
-
-POLL = 0.25
 
 
 @click.group("rotate", cls=CliGroup, examples=("node cluster rotate gossip", "node cluster rotate sessions --dry-run"))
@@ -62,17 +59,12 @@ def agree(session: ApiSession, effects: Sequence[str], *, yes: bool, dry_run: bo
     return True
 
 
-def follow_rotation(session: ApiSession, cluster: Json, describe: Callable[[Json], Sequence[str]]) -> Json:
+def follow_rotation(session: ApiSession, describe: Callable[[Json], Sequence[str]]) -> Json:
     """Show the lines that `describe` makes of the cluster until there are none, and return the cluster then."""
-    display, deadline = display_for(session), time.monotonic() + session.settings.wait_timeout
-    again = "the same command follows it again"
-    try:
-        while session.settings.wait and (lines := [clean(line) for line in describe(cluster)]):
-            display.show(lines)
-            if time.monotonic() > deadline:
-                raise NotConverged("the rotation is not complete yet", "; ".join(lines), f"it continues; {again}")
-            time.sleep(POLL)
-            cluster = session.client.get(CLUSTER)
-    except KeyboardInterrupt:
-        raise Interrupted("the cluster goes on by itself", try_=again) from None
-    return cluster
+
+    def poll() -> PollResult[Json]:
+        cluster = session.client.get(CLUSTER)
+        lines = [clean(line) for line in describe(cluster)]
+        return PollResult(cluster, not lines, lines)
+
+    return follow(session, poll, "the rotation", "the same command follows it again")

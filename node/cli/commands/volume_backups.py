@@ -1,5 +1,6 @@
 """`volume backup`, `snapshots`, `restore`, `rescue` and `tasks`.  Hosts do the work, so these may end at any time."""
 
+import math
 import time
 from collections.abc import Sequence
 from typing import Any
@@ -7,18 +8,16 @@ from typing import Any
 import click
 
 from node.cli.commands.volume_repository import find_repository, snapshots_in
-from node.cli.errors import CliError, Interrupted
+from node.cli.errors import CliError
+from node.cli.following import PollResult, follow
 from node.cli.lazy import CliCommand
-from node.cli.options import list_options, one_options, reach_options
+from node.cli.options import follow_options, list_options, one_options, reach_options
 from node.cli.output import Column, age_column, clean, message_of, render_moment
 from node.cli.session import ApiSession, pass_session
-from node.cli.waiting import display_for
 
 Json = dict[str, Any]
-POLL_SECONDS = 0.5
 _yes = click.option("--yes", "-y", is_flag=True, help="Do not ask.")
 _dry_run = click.option("--dry-run", is_flag=True, help="Only show what would be done.")
-_no_wait = click.option("--no-wait", "detaches", is_flag=True, help="Return once the host has the task.")
 
 
 def _known(session: ApiSession, repository: Json) -> list[Json]:
@@ -55,18 +54,17 @@ def rescued_from(snapshots: Sequence[Json], known: Sequence[Json], volume: Json,
     return _latest([each for each in snapshots if each["environment"] == environment], known, volume, environment)
 
 
-def _carry_out(session: ApiSession, bodies: Sequence[Json], *, detaches: bool) -> None:
+def _carry_out(session: ApiSession, bodies: Sequence[Json]) -> None:
     """Create the tasks, and follow them to their end."""
     rows = [session.client.post(session.path("task"), body) for body in bodies]
-    display = display_for(session)
-    try:
-        while not detaches and any(row["transitioning"] == "yes" for row in rows):
-            display.show([clean(message_of(row) or "waiting for the host") for row in rows if not row["finished"]])
-            time.sleep(POLL_SECONDS)
-            rows = [row if row["finished"] else session.client.get(session.path("task", row["id"])) for row in rows]
-    except KeyboardInterrupt:
-        ids = " ".join(row["id"] for row in rows)
-        raise Interrupted("stopped waiting; the host goes on", try_=f"`node volume cancel {ids}` ends it") from None
+
+    def poll() -> PollResult[None]:
+        rows[:] = [row if row["finished"] else session.client.get(session.path("task", row["id"])) for row in rows]
+        lines = [clean(message_of(row) or "waiting for the host") for row in rows if not row["finished"]]
+        return PollResult(None, all(row["transitioning"] != "yes" for row in rows), lines)
+
+    advice = f"see `node volume tasks`; `node volume cancel {' '.join(row['id'] for row in rows)}` ends it"
+    follow(session, poll, f"the {bodies[0]['operation']}", advice, default_timeout=math.inf)
     said = [clean(line) for row in rows for line in (message_of(row) or f"{row['id']} has begun").split("; ")]
     if failed := [row for row in rows if row["state"] == "error"]:
         raise CliError(f"the {failed[0]['operation']} has failed", "; ".join(said), "see `node volume tasks`")
@@ -84,13 +82,11 @@ def _carry_out(session: ApiSession, bodies: Sequence[Json], *, detaches: bool) -
 @click.argument("volumes", nargs=-1, required=True)
 @click.option("--mode", type=click.Choice(["live", "paused", "stopped"]), help="Of its containers meanwhile.")
 @click.option("--command", help="Runs first, with `sh -c` in a container that has the volume.")
-@_no_wait
+@follow_options(math.inf)
 @one_options()
 @reach_options()
 @pass_session
-def backup(
-    session: ApiSession, volumes: tuple[str, ...], mode: str | None, command: str | None, detaches: bool
-) -> None:
+def backup(session: ApiSession, volumes: tuple[str, ...], mode: str | None, command: str | None) -> None:
     """Back up volumes or folders of hosts, or all the data of a service (STACK/NAME) or a container.
 
     Without the options the labels corral.backup.mode and corral.backup.command count; without those it is live.
@@ -102,7 +98,7 @@ def backup(
         for each in found:
             by_host.setdefault(each["hostId"], []).append(each["volume"])
     how = {"operation": "backup", "mode": mode, "command": command}
-    _carry_out(session, [{**how, "hostId": key, "volumes": own} for key, own in by_host.items()], detaches=detaches)
+    _carry_out(session, [{**how, "hostId": key, "volumes": own} for key, own in by_host.items()])
 
 
 @click.command("snapshots", cls=CliCommand, examples=("node volume snapshots", "node volume snapshots shop_db"))
@@ -148,13 +144,11 @@ def _target(session: ApiSession, known: Sequence[Json], text: str, host: str | N
 @click.option("--host", help="Needed if no host has VOLUME yet, or several have.")
 @_dry_run
 @_yes
-@_no_wait
+@follow_options(math.inf)
 @one_options()
 @reach_options()
 @pass_session
-def restore(
-    session: ApiSession, volume: str, snapshot: str | None, host: str | None, dry_run: bool, yes: bool, detaches: bool
-) -> None:
+def restore(session: ApiSession, volume: str, snapshot: str | None, host: str | None, dry_run: bool, yes: bool) -> None:
     """Replace the files of a volume or a folder by those of a backup. What it has now is kept under another name.
 
     Its containers run while the files are fetched, and restart with them.  After a failure they have the old ones.
@@ -178,7 +172,7 @@ def restore(
     lines += [f"These restart: {', '.join(target['users'])}"] if target["users"] else []
     body = {"operation": "restore", "hostId": target["hostId"], "volumes": [title], "snapshots": {title: chosen["id"]}}
     if _is_agreed(session, lines, body, dry_run=dry_run, yes=yes):
-        _carry_out(session, [body], detaches=detaches)
+        _carry_out(session, [body])
 
 
 def _is_agreed(session: ApiSession, lines: Sequence[str], body: Json, *, dry_run: bool, yes: bool) -> bool:
@@ -199,11 +193,11 @@ def _is_agreed(session: ApiSession, lines: Sequence[str], body: Json, *, dry_run
 @click.option("--lose-data", is_flag=True, help="Give up what cannot be restored.")
 @_dry_run
 @_yes
-@_no_wait
+@follow_options(math.inf)
 @one_options()
 @reach_options()
 @pass_session
-def rescue(session: ApiSession, host: str, to: str, lose_data: bool, dry_run: bool, yes: bool, detaches: bool) -> None:
+def rescue(session: ApiSession, host: str, to: str, lose_data: bool, dry_run: bool, yes: bool) -> None:
     """HOST is dead for good: restore its data on another host from the last backups, and remove it.
 
     Its services then start there.  What they wrote after these backups is lost.  Should HOST come back, it is refused.
@@ -227,7 +221,7 @@ def rescue(session: ApiSession, host: str, to: str, lose_data: bool, dry_run: bo
     body = {"operation": "restore", "hostId": heir.id, "deadHostId": dead.id, "loseData": lose_data}
     body |= {"volumes": list(chosen), "snapshots": chosen}
     if _is_agreed(session, lines, body, dry_run=dry_run, yes=yes):
-        _carry_out(session, [body], detaches=detaches)
+        _carry_out(session, [body])
 
 
 @click.command("tasks", cls=CliCommand, examples=("node volume tasks", "node volume tasks --filter state=error"))

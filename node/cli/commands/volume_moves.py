@@ -1,17 +1,18 @@
 """`volume move`, `volume moves` and the data of `host drain`: show the plan, ask, and follow what the hosts do."""
 
-import time
+import math
 from collections.abc import Mapping, Sequence
 from typing import Any
 
 import click
 
-from node.cli.errors import CliError, Interrupted
+from node.cli.errors import CliError
+from node.cli.following import PollResult, follow
 from node.cli.lazy import CliCommand
 from node.cli.options import list_options, reach_options, wait_options
 from node.cli.output import Column, clean, render_size
+from node.cli.progress import Transfer
 from node.cli.session import ApiSession, pass_session
-from node.cli.waiting import display_for, poll_pause
 
 Json = dict[str, Any]
 STEPS = {
@@ -97,27 +98,23 @@ def make_moves(session: ApiSession, moves: Sequence[Json], *, overwrite: bool) -
             begun = session.act("host", move["hostId"], "movevolumes", asked)["volumeMoves"]
             move = [each for each in begun if each["volumes"] == move["volumes"]][-1]
         uuids.append(move["uuid"])
-    return _follow(session, uuids)
+    return _follow(session, {uuid: move["sizeBytes"] for uuid, move in zip(uuids, moves, strict=True)})
 
 
-def _follow(session: ApiSession, uuids: Sequence[str]) -> list[Json]:
-    display, started = display_for(session), time.monotonic()
-    try:
-        while True:
-            rows = [each for each in _all_moves(session) if each["uuid"] in uuids]
-            display.show(
-                [f"{_named(each)}: {_describe(each)} ({render_size(each['sentBytes'])} sent)" for each in rows]
-            )
-            if not session.settings.wait or not any(map(_is_open, rows)):
-                break
-            time.sleep(poll_pause(time.monotonic() - started))
-    except KeyboardInterrupt:
-        try_ = "`node volume moves` shows how far it is; `node volume move VOLUME --cancel` calls it off"
-        raise Interrupted("stopped waiting; the move continues", try_=try_) from None
+def _follow(session: ApiSession, sizes: Mapping[str, int | None]) -> list[Json]:
+    """Return the moves when they are over; `sizes` has the bytes of each move by its uuid."""
+
+    def poll() -> PollResult[list[Json]]:
+        rows = [each for each in _all_moves(session) if each["uuid"] in sizes]
+        lines = [Transfer(f"{_named(row)}: {_describe(row)}", row["sentBytes"], sizes[row["uuid"]]) for row in rows]
+        return PollResult(rows, not any(map(_is_open, rows)), lines)
+
+    advice = "`node volume moves` shows how far it is; `node volume move VOLUME --cancel` calls it off"
+    rows = follow(session, poll, "the move", advice, default_timeout=math.inf)
     if failed := next((each for each in rows if each["step"] == "failed"), None):
         try_ = "the containers run where they were: remove the cause, and run this again"
         raise CliError(f"{_named(failed)} has not moved", clean(failed["error"]), try_)
-    if len(rows) < len(uuids):
+    if len(rows) < len(sizes):
         raise CliError("the host of the volumes was removed during the move", None, "see `node volume ls`")
     return rows
 
@@ -163,7 +160,7 @@ overwrite_option = click.option("--overwrite", is_flag=True, help="Delete volume
 @click.option("--cancel", is_flag=True, help="Call off its move: the containers run where they were.")
 @click.option("--dry-run", is_flag=True, help="Only show the plan.")
 @click.option("--yes", "-y", is_flag=True, help="Do not ask.")
-@wait_options()
+@wait_options(math.inf)
 @reach_options()
 @pass_session
 def move(

@@ -1,18 +1,17 @@
 """`stack redeploy`, and `stack webhook`: the URLs with which a CI job or a registry does the same."""
 
-import time
 from typing import Any
 
 import click
 
 from node.cli.completing import complete_names
-from node.cli.errors import CliError, Interrupted, NotConverged
+from node.cli.errors import CliError
+from node.cli.following import SLOW_POLL_SECONDS, PollResult, follow
 from node.cli.lazy import CliCommand, CliGroup
 from node.cli.names import NamedRow, candidates_of
 from node.cli.options import list_options, one_options, reach_options, wait_options
 from node.cli.output import Column, age_column, clean
 from node.cli.session import ApiSession, pass_session
-from node.cli.waiting import SLOW_POLL_SECONDS, display_for
 
 Json = dict[str, Any]
 
@@ -45,24 +44,19 @@ def _line(step: Json) -> str:
 
 def _watch(session: ApiSession, stack: NamedRow, number: int) -> Json:
     """Return this redeploy, or a later one, once it has ended; the timeout counts while nothing moves."""
-    display, later = display_for(session), f"it goes on: see `node stack inspect {stack.names[0]}`"
-    before, moved_at = None, time.monotonic()
-    try:
-        while True:
-            row = session.client.get(session.path("stack", stack.id), include="services")
-            result: Json = row["redeploy"]
-            if result["number"] >= number and result["state"] in ("done", "failed"):
-                return result
-            busy = [each for each in row.get("services") or () if each["transitioning"] == "yes"]
-            lines = [clean(f"{each['name']}: {each['transitioningMessage']}") for each in busy]
-            display.show(lines or ["looking for new images"])
-            if (result, lines) != before:
-                before, moved_at = (result, lines), time.monotonic()
-            elif time.monotonic() - moved_at > session.settings.wait_timeout:
-                raise NotConverged(f"the redeploy of {stack.names[0]} is not done yet", "; ".join(lines), later)
-            time.sleep(SLOW_POLL_SECONDS)
-    except KeyboardInterrupt:
-        raise Interrupted("stopped waiting for the redeploy", try_=later) from None
+
+    def poll() -> PollResult[Json]:
+        row = session.client.get(session.path("stack", stack.id), include="services")
+        result: Json = row["redeploy"]
+        if result["number"] >= number and result["state"] in ("done", "failed"):
+            return PollResult(result, is_done=True)
+        busy = [each for each in row.get("services") or () if each["transitioning"] == "yes"]
+        lines = [clean(f"{each['name']}: {each['transitioningMessage']}") for each in busy] or [
+            "looking for new images"
+        ]
+        return PollResult(result, False, lines, milestone=(result, lines), min_pause=SLOW_POLL_SECONDS)
+
+    return follow(session, poll, f"the redeploy of {stack.names[0]}", f"see `node stack inspect {stack.names[0]}`")
 
 
 @click.group("webhook", cls=CliGroup, examples=("node stack webhook create shop", "node stack webhook ls shop"))

@@ -13,15 +13,10 @@ from node.cli.compose.report import Report
 from node.cli.compose.stack import RemoteStack
 from node.cli.crashes import CrashWatch, describe_crash, describe_end, is_completed, last_lines, runs_once
 from node.cli.errors import CliError, Interrupted, NotConverged
+from node.cli.following import PollResult, follow
 from node.cli.names import LEAVING
 from node.cli.output import clean, message_of
-from node.cli.waiting import (
-    Goal,
-    GoalStatus,
-    lacks_health,
-    poll_pause,
-    progress_of,
-)
+from node.cli.waiting import Goal, GoalStatus, lacks_health, progress_of
 
 Json = dict[str, Any]
 
@@ -79,28 +74,30 @@ def run_jobs(
     """
     settings = stack.session.settings
     steady = STEADY if settings.steady is None else settings.steady
-    moved_at, known = clock(), set[object]()
+    waiting, marks = list(jobs), set[object]()
+
+    def poll() -> PollResult[None]:
+        asked_at = clock()
+        stack.refresh(with_containers=True)
+        now = clock()
+        for job in jobs:
+            _look(stack, job, now)
+        _raise_failure(stack, jobs, now)
+        _advance(jobs)
+        waiting[:] = [job for job in jobs if not job.is_done or not job.watch.is_steady(now, steady)]
+        report.progress({job.name: _status(job) for job in waiting if job.is_begun and not job.is_done})
+        marks.update(_marks(jobs))
+        monitored = max((job.seen.monitored for job in waiting), default=0.0)
+        pause = (now - asked_at) / LOOKING_SHARE
+        return PollResult(None, not waiting, milestone=len(marks), extra_timeout=monitored, min_pause=pause)
+
+    advice = f"watch with `node service ls --stack {stack.name}`, or run this again"
     try:
-        while True:
-            asked_at = clock()
-            stack.refresh(with_containers=True)
-            now = clock()
-            for job in jobs:
-                _look(stack, job, now)
-            _raise_failure(stack, jobs, now)
-            _advance(jobs)
-            waiting = [job for job in jobs if not job.is_done or not job.watch.is_steady(now, steady)]
-            if not waiting:
-                return
-            report.progress({job.name: _status(job) for job in waiting if job.is_begun and not job.is_done})
-            if not known.issuperset(marks := set(_marks(jobs))):
-                moved_at, known = now, known | marks
-            if now - moved_at >= settings.wait_timeout + max(job.seen.monitored for job in waiting):
-                raise _stuck(stack, jobs, waiting)
-            sleep(max(poll_pause(now - moved_at), (now - asked_at) / LOOKING_SHARE))
-    except KeyboardInterrupt:
-        what = f"stopped waiting; what was begun goes on in the cluster{_not_begun(jobs)}"
-        raise Interrupted(what, try_=f"watch with `node service ls --stack {stack.name}`, or run this again") from None
+        follow(stack.session, poll, "what was begun", advice, clock=clock, sleep=sleep, must_finish=True)
+    except NotConverged as timeout:
+        raise _stuck(stack, timeout, jobs, waiting) from None
+    except Interrupted as interrupt:
+        raise Interrupted(interrupt.message + _not_begun(jobs), try_=advice) from None
     finally:
         report.progress({})
 
@@ -191,12 +188,12 @@ def _not_begun(jobs: Sequence[Job]) -> str:
     return f" (not begun: {', '.join(names)})" if names else ""
 
 
-def _stuck(stack: RemoteStack, jobs: Sequence[Job], waiting: Sequence[Job]) -> NotConverged:
+def _stuck(stack: RemoteStack, timeout: NotConverged, jobs: Sequence[Job], waiting: Sequence[Job]) -> NotConverged:
     late = [job for job in waiting if job.is_begun]
     ill = (row for job in jobs for row in job.seen.containers if lacks_health(row))
     culprit = next((job.watch.crashed for job in late if job.watch.crashed is not None), next(ill, None))
     return NotConverged(
-        f"accepted, but nothing has moved for {stack.session.settings.wait_timeout:g} s",
+        timeout.message,
         "; ".join(f"service {job.name} is {job.seen.text}{job.seen.reason or job.health_reason}" for job in late),
         f"it continues: {_advice(stack, late[0], jobs)}",
         log=() if culprit is None else last_lines(stack.session, culprit),

@@ -13,8 +13,8 @@ import click
 
 from node.cli.errors import typed
 from node.cli.output import clean
+from node.cli.progress import NoDisplay, TerminalDisplay, display_for
 from node.cli.session import ApiSession, is_coloured
-from node.cli.waiting import NoDisplay, TerminalDisplay, display_for
 
 STUCK_AFTER = 10.0
 """Seconds."""

@@ -48,7 +48,7 @@ def compose(typed: Typed, served: Served, tmp_path: Path, monkeypatch: pytest.Mo
     """Types `node compose …` in the folder shop, which has the file SHOP."""
     (tmp_path / "shop").mkdir()
     monkeypatch.chdir(tmp_path / "shop")
-    monkeypatch.setattr("node.cli.waiting.POLL_SECONDS", 0.0)
+    monkeypatch.setattr("node.cli.following.POLL_SECONDS", 0.0)
     served.replica.round_ms = 1000
     write(SHOP)
     return lambda line: typed("compose", "--steady", "0", "--wait-timeout", "20", *line.split())
@@ -473,7 +473,7 @@ def test_interrupt_says_that_the_work_goes_on_and_how_to_watch_it(compose: Compo
     compose("create")
     session = ApiSession(Settings(socket=str(served.socket)), {})
     report = Report(session, verbose=False)
-    with pytest.raises(Interrupted, match="goes on in the cluster") as raised:
+    with pytest.raises(Interrupted, match="what was begun continues") as raised:
         run_jobs(RemoteStack(session, report, "shop"), report, [Job("web", iter([None]))], sleep=interrupt)
     session.close()
     assert "`node service ls --stack shop`" in str(raised.value.try_)

@@ -92,7 +92,7 @@ class Node:
 
 
 def waits(node: Node, sleep: Callable[[float], None], deadline: float | None = None) -> Sequence[dict[str, Any]]:
-    settings = SimpleNamespace(progress="plain", quiet=False, json=False, wait_timeout=5.0)
+    settings = SimpleNamespace(wait=True, progress="plain", quiet=False, json=False, wait_timeout=5.0)
     session = SimpleNamespace(client=node, settings=settings, path=lambda *words: "/".join(words), variables={})
     found = [NamedRow({"id": "1h2"}, ("h2",))]
     return wait_for_drains(cast(ApiSession, session), found, deadline, clock=lambda: node.now, sleep=sleep)

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from node.cli import waiting
 from node.cli.commands import containers, hosts, services, stacks
+from node.cli.progress import PlainDisplay, TerminalDisplay
 from node.cli.root import DOCKER_VERBS, HINTS
 from node.commands import ReportHost
 from node.config import VERSION
@@ -272,7 +272,7 @@ def test_ctrl_c_while_waiting_says_what_was_accepted_and_exits_130(typed: Typed,
         process.send_signal(signal.SIGINT)
         out, err = process.communicate(timeout=10)
     assert process.returncode == 130
-    assert "the change of web/nginx was accepted and continues" in err
+    assert "the change of web/nginx continues" in err
     assert "node service ls`" in err
     assert "Traceback" not in err
     assert out == ""
@@ -298,14 +298,14 @@ def test_refusal_of_the_cluster_is_told_with_its_reason(typed: Typed) -> None:
 
 
 def test_terminal_display_rewrites_its_lines(capsys: pytest.CaptureFixture[str]) -> None:
-    display = waiting.TerminalDisplay()
+    display = TerminalDisplay()
     display.show(["a: activating"])
     display.show(["a: active"])
     assert capsys.readouterr().err == "\r\x1b[2Ka: activating\n\x1b[1A\r\x1b[2Ka: active\n"
 
 
 def test_terminal_display_goes_back_over_lines_that_were_too_long(capsys: pytest.CaptureFixture[str]) -> None:
-    display = waiting.TerminalDisplay(width=20)
+    display = TerminalDisplay(width=20)
     display.show(["a: activating (there are no hosts yet)"])
     display.show(["a: active"])
     display.show(["a: active"])
@@ -315,7 +315,7 @@ def test_terminal_display_goes_back_over_lines_that_were_too_long(capsys: pytest
 
 
 def test_plain_display_prints_news_only(capsys: pytest.CaptureFixture[str]) -> None:
-    display = waiting.PlainDisplay()
+    display = PlainDisplay()
     for line in ("a: activating", "a: activating", "a: active"):
         display.show([line])
     assert capsys.readouterr().err == "a: activating\na: active\n"

@@ -8,8 +8,9 @@ import pytest
 
 from node.cli.crashes import CRASH_TIMEOUT, START_TIMEOUT, CrashWatch, describe_end, is_ended
 from node.cli.errors import CliError, NotConverged
+from node.cli.following import POLL_SECONDS
 from node.cli.session import ApiSession
-from node.cli.waiting import COUNT_EVERY, POLL_SECONDS, STEADY, Goal, look, progress_of, wait_for
+from node.cli.waiting import COUNT_EVERY, STEADY, Goal, look, progress_of, wait_for
 
 GOAL = Goal("service", "shop/web", "1s1")
 

@@ -1,0 +1,80 @@
+"""The polling loop of all commands that wait for the cluster, modelled on the monitor of Nomad's command line.
+
+A command supplies one function that reads the current status.  `follow` owns everything else: the pauses, the progress
+display, --no-wait, --wait-timeout and Ctrl-C.  It never cancels the change that it waits for.
+"""
+
+import time
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from typing import Generic, TypeVar
+
+from node.cli.errors import Interrupted, NotConverged
+from node.cli.progress import Transfer, display_for
+from node.cli.session import ApiSession
+from node.cli.settings import WAIT_TIMEOUT
+
+T = TypeVar("T")
+
+POLL_SECONDS = 0.15
+SLOW_POLL_SECONDS = 1.0
+SLOW_AFTER = 10.0
+"""Seconds without progress after which polls are SLOW_POLL_SECONDS apart."""
+
+
+@dataclass(frozen=True, slots=True)
+class PollResult(Generic[T]):
+    """The result of one poll."""
+
+    value: T
+    """What `follow` returns if this poll is the last."""
+    is_done: bool
+    lines: Sequence[str | Transfer] = ()
+    why: str = ""
+    """What is not complete, for the error after a timeout; by default the lines."""
+    milestone: object = None
+    """If given, the timeout starts again whenever this value changes."""
+    extra_timeout: float = 0.0
+    """Seconds that are added to the timeout, because the cluster itself waits that long."""
+    min_pause: float = 0.0
+    """Least number of seconds until the next poll."""
+
+
+def follow(
+    session: ApiSession,
+    poll: Callable[[], PollResult[T]],
+    subject: str,
+    advice: str,
+    *,
+    default_timeout: float = WAIT_TIMEOUT,
+    clock: Callable[[], float] = time.monotonic,
+    sleep: Callable[[float], None] = time.sleep,
+    must_finish: bool = False,
+) -> T:
+    """Poll until a change is done, and return the last value.
+
+    With --no-wait the first value is returned, unless the change `must_finish` before the command's next step.
+    Raises NotConverged after the timeout and Interrupted at Ctrl-C.  `subject` names the change for their messages, as
+    in "the drain of h2", and `advice` says how to watch or undo it.
+    """
+    settings, display = session.settings, display_for(session)
+    timeout = default_timeout if settings.wait_timeout is None else settings.wait_timeout
+    milestone, progressed_at = None, clock()
+    try:
+        while True:
+            status = poll()
+            if not settings.wait and not must_finish:
+                return status.value
+            display.show(status.lines)
+            if status.is_done:
+                return status.value
+            if status.milestone != milestone:
+                milestone, progressed_at = status.milestone, clock()
+            waited = clock() - progressed_at
+            if waited >= timeout + status.extra_timeout:
+                what = "not complete after" if milestone is None else "nothing has moved for"
+                why = status.why or "; ".join(map(str, status.lines))
+                raise NotConverged(f"accepted, but {what} {timeout:g} s", why, f"it continues: {advice}")
+            sleep(max(status.min_pause, POLL_SECONDS if waited < SLOW_AFTER else SLOW_POLL_SECONDS))
+    except KeyboardInterrupt:
+        raise Interrupted(f"stopped waiting; {subject} continues", try_=advice) from None
