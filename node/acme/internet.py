@@ -14,6 +14,9 @@ from dataclasses import dataclass
 import msgspec
 import trio
 
+from node.http.connection import ResponseReader
+from node.http.parser import InvalidMessage
+from node.http.rendering import render_request
 from node.model import ORDER_MS
 
 CHECK_TIMEOUT = 10.0
@@ -84,7 +87,7 @@ class Internet:
         async def ask(address: str) -> None:
             try:
                 answers[address] = f"{token}.{thumbprint}".encode() in await self._fetch(address, name, token)
-            except (OSError, trio.BrokenResourceError) as error:
+            except (OSError, trio.BrokenResourceError, InvalidMessage) as error:
                 # A host without IPv6 cannot judge such an address.
                 answers[address] = ":" in address and getattr(error, "errno", None) in _NO_IPV6
 
@@ -97,11 +100,11 @@ class Internet:
     async def _fetch(self, address: str, name: str, token: str) -> bytes:
         with trio.socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET) as connection:
             await connection.connect((address, self.port))
-            stream, answer = trio.SocketStream(connection), b""
-            await stream.send_all(f"GET /.well-known/acme-challenge/{token} HTTP/1.0\r\nHost: {name}\r\n\r\n".encode())
-            while len(answer) < MAX_ANSWER_BYTES and (more := await stream.receive_some(MAX_ANSWER_BYTES)):
-                answer += more
-            return answer
+            stream = trio.SocketStream(connection)
+            await stream.send_all(render_request("GET", f"/.well-known/acme-challenge/{token}", {"Host": name}))
+            response = ResponseReader("GET", stream.receive_some)
+            await response.read_head()
+            return await response.read_body(MAX_ANSWER_BYTES)
 
 
 _NO_IPV6 = (errno.EAFNOSUPPORT, errno.ENETUNREACH, errno.EADDRNOTAVAIL)

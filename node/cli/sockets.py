@@ -16,11 +16,11 @@ from urllib.parse import urlsplit
 from node.cli.errors import CliError
 from node.cli.reach import Target
 from node.cli.trust import explain
+from node.http.rendering import render_request
 
 CONNECT_TIMEOUT = 10.0
 RECEIVE_BYTES = 64 * 1024
 MAX_MESSAGE = 4 * 1024 * 1024
-MAX_REFUSAL = 64 * 1024
 _NOT_NOW = (TimeoutError, BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError)
 
 
@@ -146,14 +146,12 @@ def connect(target: Target, path: str, headers: Mapping[str, str] | None = None)
         **_authorization(target),
         **(headers or {}),
     }
-    request = "".join([f"GET {path} HTTP/1.1\r\n", *(f"{name}: {value}\r\n" for name, value in lines.items()), "\r\n"])
     connection = _dial(target)
     try:
         connection.settimeout(CONNECT_TIMEOUT)
-        connection.sendall(request.encode("latin-1"))
-        head, rest = _read_head(connection)
-        _check(target, head, rest, key)
-    except OSError as error:
+        connection.sendall(render_request("GET", path, lines))
+        rest = _read_handshake(target, connection, key)
+    except (OSError, ValueError) as error:
         connection.close()
         raise CliError(
             f"cannot open a websocket at {target.place}", str(error), "check host, port and network"
@@ -204,30 +202,25 @@ def _dial_unix(path: str) -> socket.socket:
     return connection
 
 
-def _read_head(connection: socket.socket) -> tuple[str, bytes]:
-    data = bytearray()
-    while b"\r\n\r\n" not in data and len(data) <= MAX_REFUSAL:
-        chunk = connection.recv(RECEIVE_BYTES)
-        if not chunk:
-            break
-        data += chunk
-    head, _, rest = bytes(data).partition(b"\r\n\r\n")
-    return head.decode("latin-1"), rest
-
-
-def _check(target: Target, head: str, rest: bytes, key: str) -> None:
-    """Raise an error unless the answer accepts this handshake."""
+def _read_handshake(target: Target, connection: socket.socket, key: str) -> bytes:
+    """Return the bytes that follow the response, or raise an error unless the response accepts this handshake."""
     from wsproto.utilities import generate_accept_token
 
-    first, *lines = head.split("\r\n")
-    answered = {name.strip().lower(): value.strip() for name, _, value in (line.partition(":") for line in lines)}
-    if " 101 " in f"{first} " and answered.get("sec-websocket-accept") == generate_accept_token(key.encode()).decode():
-        return
+    from node.http.parser import InvalidMessage, ResponseParser
+
+    parser, head = ResponseParser("GET"), None
     try:
-        detail = str(json.loads(rest).get("detail") or json.loads(rest).get("code"))
-    except (ValueError, AttributeError):
-        detail = first[:100] or "no answer"
-    refusal = CliError if " 503 " in f"{first} " else SocketRefused
+        while (head := parser.take_head()) is None:
+            parser.feed(connection.recv(RECEIVE_BYTES))
+        rest, token = parser.take_body(), dict(head.fields).get("sec-websocket-accept")
+        if head.status == 101 and token == generate_accept_token(key.encode()).decode():
+            return rest
+        detail = f"status {head.status}"
+        with contextlib.suppress(ValueError, AttributeError):
+            detail = str(json.loads(rest).get("detail") or json.loads(rest).get("code"))
+    except InvalidMessage as error:
+        detail = error.detail
+    refusal = CliError if head and head.status == 503 else SocketRefused
     raise refusal(
         f"{target.place} refuses the websocket", detail, "check that the key may do this, and that the URL is right"
     )

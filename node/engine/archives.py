@@ -1,27 +1,25 @@
 """The files of a container through Docker's archive API, as a session like that of a command."""
 
 import base64
-import re
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from urllib.parse import urlencode
 
 from node.engine.raw import RawAnswer, connect_raw
+from node.http.rendering import LAST_CHUNK, render_chunk, render_request
 from node.ports import OUT, CopyMode, EngineError
 
 _METHODS = {"stat": "HEAD", "read": "GET", "write": "PUT"}
-_STAT = re.compile(rb"\r\nX-Docker-Container-Path-Stat: *(\S+)", re.IGNORECASE)
+_STAT_HEADER = "x-docker-container-path-stat"
 
 
 @asynccontextmanager
 async def open_archive(url: str, container: str, path: str, mode: CopyMode) -> AsyncIterator["DockerArchive"]:
     """Read or write files of the container that has this path in Docker's API."""
     query = urlencode({"path": path, "noOverwriteDirNonDir": "true"})
-    version = "HTTP/1.1\r\nTransfer-Encoding: chunked" if mode == "write" else "HTTP/1.0"
+    headers = {"Transfer-Encoding": "chunked", "Host": "docker"} if mode == "write" else {"Host": "docker"}
     async with connect_raw(url) as connection:
-        await connection.send(
-            f"{_METHODS[mode]} {container}/archive?{query} {version}\r\nHost: docker\r\n\r\n".encode()
-        )
+        await connection.send(render_request(_METHODS[mode], f"{container}/archive?{query}", headers))
         yield DockerArchive(connection, mode)
 
 
@@ -35,23 +33,23 @@ class DockerArchive:
 
     async def send(self, data: bytes) -> None:
         if data and self._mode == "write":
-            await self._connection.send(b"%x\r\n%b\r\n" % (len(data), data))
+            await self._connection.send(render_chunk(data))
 
     async def end_input(self) -> None:
         if self._mode == "write":
-            await self._connection.send(b"0\r\n\r\n")
+            await self._connection.send(LAST_CHUNK)
 
     async def receive(self) -> tuple[int, bytes] | None:
         if not self._has_head:
             self._has_head = True
             try:
-                found = _STAT.search(await self._connection.read_head())
+                head = await self._connection.read_head(_METHODS[self._mode])
             except EngineError as error:
                 if self._mode == "stat" and error.code == "not-found":
                     return None
                 raise
-            if self._mode == "stat" and found:
-                return OUT, base64.b64decode(found[1])
+            if self._mode == "stat" and (stat := dict(head.fields).get(_STAT_HEADER)):
+                return OUT, base64.b64decode(stat)
         data = await self._connection.receive() if self._mode == "read" else b""
         return (OUT, data) if data else None
 

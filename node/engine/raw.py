@@ -1,9 +1,7 @@
 """Connections to Docker, or to a container, whose answer has no end: logs, stats and commands.
 
 The client library reads such answers in threads, and cannot always stop them.  Here they are sockets of the event loop:
-a cancelled task closes its socket, and a slow reader slows down Docker.  Implements only the necessary HTTP: an answer
-to HTTP/1.0 has no chunks and ends with its connection; an upgraded connection has bytes in both directions (RFC 9110,
-7.8).
+a cancelled task closes its socket, and a slow reader slows down Docker.
 """
 
 import json
@@ -15,9 +13,11 @@ from urllib.parse import urlencode
 import trio
 
 from node.engine.errors import code_of_words, without_ids
+from node.http.connection import ResponseReader
+from node.http.parser import InvalidMessage, ResponseHead
+from node.http.rendering import LAST_CHUNK, render_chunk, render_request
 from node.ports import EngineError, EngineErrorCode, ReadBytes
 
-HEAD_BYTES = 64 * 1024
 READ_BYTES = 32 * 1024
 ERROR_BYTES = 64 * 1024
 HEAD_TIMEOUT = 30.0
@@ -26,31 +26,41 @@ PORT_TIMEOUT = 5.0
 _CODES: dict[int, EngineErrorCode] = {400: "invalid", 404: "not-found"}
 
 
+class _SendFailed(EngineError):
+    """The other side of a connection has stopped reading."""
+
+
 class RawAnswer:
     """The body of Docker's answer, and the way to send on an upgraded connection."""
 
-    def __init__(self, stream: trio.SocketStream, rest: bytes) -> None:
+    def __init__(self, stream: trio.SocketStream) -> None:
         self._stream = stream
-        self._rest = rest
+        self._read_bytes = READ_BYTES
+        self._response: ResponseReader | None = None
 
     async def receive(self, size: int = READ_BYTES) -> bytes:
-        """Return the next bytes, or b"" at the end."""
-        if self._rest:
-            rest, self._rest = self._rest, b""
-            return rest
+        """Return the next bytes, or b"" at the end.  After `read_head`, these are the bytes of the response body."""
+        self._read_bytes = size
         try:
-            return bytes(await self._stream.receive_some(size))
+            return await (self._response.receive() if self._response else self._receive_raw())
+        except InvalidMessage as error:
+            raise EngineError("unavailable", f"Docker broke off ({error})") from None
+
+    async def _receive_raw(self) -> bytes:
+        try:
+            return bytes(await self._stream.receive_some(self._read_bytes))
         except trio.BrokenResourceError:
             return b""
 
-    async def read_head(self) -> bytes:
+    async def read_head(self, method: str) -> ResponseHead:
         """Return the head of the answer to a request that `send` has sent; EngineError if Docker refuses."""
+        self._response = ResponseReader(method, self._receive_raw)
         try:
-            head, self._rest = await _read_head(self._stream)
-        except trio.BrokenResourceError as error:
-            raise EngineError("unavailable", f"Docker broke off ({error.__cause__ or error})") from error
-        if (status := _status_of(head)) >= 300:
-            raise await _failure(self._stream, status, self._rest)
+            head = await self._response.read_head()
+        except InvalidMessage as error:
+            raise EngineError("unavailable", f"Docker broke off ({error})") from None
+        if head.status >= 300:
+            raise await _failure(self._response, head.status)
         return head
 
     async def send(self, data: bytes) -> None:
@@ -58,7 +68,7 @@ class RawAnswer:
         try:
             await self._stream.send_all(data)
         except (trio.BrokenResourceError, trio.ClosedResourceError):
-            raise EngineError("failed", "nothing more is read there") from None
+            raise _SendFailed("failed", "nothing more is read there") from None
 
     async def end_input(self) -> None:
         """Close the sending side."""
@@ -73,7 +83,7 @@ async def connect_raw(url: str) -> AsyncIterator[RawAnswer]:
     """Connect to Docker's socket."""
     stream = await _connect(url)
     try:
-        yield RawAnswer(stream, b"")
+        yield RawAnswer(stream)
     finally:
         await trio.aclose_forcefully(stream)
 
@@ -90,7 +100,7 @@ async def reach_port(address: str, port: int) -> AsyncIterator[RawAnswer]:
     if stream is None:
         raise EngineError("failed", f"port {port} of the container did not answer within {PORT_TIMEOUT:g} s")
     try:
-        yield RawAnswer(stream, b"")
+        yield RawAnswer(stream)
     finally:
         await trio.aclose_forcefully(stream)
 
@@ -99,8 +109,7 @@ async def reach_port(address: str, port: int) -> AsyncIterator[RawAnswer]:
 async def ask_raw(url: str, path: str, query: Mapping[str, str], *, patient: bool = False) -> AsyncIterator[RawAnswer]:
     """Send a request, and read its endless answer; if `patient`, that may begin late."""
     target = f"{path}?{urlencode(query)}" if query else path
-    head = f"GET {target} HTTP/1.0\r\nHost: docker\r\n\r\n".encode("ascii")
-    async with _exchange(url, head, inf if patient else HEAD_TIMEOUT) as answer:
+    async with _exchange(url, "GET", target, {}, timeout=inf if patient else HEAD_TIMEOUT) as answer:
         yield answer
 
 
@@ -108,47 +117,49 @@ async def ask_raw(url: str, path: str, query: Mapping[str, str], *, patient: boo
 async def upgrade_raw(url: str, path: str, body: Mapping[str, object] | None) -> AsyncIterator[RawAnswer]:
     """Send a request that turns the connection into the input and output of a command."""
     content = b"" if body is None else json.dumps(body).encode()
-    head = (
-        f"POST {path} HTTP/1.1\r\nHost: docker\r\nConnection: Upgrade\r\nUpgrade: tcp\r\n"
-        f"Content-Type: application/json\r\nContent-Length: {len(content)}\r\n\r\n"
-    ).encode("ascii")
-    async with _exchange(url, head + content) as answer:
+    headers = {"Connection": "Upgrade", "Upgrade": "tcp", "Content-Type": "application/json"}
+    async with _exchange(url, "POST", path, headers, content) as answer:
         yield answer
 
 
 async def post_raw(url: str, target: str, headers: Mapping[str, str], read: ReadBytes) -> AsyncGenerator[bytes]:
     """Send an archive in chunks, and yield the lines of the answer."""
     fields = {"Host": "docker", "Connection": "close", "Content-Type": "application/x-tar", **headers}
-    head = "".join(f"{name}: {value}\r\n" for name, value in fields.items())
-    stream = await _connect(url)
-    try:
-        with suppress(trio.BrokenResourceError):  # Docker has refused, and its answer says why.
-            await stream.send_all(f"POST {target} HTTP/1.1\r\n{head}Transfer-Encoding: chunked\r\n\r\n".encode())
+    async with connect_raw(url) as connection:
+        with suppress(_SendFailed):  # Docker has refused, and its answer says why.
+            await connection.send(render_request("POST", target, {**fields, "Transfer-Encoding": "chunked"}))
             while data := await read():
-                await stream.send_all(b"%x\r\n%b\r\n" % (len(data), data))
-            await stream.send_all(b"0\r\n\r\n")
-        answer, held = await _begin(stream, b""), b""
-        # Docker writes each JSON object as a chunk of its own, or several whole ones: all other lines are framing.
-        while data := await answer.receive():
+                await connection.send(render_chunk(data))
+            await connection.send(LAST_CHUNK)
+        await connection.read_head("POST")
+        held = b""
+        while data := await connection.receive():
             *lines, held = (held + data).split(b"\n")
             for line in lines:
                 if line.startswith(b"{"):
                     yield line
-    finally:
-        await trio.aclose_forcefully(stream)
+        if held.startswith(b"{"):
+            yield held
 
 
 @asynccontextmanager
-async def _exchange(url: str, request: bytes, timeout: float = HEAD_TIMEOUT) -> AsyncIterator[RawAnswer]:
-    stream = await _connect(url)
-    try:
+async def _exchange(
+    url: str,
+    method: str,
+    target: str,
+    headers: Mapping[str, str],
+    body: bytes | None = None,
+    *,
+    timeout: float = HEAD_TIMEOUT,
+) -> AsyncIterator[RawAnswer]:
+    async with connect_raw(url) as connection:
         with trio.move_on_after(timeout) as waiting:
-            answer = await _begin(stream, request)
+            with suppress(_SendFailed):  # Reading the answer reports the reason.
+                await connection.send(render_request(method, target, {"Host": "docker", **headers}, body))
+            await connection.read_head(method)
         if waiting.cancelled_caught:
             raise EngineError("unavailable", f"Docker did not answer within {HEAD_TIMEOUT:g} s")
-        yield answer
-    finally:
-        await trio.aclose_forcefully(stream)
+        yield connection
 
 
 async def _connect(url: str) -> trio.SocketStream:
@@ -163,56 +174,9 @@ async def _connect(url: str) -> trio.SocketStream:
         ) from error
 
 
-async def _begin(stream: trio.SocketStream, request: bytes) -> RawAnswer:
-    try:
-        if request:
-            await stream.send_all(request)
-        head, rest = await _read_head(stream)
-    except trio.BrokenResourceError as error:
-        raise EngineError("unavailable", f"Docker broke off ({error.__cause__ or error})") from error
-    status = _status_of(head)
-    if status >= 300:
-        raise await _failure(stream, status, rest)
-    return RawAnswer(stream, rest)
-
-
-async def _read_head(stream: trio.SocketStream) -> tuple[bytes, bytes]:
-    data = bytearray()
-    while (end := data.find(b"\r\n\r\n")) < 0:
-        if len(data) > HEAD_BYTES:
-            raise EngineError("failed", "the head of Docker's answer is too long")
-        chunk = await stream.receive_some(READ_BYTES)
-        if not chunk:
-            raise EngineError("unavailable", "Docker ended the connection without an answer")
-        data += chunk
-    return bytes(data[:end]), bytes(data[end + 4 :])
-
-
-def _status_of(head: bytes) -> int:
-    words = head.split(b"\r\n", 1)[0].split(b" ")
-    if len(words) < 2 or not words[0].startswith(b"HTTP/1.") or not words[1].isdigit() or len(words[1]) != 3:
-        raise EngineError("failed", f"Docker's answer is no HTTP: {head[:100]!r}")
-    return int(words[1])
-
-
-async def _failure(stream: trio.SocketStream, status: int, body: bytes) -> EngineError:
-    """Return an EngineError with Docker's reason, from the JSON object in the body; ignore chunk headers around it."""
-    with trio.move_on_after(ERROR_TIMEOUT):
-        while b"}" not in body and len(body) < ERROR_BYTES:
-            try:
-                chunk = await stream.receive_some(READ_BYTES)
-            except trio.BrokenResourceError:
-                break
-            if not chunk:
-                break
-            body += chunk
-    text = _message_in(body) or f"Docker answered with status {status}"
+async def _failure(response: ResponseReader, status: int) -> EngineError:
+    """Return an EngineError with Docker's reason, from the JSON object in the body."""
+    text = f"Docker answered with status {status}"
+    with trio.move_on_after(ERROR_TIMEOUT), suppress(InvalidMessage, ValueError, KeyError, TypeError, RecursionError):
+        text = str(json.loads(await response.read_body(ERROR_BYTES))["message"]).strip() or text
     return EngineError(code_of_words(text) or _CODES.get(status, "failed"), without_ids(text)[:1000])
-
-
-def _message_in(body: bytes) -> str:
-    try:
-        found = json.loads(body[body.index(b"{") : body.rindex(b"}") + 1])
-        return str(found["message"]).strip()
-    except (ValueError, KeyError, TypeError, RecursionError):
-        return ""

@@ -13,12 +13,16 @@ from urllib.parse import quote
 import trio
 
 from node.engine.errors import without_ids
+from node.http.connection import ResponseReader
+from node.http.parser import InvalidMessage
+from node.http.rendering import render_request
 from node.orchestrators.swarm.model import MANAGER_PORT, MARK_LABEL, Availability, LocalSwarm, SwarmNode, with_port
 from node.ports import Connection, EngineError
 
 READ_TIMEOUT = 30.0
 """While a leader loses its majority, Docker takes 20 s for `info`."""
 WRITE_TIMEOUT = 60.0
+MAX_RESPONSE_BYTES = 256 * 2**20
 BRIDGE = "/networks/docker_gwbridge"
 """Docker makes it for a swarm, and leaves it behind."""
 TASK_LABEL = "com.docker.swarm.task.id"
@@ -109,18 +113,16 @@ class DockerSwarm:
 
     async def _call(self, method: str, target: str, body: object = None) -> Any:
         content = b"" if body is None else json.dumps(body).encode()
-        fields = f"Host: docker\r\nContent-Type: application/json\r\nContent-Length: {len(content)}"
-        answer = bytearray()
-        with trio.move_on_after(READ_TIMEOUT if method == "GET" else WRITE_TIMEOUT) as waiting:
-            async with self._connect() as connection:
-                await connection.send(f"{method} {target} HTTP/1.0\r\n{fields}\r\n\r\n".encode() + content)
-                while data := await connection.receive():
-                    answer += data
-        head, _, text = answer.partition(b"\r\n\r\n")
+        headers = {"Host": "docker", "Content-Type": "application/json"}
         try:
-            status, said = int(head[9:12]), json.loads(text.strip() or b"null")
-        except ValueError:
-            why = "in time" if waiting.cancelled_caught else "in full"
+            with trio.fail_after(READ_TIMEOUT if method == "GET" else WRITE_TIMEOUT):
+                async with self._connect() as connection:
+                    await connection.send(render_request(method, target, headers, content))
+                    response = ResponseReader(method, connection.receive)
+                    status = (await response.read_head()).status
+                    said = json.loads((await response.read_body(MAX_RESPONSE_BYTES)).strip() or b"null")
+        except (trio.TooSlowError, InvalidMessage, ValueError) as error:
+            why = "in time" if isinstance(error, trio.TooSlowError) else "in full"
             raise EngineError("unavailable", f"Docker did not answer {why}: `systemctl status docker`") from None
         if status >= 300:
             message = without_ids(said["message"] if said else f"status {status}")[:800]

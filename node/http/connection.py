@@ -1,6 +1,6 @@
 """HTTP client for a connection that the caller has opened, such as Docker's socket or a stream to another host.
 
-A connection carries one request.  The caller sets the deadline and closes the connection.
+The caller sends one request from node.http.rendering, sets the deadline, and closes the connection.
 """
 
 from collections.abc import Awaitable, Callable

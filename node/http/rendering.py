@@ -3,7 +3,7 @@
 h11 is not used for this: it cannot write HTTP/1.0, and tunnels write responses without access to the request's parser.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from http import HTTPStatus
 
 LAST_CHUNK = b"0\r\n\r\n"
@@ -11,11 +11,21 @@ _REASONS = {status.value: status.phrase for status in HTTPStatus}
 
 
 def render_head(status: int, fields: Iterable[tuple[str, str]] = ()) -> bytes:
-    """Return the head of a response; see `render_lines`."""
-    return render_lines(f"HTTP/1.1 {status} {_REASONS.get(status, '')}", fields)
+    """Return the head of a response.  Raises ValueError for a line break in a field."""
+    return _render_lines(f"HTTP/1.1 {status} {_REASONS.get(status, '')}", fields)
 
 
-def render_lines(start_line: str, fields: Iterable[tuple[str, str]]) -> bytes:
+def render_request(method: str, target: str, headers: Mapping[str, str], body: bytes | None = None) -> bytes:
+    """Return a request for a connection of its own.  Raises ValueError for a line break in the target or a field.
+
+    The request is HTTP/1.0 unless it has chunks or an upgrade, so that a long response needs no chunk for each line.
+    """
+    version = "1.1" if "Upgrade" in headers or "Transfer-Encoding" in headers else "1.0"
+    length = [] if body is None else [("Content-Length", str(len(body)))]
+    return _render_lines(f"{method} {target} HTTP/{version}", [*headers.items(), *length]) + (body or b"")
+
+
+def _render_lines(start_line: str, fields: Iterable[tuple[str, str]]) -> bytes:
     """Return the head of a message.  Raises ValueError for characters that a parser may take for the end of a line."""
     lines = [start_line, *(f"{name}: {value}" for name, value in fields)]
     text = "".join(lines)

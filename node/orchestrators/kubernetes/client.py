@@ -11,11 +11,13 @@ from typing import TypeVar
 import msgspec
 import trio
 
+from node.http.connection import ResponseReader
+from node.http.parser import InvalidMessage
+from node.http.rendering import render_request
 from node.orchestrators.keeper import OrchestratorError
 from node.ports import Connection
 
 TIMEOUT = 10.0
-MAX_HEAD_BYTES = 64 * 1024
 MAX_ANSWER_BYTES = 8 * 1024 * 1024
 AS_CORRAL = {"X-Remote-User": "system:corral", "X-Remote-Group": "system:masters"}
 """Who the daemon is to the apiserver; the names of people begin with `corral:`."""
@@ -56,8 +58,8 @@ class JsonClient:
     ) -> _T:
         """Return the answer as a type that msgspec reads; `msgspec.Raw` takes any.  A refusal is a StatusError."""
         with trio.move_on_after(timeout):
-            async with self.open(method, path, body, headers=headers) as (first, connection):
-                answer = await self._rest(first, connection)
+            async with self.open(method, path, body, headers=headers) as response:
+                answer = await response.read_body(MAX_ANSWER_BYTES)
             try:
                 return msgspec.json.decode(answer, type=into)
             except msgspec.DecodeError as error:
@@ -79,40 +81,26 @@ class JsonClient:
     @asynccontextmanager
     async def open(
         self, method: str, path: str, body: object = None, *, headers: Mapping[str, str] | None = None
-    ) -> AsyncIterator[tuple[bytes, Connection]]:
-        """Give the first bytes of a long answer, and the connection with the others; the caller bounds them."""
+    ) -> AsyncIterator[ResponseReader]:
+        """Send a request, and yield the reader of the response body.  The caller limits its time and size."""
         content = b"" if body is None else msgspec.json.encode(body)
         fields = {"Host": "localhost", "Content-Type": "application/json", **self.headers, **(headers or {})}
-        lines = "".join(f"{name}: {value}\r\n" for name, value in fields.items())
-        request = f"{method} {path} HTTP/1.0\r\n{lines}Content-Length: {len(content)}\r\n\r\n".encode() + content
         async with self.connect() as connection:
-            await connection.send(request)
-            status, first = await self._head(connection)
-            if status < 300:
-                yield first, connection
-                return
-            refusal = await self._rest(first, connection)
+            await connection.send(render_request(method, path, fields, content))
+            response, status = ResponseReader(method, connection.receive), None
+            try:
+                if (status := (await response.read_head()).status) < 300:
+                    yield response
+                    return
+                refusal = await response.read_body(MAX_ANSWER_BYTES)
+            except InvalidMessage as error:
+                if status is None:
+                    raise OrchestratorError(f"{self.name} has ended the connection without an answer") from None
+                raise OrchestratorError(f"the answer of {self.name} cannot be read: {error}") from None
         raise StatusError(self.name, status, _reason(refusal)[:300])
 
-    async def _head(self, connection: Connection) -> tuple[int, bytes]:
-        received = b""
-        while b"\r\n\r\n" not in received and len(received) <= MAX_HEAD_BYTES and (more := await connection.receive()):
-            received += more
-        head, end, first = received.partition(b"\r\n\r\n")
-        if not end or not head.startswith(b"HTTP/1.") or not head[9:12].isdigit():
-            raise OrchestratorError(f"{self.name} has ended the connection without an answer")
-        return int(head[9:12]), first
 
-    async def _rest(self, first: bytes, connection: Connection) -> bytearray:
-        answer = bytearray(first)
-        while more := await connection.receive():
-            answer += more
-            if len(answer) > MAX_ANSWER_BYTES:
-                raise OrchestratorError(f"an answer of {self.name} is longer than {MAX_ANSWER_BYTES >> 20} MiB")
-        return answer
-
-
-def _reason(refusal: bytearray) -> str:
+def _reason(refusal: bytes) -> str:
     try:
         return msgspec.json.decode(refusal, type=_Refusal).message
     except (msgspec.DecodeError, UnicodeDecodeError):

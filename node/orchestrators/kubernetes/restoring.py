@@ -85,7 +85,7 @@ async def _run(outside: KeeperOutside, entry: ControlHost, work: Path, words: tu
     try:
         await engine.start(made)
         if (await docker.call("POST", f"/containers/{made}/wait", into=_Exit, timeout=RESTORE_TIMEOUT)).status_code:
-            async with docker.open("GET", f"/containers/{made}/logs?stdout=1&tail=1") as (first, connection):
-                raise OrchestratorError((first or await connection.receive()).decode(errors="replace").strip()[:300])
+            async with docker.open("GET", f"/containers/{made}/logs?stdout=1&tail=1") as response:
+                raise OrchestratorError((await response.receive()).decode(errors="replace").strip()[:300])
     finally:
         await engine.remove(made)

@@ -96,9 +96,8 @@ async def take_snapshot(etcd: JsonClient, folder: Path, name: str, offload: Offl
             writer = SnapshotWriter(file)
             # A read that needs the quorum brings this member up to date.
             await etcd.call("POST", "/v3/kv/range", {"key": "AA=="}, into=msgspec.Raw)
-            async with etcd.open("POST", "/v3/maintenance/snapshot", {}) as (first, connection):
-                await offload(writer.feed, first)
-                while received := await connection.receive():
+            async with etcd.open("POST", "/v3/maintenance/snapshot", {}) as response:
+                while received := await response.receive():
                     await offload(writer.feed, received)
             writer.check()
         await offload(_keep, new, name)

@@ -47,6 +47,7 @@ async def test_answer_may_come_byte_by_byte() -> None:
         (repeat(bytes(65536)), "without an answer"),
         ([b"SSH-2.0\r\n\r\n"], "without an answer"),
         ([HEAD, b"[1"], "has not answered within 10 s"),
+        ([b"HTTP/1.0 200 OK\r\nContent-Length: 9\r\n\r\n[1]", b""], "ended before the message did"),
         ([HEAD, b"[1", b""], "cannot be read"),
         ([b'HTTP/1.0 403 No\r\n\r\n{"message": "not you"}', b""], "etcd answers 403: not you"),
     ],
