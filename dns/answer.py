@@ -5,9 +5,11 @@ Pure: bytes, zone and client in, a decision out; `dns.ready` orders the addresse
 empty NOERROR.  musl goes on with its search list only after the first.
 """
 
-from collections.abc import Iterable
+from collections.abc import Sequence
 from dataclasses import dataclass
 from ipaddress import ip_address
+
+from dnslib import CNAME, NS, PTR, RD, RR, SOA
 
 from dns import wire
 from dns.search import find_record, is_kept_inside
@@ -19,7 +21,10 @@ MAX_PLAIN_ADDRESSES = 25
 """Addresses in a plain datagram: old musl reads 512 bytes and ignores the truncation bit."""
 
 MAX_ALIASES = 8
-SOA_TIMES = b"".join(seconds.to_bytes(4, "big") for seconds in (60, 10, 600, TTL))
+SOA_TIMES = (60, 10, 600, TTL)
+_ADDRESS_BYTES = {wire.A: 4, wire.AAAA: 16}
+_RECORD_HEAD_BYTES = 12
+"""The size of a record without its data, if its owner is a compression pointer."""
 REVERSE_V4, REVERSE_V6 = ".in-addr.arpa", ".ip6.arpa"
 
 
@@ -48,10 +53,8 @@ class Chase:
 
     query: Query
     target: str
-    aliases: bytes
+    aliases: Sequence[RR]
     """The CNAME records, ready for the answer section."""
-
-    alias_count: int
 
 
 Decision = Reply | Forward | Chase | None
@@ -79,19 +82,8 @@ def answer_query(
     return _Answer(query, zone, stream).decide(suffixes, networks)
 
 
-def fail(query: Query, rcode: int) -> bytes:
-    """Return a whole reply without records."""
-    return query.id.to_bytes(2, "big") + _fail(query, rcode).head
-
-
 def _fail(query: Query, rcode: int) -> Reply:
-    tail = wire.encode_edns(rcode, dnssec=query.dnssec) if query.edns else b""
-    return Reply(_head(query, rcode, aa=False, counts=(0, 0)) + tail, is_repeatable=query.is_repeatable)
-
-
-def _head(query: Query, rcode: int, *, aa: bool, counts: tuple[int, int]) -> bytes:
-    flags = wire.QR | wire.RA | (wire.AA if aa else 0) | (query.flags & (wire.RD | wire.CD)) | (rcode & wire.RCODE_MASK)
-    return wire.HEADER_AFTER_ID.pack(flags, 1, *counts, int(query.edns)) + query.question
+    return Reply(wire.encode_reply(query, rcode)[2:], is_repeatable=query.is_repeatable)
 
 
 class _Answer:
@@ -117,74 +109,57 @@ class _Answer:
         return Forward(query)
 
     def _from_record(self, record: Record) -> Decision:
-        aliases: list[str] = []
+        aliases: list[RR] = []
+        owner = self.query.qname
         while isinstance(record := self.zone.resolve(record), Alias):
-            aliases.append(record.target)
+            alias = CNAME(record.target)
+            aliases.append(RR(owner, wire.CNAME, ttl=TTL, rdata=alias))
             if self.query.qtype == wire.CNAME or len(aliases) == MAX_ALIASES:
-                return self._fixed(self._encode_aliases(aliases), len(aliases))
+                return self._fixed(aliases)
             found = self.zone.lookup(record.target)
             if found is None and not self.zone.is_ours(record.target):
-                return Chase(self.query, record.target, self._encode_aliases(aliases), len(aliases))
-            record = found or ()
-        prefix = self._encode_aliases(aliases)
-        # The addresses belong to the last alias' target, which is at the end of the prefix.
-        at = wire.HEADER_BYTES
-        if aliases:
-            at += len(self.query.question) + len(prefix) - len(wire.encode_name(aliases[-1]))
-        records = self._address_records(wire.encode_pointer(at), record)
-        if records or prefix:
-            return self._addresses(prefix, len(aliases), records)
-        return self._empty(NOERROR)
+                return Chase(self.query, record.target, aliases)
+            owner, record = alias.label, found or ()
+        size = _ADDRESS_BYTES.get(self.query.qtype)
+        if size and (addresses := [packed for packed in map(_pack_address, record) if len(packed) == size]):
+            return self._addresses(aliases, RR(owner, self.query.qtype, ttl=TTL, rdata=RD(addresses[0])), addresses)
+        return self._fixed(aliases) if aliases else self._empty(NOERROR)
 
-    def _encode_aliases(self, targets: list[str]) -> bytes:
-        encoded = b""
-        owner_at = wire.HEADER_BYTES
-        for target in targets:
-            rdata = wire.encode_name(target)
-            encoded += wire.encode_record(wire.encode_pointer(owner_at), wire.CNAME, TTL, rdata)
-            owner_at = wire.HEADER_BYTES + len(self.query.question) + len(encoded) - len(rdata)
-        return encoded
+    def _addresses(self, aliases: list[RR], first: RR, addresses: list[bytes]) -> Reply:
+        """Encode a reply with the first address, and split it into the parts that dns.ready rotates.
 
-    def _address_records(self, owner: bytes, addresses: Iterable[str]) -> tuple[bytes, ...]:
-        size = {wire.A: 4, wire.AAAA: 16}.get(self.query.qtype)
-        if size is None:
-            return ()
-        head = wire.encode_record(owner, self.query.qtype, TTL, bytes(size))[:-size]
-        return tuple([head + rdata for rdata in map(_pack_address, addresses) if len(rdata) == size])
-
-    def _addresses(self, prefix: bytes, prefix_count: int, records: tuple[bytes, ...]) -> Reply:
-        query = self.query
-        tail = self._edns()
-        used = wire.HEADER_BYTES + len(query.question) + len(prefix) + len(tail)
-        shown = min(len(records), (self.limit - used) // len(records[0])) if records else 0
+        The records of all addresses differ only in their data, so dnslib encodes just one of them.
+        """
+        query, record_bytes = self.query, _RECORD_HEAD_BYTES + len(addresses[0])
+        message = wire.encode_reply(query, NOERROR, [*aliases, first], aa=True)
+        end = len(message) - (wire.OPT_RECORD_BYTES if query.edns else 0)
+        start = end - record_bytes
+        record_head = message[start : start + _RECORD_HEAD_BYTES]
+        shown = min(len(addresses), max(0, 1 + (self.limit - len(message)) // record_bytes))
         if self.limit == wire.PLAIN_BYTES and not query.edns:
             shown = min(shown, MAX_PLAIN_ADDRESSES)
-        head = _head(query, NOERROR, aa=True, counts=(prefix_count + shown, 0)) + prefix
-        return Reply(head, records, shown, tail, query.is_repeatable)
+        answer_count = (len(aliases) + shown).to_bytes(2, "big")
+        records = tuple([record_head + address for address in addresses])
+        return Reply(message[2:6] + answer_count + message[8:start], records, shown, message[end:], query.is_repeatable)
 
-    def _fixed(self, records: bytes, count: int) -> Reply:
-        head = _head(self.query, NOERROR, aa=True, counts=(count, 0)) + records
-        return Reply(head, tail=self._edns(), is_repeatable=self.query.is_repeatable)
+    def _fixed(self, answers: Sequence[RR], authority: Sequence[RR] = (), rcode: int = NOERROR) -> Reply:
+        message = wire.encode_reply(self.query, rcode, answers, authority, aa=True)
+        return Reply(message[2:], is_repeatable=self.query.is_repeatable)
+
+    def _single(self, rdata: RD) -> Reply:
+        return self._fixed([RR(self.query.qname, self.query.qtype, ttl=TTL, rdata=rdata)])
 
     def _empty(self, rcode: int) -> Reply:
-        head = _head(self.query, rcode, aa=True, counts=(0, 1)) + self._soa(wire.encode_name(self.zone.domain))
-        return Reply(head, tail=self._edns(), is_repeatable=self.query.is_repeatable)
+        return self._fixed((), [RR(self.zone.domain, wire.SOA, ttl=TTL, rdata=self._soa())], rcode)
 
-    def _edns(self) -> bytes:
-        return wire.encode_edns(dnssec=self.query.dnssec) if self.query.edns else b""
-
-    def _soa(self, owner: bytes) -> bytes:
-        zone = self.zone
-        names = wire.encode_name(zone.nameserver) + wire.encode_name(f"hostmaster.{zone.domain}")
-        serial = (zone.serial & 0xFFFFFFFF).to_bytes(4, "big")
-        return wire.encode_record(owner, wire.SOA, TTL, names + serial + SOA_TIMES)
+    def _soa(self) -> SOA:
+        return SOA(self.zone.nameserver, f"hostmaster.{self.zone.domain}", (self.zone.serial & 0xFFFFFFFF, *SOA_TIMES))
 
     def _apex(self) -> Reply:
-        owner = wire.encode_pointer(wire.HEADER_BYTES)
         if self.query.qtype == wire.SOA:
-            return self._fixed(self._soa(owner), 1)
+            return self._single(self._soa())
         if self.query.qtype == wire.NS:
-            return self._fixed(wire.encode_record(owner, wire.NS, TTL, wire.encode_name(self.zone.nameserver)), 1)
+            return self._single(NS(self.zone.nameserver))
         return self._empty(NOERROR)
 
     def _reverse(self, address: str, networks: tuple[Network, ...]) -> Decision:
@@ -198,8 +173,7 @@ class _Answer:
             return self._empty(NXDOMAIN) if networks else Forward(self.query)
         if self.query.qtype != wire.PTR:
             return self._empty(NOERROR)
-        owner = wire.encode_pointer(wire.HEADER_BYTES)
-        return self._fixed(wire.encode_record(owner, wire.PTR, TTL, wire.encode_name(name)), 1)
+        return self._single(PTR(name))
 
 
 def _pack_address(address: str) -> bytes:

@@ -4,6 +4,10 @@ Pure.  A forwarded query has a new id and nothing else from the client.  An answ
 question (RFC 5452 9.1).  An answer that is too long for the client is cut after a record, with TC set.
 """
 
+from bisect import bisect_right
+
+from dnslib import RR, DNSBuffer, DNSHeader, DNSQuestion, DNSRecord
+
 from dns import wire
 from dns.answer import TTL, Chase
 from dns.wire import MalformedError, Query
@@ -11,18 +15,14 @@ from dns.wire import MalformedError, Query
 PASSED_FLAGS = wire.RD | wire.CD | wire.AD
 RETRIED_RCODES = frozenset({wire.SERVFAIL, wire.REFUSED, wire.NOTIMP, wire.FORMERR})
 MAX_CHASED_RECORDS = 64
+MAX_COMPRESSED_BYTES = 0x3FFF
+"""The largest offset of a compression pointer.  dnslib writes wrong pointers to names beyond it."""
 
 
-def encode_question(query: Query, ident: int, question: bytes | None = None) -> bytes:
-    """Return the query to send outside for `query`; `question` replaces the client's own."""
-    head = wire.HEADER.pack(ident, query.flags & PASSED_FLAGS, 1, 0, 0, int(query.edns))
-    tail = wire.encode_edns(dnssec=query.dnssec, payload=query.payload) if query.edns else b""
-    return head + (question or query.question) + tail
-
-
-def question_for(target: str, qtype: int) -> bytes:
-    """Return the question section that asks for `target`."""
-    return wire.encode_name(target) + qtype.to_bytes(2, "big") + wire.IN.to_bytes(2, "big")
+def encode_question(query: Query, ident: int, target: str | None = None) -> bytes:
+    """Return the query to send outside for `query`; `target` replaces the name that the client asked for."""
+    header, question = DNSHeader(ident, query.flags & PASSED_FLAGS), DNSQuestion(target or query.qname, query.qtype)
+    return bytes(DNSRecord(header, [question], ar=wire.edns_records(query, payload=query.payload)).pack())
 
 
 def is_answer_to(sent: bytes, received: bytes) -> bool:
@@ -75,40 +75,34 @@ def hand_on(query: Query, received: bytes, limit: int) -> bytes:
 
 
 def _cut(query: Query, received: bytes, flags: int, limit: int) -> bytes:
-    tail = wire.encode_edns(dnssec=query.dnssec) if query.edns else b""
-    start, records = wire.read_answers(received)
-    fitting = [record for record in records if record.end + len(tail) <= limit]
-    end = fitting[-1].end if fitting else start
-    head = wire.HEADER.pack(query.id, flags | wire.TC, 1, len(fitting), 0, int(query.edns))
-    return head + query.question + received[start:end] + tail
+    """Truncate a response.  Its records keep their bytes and offsets, because their data may contain pointers."""
+    additional, buffer = wire.edns_records(query), DNSBuffer()
+    max_end = limit - len(additional) * wire.OPT_RECORD_BYTES
+    fitting = [record for record in wire.read_answers(received) if record.end <= max_end]
+    DNSHeader(query.id, flags | wire.TC, q=1, a=len(fitting), ar=len(additional)).pack(buffer)
+    buffer.append(query.question)
+    if fitting:
+        buffer.append(received[buffer.offset : fitting[-1].end])
+    for record in additional:
+        record.pack(buffer)
+    return bytes(buffer.data)
 
 
 def answer_chase(chase: Chase, received: bytes | None, limit: int) -> bytes:
     """Return a reply of our aliases and the addresses behind them; if there are none, only the aliases."""
-    query = chase.query
-    tail = wire.encode_edns(dnssec=query.dnssec) if query.edns else b""
-    records = _chased_records(received, query.qtype) if received else []
-    body, count = chase.aliases, chase.alias_count
-    room = limit - wire.HEADER_BYTES - len(query.question) - len(tail)
-    for record in records:
-        if len(body) + len(record) > room:
-            break
-        body, count = body + record, count + 1
-    rcode = wire.NOERROR if received else wire.SERVFAIL
-    flags = wire.QR | wire.RA | (query.flags & (wire.RD | wire.CD)) | rcode
-    return wire.HEADER.pack(query.id, flags, 1, count, 0, int(query.edns)) + query.question + body + tail
+    query, limit = chase.query, min(limit, MAX_COMPRESSED_BYTES)
+    if not received:
+        return wire.encode_reply(query, wire.SERVFAIL, chase.aliases)
+    wanted_types = {wire.CNAME} | ({query.qtype} & {wire.A, wire.AAAA})
+    records = [
+        RR(record.owner, record.rtype, ttl=min(record.ttl, TTL), rdata=record.rdata)
+        for record in wire.read_answers(received)[:MAX_CHASED_RECORDS]
+        if record.rtype in wanted_types
+    ]
 
+    def encode(count: int) -> bytes:
+        return wire.encode_reply(query, wire.NOERROR, [*chase.aliases, *records[:count]])
 
-def _chased_records(received: bytes, qtype: int) -> list[bytes]:
-    """Return the aliases and addresses in `received`, without compression, so that they can be copied."""
-    chased = []
-    for record in wire.read_answers(received)[1][:MAX_CHASED_RECORDS]:
-        if record.rtype == wire.CNAME:
-            rdata = wire.read_name(received, record.rdata_at)
-        elif record.rtype == qtype and qtype in (wire.A, wire.AAAA):
-            rdata = received[record.rdata_at : record.end]
-        else:
-            continue
-        owner = wire.read_name(received, record.owner_at)
-        chased.append(wire.encode_record(owner, record.rtype, min(record.ttl, TTL), rdata))
-    return chased
+    if len(reply := encode(len(records))) <= limit:
+        return reply
+    return encode(bisect_right(range(1, len(records)), limit, key=lambda count: len(encode(count))))

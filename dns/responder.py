@@ -114,20 +114,20 @@ class Responder:
             if not self._outside[asker]:
                 del self._outside[asker]
         self.counts["forwarded" if reply else "unanswerable"] += 1
-        return reply or answer.fail(outside.query, wire.SERVFAIL)
+        return reply or wire.encode_reply(outside.query, wire.SERVFAIL)
 
     async def _ask_outside(self, upstreams: Upstreams, outside: Outside, limit: int) -> bytes | None:
         query = outside.query
         try:
             if isinstance(outside, Chase):
-                received = await upstreams.ask(query, foreign.question_for(outside.target, query.qtype))
+                received = await upstreams.ask(query, outside.target)
                 if received is not None and foreign.is_failure(received):
                     received = None
                 return foreign.answer_chase(outside, received, limit)
             received = await upstreams.ask(query)
             if received is None or not foreign.is_failure(received):
                 return None if received is None else foreign.hand_on(query, received, limit)
-            return answer.fail(query, wire.NXDOMAIN) if is_unknown_outside(query.name) else None
+            return wire.encode_reply(query, wire.NXDOMAIN) if is_unknown_outside(query.name) else None
         except wire.MalformedError:
             return None
         except Exception:
@@ -144,4 +144,4 @@ def _give_up(outside: Outside, *, has_servers: bool) -> bytes:
     """Return the reply to a query that cannot be forwarded now."""
     query = outside.query
     is_denied = not has_servers and isinstance(outside, Forward) and is_unknown_outside(query.name)
-    return answer.fail(query, wire.NXDOMAIN if is_denied else wire.SERVFAIL)
+    return wire.encode_reply(query, wire.NXDOMAIN if is_denied else wire.SERVFAIL)

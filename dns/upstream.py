@@ -81,8 +81,8 @@ class Upstreams:
         """The resolvers in use."""
         return self._servers
 
-    async def ask(self, query: Query, question: bytes | None = None) -> bytes | None:
-        """Return the first useful answer to `query` (or to `question` instead).
+    async def ask(self, query: Query, target: str | None = None) -> bytes | None:
+        """Return the first useful answer to `query` (or for the name `target` instead).
 
         Without one, return the last failure that a server reported, or None if none answered.
         """
@@ -90,7 +90,7 @@ class Upstreams:
         now = trio.current_time()
         ordered = sorted(self._servers, key=lambda server: self._shunned_until.get(server, 0.0) > now)
         for server in ordered:
-            sent = foreign.encode_question(query, self._rng.getrandbits(16), question)
+            sent = foreign.encode_question(query, self._rng.getrandbits(16), target)
             received = await self._try(server, sent)
             if received is not None and not foreign.is_failure(received):
                 return received

@@ -1,18 +1,27 @@
-"""DNS messages as bytes: reads one question, and builds the parts of replies.
+"""Reads and writes DNS messages with dnslib, and limits the work that one message can cause.
 
-Pure and bounded: nothing here follows a pointer twice or reads past the end.  Rules from RFC 1035 4.1 (messages) and
-RFC 6891 (EDNS).  Questions are kept as the bytes that came, so that a reply repeats them exactly.
+Pure.  `DNSRecord.parse` is never used, because it follows any number of pointers and records, and interprets record
+data that we only pass on.  Rules from RFC 1035 4.1 (messages) and RFC 6891 (EDNS).
 """
 
-from dataclasses import dataclass
-from struct import Struct, error
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+
+import dnslib
+from dnslib import EDNS0, RR, DNSBuffer, DNSError, DNSHeader, DNSLabel, DNSQuestion, DNSRecord
 
 HEADER_BYTES = 12
 PLAIN_BYTES = 512
 EDNS_BYTES = 1232
 STREAM_BYTES = 65535
-MAX_NAME_BYTES = 255
+OPT_RECORD_BYTES = 11
+MAX_NAME_CHARS = 253
+MAX_LABEL_BYTES = 63
 MAX_POINTERS = 32
+MAX_QUERY_READS = 272
+"""Most fields that dnslib may read from a query: enough for the 127 labels of the longest name, and EDNS."""
+MAX_RESPONSE_READS = 8192
+"""Most fields that dnslib may read from a response, including those behind pointers."""
 
 QR, AA, TC, RD, RA, AD, CD = 0x8000, 0x0400, 0x0200, 0x0100, 0x0080, 0x0020, 0x0010
 OPCODE_MASK, RCODE_MASK = 0x7800, 0x000F
@@ -21,11 +30,6 @@ A, NS, CNAME, SOA, PTR, AAAA, OPT, ANY = 1, 2, 5, 6, 12, 28, 41, 255
 FIRST_META_TYPE, LAST_META_TYPE = 249, 255
 IN = 1
 DO = 0x8000
-
-HEADER = Struct(">HHHHHH")
-HEADER_AFTER_ID = Struct(">HHHHH")
-_PAIR = Struct(">HH")
-_FIXED = Struct(">HHIH")
 
 
 class MalformedError(Exception):
@@ -40,6 +44,9 @@ class Query:
     flags: int
     question: bytes
     """The question section: name, type and class, letter case as asked."""
+
+    qname: DNSLabel
+    """The name in the letter case of the query."""
 
     name: str
     """The name in lower case, without final dot; a dot inside a label is written `\\.`."""
@@ -63,154 +70,124 @@ class Rejected:
     rcode: int | None
 
 
+@dataclass(frozen=True, slots=True)
+class ForeignRecord:
+    """A record of a received message.  Its data is opaque, except that of a CNAME record."""
+
+    owner: DNSLabel
+    rtype: int
+    rclass: int
+    ttl: int
+    rdata: dnslib.RD
+    end: int
+    """The offset in the message at which the record ends."""
+
+
+class _ReadLimitReached(MalformedError):
+    """A message has more labels and records than we read."""
+
+
+class _BoundedBuffer(DNSBuffer):
+    """dnslib's input buffer, with limits on reads, compression pointers and the length of names."""
+
+    def __init__(self, message: bytes, max_reads: int, max_pointers: int) -> None:
+        super().__init__(message)
+        self._reads_left = max_reads
+        self._pointers_left = max_pointers
+
+    def get(self, length: int) -> bytes:
+        self._reads_left -= 1
+        if self._reads_left < 0:
+            raise _ReadLimitReached
+        return super().get(length)
+
+    def decode_name(self, last: int = -1) -> DNSLabel:
+        """Read a name.  dnslib calls this method recursively for each pointer."""
+        if self._pointers_left < 0:
+            raise MalformedError("the name's pointers loop")
+        self._pointers_left -= 1
+        name = super().decode_name()
+        self._pointers_left += 1
+        if len(name) > MAX_NAME_CHARS or max(map(len, name.label), default=0) > MAX_LABEL_BYTES:
+            raise MalformedError("a name or a label is too long")
+        return name
+
+    def read_record(self) -> ForeignRecord:
+        owner = self.decode_name()
+        rtype, rclass, ttl, length = self.unpack("!HHIH")
+        end = self.offset + length
+        rdata = (dnslib.CNAME if rtype == CNAME else dnslib.RD).parse(self, length)
+        if self.offset != end:
+            raise MalformedError("a record has the wrong length")
+        return ForeignRecord(owner, rtype, rclass, ttl, rdata, end)
+
+
 def parse_query(message: bytes) -> Query | Rejected:
     """Read a query; return Rejected for anything else, or for what we do not support."""
     if len(message) < HEADER_BYTES:
         return Rejected(None)
-    ident, flags, questions, answers, authorities, additional = HEADER.unpack_from(message)
-    if flags & QR:
+    buffer = _BoundedBuffer(message, MAX_QUERY_READS, max_pointers=0)
+    header = DNSHeader.parse(buffer)
+    if header.qr:
         return Rejected(None)
-    if flags & OPCODE_MASK:
+    if header.opcode:
         return Rejected(NOTIMP)
-    if questions != 1 or answers or authorities or additional > 1:
+    if header.q != 1 or header.a or header.auth or header.ar > 1:
         return Rejected(FORMERR)
     try:
-        name, at = _read_question_name(message)
-        qtype, qclass = _PAIR.unpack_from(message, at)
-        question = message[HEADER_BYTES : at + 4]
-        if not additional:
-            return Query(ident, flags, question, name, qtype, qclass, PLAIN_BYTES)
-        return _with_edns(message, at + 4, Query(ident, flags, question, name, qtype, qclass, PLAIN_BYTES))
-    except (MalformedError, error):
+        question = DNSQuestion.parse(buffer)
+        section, qname = message[HEADER_BYTES : buffer.offset], question.qname
+        name = b".".join(label.replace(b".", b"\\.") for label in qname.label).lower().decode("latin-1")
+        query = Query(header.id, header.bitmap, section, qname, name, question.qtype, question.qclass, PLAIN_BYTES)
+        return _with_edns(query, buffer.read_record()) if header.ar else query
+    except (MalformedError, DNSError, dnslib.BufferError):
         return Rejected(FORMERR)
 
 
-def _with_edns(message: bytes, at: int, query: Query) -> Query:
-    if message[at : at + 1] != b"\0":
+def _with_edns(query: Query, record: ForeignRecord) -> Query:
+    if record.rtype != OPT or record.owner.label:
         raise MalformedError("the additional record is not EDNS")
-    rtype, payload, extended, length = _FIXED.unpack_from(message, at + 1)
-    if rtype != OPT or at + 11 + length > len(message):
-        raise MalformedError("the additional record is not EDNS, or breaks off")
-    return Query(
-        id=query.id,
-        flags=query.flags,
-        question=query.question,
-        name=query.name,
-        qtype=query.qtype,
-        qclass=query.qclass,
-        payload=min(max(payload, PLAIN_BYTES), EDNS_BYTES),
+    return replace(
+        query,
+        payload=min(max(record.rclass, PLAIN_BYTES), EDNS_BYTES),
         edns=True,
-        dnssec=bool(extended & DO),
-        edns_version=(extended >> 16) & 0xFF,
-        is_repeatable=length == 0,
+        dnssec=bool(record.ttl & DO),
+        edns_version=(record.ttl >> 16) & 0xFF,
+        is_repeatable=not record.rdata.data,
     )
 
 
-def _read_question_name(message: bytes) -> tuple[str, int]:
-    """Return the question's name and where it ends; the first question cannot contain a pointer."""
-    labels = []
-    at = HEADER_BYTES
-    while True:
-        length = message[at] if at < len(message) else 0xFF
-        if length > 63 or at + 1 + length > len(message):
-            raise MalformedError("a label breaks off or is no label")
-        at += 1
-        if not length:
-            break
-        label = message[at : at + length].lower()
-        labels.append(label.replace(b".", b"\\.") if b"." in label else label)
-        at += length
-    if at - HEADER_BYTES > MAX_NAME_BYTES:
-        raise MalformedError("the name is longer than 255 bytes")
-    return b".".join(labels).decode("latin-1"), at
+def read_answers(message: bytes) -> list[ForeignRecord]:
+    """Return the records of the answer section, as far as MAX_RESPONSE_READS allows.  Raises MalformedError."""
+    buffer, records = _BoundedBuffer(message, MAX_RESPONSE_READS, MAX_POINTERS), list[ForeignRecord]()
+    try:
+        header = DNSHeader.parse(buffer)
+        for _ in range(header.q):
+            DNSQuestion.parse(buffer)
+        for _ in range(header.a):
+            records.append(buffer.read_record())
+    except _ReadLimitReached:
+        pass  # A very long response is valid, and callers need only its beginning.
+    except (DNSError, dnslib.BufferError) as error:
+        raise MalformedError("the message breaks off or has an invalid name") from error
+    return records
 
 
-def encode_name(name: str) -> bytes:
-    """Return `name` (as the zone holds it) as labels with their lengths."""
-    labels = name.encode("ascii").split(b".") if name else []
-    return b"".join(bytes((len(label),)) + label for label in labels) + b"\0"
+def edns_records(query: Query, rcode: int = NOERROR, payload: int = EDNS_BYTES) -> list[RR]:
+    """Return the additional section of a message: an OPT record without options, if the client uses EDNS."""
+    return [EDNS0(ext_rcode=rcode >> 4, flags="do" if query.dnssec else "", udp_len=payload)] if query.edns else []
 
 
-def encode_record(owner: bytes, rtype: int, ttl: int, rdata: bytes) -> bytes:
-    """Return one resource record; `owner` is a name or a pointer, already encoded."""
-    return owner + _FIXED.pack(rtype, IN, ttl, len(rdata)) + rdata
-
-
-def encode_pointer(offset: int) -> bytes:
-    """Return a compression pointer to `offset`."""
-    return (0xC000 | offset).to_bytes(2, "big")
-
-
-def encode_edns(rcode: int = 0, *, dnssec: bool = False, payload: int = EDNS_BYTES) -> bytes:
-    """Return an OPT record without options."""
-    return b"\0" + _FIXED.pack(OPT, payload, ((rcode >> 4) << 24) | (DO if dnssec else 0), 0)
+def encode_reply(
+    query: Query, rcode: int, answers: Sequence[RR] = (), authority: Sequence[RR] = (), *, aa: bool = False
+) -> bytes:
+    """Return a whole reply to `query`; `aa` marks it as authoritative."""
+    header = DNSHeader(query.id, QR | RA | (AA if aa else 0) | (query.flags & (RD | CD)) | (rcode & RCODE_MASK))
+    question = DNSQuestion(query.qname, query.qtype, query.qclass)
+    return bytes(DNSRecord(header, [question], answers, auth=authority, ar=edns_records(query, rcode)).pack())
 
 
 def encode_error(message: bytes, rcode: int) -> bytes:
     """Return the shortest reply to `message`, which may be damaged: only a header."""
-    flags = int.from_bytes(message[2:4], "big")
-    return message[:2] + HEADER_AFTER_ID.pack(QR | (flags & (OPCODE_MASK | RD)) | RA | rcode, 0, 0, 0, 0)
-
-
-@dataclass(frozen=True, slots=True)
-class ForeignRecord:
-    """A record in another server's message: its position and its type."""
-
-    owner_at: int
-    rdata_at: int
-    end: int
-    rtype: int
-    ttl: int
-
-
-def read_answers(message: bytes) -> tuple[int, list[ForeignRecord]]:
-    """Return where the question section ends, and the records of the answer section; raise MalformedError."""
-    try:
-        _, _, questions, answers, _, _ = HEADER.unpack_from(message)
-        at = HEADER_BYTES
-        for _ in range(questions):
-            at = _skip_name(message, at) + 4
-        start = at
-        records = []
-        for _ in range(answers):
-            owner_at, at = at, _skip_name(message, at)
-            rtype, _, ttl, length = _FIXED.unpack_from(message, at)
-            end = at + _FIXED.size + length
-            if end > len(message):
-                raise MalformedError("a record breaks off")
-            records.append(ForeignRecord(owner_at, at + _FIXED.size, end, rtype, ttl))
-            at = end
-    except error as short:
-        raise MalformedError("the message breaks off") from short
-    return start, records
-
-
-def read_name(message: bytes, at: int) -> bytes:
-    """Return the name at `at` as plain labels, following pointers; raise MalformedError."""
-    labels = b""
-    for _ in range(MAX_POINTERS):
-        end = _skip_labels(message, at)
-        labels += message[at:end]
-        if len(labels) > MAX_NAME_BYTES:
-            raise MalformedError("the name is longer than 255 bytes")
-        if message[end] == 0:
-            return labels + b"\0"
-        at = int.from_bytes(message[end : end + 2], "big") & 0x3FFF
-    raise MalformedError("the name's pointers loop")
-
-
-def _skip_name(message: bytes, at: int) -> int:
-    at = _skip_labels(message, at)
-    return at + (1 if message[at] == 0 else 2)
-
-
-def _skip_labels(message: bytes, at: int) -> int:
-    """Return where the labels that start at `at` end: at the root label or at a pointer."""
-    while at < len(message):
-        length = message[at]
-        if length == 0 or length >= 0xC0:
-            return at
-        if length > 63:
-            break
-        at += 1 + length
-    raise MalformedError("a name breaks off or has a label of an unknown kind")
+    header = DNSHeader.parse(DNSBuffer(message[:HEADER_BYTES]))
+    return bytes(DNSRecord(DNSHeader(header.id, QR | (header.bitmap & (OPCODE_MASK | RD)) | RA | rcode)).pack())

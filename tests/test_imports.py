@@ -81,7 +81,7 @@ RULES = [
     (("dns",), {"node", "protocol"}, "the resolver is handed a zone"),
     (("protocol",), IMPURE | OUTSIDE, "the cores do no I/O and own no clock"),
     (PURE_NODE, IMPURE | OUTSIDE - {"yaml"} | {"cryptography"}, "decisions are pure"),
-    (PURE_DNS, IMPURE | OUTSIDE, "answers are pure"),
+    (PURE_DNS, IMPURE | OUTSIDE - {"dnslib"}, "answers are pure"),
 ]
 
 
@@ -108,7 +108,11 @@ HOMES = {
     "httpx": ("node/cli/", "node/http/client.py"),
     "click": ("node/cli/",),
     "sqlite3": ("node/store/",),
-    "dnslib": ("node/cli/commands/dns.py",),
+    "dnslib": (
+        "dns/",
+        "node/host/names_check.py",
+        "node/cli/commands/dns.py",
+    ),
     "yaml": ("node/compose/syntax.py",),
     "argon2": ("node/auth/passwords.py",),
     "cryptography": (

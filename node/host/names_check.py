@@ -9,10 +9,11 @@ from ipaddress import ip_address
 from random import SystemRandom
 
 import trio
+from dnslib import DNSHeader, DNSQuestion, DNSRecord
 
-from dns.foreign import is_answer_to, question_for, rcode_of
+from dns.foreign import is_answer_to, rcode_of
 from dns.upstream import parse_server
-from dns.wire import AA, HEADER, NOERROR, RD, SERVFAIL, A
+from dns.wire import AA, NOERROR, RD, SERVFAIL, A
 from dns.zone import NAMESERVER_ADDRESS, Zone
 from node.host.dialing import Dial, dial_loopback
 from node.logs import describe_error
@@ -41,7 +42,7 @@ async def ask_names(listen: Sequence[str], *, timeout: float = ANSWER_TIMEOUT, a
 
 async def _ask(text: str, timeout: float, ask: Ask) -> Finding | None:
     server = parse_server(text)
-    sent = HEADER.pack(SystemRandom().getrandbits(16), RD, 1, 0, 0, 0) + question_for(Zone().nameserver, A)
+    sent = bytes(DNSRecord(DNSHeader(SystemRandom().getrandbits(16), RD), [DNSQuestion(Zone().nameserver, A)]).pack())
     try:
         with trio.fail_after(timeout):
             received = await ask(server, sent)

@@ -5,7 +5,7 @@ from random import Random
 import pytest
 
 from dns import wire
-from dns.answer import Chase, Decision, Forward, Reply, answer_query, fail, parse_reverse
+from dns.answer import Chase, Decision, Forward, Reply, answer_query, parse_reverse
 from dns.ready import make_ready
 from dns.zone import Alias, Aname, Record, Zone, make_zone, parse_networks
 from tests.dns.questions import DB_1, SHOP, WEB_1, WEB_2, addresses_in, ask, make_shop, read
@@ -191,14 +191,14 @@ def test_alias_of_a_name_outside_is_chased() -> None:
     zone = make_zone(1, {"db.shop.rancher.internal": Alias("db.example.com")})
     decision = decide(ask("db"), zone)
     assert isinstance(decision, Chase)
-    assert (decision.target, decision.alias_count) == ("db.example.com", 1)
+    assert (decision.target, len(decision.aliases)) == ("db.example.com", 1)
     assert str(read(reply_to(ask("db", "CNAME"), zone)).rr[0].rdata) == "db.example.com."
 
 
 def test_failure_repeats_the_question() -> None:
     query = wire.parse_query(ask("Web", edns=1232))
     assert isinstance(query, wire.Query)
-    reply = read(fail(query, wire.SERVFAIL))
+    reply = read(wire.encode_reply(query, wire.SERVFAIL))
     assert (reply.header.id, reply.header.rcode, str(reply.q.qname)) == (0x1234, wire.SERVFAIL, "Web.")
 
 

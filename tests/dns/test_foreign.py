@@ -1,5 +1,6 @@
 """The rules of dns.foreign: what goes out, what is believed, how it is handed on."""
 
+import struct
 from functools import partial
 
 import pytest
@@ -82,6 +83,13 @@ def test_chase_answers_with_alias_and_what_it_leads_to() -> None:
     ]
 
 
+def test_chase_has_as_many_addresses_as_fit() -> None:
+    chase = Chase(query_of(ask("example.com")), "example.com", ())
+    reply = foreign.answer_chase(chase, answered(ask("example.com"), 200), 512)
+    assert 512 - 16 < len(reply) <= 512
+    assert len(read(reply).rr) == 30
+
+
 def test_chase_without_answer_fails_but_keeps_the_alias() -> None:
     chase = answer_query(ask("db"), make_zone(1, {"db.rancher.internal": Alias("db.example.com")}), (), ())
     assert isinstance(chase, Chase)
@@ -93,8 +101,8 @@ def test_chase_without_answer_fails_but_keeps_the_alias() -> None:
 @given(rest=st.binary(max_size=700), count=st.integers(0, 40))
 def test_any_bytes_from_outside_are_handed_on_or_refused(rest: bytes, count: int) -> None:
     query = query_of(ask("example.com"))
-    chase = Chase(query, "example.com", b"", 0)
-    received = wire.HEADER.pack(1, wire.QR, 1, count, 0, 0) + query.question + rest
+    chase = Chase(query, "example.com", ())
+    received = struct.pack("!6H", 1, wire.QR, 1, count, 0, 0) + query.question + rest
     for make_reply in (partial(foreign.hand_on, query), partial(foreign.answer_chase, chase)):
         try:
             assert len(make_reply(received, 512)) <= 512

@@ -42,6 +42,8 @@ def test_payload_lies_between_512_and_1232(asked: int, given: int) -> None:
         (with_counts(PLAIN, (2, 0, 0, 0)), wire.FORMERR),
         (with_counts(PLAIN, (1, 1, 0, 0)), wire.FORMERR),
         (with_counts(PLAIN, (1, 0, 0, 1)), wire.FORMERR),
+        (PLAIN[:12] + b"\xc0\x04\0\1\0\1", wire.FORMERR),
+        (PLAIN[:12] + b"\x40" + b"a" * 64 + b"\0\0\1\0\1", wire.FORMERR),
         (PLAIN[:-1], wire.FORMERR),
         (PLAIN[:12] + b"\xc0\x0c\0\1\0\1", wire.FORMERR),
         (PLAIN[:12] + b"\x3f" + b"a" * 20, wire.FORMERR),
@@ -68,16 +70,21 @@ def test_error_repeats_id_opcode_and_rd() -> None:
 def test_any_bytes_are_read_or_refused(message: bytes, start: bytes) -> None:
     assert isinstance(parse_query(start + message), Query | Rejected)
     try:
-        _, records = wire.read_answers(start + message)
-        for record in records:
-            wire.read_name(start + message, record.owner_at)
+        wire.read_answers(start + message)
     except wire.MalformedError:
         pass
 
 
 def test_pointer_loop_ends_in_an_error() -> None:
     with pytest.raises(wire.MalformedError, match="loop"):
-        wire.read_name(PLAIN[:12] + b"\xc0\x0c", 12)
+        wire.read_answers(PLAIN[:12] + b"\xc0\x0c")
+
+
+def test_longest_name_is_read_but_not_once_for_each_of_many_pointers() -> None:
+    name = ".".join("a" * 127)
+    assert isinstance(parse_query(ask(name, edns=1232)), Query)
+    response = with_counts(ask(name), (1, 4000, 0, 0)) + b"\xc0\x0c\0\1\0\1\0\0\0\0\0\0" * 4000
+    assert 0 < len(wire.read_answers(response)) < wire.MAX_RESPONSE_READS / 127
 
 
 def test_ten_thousand_random_strings_are_read_or_refused() -> None:

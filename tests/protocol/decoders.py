@@ -256,8 +256,7 @@ def _dns_decoders() -> tuple[Decoder, ...]:
     frame_error, malformed = dns_messages.FrameError, dns_wire.MalformedError
     return (
         Decoder("dns.wire.parse_query", dns_wire.parse_query, (question, ask("a.b"))),
-        Decoder("dns.wire.read_answers", dns_wire.read_answers, (answer,), (malformed,)),
-        Decoder("dns.wire.read_name", lambda data: dns_wire.read_name(data, 12), (question, answer), (malformed,)),
+        Decoder("dns.wire.read_answers", dns_wire.read_answers, (question, answer), (malformed,)),
         Decoder(
             "dns.messages.decode_length",
             lambda data: dns_messages.decode_length(data[:4]),

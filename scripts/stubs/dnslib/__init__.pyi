@@ -1,4 +1,5 @@
-from typing import Any
+from collections.abc import Sequence
+from typing import Any, Self
 
 class Bimap:
     def __getitem__(self, key: int) -> str: ...
@@ -9,9 +10,20 @@ QTYPE: Bimap
 RCODE: Bimap
 
 class DNSError(Exception): ...
+class BufferError(Exception): ...
+
+class DNSBuffer:
+    data: bytearray
+    offset: int
+    def __init__(self, data: bytes = ...) -> None: ...
+    def get(self, length: int) -> bytes: ...
+    def append(self, s: bytes) -> None: ...
+    def unpack(self, fmt: str) -> tuple[int, ...]: ...
+    def decode_name(self, last: int = ...) -> DNSLabel: ...
 
 class DNSLabel:
     label: tuple[bytes, ...]
+    def __len__(self) -> int: ...
     def __str__(self) -> str: ...
 
 class DNSHeader:
@@ -22,12 +34,24 @@ class DNSHeader:
     tc: int
     rd: int
     ra: int
+    opcode: int
+    bitmap: int
+    q: int
+    a: int
+    auth: int
+    ar: int
+    def __init__(self, id: int, bitmap: int, q: int = ..., a: int = ..., auth: int = ..., ar: int = ...) -> None: ...
+    @classmethod
+    def parse(cls, buffer: DNSBuffer) -> Self: ...
+    def pack(self, buffer: DNSBuffer) -> None: ...
 
 class DNSQuestion:
     qname: DNSLabel
     qtype: int
     qclass: int
-    def __init__(self, qname: str, qtype: int = ..., qclass: int = ...) -> None: ...
+    @classmethod
+    def parse(cls, buffer: DNSBuffer) -> Self: ...
+    def __init__(self, qname: str | DNSLabel, qtype: int = ..., qclass: int = ...) -> None: ...
 
 class RR:
     rname: DNSLabel
@@ -36,17 +60,31 @@ class RR:
     rdata: Any
     rclass: int
     def __init__(
-        self, rname: str = ..., rtype: int = ..., rclass: int = ..., ttl: int = ..., rdata: Any = ...
+        self, rname: str | DNSLabel = ..., rtype: int = ..., rclass: int = ..., ttl: int = ..., rdata: Any = ...
     ) -> None: ...
+    def pack(self, buffer: DNSBuffer) -> None: ...
 
 class EDNS0(RR):
-    def __init__(self, rname: str = ..., udp_len: int = ..., flags: str = ...) -> None: ...
+    def __init__(self, rname: str = ..., *, ext_rcode: int = ..., udp_len: int = ..., flags: str = ...) -> None: ...
 
 class A:
     def __init__(self, data: str) -> None: ...
 
-class CNAME:
+class RD:
+    data: bytes
+    def __init__(self, data: bytes) -> None: ...
+    @classmethod
+    def parse(cls, buffer: DNSBuffer, length: int) -> Self: ...
+
+class SOA(RD):
+    def __init__(self, mname: str, rname: str, times: Sequence[int]) -> None: ...
+
+class CNAME(RD):
+    label: DNSLabel
     def __init__(self, label: str) -> None: ...
+
+class NS(CNAME): ...
+class PTR(CNAME): ...
 
 class DNSRecord:
     header: DNSHeader
@@ -55,6 +93,15 @@ class DNSRecord:
     auth: list[RR]
     ar: list[RR]
     q: DNSQuestion
+    def __init__(
+        self,
+        header: DNSHeader,
+        questions: Sequence[DNSQuestion] = ...,
+        rr: Sequence[RR] = ...,
+        *,
+        auth: Sequence[RR] = ...,
+        ar: Sequence[RR] = ...,
+    ) -> None: ...
     @classmethod
     def parse(cls, packet: bytes) -> DNSRecord: ...
     @classmethod
