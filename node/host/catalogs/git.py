@@ -14,6 +14,7 @@ import sys
 import tempfile
 from contextlib import suppress
 from pathlib import Path
+from typing import IO
 from urllib.parse import urlsplit
 
 import msgspec
@@ -67,15 +68,14 @@ class Git:
                 try:
                     process.communicate(stdin, timeout)
                 except subprocess.TimeoutExpired:
-                    raise GitError(f"the server has not answered in {timeout:g} s") from None
+                    raise GitError(self._explain(errors, f"the server has not answered in {timeout:g} s")) from None
                 finally:
                     with suppress(ProcessLookupError):
                         os.killpg(process.pid, signal.SIGKILL)
             if (size := out.seek(0, os.SEEK_END)) > most_bytes:
                 raise GitError("the repository has too many files or branches")
             if process.returncode != 0:
-                errors.seek(max(0, errors.seek(0, os.SEEK_END) - 4096))
-                raise GitError(self._explain(errors.read().decode(errors="replace")))
+                raise GitError(self._explain(errors))
             out.seek(0)
             return out.read(size)
 
@@ -112,16 +112,18 @@ class Git:
             "GIT_DIR": str(self._folder / "bare"),
         }
 
-    def _explain(self, errors: str) -> str:
+    def _explain(self, stderr: IO[bytes], advice: str = "") -> str:
         """Return what to do, and git's own words.  They must be the same each time, or each refresh is news."""
+        stderr.seek(max(0, stderr.seek(0, os.SEEK_END) - 4096))
+        errors = stderr.read().decode(errors="replace")
         lines = [each.removeprefix("fatal: ") for each in errors.splitlines() if each.strip()]
         said = re.sub(r" after \d+ ms|unable to access '\S+': ", "", "; ".join(lines[-3:]))
         said = re.sub(r"could not read Username.*", "the server wants a valid login", said)
         if len(password := self._job.login.partition(":")[2]) >= 8:  # A server may quote it; words have shorter ones.
             said = said.replace(password, "…")
         said = "".join(filter(str.isprintable, said))[:240]
-        advice = next((advice for pattern, advice in _ADVICE if re.search(pattern, errors)), "git has failed")
-        return f"{advice} (git: {said})"
+        advice = advice or next((text for pattern, text in _ADVICE if re.search(pattern, errors)), "git has failed")
+        return f"{advice} (git: {said})" if said else advice
 
 
 def fetch(job: FetchJob, git: Git) -> FetchResult:

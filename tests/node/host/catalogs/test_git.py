@@ -2,6 +2,7 @@
 
 import os
 import socket
+import tempfile
 from contextlib import suppress
 from pathlib import Path
 from random import Random
@@ -11,7 +12,7 @@ import pytest
 import trio
 
 from node.host.catalogs.archive import open_archive
-from node.host.catalogs.git import USER as GIT_USER
+from node.host.catalogs.git import USER as GIT_USER, Git, GitError
 from node.host.catalogs.job import FetchJob, FetchLimits, FetchResult
 from node.host.catalogs.store import ArchiveStore
 from tests.fakes.catalogs import PASSWORD, USER, GitRepository, template_files
@@ -87,6 +88,13 @@ async def test_repository_beyond_a_limit_is_refused(
 async def test_silent_server_is_given_up(tmp_path: Path, limits: FetchLimits, words: str) -> None:
     with socket.create_server(("127.0.0.1", 0)) as server:
         assert words in (await fetch(tmp_path, f"git://127.0.0.1:{server.getsockname()[1]}/x", limits=limits)).error
+
+
+def test_timeout_quotes_the_last_output_of_git() -> None:
+    with tempfile.TemporaryDirectory(dir="/var/tmp") as folder:
+        git = Git(FetchJob(url="git://127.0.0.1/x", path=""), Path(folder))
+        with pytest.raises(GitError, match=r"not answered in 1 s \(git: retrying\)"):
+            git.run("-c", "alias.hang=!echo retrying >&2; sleep 600", "hang", timeout=1)
 
 
 async def test_git_has_no_rights_no_login_in_its_arguments_and_ends_with_the_fetch(tmp_path: Path) -> None:
