@@ -18,6 +18,7 @@ from node.http.connection import ResponseReader
 from node.http.parser import InvalidMessage
 from node.http.rendering import render_request
 from node.model import ORDER_MS
+from node.tasks.processes import ProgramLimitError, run_program
 
 CHECK_TIMEOUT = 10.0
 MAX_ADDRESSES = 32
@@ -57,19 +58,17 @@ async def resolve(name: str) -> Sequence[str]:
 
 async def order_in_child(order: AcmeOrder) -> AcmeOutcome:
     """Order a certificate and wait for it."""
-    with trio.move_on_after(ORDER_TIMEOUT):
-        argv = [sys.executable, "-P", "-m", "node.acme.client"]
-        try:
-            done = await trio.run_process(
-                argv, stdin=msgspec.json.encode(order), capture_stdout=True, capture_stderr=True, check=False
-            )
-            return msgspec.json.decode(done.stdout, type=AcmeOutcome)
-        except OSError as error:
-            return AcmeOutcome(problem=f"the ACME client does not start: {error}")
-        except msgspec.DecodeError:
-            last = done.stderr.decode(errors="replace").strip().rpartition("\n")[2]
-            return AcmeOutcome(problem=f"the ACME client has crashed: {last}", may_be_issued=True)
-    return AcmeOutcome(problem=f"{order.directory} has not finished the order in time", may_be_issued=True)
+    argv = [sys.executable, "-P", "-m", "node.acme.client"]
+    try:
+        done = await run_program(argv, stdin=msgspec.json.encode(order), timeout=ORDER_TIMEOUT)
+        return msgspec.json.decode(done.stdout, type=AcmeOutcome)
+    except ProgramLimitError:
+        return AcmeOutcome(problem=f"{order.directory} has not finished the order in time", may_be_issued=True)
+    except OSError as error:
+        return AcmeOutcome(problem=f"the ACME client does not start: {error}")
+    except msgspec.DecodeError:
+        last = done.stderr.strip().rpartition("\n")[2]
+        return AcmeOutcome(problem=f"the ACME client has crashed: {last}", may_be_issued=True)
 
 
 @dataclass

@@ -8,7 +8,6 @@ import json
 import os
 import re
 import shutil
-import signal
 import subprocess
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager, suppress
@@ -20,6 +19,7 @@ import trio
 from node.error_groups import first_error
 from node.model.local_images import BuildOptions
 from node.ports import EngineError, ReadBytes, WriteBytes
+from node.tasks.processes import open_program
 
 PROBE_TIMEOUT = 30.0
 KEPT_BYTES = 16 * 1024
@@ -93,19 +93,14 @@ async def _docker_build(
         with os.fdopen(os.memfd_create("docker.config"), "w") as file:
             print(json.dumps(config), file=file, flush=True)
             Path(folder, "config.json").symlink_to(f"/proc/self/fd/{file.fileno()}")
-            process = await trio.lowlevel.open_process(
-                ["docker", "build", *words], stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
-                cwd=folder, env=variables, pass_fds=(file.fileno(),), start_new_session=True,
-            )  # fmt: skip
-        try:
-            yield process, Path(folder)
-        finally:
-            with trio.CancelScope(shield=True):
-                if process.returncode is None:
-                    os.killpg(process.pid, signal.SIGKILL)  # With the plugin.  Docker ends a build without a client.
-                for stream in filter(None, (process.stdin, process.stdout)):
-                    await stream.aclose()
-                await process.wait()
+            async with open_program(
+                ["docker", "build", *words],
+                stderr=subprocess.STDOUT,
+                cwd=folder,
+                env=variables,
+                pass_fds=(file.fileno(),),
+            ) as process:
+                yield process, Path(folder)
 
 
 async def _feed(process: trio.Process, read: ReadBytes) -> None:

@@ -13,12 +13,11 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
-import trio
-
 from node.engine.buildkit import relay_output
 from node.engine.image_store import client_logins
 from node.engine.streaming import ClientCall
 from node.ports import STACK_LABEL, EngineError, Login
+from node.tasks.processes import open_program
 
 NO_PROGRAM = (
     "stacks need the program `docker` on the managers, and not from a snap: "
@@ -47,12 +46,12 @@ class DockerStacks:
         try:
             with TemporaryDirectory(prefix="corral-stack-") as folder, ExitStack() as opened:
                 numbers = [_link(opened, Path(folder, name), text) for name, text in contents.items()]
-                process = await trio.lowlevel.open_process(
+                async with open_program(
                     [program, f"--config={folder}", f"--host={self._url}", "stack", *words],
-                    stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
+                    stdin=subprocess.DEVNULL, stderr=subprocess.STDOUT,
                     cwd=folder, env=variables, pass_fds=numbers,
-                )  # fmt: skip
-                output = await _finish(process)
+                ) as process:  # fmt: skip
+                    output = await relay_output(process, None)
         except OSError as error:
             raise EngineError("failed", f"`docker stack` cannot be run: {error.strerror}") from None
         return process.returncode == 0, output.decode(errors="replace")
@@ -64,17 +63,6 @@ def _link(opened: ExitStack, path: Path, text: str) -> int:
     file.flush()
     path.symlink_to(f"/proc/self/fd/{file.fileno()}")
     return file.fileno()
-
-
-async def _finish(process: trio.Process) -> bytes:
-    assert process.stdout is not None
-    try:
-        return await relay_output(process, None)
-    finally:
-        with trio.CancelScope(shield=True):
-            process.kill()
-            await process.stdout.aclose()
-            await process.wait()
 
 
 def _list(client: Any) -> list[tuple[str, Mapping[str, str]]]:

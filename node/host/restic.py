@@ -6,11 +6,11 @@ Each run has a time limit, and its output has a bound.
 
 import os
 import re
-import subprocess
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
+from signal import SIGINT
 
 import msgspec
 import trio
@@ -20,17 +20,15 @@ from node.model import SealedSecret, State
 from node.model.secret_purposes import repository_purpose
 from node.sealing import open_bytes, open_key
 from node.state.tables.backup_repositories import NO_REPOSITORY, SFTP, repository_of
+from node.tasks.processes import ProgramOutput, open_program
 from protocol.errors import AuthenticityError
 
 MAX_OUTPUT = 16 * 1024 * 1024
 MAX_ERRORS = 4096
-"""Bytes at the end of its standard error that are kept."""
+"""Bytes at the end of its standard error in which the reason of a failure is sought."""
 MAX_REASON = 300
 CHECK_TIMEOUT = 20.0
 LOCK_RETRY = 5.0
-GRACE = 5.0
-"""Seconds that it gets to remove its lock."""
-SIGINT = 2
 MISSING = "restic is not installed on this host: `apt-get install restic`"
 _NO_REPOSITORY_YET = ("unable to open config file", "bucket does not exist")
 """restic 0.18 tries a missing bucket again and again, so only its last words before the time limit say so."""
@@ -97,42 +95,44 @@ class Restic:
         """Return the output, or give it to `on_line`; raises ResticError.  It waits while another one has the lock."""
         with trio.move_on_after(timeout):
             while True:
-                output = _ResticOutput(on_line, most_bytes)
+                output = ProgramOutput(on_line, most_bytes)
                 try:
                     return await self._run_once(words, stdin, cwd, output)
                 except ResticError as error:
                     if "repository is already locked" not in str(error):
                         raise
-                await self._run_once(("unlock",), b"", None, _ResticOutput())  # Only the locks of dead processes.
+                await self._run_once(("unlock",), b"", None, ProgramOutput())  # Only the locks of dead processes.
                 await trio.sleep(LOCK_RETRY)
-        reason = _reason(bytes(output.errors)) or f"is {self.location} reachable, and not locked?"
+        reason = _reason(output.stderr[-MAX_ERRORS:]) or f"is {self.location} reachable, and not locked?"
         raise ResticError(f"restic has not finished in {timeout:.0f} s: {reason}")
 
     async def _run_once(
-        self, words: tuple[str, ...], stdin: bytes, cwd: WorkFolder | None, out: "_ResticOutput"
+        self, words: tuple[str, ...], stdin: bytes, cwd: WorkFolder | None, out: ProgramOutput
     ) -> bytes:
         with ExitStack() as files:
             cache = ("--no-cache",) if self.cache is None else ("--cache-dir", str(self.cache), "--cleanup-cache")
-            argv, pipe = ["restic", *cache, *self._ssh_options(files), *words], subprocess.PIPE
+            argv = ["restic", *cache, *self._ssh_options(files), *words]
             path, kept = (cwd.path, (cwd.descriptor,)) if cwd else (None, ())
             inside = f"/proc/self/fd/{cwd.descriptor}" if cwd else None
             try:
-                process = await trio.lowlevel.open_process(
-                    argv, stdin=pipe, stdout=pipe, stderr=pipe, cwd=inside, pass_fds=kept, env=self._variables(path)
-                )
+                # SIGINT lets restic remove its lock.
+                async with open_program(
+                    argv, stop_signal=SIGINT, cwd=inside, pass_fds=kept, env=self._variables(path)
+                ) as process:
+                    with suppress(OSError):  # The daemon's own score would have the kernel end containers first.
+                        Path(f"/proc/{process.pid}/oom_score_adj").write_text("500")
+                    await out.collect(process, stdin)
             except OSError as error:
                 is_missing = isinstance(error, FileNotFoundError) and error.filename == "restic"
                 raise ResticError(MISSING if is_missing else f"restic does not start: {error}") from None
-            with suppress(OSError):  # The daemon's own score would have the kernel end containers first.
-                Path(f"/proc/{process.pid}/oom_score_adj").write_text("500")
-            await _attend(process, stdin, out)
         if out.is_too_long:
-            raise ResticError(f"restic's answer has more than {out.most_bytes} bytes")
+            raise ResticError(f"restic's answer has more than {out.max_bytes} bytes")
         if process.returncode != 0:
             raise ResticError(
-                f"restic: {_reason(bytes(out.errors)) or f'exit status {process.returncode}'}", process.returncode
+                f"restic: {_reason(out.stderr[-MAX_ERRORS:]) or f'exit status {process.returncode}'}",
+                process.returncode,
             )
-        return bytes(out.kept)
+        return bytes(out.stdout)
 
     def _variables(self, cwd: Path | None) -> dict[str, str]:
         own = {
@@ -158,64 +158,6 @@ class Restic:
             words.append(f"-oUserKnownHostsFile={_in_memory(self.keys.known_hosts, files)}")
         words += [*(("-p", found["port"]) if found["port"] else ()), "-l", found["user"], found["host"], "-s", "sftp"]
         return "-o", f"sftp.command={' '.join(words)}"
-
-
-@dataclass(slots=True)
-class _ResticOutput:
-    """What one run has written."""
-
-    on_line: Callable[[bytes], None] | None = None
-    most_bytes: int = MAX_OUTPUT
-    kept: bytearray = field(default_factory=bytearray)
-    errors: bytearray = field(default_factory=bytearray)
-
-    @property
-    def is_too_long(self) -> bool:
-        return len(self.kept) > self.most_bytes
-
-    async def read(self, stream: trio.abc.ReceiveStream) -> None:
-        async for chunk in stream:
-            self.kept += chunk
-            if self.on_line is not None:
-                *lines, self.kept = self.kept.split(b"\n")
-                for line in lines:
-                    self.on_line(bytes(line))
-            if self.is_too_long:
-                return
-
-    async def read_errors(self, stream: trio.abc.ReceiveStream) -> None:
-        async for chunk in stream:
-            self.errors = (self.errors + chunk)[-MAX_ERRORS:]
-
-
-async def _attend(process: trio.Process, stdin: bytes, out: _ResticOutput) -> None:
-    """Feed and read a process until it ends; end it if this is cancelled."""
-    assert process.stdin is not None
-    assert process.stdout is not None
-    assert process.stderr is not None
-    try:
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(_feed, process.stdin, stdin)
-            nursery.start_soon(out.read_errors, process.stderr)
-            await out.read(process.stdout)
-            if out.is_too_long:
-                nursery.cancel_scope.cancel()
-            await process.wait()
-    finally:
-        with trio.CancelScope(shield=True):
-            process.send_signal(SIGINT)
-            with trio.move_on_after(GRACE):
-                await process.wait()
-            process.kill()
-            for stream in (process.stdin, process.stdout, process.stderr):
-                await stream.aclose()
-            await process.wait()
-
-
-async def _feed(stream: trio.abc.SendStream, data: bytes) -> None:
-    with suppress(trio.BrokenResourceError):
-        await stream.send_all(data)
-    await stream.aclose()  # Not when cancelled: restic would save the half that it has read.
 
 
 def _in_memory(text: str, files: ExitStack) -> str:

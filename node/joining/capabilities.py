@@ -1,12 +1,10 @@
 """Checks of a host's capabilities.  A host that lacks one of them can join, and is told what will not work."""
 
 import re
-import subprocess
 from contextlib import suppress
 
-import trio
-
 from node.ports import EngineVersion
+from node.tasks.processes import run_program
 from protocol.join import Finding
 
 MIN_RESTIC = (0, 14)
@@ -47,9 +45,6 @@ def judge_restic(output: str) -> list[Finding]:
 
 
 async def _ask_restic() -> str:
-    with trio.move_on_after(RESTIC_TIMEOUT), suppress(OSError):
-        done = await trio.run_process(
-            ["restic", "version"], capture_stdout=True, stderr=subprocess.DEVNULL, check=False
-        )
-        return done.stdout.decode(errors="replace")
+    with suppress(OSError):
+        return (await run_program(["restic", "version"], timeout=RESTIC_TIMEOUT)).stdout
     return ""

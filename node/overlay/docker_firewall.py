@@ -5,12 +5,12 @@ Changes nothing.
 """
 
 import json
-import subprocess
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
 
 from node.installation.container import HOST_ROOT, on_host
+from node.tasks.processes import run_program_blocking
 
 PID_FILE = Path("/run/docker.pid")
 CONFIG_FILE = "/etc/docker/daemon.json"
@@ -69,7 +69,7 @@ def read_options(words: Sequence[str]) -> dict[str, str]:
 
 def _run(command: Sequence[str]) -> str | None:
     try:
-        ran = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT, check=False)
-    except (OSError, subprocess.TimeoutExpired):
+        ran = run_program_blocking(command, timeout=TIMEOUT)
+    except OSError:
         return None
     return ran.stdout if ran.returncode == 0 else None

@@ -5,7 +5,6 @@ finds out, without any saved state, whether it is the wanted table and whether a
 """
 
 import re
-import subprocess
 from contextlib import suppress
 
 import trio
@@ -14,6 +13,7 @@ from node.plan.host.bridge_rules import BRIDGE_TABLE
 from node.plan.host.firewall_advice import Firewall
 from node.plan.host.overlay_model import TRUSTED_ZONE, TUNNELS
 from node.plan.host.overlay_rules import CHAINS, COMMENT, TABLE, VIP_TABLE, digest
+from node.tasks.processes import ProgramLimitError, run_program_blocking
 
 PROGRAM_TIMEOUT = 30.0
 
@@ -164,13 +164,11 @@ def _digest_of_listing(listing: str) -> str:
 
 def _run(arguments: list[str], text: str = "") -> str:
     try:
-        ran = subprocess.run(
-            arguments, input=text, capture_output=True, text=True, timeout=PROGRAM_TIMEOUT, check=False
-        )
+        ran = run_program_blocking(arguments, stdin=text.encode(), timeout=PROGRAM_TIMEOUT)
     except FileNotFoundError as error:
         raise FirewallError(f"{arguments[0]} is not installed: install the package of that name") from error
-    except subprocess.TimeoutExpired as error:
-        raise FirewallError(f"{arguments[0]} did not end within {PROGRAM_TIMEOUT:.0f} s") from error
+    except ProgramLimitError as error:
+        raise FirewallError(str(error)) from error
     if ran.returncode:
         raise FirewallError(f"{' '.join(arguments[:2])}: {ran.stderr.strip()[:500] or ran.returncode}")
     return ran.stdout

@@ -14,7 +14,6 @@ from functools import partial
 from pathlib import Path
 
 import msgspec
-import trio
 
 from node.host.catalogs.job import FetchJob, FetchResult
 from node.host.file_transfer import PART_REQUEST, PartRequest, answer_part, file_digest, request_parts
@@ -22,6 +21,7 @@ from node.model import CatalogSource, RefusedError
 from node.peers.rpc import BYTES, PeerCaller, PeerClient, Rpc, RpcError
 from node.ports import Offload
 from node.state.tables.catalog_sources import SOURCE_NAME
+from node.tasks.processes import ProgramLimitError, run_program
 from protocol.ids import NodeId
 from protocol.messages import Kind
 
@@ -61,16 +61,17 @@ class ArchiveStore:
         argv, written = [sys.executable, "-P", "-m", "node.host.catalogs.git"], Path(job.path)
         try:
             self.folder.mkdir(mode=0o700, exist_ok=True)
-            ran = await trio.run_process(
-                argv, stdin=msgspec.json.encode(job), capture_stdout=True, capture_stderr=True, check=False
-            )
+            # The process enforces the job's timeout itself; this one is for a process that hangs.
+            ran = await run_program(argv, stdin=msgspec.json.encode(job), timeout=job.limits.timeout + 60)
             if ran.returncode != 0:
-                why = ran.stderr.decode(errors="replace").strip().rpartition("\n")[2][:200]
+                why = ran.stderr.strip().rpartition("\n")[2][:200]
                 return FetchResult(error=f"the repository cannot be read: {why or f'exit status {ran.returncode}'}")
             result = msgspec.json.decode(ran.stdout, type=FetchResult)
             if result.commit:
                 await self.offload(_keep, written, self._path(f"{name}@{result.digest}"))
             return result
+        except ProgramLimitError as error:
+            return FetchResult(error=f"the repository cannot be read: {str(error)[:200]}")
         except OSError as error:
             return FetchResult(error=f"the catalog cannot be saved in {self.folder}: {error.strerror}")
         finally:

@@ -2,7 +2,6 @@
 
 import re
 import shutil
-import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -13,6 +12,7 @@ from node.joining.preflight import check_port
 from node.orchestrators.kubernetes import layout
 from node.overlay.pods import find_users
 from node.plan.host.overlay_model import overlaps
+from node.tasks.processes import run_program_blocking
 from protocol.join import Finding
 
 PACKAGES = {"containerd": "containerd", "runc": "runc", "iptables": "iptables", "nft": "nftables"}
@@ -112,6 +112,6 @@ def _check_port(port: int) -> Finding:
 
 def _output(*words: str) -> str:
     try:
-        return subprocess.run(words, capture_output=True, text=True, timeout=60, check=False).stdout.strip()
-    except (OSError, subprocess.TimeoutExpired):
+        return run_program_blocking(words, timeout=60).stdout.strip()
+    except OSError:
         return ""

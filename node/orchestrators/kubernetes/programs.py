@@ -20,6 +20,7 @@ from pathlib import Path
 from node.installation.unit import SYSTEMD
 from node.orchestrators.keeper import OrchestratorError
 from node.store.files import write_private
+from node.tasks.processes import ProgramLimitError, run_program_blocking
 
 MAX_LOG_BYTES = 8 * 2**20
 TAIL_BYTES = 4096
@@ -130,10 +131,9 @@ def _tail(path: Path, size: int) -> bytes:
 def call(words: Sequence[str], text: str = "") -> str:
     """Return what a command prints; raises OrchestratorError."""
     try:
-        ran = subprocess.run(words, input=text, capture_output=True, text=True, timeout=CALL_TIMEOUT, check=False)
-    except subprocess.TimeoutExpired as error:
-        last_words = (error.stderr or b"").decode(errors="replace").strip()[-600:] or "it has printed nothing"
-        raise OrchestratorError(f"{words[0]} has not finished in {CALL_TIMEOUT:g} s: {last_words}") from None
+        ran = run_program_blocking(words, stdin=text.encode(), timeout=CALL_TIMEOUT)
+    except ProgramLimitError as error:
+        raise OrchestratorError(str(error)) from None
     except OSError as error:
         raise OrchestratorError(f"{words[0]}: {error}") from None
     if ran.returncode:
