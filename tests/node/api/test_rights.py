@@ -11,6 +11,7 @@ from typing import Any
 
 import pytest
 import trio
+from trio.testing import MockClock
 
 from node.api.definitions import BY_ID, DEFINITIONS
 from tests.node.api.resources.test_schemas import load
@@ -52,7 +53,7 @@ def everything() -> str:
         assert tuple(caller.name for caller in world.callers) == CALLERS
         return {one.id: await Walk(world, one).cells() for one in sorted(DEFINITIONS, key=lambda one: one.id)}
 
-    cells = trio.run(ask)
+    cells = trio.run(ask, clock=MockClock(autojump_threshold=0))
     return HEAD + "".join(f"\n{type_}\n{render(rows)}\n" for type_, rows in cells.items())
 
 
