@@ -26,13 +26,20 @@ def unpack_commit(commit: str, source: Path) -> None:
     subprocess.run(["tar", "-x", "-C", str(source)], input=archive.stdout, check=True)
 
 
+def build_wheel(commit: str, folder: Path) -> Path:
+    """Build the wheel of a commit in a new folder, and return the file.  Works offline."""
+    unpack_commit(commit, folder / "source")
+    _pip("wheel", "--wheel-dir", folder, folder / "source")
+    (wheel,) = folder.glob("*.whl")
+    return wheel
+
+
 def install_release(commit: str, folder: Path) -> Path:
     """Build the wheel of a commit and install it; return the folder to start nodes in.  Works offline."""
-    source, installed = folder / "source", folder / "installed"
-    unpack_commit(commit, source)
-    pip = [sys.executable, "-m", "pip", "--quiet", "--disable-pip-version-check"]
-    offline = ["--no-deps", "--no-build-isolation", "--no-index"]
-    subprocess.run([*pip, "wheel", *offline, "--wheel-dir", str(folder), str(source)], check=True)
-    (wheel,) = folder.glob("*.whl")
-    subprocess.run([*pip, "install", *offline, "--target", str(installed), str(wheel)], check=True)
-    return installed
+    _pip("install", "--target", folder / "installed", build_wheel(commit, folder))
+    return folder / "installed"
+
+
+def _pip(*words: str | Path) -> None:
+    options = ["--quiet", "--disable-pip-version-check", "--no-deps", "--no-build-isolation", "--no-index"]
+    subprocess.run([sys.executable, "-m", "pip", *words, *options], check=True)

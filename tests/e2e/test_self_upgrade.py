@@ -15,10 +15,12 @@ from typing import Any
 
 import pytest
 
-from node.config import FEATURE_LEVEL
+from node.config import FEATURE_LEVEL, VERSION
 from node.installation.layout import InstallDir
 from node.installation.releases import install_release
+from node.installation.wheels import pack_dependencies
 from scripts.demolib.cluster import Cluster, eventually
+from scripts.lightlib.releases import PREVIOUS, NoHistoryError, build_wheel
 from tests.e2e.day import deploy
 from tests.fakes.releases import CANNOT_START, write_wheel
 from tests.labs import own_lab
@@ -27,6 +29,8 @@ HOSTS = ("h1", "h2", "h3")
 PLACE = "/var/lib/opt-corral"
 """Each lab host has its own /var/lib."""
 CORRAL = f"{PLACE}/current/bin/corral"
+WITHOUT_INDEX = ("env", "-u", "PIP_FIND_LINKS", "-u", "PIP_CONFIG_FILE", "PIP_NO_INDEX=1")
+"""Keeps the daemons from the packages that the machine of the lab may offer to pip."""
 PATIENCE = 600
 LOAD = """
 import itertools, socket, sys, time
@@ -49,7 +53,7 @@ for turn in itertools.count():
 
 @dataclass(frozen=True, slots=True)
 class Installed:
-    """Three hosts that run release 1.0 as the installer leaves it, with a web server on each."""
+    """Three hosts that run a release as the installer leaves it, with a web server on each."""
 
     cluster: Cluster
     wheels: Path
@@ -96,8 +100,12 @@ def _relocate(release: Path) -> None:
 def original(tmp_path_factory: pytest.TempPathFactory) -> InstallDir:
     """Release 1.0, installed once for all hosts."""
     folder = tmp_path_factory.mktemp("original")
+    return _install(folder, write_wheel(folder, "1.0"))
+
+
+def _install(folder: Path, wheel: Path) -> InstallDir:
     place = InstallDir(folder / "opt")
-    release = install_release(place, write_wheel(folder, "1.0"))
+    release = install_release(place, wheel)
     place.make_current(release)
     _relocate(release)
     return place
@@ -105,17 +113,23 @@ def original(tmp_path_factory: pytest.TempPathFactory) -> InstallDir:
 
 @pytest.fixture
 def installed(original: InstallDir, tmp_path: Path) -> Iterator[Installed]:
+    with _running(original, tmp_path) as hosts:
+        yield hosts
+
+
+@contextmanager
+def _running(original: InstallDir, wheels: Path) -> Iterator[Installed]:
     with own_lab("upgrade", len(HOSTS)) as lab:
         cluster = Cluster(lab)
         for host in HOSTS:
             subprocess.run(["cp", "-a", original.path, lab.space(host).path(PLACE)], check=True)
-        cluster.launch("h1", [CORRAL, "start"])
-        join = [CORRAL, "join", "h1", "--token", cluster.node("h1", "token", "create", "-q").strip()]
+        cluster.launch("h1", [*WITHOUT_INDEX, CORRAL, "start"])
+        join = [*WITHOUT_INDEX, CORRAL, "join", "h1", "--token", cluster.node("h1", "token", "create", "-q").strip()]
         with ThreadPoolExecutor() as pool:
             list(pool.map(lambda host: cluster.launch(host, join), HOSTS[1:]))
         deploy(cluster, "shop/web", "nginx:1.8-alpine", "--scale", "3")
         eventually(lambda: len(cluster.cluster("h1")["voters"]) == 3, "all hosts vote")
-        yield Installed(cluster, tmp_path)
+        yield Installed(cluster, wheels)
         print(*(cluster.printed(host) for host in HOSTS), sep="\n\n")
 
 
@@ -185,3 +199,32 @@ def test_rollback_brings_all_hosts_back_without_a_failed_request(installed: Inst
         assert installed.versions() == {"1.2"}
         assert "rolled-back" in installed.upgrade("h2", "--rollback").stdout
         assert (installed.versions(), installed.level()) == ({"1.0"}, FEATURE_LEVEL)
+
+
+@pytest.mark.tier(4)
+def test_previous_release_is_upgraded_to_this_one_without_a_package_index(tmp_path: Path) -> None:
+    try:
+        previous = _install(tmp_path, build_wheel(PREVIOUS, tmp_path / "previous"))
+    except NoHistoryError as error:
+        pytest.skip(f"the previous release cannot be built: {error}")
+    wheel, libraries = write_wheel(tmp_path, VERSION), tmp_path / "libraries"
+    libraries.mkdir()
+    for name, content in pack_dependencies():  # What `pip download` fetches.
+        (libraries / name).write_bytes(content)
+    with _running(previous, tmp_path) as installed, undisturbed(installed):
+        stopped = installed.upgrade("h1", wheel)
+        assert (stopped.returncode, "No matching distribution found" in stopped.stderr) == (1, True), stopped.stderr
+        assert installed.versions() == {"0.4.0"}
+
+        # The steps of "Hosts without a package index" in docs/operations.md.
+        installed.each_host(f"cp -r {libraries} /var/lib/corral-wheels")
+        installed.each_host(
+            f"{PLACE}/current/bin/python -m pip config --global set global.find-links /var/lib/corral-wheels"
+        )
+        upgraded = installed.upgrade("h1", wheel)
+        assert upgraded.returncode == 0, upgraded.stderr
+        assert (installed.versions(), installed.level()) == ({VERSION}, FEATURE_LEVEL - 1)
+
+        assert installed.upgrade("h2", "--finish").returncode == 0
+        eventually(lambda: installed.level() == FEATURE_LEVEL, "the level rises")
+        assert not any(installed.cluster.cluster(host)["alarms"] for host in HOSTS)
