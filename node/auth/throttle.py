@@ -18,6 +18,8 @@ from typing import TypeVar
 
 import msgspec
 
+from node.model.timing import backoff
+
 K = TypeVar("K")
 V = TypeVar("V")
 
@@ -44,7 +46,7 @@ class Rule(msgspec.Struct, frozen=True):
 
     def pause(self, count: int) -> float:
         """Return the wait in seconds after `count` failures."""
-        return 0.0 if count < self.free else min(self.longest, 2.0 ** min(count - self.free, 30))
+        return backoff(count - self.free + 1, 1.0, self.longest)
 
 
 BY_LOGIN = Rule(free=5, longest=60.0)

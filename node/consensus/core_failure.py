@@ -6,6 +6,7 @@ crash.  The sender of a message that broke the core is ignored for a while: it m
 
 from dataclasses import dataclass, field
 
+from node.model.timing import backoff
 from protocol.ids import NodeId
 
 FIRST_IGNORED, LAST_IGNORED = 60.0, 3600.0
@@ -27,9 +28,10 @@ class CoreFailure:
     failures: int = 0
     pause: float = 0.0
     """How long to wait before the next core starts."""
-    _ignored: dict[NodeId, tuple[float, float]] = field(default_factory=dict)
-    """Until when each sender is ignored, and for how long it is at the next failure."""
+    _ignored: dict[NodeId, tuple[float, int]] = field(default_factory=dict)
+    """Until when each sender is ignored, and how often it has broken the core."""
     _failed_at: float = 0.0
+    _consecutive_failures: int = 0
 
     @property
     def alarms(self) -> tuple[str, ...]:
@@ -43,12 +45,13 @@ class CoreFailure:
 
     def note_message(self, sender: NodeId, now: float) -> None:
         """A message of `sender` broke the core."""
-        _, span = self._ignored.get(sender, (0.0, FIRST_IGNORED))
-        self._ignored[sender] = (now + span, min(2 * span, LAST_IGNORED))
+        _, earlier = self._ignored.get(sender, (0.0, 0))
+        self._ignored[sender] = (now + backoff(earlier + 1, FIRST_IGNORED, LAST_IGNORED), earlier + 1)
         self.failures, self.pause = self.failures + 1, 0.0
 
     def note_other(self, now: float) -> None:
         """The core broke without a message; the same data on the disk may break the next one."""
         is_first = self.pause == 0.0 or now - self._failed_at >= STEADY
-        self.pause = FIRST_PAUSE if is_first else min(2 * self.pause, LAST_PAUSE)
+        self._consecutive_failures = 1 if is_first else self._consecutive_failures + 1
+        self.pause = backoff(self._consecutive_failures, FIRST_PAUSE, LAST_PAUSE)
         self.failures, self._failed_at = self.failures + 1, now

@@ -7,6 +7,7 @@ read everything from it again.
 from dataclasses import dataclass
 from random import Random
 
+from node.model.timing import backoff
 from protocol.ids import Index, NodeId
 from protocol.raft.core import Raft
 from protocol.raft.messages import SnapshotMeta, TimeoutNow
@@ -23,10 +24,15 @@ class DiskFailure:
 
     reason: str | None = None
     """Why the disk fails, and what to do; None while it works."""
-    retry_in: float = FIRST_RETRY
     failures: int = 0
     """How often the disk has stopped working since the start."""
     _mended_at: float = 0.0
+    _failed_attempts: int = 1
+
+    @property
+    def retry_in(self) -> float:
+        """Seconds until the disk is tried again."""
+        return backoff(self._failed_attempts, FIRST_RETRY, LAST_RETRY)
 
     @property
     def alarms(self) -> tuple[str, ...]:
@@ -40,21 +46,18 @@ class DiskFailure:
         """The disk has just failed a write."""
         self.failures += 1
         if self.failures == 1 or now - self._mended_at >= STEADY:
-            self.retry_in = FIRST_RETRY
+            self._failed_attempts = 1
         else:
             # The disk keeps failing after short recoveries, and each time the group suddenly loses a member.
-            self._wait_longer()
+            self._failed_attempts += 1
         self.reason = reason
 
     def note_still_failing(self, reason: str) -> None:
         self.reason = reason
-        self._wait_longer()
+        self._failed_attempts += 1
 
     def note_mended(self, now: float) -> None:
         self.reason, self._mended_at = None, now
-
-    def _wait_longer(self) -> None:
-        self.retry_in = min(self.retry_in * 2, LAST_RETRY)
 
 
 def transfer_on_failure(raft: Raft, now: float) -> tuple[tuple[NodeId, TimeoutNow], ...]:

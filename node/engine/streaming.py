@@ -17,6 +17,7 @@ import trio
 from node.engine.archives import DockerArchive, open_archive
 from node.engine.cutting import Demultiplexer, LogCutter
 from node.engine.raw import RawAnswer, ask_raw, upgrade_raw
+from node.model.timing import backoff
 from node.ports import BOTH, CopyMode, EngineError, ExecSpec, LogLine
 from node.untrusted_files import read_head
 
@@ -186,7 +187,7 @@ class DockerExec:
             except EngineError:
                 if self._has_ended or attempt == RESIZE_TRIES - 1:
                     return
-                await trio.sleep(PAUSE * 2**attempt)
+                await trio.sleep(backoff(attempt + 1, PAUSE, longest=1.0))
 
     async def exit_code(self) -> int | None:
         for _ in range(CODE_TRIES):

@@ -19,6 +19,7 @@ from dns.zone import NAMESERVER_ADDRESS, Zone, is_prefix
 from node.consensus.driver import Consensus
 from node.host.resolvers import HostResolvers
 from node.model import host_of_node
+from node.model.timing import backoff
 from node.parts import Part
 from node.plan.host.names import Forward, NameRenderer, bridge_clients
 from node.plan.host.overlay_model import TUNNELS
@@ -90,7 +91,7 @@ class NameProblems:
         """Count a failure; return how long to wait."""
         self.why, self.since = why[:MAX_WHY], min(self.since, now)
         self.failures += 1
-        return float(min(RETRY_AFTER * 2 ** min(self.failures - 1, 10), MAX_RETRY_AFTER))
+        return backoff(self.failures, RETRY_AFTER, MAX_RETRY_AFTER)
 
     def note_mended(self) -> None:
         self.since, self.failures = inf, 0

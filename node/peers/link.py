@@ -19,6 +19,7 @@ from weakref import WeakKeyDictionary
 import trio
 
 from node.error_groups import first_error, flatten
+from node.model.timing import backoff
 from node.peers.channel import Channel
 from node.peers.credentials import TlsContexts, is_of_other_ca, server_name
 from node.peers.invalid_input import CutError, InvalidInput, InvalidInputLog
@@ -289,7 +290,7 @@ class Link:
         return peer
 
     async def _keep_connected(self, peer: _Peer) -> None:
-        backoff = FIRST_BACKOFF
+        failures = 0
         with peer.scope:
             while True:
                 # News of the peer from here on ends the back-off, also the news that ends this connection.
@@ -304,11 +305,11 @@ class Link:
                 if since < inf:
                     self._hooks.on_lost(peer.node)
                 if trio.current_time() >= since + LAST_BACKOFF:  # A peer that refuses this node hangs up at once.
-                    backoff = FIRST_BACKOFF
+                    failures = 0
                 _drain(peer)
-                with trio.move_on_after(backoff):
+                failures += 1
+                with trio.move_on_after(backoff(failures, FIRST_BACKOFF, LAST_BACKOFF)):
                     await peer.kick.wait()
-                backoff = min(backoff * 2, LAST_BACKOFF)
 
     async def _connect(self, node: NodeId) -> Channel | None:
         where = self._hooks.resolve(node)

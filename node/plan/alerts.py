@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from node.commands import QueueAlerts
 from node.model import CLUSTER_WIDE, AlertItem, AlertMessage, AlertReceiver, State, ToldProblem
+from node.model.timing import backoff
 from node.plan.problems.hosts import is_hidden, is_in_maintenance
 from node.plan.problems.problem import Problem
 from node.state.tables.alerts import MAX_OUTBOX, MAX_TEXT, MAX_TOLD
@@ -170,7 +171,7 @@ def _message(
 
 def is_due(row: AlertReceiver, now: int) -> bool:
     """Whether the first message of the outbox is to be sent now."""
-    wait: int = min(FIRST_RETRY_MS << min(row.failures - 1, 10), LAST_RETRY_MS) if row.failures else 0
+    wait = backoff(row.failures, FIRST_RETRY_MS, LAST_RETRY_MS)
     return bool(row.outbox) and not 0 <= now - row.tried < wait
 
 

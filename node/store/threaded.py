@@ -15,6 +15,7 @@ from typing import Any, TypeVar, TypeVarTuple
 
 import trio
 
+from node.model.timing import backoff
 from node.store.log import LogStore, Staging
 from protocol.ids import Index
 from protocol.raft.vocabulary import Output, SavedState, Snapshot
@@ -42,7 +43,7 @@ class ThreadedStore:
         self._done = os.eventfd(0, os.EFD_CLOEXEC | os.EFD_NONBLOCK)
         self._poll = select.poll()
         self._poll.register(self._done, select.POLLIN)
-        self._slow_for, self._last_slow_for = 0, 0
+        self._slow_for, self._slow_calls = 0, 0
         thread = threading.Thread(target=_work, args=(self._jobs, self._asked, self._done), name="log store")
         thread.daemon = True
         thread.start()
@@ -101,9 +102,10 @@ class ThreadedStore:
             self._slow_for -= 1
             return False
         if self._poll.poll(MOMENT_MS):
-            self._last_slow_for = 0
+            self._slow_calls = 0
             return True
-        self._slow_for = self._last_slow_for = min(max(1, 2 * self._last_slow_for), SLOW_FOR)
+        self._slow_calls += 1
+        self._slow_for = backoff(self._slow_calls, 1, SLOW_FOR)
         return False
 
 

@@ -15,6 +15,7 @@ import trio
 from node.consensus.crash_loop import CrashLoopError
 from node.error_groups import first_error
 from node.logs import name_error
+from node.model.timing import backoff
 from node.store.errors import CorruptStoreError, NewerStateError, OldDataError, StoreFailedError
 from node.store.files import CorruptFileError
 from node.store.identity import FolderInUseError
@@ -59,7 +60,7 @@ class Failures:
         if now >= self.begins_at + STEADY:
             self.failures = 0
         cause = first_error(error) if isinstance(error, BaseExceptionGroup) else error
-        wait = min(FIRST_WAIT * (1 << min(self.failures, 10)), LAST_WAIT)
+        wait = backoff(self.failures + 1, FIRST_WAIT, LAST_WAIT)
         self.failures, self.last, self.begins_at = self.failures + 1, name_error(cause), now + wait
         return wait
 

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field, replace
 
 from node.commands import Observation
 from node.model import ContainerStatus, ImageBuild
+from node.model.timing import backoff
 from node.plan.host.logins import SealedLogin
 from node.plan.host.secret_files import SealedFiles
 from node.plan.leader.builder import MAX_MESSAGE
@@ -212,7 +213,7 @@ def takes_place(action: AnyAction) -> bool:
 
 def backoff_ms(failures: int) -> int:
     """0 without failures, then 1 s, doubled each time up to a minute."""
-    return min(LAST_RETRY_MS, FIRST_RETRY_MS << min(failures - 1, 16)) if failures else 0
+    return backoff(failures, FIRST_RETRY_MS, LAST_RETRY_MS)
 
 
 def note_begun(memory: AgentMemory, action: AnyAction) -> AgentMemory:

@@ -7,6 +7,7 @@ from datetime import UTC, datetime
 import msgspec
 
 from node.model import State, StateBackup
+from node.model.timing import parse_interval_ms
 from node.state.jobs import has_ended
 from protocol.ids import NodeId
 
@@ -18,7 +19,6 @@ FORMATS = {
     TO: (re.compile(r"/[ -~]{0,300}|restic:1a[0-9]{1,9}"), "a folder such as /mnt/backups, or restic:1a5"),
 }
 """What each setting may be, also in words."""
-UNITS_MS = {"m": 60_000, "h": 3_600_000, "d": 86_400_000}
 RETRY_MS = 600_000
 TURN_MS = 120_000
 """What each host gets before the next one makes the backup."""
@@ -46,7 +46,7 @@ def read_schedule(settings: Mapping[str, str]) -> StateSchedule | None:
     if TO not in valid:
         return None
     every, keep = valid.get(EVERY, DEFAULTS[EVERY]), valid.get(KEEP, DEFAULTS[KEEP])
-    return StateSchedule(valid[TO], settings.get(RECIPIENT, ""), int(every[:-1]) * UNITS_MS[every[-1]], int(keep))
+    return StateSchedule(valid[TO], settings.get(RECIPIENT, ""), parse_interval_ms(every), int(keep))
 
 
 def _scheduled(state: State, schedule: StateSchedule) -> list[StateBackup]:

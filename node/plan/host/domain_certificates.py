@@ -13,6 +13,7 @@ import msgspec
 
 from node.commands import ClaimDomainOrder, ReportDomainProblem
 from node.model import DomainCertificate, Host, State, host_of_node
+from node.model.timing import backoff
 from node.state.secrets import keys_of
 from node.state.tables.domain_certificates import MAX_TEXT
 from node.state.traffic.certificates import acme_directory, certificates_of, domain_names, is_public, issuer_of
@@ -113,12 +114,12 @@ def _free_at(times: Sequence[int], most: int, span: int) -> int:
 
 def check_backoff(failures: int) -> int:
     """Return the wait after so many failed checks: 2 s, then twice as long each time, up to 5 minutes."""
-    return min(1000 << min(failures, 10), 5 * MINUTE)
+    return backoff(failures + 1, 1000, 5 * MINUTE)
 
 
 def order_backoff(attempts: int) -> int:
     """Return the wait after so many orders without success: 15 minutes, then twice as long each time, up to a day."""
-    return min(15 * MINUTE << min(attempts - 1, 10), DAY) if attempts else 0
+    return backoff(attempts, 15 * MINUTE, DAY)
 
 
 def check_problem(state: State, row: DomainCertificate, answers: Mapping[str, bool]) -> str:

@@ -13,6 +13,7 @@ import msgspec
 
 from node.commands import HealthVerdict
 from node.model import Container, HealthCheck, State, host_of_node
+from node.model.timing import backoff
 from node.plan.host.names import address_of
 from node.state.tables.health import ObserverRing, decide, health_now, observing_hosts
 from protocol.ids import NodeId
@@ -61,9 +62,7 @@ class Run:
 
     def wait(self, check: HealthCheck) -> float:
         """Return the seconds until the next check."""
-        return (
-            check.every if self.verdict is not None else min(check.every, FIRST_WAIT * 2 ** min(abs(self.streak), 16))
-        )
+        return check.every if self.verdict is not None else backoff(abs(self.streak) + 1, FIRST_WAIT, check.every)
 
 
 def begin(row: Container, now: float) -> Run:

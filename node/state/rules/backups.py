@@ -7,6 +7,7 @@ from typing import cast, get_args
 import msgspec
 
 from node.model import BackupMode
+from node.model.timing import parse_interval_ms
 
 BACKUP_LABEL = "corral.backup"
 """The time between two backups.  The other labels begin like it."""
@@ -16,7 +17,6 @@ MAX_COMMAND = 1024
 KEPT = ".before-"
 """Follows the name of a volume, before eight characters, in the name of the data that a restore has replaced."""
 MAX_KEPT_NAME = 200
-_UNITS = {"m": 60_000, "h": 3_600_000, "d": 86_400_000}
 _KEEP = re.compile(r"(?:(last|hourly|daily|weekly|monthly|yearly)=)?([1-9]\d{0,3})", re.ASCII)
 
 
@@ -39,8 +39,8 @@ def read_schedule(labels: Mapping[str, str]) -> BackupSchedule:
     """Return what labels ask for; ValueError says what is wrong with them."""
     if unknown := backup_labels(labels).keys() - {BACKUP_LABEL, KEEP_LABEL, MODE_LABEL, COMMAND_LABEL}:
         raise ValueError(f"{min(unknown)[:60]} is none of {KEEP_LABEL}, {MODE_LABEL} and {COMMAND_LABEL}")
-    every = re.fullmatch(r"([1-9]\d{0,3})([mhd])", labels.get(BACKUP_LABEL, ""), re.ASCII)
-    if every is None and BACKUP_LABEL in labels:
+    every_ms = parse_interval_ms(labels.get(BACKUP_LABEL, ""))
+    if not every_ms and BACKUP_LABEL in labels:
         raise ValueError(f"{BACKUP_LABEL} is the time between two backups, such as 30m, 6h or 1d")
     keep = [_KEEP.fullmatch(each.strip()) for each in labels.get(KEEP_LABEL, DEFAULT_KEEP).split(",", 6)]
     if not all(keep):
@@ -50,7 +50,6 @@ def read_schedule(labels: Mapping[str, str]) -> BackupSchedule:
         raise ValueError(f"{MODE_LABEL} is live, paused or stopped")
     if len(command) > MAX_COMMAND:
         raise ValueError(f"{COMMAND_LABEL} has at most {MAX_COMMAND} characters")
-    every_ms = int(every[1]) * _UNITS[every[2]] if every else 0
     counts = {each[1] or "last": int(each[2]) for each in keep if each}
     return BackupSchedule(every_ms, counts, cast(BackupMode, mode), command)
 

@@ -134,7 +134,7 @@ async def test_loop_waits_in_place_for_a_disk_the_less_the_longer_it_has_been_sl
             passed_over[-1] += 1
         assert not store._is_done_in_a_moment()  # Nothing was asked for, so nothing is done.
     assert passed_over == [0, 1, 2, 4, 8, 16, 32, SLOW_FOR, SLOW_FOR]
-    while store._last_slow_for:
+    while store._slow_calls:
         await store._call(lambda: 1, in_place=True)
     assert not store._is_done_in_a_moment()
     assert store._slow_for == 1

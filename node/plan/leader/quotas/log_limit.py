@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from node import commands as c
 from node.commands import AnyCommand, Batch
 from node.model import Refused
+from node.model.timing import backoff
 
 MIB = 1024 * 1024
 ENTRY_BYTES = 256
@@ -64,11 +65,13 @@ class LogLimit:
     advice: str = ""
     retry_in: float = FIRST_RETRY
     is_short_of_room: bool = False
+    _failed_attempts: int = 0
     _max_bytes: int = MAX_LOG_BYTES
 
     def note_no_room(self, needed: int, free: int) -> None:
         """The disk is too full for a snapshot: the log may use about half of the remaining space."""
-        self.retry_in = min(self.retry_in * 2, LAST_RETRY) if self.is_short_of_room else FIRST_RETRY
+        self._failed_attempts = self._failed_attempts + 1 if self.is_short_of_room else 1
+        self.retry_in = backoff(self._failed_attempts, FIRST_RETRY, LAST_RETRY)
         self.why = f"it takes {_mib(needed)} MiB on the disk, and {_mib(free)} MiB are free"
         self.advice = "make room on that disk; the host tries again by itself, at least once a minute"
         self.is_short_of_room, self._max_bytes = True, min(MAX_LOG_BYTES, free)
