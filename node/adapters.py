@@ -51,7 +51,8 @@ from node.store.identity import DataFolder, Identity
 from node.store.lasting import open_lasting
 from node.store.log import LogStore
 from node.store.threaded import ThreadedStore
-from node.tasks.supervisor import CannotRunError, Supervisor
+from node.tasks.errors import CannotRunError
+from node.tasks.supervisor import Supervisor
 from protocol.join import Endpoint
 from protocol.raft.vocabulary import DEFAULT_LIMITS, Limits, Timing
 from protocol.swim.timing import SwimTiming

@@ -36,8 +36,8 @@ from node.logs import name_error, set_up
 from node.ports import EngineError
 from node.store.errors import StoreFailedError
 from node.store.identity import DataFolder, Identity
+from node.tasks.errors import CannotRunError
 from node.tasks.sd_notify import feed_watchdog, report_start
-from node.tasks.supervisor import CANNOT_RUN
 from node.tasks.watchdog import Watchdog
 
 STOP_TIMEOUT = 8.0
@@ -96,7 +96,7 @@ def _lasting(arguments: Sequence[str]) -> Sequence[str]:
 
 def why_ended(errors: ExceptionGroup[Exception]) -> str:
     """Return the message for the errors that ended the daemon."""
-    if (known := errors.subgroup(CANNOT_RUN)) is not None:
+    if (known := errors.subgroup(CannotRunError)) is not None:
         return f"cannot run: {first_error(known)}"
     if (failed := errors.subgroup(StoreFailedError)) is not None:
         return f"cannot run: {first_error(failed)}; then start the node again"

@@ -14,6 +14,7 @@ from dataclasses import dataclass, replace
 from typing import NamedTuple
 from zlib import crc32
 
+from node.tasks.errors import CannotRunError
 from protocol.ids import Index
 from protocol.raft.messages import Entry
 
@@ -26,7 +27,7 @@ RECORD_BYTES = _check.size + _fields.size
 NOTHING = bytes(RECORD_BYTES)
 
 
-class CrashLoopError(Exception):
+class CrashLoopError(CannotRunError):
     """This host has no state from before the entry that this release does not apply."""
 
 

@@ -27,7 +27,7 @@ from node.plan.host.problems import Problem
 from node.ports import Unavailable
 from node.state.tables.hosts import may_follow
 from node.store.files import CorruptFileError, read_checked, write_checked
-from node.tasks.supervisor import CannotRunError
+from node.tasks.errors import CannotRunError
 from node.tasks.wakeup import Wakeup
 from protocol.claim import Claim, ClaimReply, decode_claim, decode_claim_reply, encode_claim
 from protocol.errors import DecodeError, ProtocolError

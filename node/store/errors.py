@@ -2,8 +2,10 @@
 
 from pathlib import Path
 
+from node.tasks.errors import CannotRunError, FatalError
 
-class CorruptStoreError(Exception):
+
+class CorruptStoreError(CannotRunError):
     """A record differs from what was written; the message names the file and the record, and says what to do."""
 
     def __init__(self, path: Path, record: str, why: str) -> None:
@@ -13,11 +15,11 @@ class CorruptStoreError(Exception):
         )
 
 
-class NewerStateError(Exception):
+class NewerStateError(CannotRunError):
     """The snapshot on this host's disk is intact, but a later release wrote it."""
 
 
-class OldDataError(Exception):
+class OldDataError(CannotRunError):
     """A log or snapshot is intact, but older than the oldest that this release reads."""
 
 
@@ -29,7 +31,7 @@ class NoRoomError(Exception):
         self.needed, self.free = needed, free
 
 
-class StoreFailedError(Exception):
+class StoreFailedError(FatalError):
     """The disk refused a write or did not answer; nothing that depends on the write may be promised.
 
     The store is unusable until it is loaded again, because the effect of a failed flush is unknown.

@@ -8,10 +8,12 @@ import os
 from contextlib import suppress
 from pathlib import Path
 
+from node.tasks.errors import CannotRunError
+
 PRIVATE = 0o600
 
 
-class CorruptFileError(Exception):
+class CorruptFileError(CannotRunError):
     """One of our files has changed; the message names it and says what can be done."""
 
 

@@ -18,6 +18,7 @@ from node.config import ApiTls
 from node.logs import describe_error
 from node.model import OverlayMode
 from node.store.files import CorruptFileError, read_checked, write_checked, write_private
+from node.tasks.errors import CannotRunError
 from protocol.ids import NodeId
 
 IDENTITY_VERSION = 1
@@ -75,7 +76,7 @@ def _parse_seed(text: str, usual_port: int) -> tuple[str, int]:
     raise ValueError(f"{text[:60]!a} is no address: write 192.0.2.1, 192.0.2.1:8090 or [2001:db8::1]:8090")
 
 
-class FolderInUseError(Exception):
+class FolderInUseError(CannotRunError):
     """Another daemon uses this data folder."""
 
 

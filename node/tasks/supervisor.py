@@ -12,13 +12,10 @@ from math import inf
 
 import trio
 
-from node.consensus.crash_loop import CrashLoopError
 from node.error_groups import first_error
 from node.logs import name_error
 from node.model.timing import backoff
-from node.store.errors import CorruptStoreError, NewerStateError, OldDataError, StoreFailedError
-from node.store.files import CorruptFileError
-from node.store.identity import FolderInUseError
+from node.tasks.errors import FatalError
 
 FIRST_WAIT, LAST_WAIT = 1.0, 60.0
 """Seconds before a part restarts: after its first failure, and at most."""
@@ -28,21 +25,7 @@ STEADY = 300.0
 log = logging.getLogger("corral.parts")
 
 
-class CannotRunError(Exception):
-    """This host cannot run a node; the message says why and what to do."""
-
-
-CANNOT_RUN = (
-    CannotRunError,
-    CorruptFileError,
-    CorruptStoreError,
-    CrashLoopError,
-    FolderInUseError,
-    NewerStateError,
-    OldDataError,
-)
-"""Errors that a restart cannot mend: a person has to act."""
-FATAL = (*CANNOT_RUN, StoreFailedError, MemoryError)
+FATAL = (FatalError, MemoryError)
 
 
 @dataclass(slots=True, eq=False)

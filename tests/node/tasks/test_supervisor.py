@@ -8,7 +8,8 @@ import trio
 from trio.testing import MockClock
 
 from node.store.errors import StoreFailedError
-from node.tasks.supervisor import LAST_WAIT, STEADY, CannotRunError, Supervisor
+from node.tasks.errors import CannotRunError
+from node.tasks.supervisor import LAST_WAIT, STEADY, Supervisor
 
 
 class Part:
