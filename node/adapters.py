@@ -36,7 +36,7 @@ from node.host.overlay_loop import BRIDGE
 from node.host.resolvers import HostResolvers
 from node.installation.layout import running_release
 from node.joining.addresses import AddressUnclear, has_address, local_interfaces, pick_advertise_address
-from node.joining.host_io import THIS_HOST, Conversation
+from node.joining.conversation import Conversation, connect_as_stranger
 from node.joining.preflight import FindFirewall, find_no_firewall
 from node.model import HealthCheck
 from node.overlay.docker_firewall import has_lost_rules
@@ -153,7 +153,7 @@ async def open_adapters(identity: Identity, folder: DataFolder, options: Options
             storage=ThreadedStore(store),
             applying=open_lasting(folder.applying_file, RECORD_BYTES),
             place=find_place(folder.path),
-            connect_as_stranger=THIS_HOST.connect,
+            connect_as_stranger=connect_as_stranger,
             peer_listeners=await _listen("peer port", options.bind, identity.peer_port),
             datagrams=_bind_udp(options.bind, identity.peer_port),
             open_api_listeners=partial(_listen_for_api, options, identity.api_port),

@@ -12,7 +12,15 @@ from typing import Any, Literal, NamedTuple, Protocol
 import msgspec
 
 from node.commands import AnyCommand
-from node.model import Done, EngineHealth, ImageBuild, LaunchConfig, PortBinding, SecretMount, State
+from node.model import (
+    Done,
+    EngineHealth,
+    ImageBuild,
+    LaunchConfig,
+    PortBinding,
+    SecretMount,
+    State,
+)
 from node.model.local_images import BuildOptions, HostImages, LocalImage
 from protocol.ids import Index, NodeId, Term
 
@@ -606,3 +614,7 @@ class Replica(Protocol):
 
     async def wait_changed(self, since: State) -> State:
         """Wait until the state is another than `since`, and return the newest."""
+
+
+class OrchestratorError(Exception):
+    """Work on an orchestrator has failed, and is tried again.  The text is for people, and says what to try."""

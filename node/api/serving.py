@@ -12,10 +12,11 @@ from node.api.calls.context import CHALLENGE
 from node.api.calls.plain_http import refuse_plain_http
 from node.api.http_server.errors import ApiError
 from node.api.http_server.messages import Relay, Request, Response
+from node.api.http_server.routing import PathRoute
 from node.api.http_server.server import serve
 from node.api.http_server.tls import Contexts
 from node.api.http_server.websocket import SocketServer
-from node.api.routes import PathRoute, make_routes
+from node.api.routes import make_routes
 from node.api.sockets.feed import Feed
 from node.api.sockets.proxying import Proxying
 from node.api.sockets.socket_routes import SocketRoute, SocketRoutes, find_socket

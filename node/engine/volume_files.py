@@ -12,9 +12,8 @@ import docker.errors
 from node.engine.client import DEFAULT_URL, open_docker
 from node.engine.volumes import OWNER_LABEL
 from node.installation.container import IS_IMAGE, on_host
-from node.plan.host.volume_backups import overlap
 from node.ports import EngineError, MountingContainer
-from node.state.resources.volumes import is_folder, read_mounts
+from node.state.resources.volumes import is_folder, overlap, read_mounts
 
 
 @dataclass(frozen=True, slots=True)

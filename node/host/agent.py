@@ -18,13 +18,10 @@ from node.commands import Observation, ReportContainers
 from node.consensus.driver import Consensus
 from node.consensus.errors import ErrorLog
 from node.host.balancers.part import Balancers
-from node.host.builds import Fetch, copy_build, name_of, resolve
+from node.host.builds import Fetch, name_of, open_login, pull_image, resolve
 from node.host.secret_values import expand_launch, hiding, open_files, open_referenced
 from node.logs import describe_error
 from node.model import Host, RefusedError, State, host_of_node
-from node.model.builds import UNRESOLVED
-from node.model.local_images import is_local
-from node.model.secret_purposes import password_purpose
 from node.parts import Part
 from node.plan.host.agent import cut_report, host_steps, pick_own, plan_ended, running_ids, without_holds
 from node.plan.host.agent_steps import (
@@ -54,13 +51,10 @@ from node.plan.host.agent_steps import (
     takes_place,
     time_to_stop,
 )
-from node.plan.host.logins import CANNOT_READ, SealedLogin, explain_pull, how_to_log_in, is_refusal, warn_of_login
-from node.ports import Engine, EngineContainer, EngineError, Login, SecretFiles, Unavailable
-from node.sealing import open_copy, open_secret
+from node.ports import Engine, EngineContainer, EngineError, SecretFiles, Unavailable
 from node.state.rules.privileges import asks_for_key
 from node.tasks.slices import in_slices
 from node.tasks.wakeup import Wakeup
-from protocol.errors import AuthenticityError
 from protocol.ids import NodeId
 
 SETTLE = 0.005
@@ -433,45 +427,6 @@ async def _create(engine: Engine, action: Create, fetch: Fetch | None) -> None:
         await _start_new(engine, made)
 
 
-async def pull_image(engine: Engine, action: Pull, seal_private: bytes, fetch: Fetch | None = None) -> str | None:
-    """Get an image from other hosts or its registry; return a warning, if there is one.  Raises EngineError."""
-    if is_local(action.image):
-        if fetch is not None:
-            await fetch(action.image)
-        return None
-    if action.build is not None and action.build.id and not action.build.digest:
-        await copy_build(action.image, action.build, fetch)
-        return None
-    try:
-        return await _pull(engine, action, seal_private)
-    except EngineError:
-        is_open = action.build == UNRESOLVED and not await engine.has_image(action.image)
-        if is_open and fetch is not None and await fetch(action.image):
-            return None
-        raise
-
-
-async def _pull(engine: Engine, action: Pull, seal_private: bytes) -> str | None:
-    """Pull with the login; if the registry refuses that, once without it, since it refuses public images, too.
-
-    Return a warning in the second case.  Raises EngineError.
-    """
-    image, login = action.image, action.login
-    try:
-        await engine.pull(image, None if login is None else open_login(login, seal_private), action.platform)
-    except EngineError as error:
-        reason = explain_pull(image, login, str(error))
-        if login is None or login.secret is None or not is_refusal(str(error)):
-            raise EngineError(error.code, reason) from error
-        try:
-            await engine.pull(image, None, action.platform)
-        except EngineError:
-            raise EngineError(error.code, reason) from error
-        log.warning("%s was pulled without a login: %s", image, reason)
-        return warn_of_login(login)
-    return None
-
-
 async def _start_new(engine: Engine, external_id: str) -> None:
     """Start a new container; if its address is taken, remove it, for it is made again with another."""
     try:
@@ -480,21 +435,3 @@ async def _start_new(engine: Engine, external_id: str) -> None:
         if error.code == "address-taken":
             await engine.remove(external_id)
         raise
-
-
-def open_login(login: SealedLogin, seal_private: bytes) -> Login | None:
-    """Return a login with its password; EngineError says what to do if it cannot be opened.
-
-    Return None if the login has no password: public images can be pulled without one.
-    """
-    who = f"{login.username} at {login.registry} (1c{login.credential_id})"
-    again = how_to_log_in(login.registry, login.username)
-    if login.secret is None:
-        return None
-    if login.key is None:
-        raise EngineError("failed", f"{CANNOT_READ} of {who} yet; another host gives it the key")
-    try:
-        private = open_copy(seal_private, login.key)
-        return Login(login.username, open_secret(private, login.secret, password_purpose(login.registry)))
-    except AuthenticityError:
-        raise EngineError("failed", f"{CANNOT_READ} of {who}: set it again with {again}") from None

@@ -1,4 +1,4 @@
-"""Finds the build that a tag stands for, and the name under which the engine has a build."""
+"""Resolves an image tag to a build, and gets that build from a registry or from another host."""
 
 import logging
 from collections.abc import Awaitable, Callable
@@ -9,10 +9,18 @@ from typing import TypeVar
 import trio
 
 from node.model import ImageBuild
+from node.model.builds import UNRESOLVED
 from node.model.local_images import is_local
-from node.plan.host.agent_steps import Resolution, Resolve
-from node.plan.host.logins import explain_pull, is_refusal
+from node.model.secret_purposes import password_purpose
+from node.plan.host.agent_steps import (
+    Pull,
+    Resolution,
+    Resolve,
+)
+from node.plan.host.logins import CANNOT_READ, SealedLogin, explain_pull, how_to_log_in, is_refusal, warn_of_login
 from node.ports import Engine, EngineError, Login
+from node.sealing import open_copy, open_secret
+from protocol.errors import AuthenticityError
 
 REGISTRY_TIMEOUT = 5.0
 """Seconds for which a host that has an image waits for its registry."""
@@ -140,3 +148,60 @@ async def name_of(engine: Engine, image: str, build: ImageBuild, fetch: Fetch | 
         return build.id
     # Hosts of different architectures each have their own build; the service warns of that.
     return build.id if fetch and await fetch(build.id) else reference
+
+
+async def pull_image(engine: Engine, action: Pull, seal_private: bytes, fetch: Fetch | None = None) -> str | None:
+    """Get an image from other hosts or its registry; return a warning, if there is one.  Raises EngineError."""
+    if is_local(action.image):
+        if fetch is not None:
+            await fetch(action.image)
+        return None
+    if action.build is not None and action.build.id and not action.build.digest:
+        await copy_build(action.image, action.build, fetch)
+        return None
+    try:
+        return await _pull(engine, action, seal_private)
+    except EngineError:
+        is_open = action.build == UNRESOLVED and not await engine.has_image(action.image)
+        if is_open and fetch is not None and await fetch(action.image):
+            return None
+        raise
+
+
+async def _pull(engine: Engine, action: Pull, seal_private: bytes) -> str | None:
+    """Pull with the login; if the registry refuses that, once without it, since it refuses public images, too.
+
+    Return a warning in the second case.  Raises EngineError.
+    """
+    image, login = action.image, action.login
+    try:
+        await engine.pull(image, None if login is None else open_login(login, seal_private), action.platform)
+    except EngineError as error:
+        reason = explain_pull(image, login, str(error))
+        if login is None or login.secret is None or not is_refusal(str(error)):
+            raise EngineError(error.code, reason) from error
+        try:
+            await engine.pull(image, None, action.platform)
+        except EngineError:
+            raise EngineError(error.code, reason) from error
+        log.warning("%s was pulled without a login: %s", image, reason)
+        return warn_of_login(login)
+    return None
+
+
+def open_login(login: SealedLogin, seal_private: bytes) -> Login | None:
+    """Return a login with its password; EngineError says what to do if it cannot be opened.
+
+    Return None if the login has no password: public images can be pulled without one.
+    """
+    who = f"{login.username} at {login.registry} (1c{login.credential_id})"
+    again = how_to_log_in(login.registry, login.username)
+    if login.secret is None:
+        return None
+    if login.key is None:
+        raise EngineError("failed", f"{CANNOT_READ} of {who} yet; another host gives it the key")
+    try:
+        private = open_copy(seal_private, login.key)
+        return Login(login.username, open_secret(private, login.secret, password_purpose(login.registry)))
+    except AuthenticityError:
+        raise EngineError("failed", f"{CANNOT_READ} of {who}: set it again with {again}") from None

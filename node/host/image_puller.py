@@ -11,8 +11,7 @@ import trio
 from msgspec.structs import replace
 
 from node.commands import AnyCommand, ReportPull
-from node.host.agent import pull_image
-from node.host.builds import Fetch
+from node.host.builds import Fetch, pull_image
 from node.logs import name_error
 from node.model import Done, PullTask, RefusedError, State, host_of_node
 from node.parts import Part

@@ -15,7 +15,7 @@ from weakref import WeakValueDictionary
 import trio
 
 from node.error_groups import first_error
-from node.host.agent import open_login
+from node.host.builds import open_login
 from node.model import Host, ImageBuild, State, host_of_node
 from node.model.images import find_fault
 from node.model.local_images import COPY, HostImages, LocalImage, Origin, is_local, local_reference

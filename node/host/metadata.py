@@ -18,9 +18,9 @@ import trio
 from dns.zone import NAMESERVER_ADDRESS
 from node.api.http_server.errors import JSON, ApiError
 from node.api.http_server.messages import KIB, HttpLimits, Request, Response
+from node.api.http_server.routing import PathRoute, Routes
 from node.api.http_server.server import serve
 from node.api.http_server.websocket import SocketServer
-from node.api.routes import PathRoute, Routes
 from node.auth.container_keys import derive_secret
 from node.host.address_guard import AddressGuard
 from node.host.secret_values import expand_metadata

@@ -16,7 +16,7 @@ from msgspec.structs import replace
 from node.consensus.driver import Consensus
 from node.host.certificate_renewal import CertificateRenewal
 from node.joining.admission import Admission, Renewal
-from node.joining.host_io import Conversation, OtherCaError
+from node.joining.conversation import Conversation, OtherCaError
 from node.model import Host, RefusedError, host_of_node
 from node.parts import Part
 from node.peers.link import Link

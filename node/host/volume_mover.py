@@ -17,8 +17,7 @@ import trio
 
 from node.commands import ReleaseVolumes, ReportVolumeMove
 from node.error_groups import first_error
-from node.host.agent import pull_image
-from node.host.builds import Fetch, name_of
+from node.host.builds import Fetch, name_of, pull_image
 from node.host.image_puller import PullerReplica
 from node.model import UNRESOLVED, Hold, Host, RefusedError, VolumeMove, host_of_node
 from node.parts import Part

@@ -18,7 +18,8 @@ import trio
 
 from node.config import FEATURE_LEVEL, OVERLAY_PORTS, USUAL_API_TLS, VERSION, ApiTls, Folders
 from node.joining import nat
-from node.joining.host_io import THIS_HOST, Conversation, JoinHostIO
+from node.joining.conversation import Conversation
+from node.joining.host_io import THIS_HOST, JoinHostIO
 from node.joining.preflight import ORCHESTRATION, Local, PairReport, ProbeTarget, ask_docker, merge_ways
 from node.peers.outbox import NETWORK_ERRORS
 from node.plan.host import firewall_advice

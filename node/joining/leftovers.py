@@ -13,11 +13,10 @@ from dns.control import ControlError, end_server, lock_of, remove_lock
 from node.config import KUBELET_MARK
 from node.engine.leftovers import EngineLeftovers, find_in_engine, remove_from_engine
 from node.installation.container import on_host
-from node.orchestrators.keeper import OrchestratorError
 from node.overlay.overlay import FAILURES, Overlay
 from node.plan.host.overlay import Traces
 from node.plan.host.spec import CLUSTER_LABEL
-from node.ports import EngineError
+from node.ports import EngineError, OrchestratorError
 from protocol.join import Finding
 
 CHECK = "former membership"

@@ -8,7 +8,7 @@ from ipaddress import IPv6Address, ip_address
 
 import trio
 
-from node.joining.host_io import Conversation
+from node.joining.conversation import Conversation
 from node.joining.probes import probe_tcp
 from protocol.errors import DecodeError
 from protocol.join import Endpoint, Finding, JoinFacts

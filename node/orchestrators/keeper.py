@@ -17,10 +17,6 @@ ABOUT_SNAPSHOTS = b"snapshots "
 """Begins the questions that a host answers without a keeper: see node.orchestrators.kubernetes.snapshots."""
 
 
-class OrchestratorError(Exception):
-    """Work on an orchestrator has failed, and is tried again.  The text is for people, and says what to try."""
-
-
 @dataclass(frozen=True, slots=True, kw_only=True)
 class KeeperOutside:
     """All that a keeper takes from its node."""

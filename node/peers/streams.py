@@ -16,7 +16,6 @@ import trio
 
 from node.error_groups import first_error
 from node.model import Container, Host, host_of_node
-from node.orchestrators.keeper import OrchestratorError
 from node.peers.channel import Channel
 from node.peers.outbox import NETWORK_ERRORS
 from node.peers.rpc import PeerCaller, RpcError
@@ -53,7 +52,16 @@ from node.peers.stream_messages import (
 )
 from node.plan import docker_access
 from node.plan.host.stats import Row, container_row, host_row
-from node.ports import BOTH, Connection, EngineError, ExecSession, ExecSpec, HasState, StreamingEngine
+from node.ports import (
+    BOTH,
+    Connection,
+    EngineError,
+    ExecSession,
+    ExecSpec,
+    HasState,
+    OrchestratorError,
+    StreamingEngine,
+)
 from protocol.errors import DecodeError
 from protocol.ids import NodeId
 from protocol.messages import Kind

@@ -10,10 +10,10 @@ import pytest
 import trio
 
 from node.model import Host
-from node.orchestrators.keeper import KeeperOutside, OrchestratorError
+from node.orchestrators.keeper import KeeperOutside
 from node.orchestrators.swarm import stacks
 from node.orchestrators.swarm.stack_messages import StackRequest
-from node.ports import EngineError
+from node.ports import EngineError, OrchestratorError
 from scripts.lablib import Lab
 from tests.fakes.sealed import PRIVATE
 from tests.live.engine_lab import HOST, client_of, one_host

@@ -68,7 +68,7 @@ from node.host.shared_keys import SharedKeys
 from node.host.volume_backups.part import VolumeBackups
 from node.host.volume_mover import VolumeMover
 from node.host.volumes import Volumes
-from node.joining.host_io import OtherCaError
+from node.joining.conversation import OtherCaError
 from node.joining.probes import ProbeService
 from node.model import DEFAULT_ENVIRONMENT_ID, AlertMessage, AlertReceiver, ExternalIdentity, HealthCheck, NextCa
 from node.peers.datagrams import UdpDatagrams

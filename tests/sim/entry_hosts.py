@@ -15,7 +15,8 @@ from node.host.certificate_renewal import RENEW_RETRY, CertificateRenewal
 from node.host.local_identity import LocalIdentity
 from node.host.readmission import Readmission
 from node.joining.admission import Admission
-from node.joining.host_io import Conversation, JoinHostIO, Listener, write_membership
+from node.joining.conversation import Conversation
+from node.joining.host_io import JoinHostIO, Listener, write_membership
 from node.joining.preflight import AskVersion, Local, PairReport, ProbeTarget, _judge_port, judge_mtu
 from node.joining.probes import ProbeService, Reached
 from node.peers.credentials import TlsContexts

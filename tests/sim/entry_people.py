@@ -13,7 +13,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 from node.config import FEATURE_LEVEL, VERSION
 from node.engine.memory import MemoryEngine
-from node.joining.host_io import Conversation
+from node.joining.conversation import Conversation
 from node.joining.join import Joining, JoinRefusedError, join_cluster
 from node.model import host_of_node
 from node.peers.outbox import NETWORK_ERRORS

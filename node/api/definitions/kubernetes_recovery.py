@@ -10,8 +10,8 @@ from node.api.calls.ids import format_id
 from node.api.definitions.definition import Action, Deferred, Definition, Input, Values, define
 from node.commands import RecoverEtcd
 from node.model import ControlPlane, Environment, Host, RefusedError, control_plane_of
-from node.orchestrators.keeper import OrchestratorError
 from node.peers.rpc import fan_out
+from node.ports import OrchestratorError
 
 if TYPE_CHECKING:
     from node.orchestrators.kubernetes.recovery_plan import EtcdRecoveryPlan

@@ -4,7 +4,7 @@ from node.api.calls.call import Call
 from node.api.definitions.definition import Input, Values, define
 from node.api.http_server.errors import ApiError
 from node.model import Environment, Host, Orchestration, RefusedError, State
-from node.orchestrators.keeper import OrchestratorError
+from node.ports import OrchestratorError
 from node.state.host_removal import is_only_control, why_needed
 
 MAX_NAMED = 5

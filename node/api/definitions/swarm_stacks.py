@@ -29,8 +29,8 @@ async def _ask(
 ) -> Sequence["SwarmStack"]:
     """Every host asks the same manager, which lets one change of a stack happen at a time."""
     # Imported late: most clusters have no Swarm.
-    from node.orchestrators.keeper import OrchestratorError
     from node.orchestrators.swarm.stack_messages import NAME, StackAnswer, StackRequest
+    from node.ports import OrchestratorError
 
     if not _uses_swarm(call):
         raise ApiError("Conflict", "compose projects need an environment with Swarm: /v1/projects/ID/composeprojects")

@@ -13,6 +13,7 @@ from node.cli.options import list_options, reach_options, wait_options
 from node.cli.output import Column, clean, render_size
 from node.cli.progress import Transfer
 from node.cli.session import ApiSession, pass_session
+from node.cli.volume_names import find_current
 
 Json = dict[str, Any]
 STEPS = {
@@ -171,8 +172,6 @@ def move(
     The data is copied while the containers run.  Then they stop, the rest is copied and checked, and they start on
     HOST.  If anything fails before that, they run on where they were.  The old copy stays until you remove it.
     """
-    from node.cli.commands.volumes import find_current
-
     if cancel == (host is not None) or (cancel and dry_run):
         raise click.UsageError("name a HOST, or use --cancel alone")
     row = find_current(session, volume)

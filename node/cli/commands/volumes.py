@@ -14,6 +14,7 @@ from node.cli.names import NamedRow, pick
 from node.cli.options import list_options, one_options, reach_options, wait_options
 from node.cli.output import Column, clean, render_size
 from node.cli.session import ApiSession, pass_session
+from node.cli.volume_names import list_volumes
 
 Json = dict[str, Any]
 REMOVE_TIMEOUT = 60.0
@@ -31,30 +32,6 @@ def command() -> None:
 
 for _each in (move, moves, repository, *BACKUP_COMMANDS):
     command.add_command(_each)
-
-
-def _volumes(session: ApiSession) -> list[NamedRow]:
-    """Return the volumes, by `HOST:NAME` and by their name alone; each row gets the name of its `host`.
-
-    An anonymous one that a container has left is called after that container, too.
-    """
-    hosts = {row["id"]: row.get("name") or row["hostname"] for row in session.list("host")}
-    found = []
-    for row in session.list("volume"):
-        if (host := hosts.get(row["hostId"])) is not None:
-            known = filter(None, (row["description"], row["name"] or row["externalId"] or row["id"]))
-            names = tuple(each for name in known for each in (f"{host}:{name}", name))
-            found.append(NamedRow({**row, "host": host}, names))
-    return sorted(found, key=lambda each: (each.row["name"] is None, each.names[::-1]))
-
-
-def find_current(session: ApiSession, text: str) -> Json:
-    """Return a volume of Docker, but none of the copies that moves make and leave."""
-    row = pick([each for each in _volumes(session) if not each.row.get("copy")], text, "volume", session.where).row
-    if row["externalId"] is None:
-        why = "other programs may use a folder of a host" if row["isHostPath"] else "nothing was written to it"
-        raise CliError(f"{clean(text)} cannot move", why, "see Moving a volume in docs/recovery.md")
-    return row
 
 
 def _users_of(row: Json) -> str:
@@ -78,7 +55,7 @@ _COLUMNS = (
 @pass_session
 def ls(session: ApiSession) -> None:
     """List the volumes and the folders of hosts that containers have or had, with host, size and users."""
-    session.printer.rows(_COLUMNS, [each.row for each in _volumes(session)])
+    session.printer.rows(_COLUMNS, [each.row for each in list_volumes(session)])
 
 
 @command.command("inspect", examples=("node volume inspect shop_db", "node volume inspect h2:cache"))
@@ -88,7 +65,7 @@ def ls(session: ApiSession) -> None:
 @pass_session
 def inspect(session: ApiSession, volume: str) -> None:
     """Print all fields of a volume, as JSON; write HOST:NAME if several hosts have one of its name."""
-    session.printer.one(pick(_volumes(session), volume, "volume", session.where).row)
+    session.printer.one(pick(list_volumes(session), volume, "volume", session.where).row)
 
 
 _yes = click.option("--yes", "-y", is_flag=True, help="Do not ask.")
@@ -105,7 +82,7 @@ def rm(session: ApiSession, volumes: tuple[str, ...], yes: bool) -> None:
 
     A folder of a host keeps its files: the cluster only forgets where it is.
     """
-    known, found = _volumes(session), {}
+    known, found = list_volumes(session), {}
     for text in volumes:
         each = pick(known, text, "volume", session.where)
         name = clean(each.names[0])
@@ -133,7 +110,7 @@ def prune(session: ApiSession, host: str | None, dry_run: bool, yes: bool) -> No
     were made with Docker stay.
     """
     host_id = host and session.find("host", host).id
-    found = [each for each in _volumes(session) if each.row["isPrunable"] and host_id in (None, each.row["hostId"])]
+    found = [each for each in list_volumes(session) if each.row["isPrunable"] and host_id in (None, each.row["hostId"])]
     if dry_run:
         session.printer.rows(_COLUMNS, [each.row for each in found])
     else:

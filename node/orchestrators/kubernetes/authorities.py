@@ -3,8 +3,9 @@
 from node.commands import AddControlPlane
 from node.model import Host, State, control_plane_of
 from node.model.secret_purposes import control_plane_purpose
-from node.orchestrators.keeper import KeeperOutside, OrchestratorError
+from node.orchestrators.keeper import KeeperOutside
 from node.orchestrators.kubernetes.pki import KubeAuthorities, make_authorities, read_authorities
+from node.ports import OrchestratorError
 from node.sealing import open_bytes, open_key, seal_secret
 from node.state.secrets import keys_of
 

@@ -16,14 +16,14 @@ import trio
 from msgspec.structs import replace
 
 from node.model import MAX_LEFT_PODS, Host, LeftPod, State
-from node.orchestrators.keeper import KeeperOutside, OrchestratorError
+from node.orchestrators.keeper import KeeperOutside
 from node.orchestrators.kubernetes import addons, care_plan
 from node.orchestrators.kubernetes.care_plan import LeaseWatch
 from node.orchestrators.kubernetes.client import AS_CORRAL, JsonClient, StatusError
 from node.orchestrators.kubernetes.layout import node_name
 from node.orchestrators.kubernetes.objects import KubeList, KubeObject
 from node.orchestrators.kubernetes.release import release_of
-from node.ports import Connection, EngineError
+from node.ports import Connection, EngineError, OrchestratorError
 
 APPLY_EVERY = 300.0
 """Seconds after which add-ons that a person has changed are put right."""

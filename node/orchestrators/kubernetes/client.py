@@ -14,8 +14,7 @@ import trio
 from node.http.connection import ResponseReader
 from node.http.parser import InvalidMessage
 from node.http.rendering import render_request
-from node.orchestrators.keeper import OrchestratorError
-from node.ports import Connection
+from node.ports import Connection, OrchestratorError
 
 TIMEOUT = 10.0
 MAX_ANSWER_BYTES = 8 * 1024 * 1024

@@ -9,13 +9,12 @@ from urllib.parse import urlsplit
 import msgspec
 import trio
 
-from node.orchestrators.keeper import OrchestratorError
 from node.orchestrators.kubernetes import layout
 from node.orchestrators.kubernetes.client import JsonClient
 from node.orchestrators.kubernetes.components import peer_url
 from node.orchestrators.kubernetes.control_plan import ChangeEtcd, EtcdMember
 from node.orchestrators.kubernetes.finder import TlsDialer
-from node.ports import EngineError
+from node.ports import EngineError, OrchestratorError
 
 TIMEOUT = 2.0
 FAILURES = (OrchestratorError, EngineError)

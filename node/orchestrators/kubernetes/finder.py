@@ -9,10 +9,9 @@ from pathlib import Path
 
 import trio
 
-from node.orchestrators.keeper import OrchestratorError
 from node.orchestrators.kubernetes import layout
 from node.orchestrators.kubernetes.client import AS_CORRAL, JsonClient
-from node.ports import Connection, EngineError
+from node.ports import Connection, EngineError, OrchestratorError
 
 PROBE_TIMEOUT = 3.0
 CONNECT_TIMEOUT = 10.0

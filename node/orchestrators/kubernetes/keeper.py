@@ -6,7 +6,7 @@ from functools import partial
 from typing import TypeVar
 
 from node.model import MAX_STATUS_MESSAGE, SYSTEM_STACK, Host, OrchestratorStatus, State, control_plane_of
-from node.orchestrators.keeper import Keeper, KeeperOutside, OrchestratorError
+from node.orchestrators.keeper import Keeper, KeeperOutside
 from node.orchestrators.kubernetes.authorities import open_authorities
 from node.orchestrators.kubernetes.care import Care
 from node.orchestrators.kubernetes.control import Control, api_hosts
@@ -15,7 +15,7 @@ from node.orchestrators.kubernetes.release import release_of
 from node.orchestrators.kubernetes.worker import KubeWorker, remove_worker
 from node.overlay import pods
 from node.overlay.overlay import FAILURES
-from node.ports import Connection, EngineError
+from node.ports import Connection, EngineError, OrchestratorError
 
 PAUSE_IMAGE = "pause:3.10.1"
 

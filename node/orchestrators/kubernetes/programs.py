@@ -18,7 +18,7 @@ from math import inf
 from pathlib import Path
 
 from node.installation.unit import SYSTEMD
-from node.orchestrators.keeper import OrchestratorError
+from node.ports import OrchestratorError
 from node.store.files import write_private
 from node.tasks.processes import ProgramLimitError, run_program_blocking
 

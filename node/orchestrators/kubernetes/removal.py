@@ -15,7 +15,6 @@ from pathlib import Path
 
 from node.config import KUBELET_MARK
 from node.installation.unit import SYSTEMD
-from node.orchestrators.keeper import OrchestratorError
 from node.orchestrators.kubernetes import layout
 from node.orchestrators.kubernetes.files import NETWORK_NAME
 from node.orchestrators.kubernetes.programs import (
@@ -26,6 +25,7 @@ from node.orchestrators.kubernetes.programs import (
     find_processes,
     words_of,
 )
+from node.ports import OrchestratorError
 
 _CHAINS = ("KUBE-", "CNI-HOSTPORT-", "CNI-DN-")
 _CGROUP_ROOT = re.compile(r"""(?:--cgroup-root=|cgroupRoot["']?: {0,9}["']?)/([\w./-]{1,200})""")

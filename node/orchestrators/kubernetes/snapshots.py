@@ -14,10 +14,10 @@ import msgspec
 import trio
 
 from node.model import Host, State
-from node.orchestrators.keeper import ABOUT_SNAPSHOTS, OrchestratorError
+from node.orchestrators.keeper import ABOUT_SNAPSHOTS
 from node.orchestrators.kubernetes import recovery_plan as plan
 from node.orchestrators.kubernetes.client import JsonClient
-from node.ports import Offload
+from node.ports import Offload, OrchestratorError
 from node.store.files import PRIVATE, sync_directory, sync_file, write_private
 
 OWN, RESTORED = "snapshots", "restored-snapshots"

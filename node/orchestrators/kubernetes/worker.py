@@ -9,11 +9,11 @@ from pathlib import Path
 from node.config import KUBELET_MARK
 from node.installation.unit import SYSTEMD
 from node.model import Host
-from node.orchestrators.keeper import OrchestratorError
 from node.orchestrators.kubernetes import checks, files, layout, pki
 from node.orchestrators.kubernetes.programs import HostProgram, call_unconfined
 from node.overlay import pods
 from node.plan.host.overlay_model import gateway_of
+from node.ports import OrchestratorError
 from node.store.files import write_private
 from protocol.pki import utc
 

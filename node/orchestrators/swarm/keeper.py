@@ -15,13 +15,13 @@ from msgspec.structs import replace
 from node.commands import ClaimSwarm, RecordSwarm
 from node.engine.swarm import DockerSwarm
 from node.model import Environment, Host, OrchestratorStatus, State, SwarmRecord
-from node.orchestrators.keeper import Keeper, KeeperOutside, OrchestratorError
+from node.orchestrators.keeper import Keeper, KeeperOutside
 from node.orchestrators.swarm import membership, nodes
 from node.orchestrators.swarm.membership import Move, hosts_of, status_of
 from node.orchestrators.swarm.model import AskStanding, AskSurvival, LocalSwarm, Note, Standing, Survival, with_port
 from node.orchestrators.swarm.stack_messages import StackRequest
 from node.orchestrators.swarm.stacks import SwarmStacks
-from node.ports import Connection, EngineError
+from node.ports import Connection, EngineError, OrchestratorError
 from node.store.files import write_private
 
 ASK_TIMEOUT = 10.0

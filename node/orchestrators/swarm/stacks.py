@@ -12,9 +12,9 @@ from node.compose.questions import AnswerError
 from node.compose.swarm import EXTERNAL_ID, SwarmFiles, prepare_stack
 from node.host.local_images import open_logins
 from node.model import RefusedError, host_of_node
-from node.orchestrators.keeper import KeeperOutside, OrchestratorError
+from node.orchestrators.keeper import KeeperOutside
 from node.orchestrators.swarm.stack_messages import StackAnswer, StackRequest, SwarmStack
-from node.ports import STACK_LABEL
+from node.ports import STACK_LABEL, OrchestratorError
 
 DEPLOY_TIMEOUT = 40.0
 REMOVE_TIMEOUT = 15.0

@@ -9,7 +9,7 @@ from node.model import Container, Host, State, TaskVolume, VolumeTask
 from node.plan.leader.builder import Steps
 from node.state.resources.holds import is_held_volume
 from node.state.resources.slot_volumes import slot_number
-from node.state.resources.volumes import anonymous_data, is_folder, is_within, local_data, sources_of
+from node.state.resources.volumes import anonymous_data, local_data, overlap, sources_of
 from node.state.rules.backups import BACKUP_LABEL, BackupSchedule, read_schedule
 from node.state.tables.backup_repositories import NO_REPOSITORY, repository_of
 from node.state.tables.volume_tasks import Subject, subject_of
@@ -77,11 +77,6 @@ def uses_any(row: Container, names: Iterable[str]) -> bool:
     """Whether a container mounts one of these volumes or folders, or a folder above or below one."""
     sources = (*sources_of(row.launch), *row.anonymous_volumes.values())
     return any(overlap(source, name) for name in names for source in sources)
-
-
-def overlap(source: str, name: str) -> bool:
-    """Whether two volumes or folders have files in common."""
-    return source == name or (is_folder(name) and (is_within(name, [source]) or is_within(source, [name])))
 
 
 class _Scheduled(msgspec.Struct, frozen=True):

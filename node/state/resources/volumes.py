@@ -269,3 +269,8 @@ def why_old_stops_first(
 def anonymous_paths(rows: Iterable[Container]) -> list[str]:
     """Return where these containers have anonymous volumes with data."""
     return sorted({path for row in rows for path in row.anonymous_volumes})
+
+
+def overlap(source: str, name: str) -> bool:
+    """Whether two volumes or folders have files in common."""
+    return source == name or (is_folder(name) and (is_within(name, [source]) or is_within(source, [name])))

@@ -32,10 +32,9 @@ from node.host.usage_history import UsageHistory
 from node.host.volumes import Volumes
 from node.host.wheel_store import WheelStore
 from node.model import AuditEntry, RefusedError
-from node.orchestrators.keeper import OrchestratorError
 from node.plan.host.balancer_status import BalancerStatus
 from node.plan.problems.problem import LocalView
-from node.ports import Offload, UsageCounters
+from node.ports import Offload, OrchestratorError, UsageCounters
 from protocol.ids import NodeId
 from protocol.seal import Keyring
 from tests.fakes.alerts import SendsNothing

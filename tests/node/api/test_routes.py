@@ -3,7 +3,7 @@
 import pytest
 
 from node.api.http_server.messages import Handler, Request, Response, Tunnel
-from node.api.routes import PathRoute, Routes
+from node.api.http_server.routing import PathRoute, Routes
 
 
 def saying(text: str) -> Handler:

@@ -17,9 +17,9 @@ from node.host.backups import StateBackups
 from node.host.local_identity import LocalIdentity
 from node.joining.admission import seal_ca_key
 from node.model import DEFAULT_ENVIRONMENT_ID, ControlPlane, Host, Restore
-from node.orchestrators.keeper import OrchestratorError
 from node.peers.rpc import LinkDownError, PeerCaller
 from node.plan.host.backups import explain_state_backups
+from node.ports import OrchestratorError
 from node.sealing import seal_text
 from node.store.identity import DataFolder
 from protocol.errors import DecodeError

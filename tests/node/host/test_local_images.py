@@ -15,8 +15,8 @@ import trio.testing
 from msgspec.structs import replace
 
 from node.engine.memory import MemoryEngine
-from node.host.agent import carry_out, pull_image
-from node.host.builds import name_of, resolve
+from node.host.agent import carry_out
+from node.host.builds import name_of, pull_image, resolve
 from node.host.local_images import MAX_AT_ONCE, SPARES_EVERY, LocalImages
 from node.host.manual_builds import ManualBuildFinder
 from node.model.builds import UNRESOLVED, ImageBuild

@@ -23,9 +23,9 @@ from node.model import (
     Restore,
     State,
 )
-from node.orchestrators.keeper import KeeperOutside, OrchestratorError
+from node.orchestrators.keeper import KeeperOutside
 from node.plan.host.waking import changed_topics
-from node.ports import EngineError
+from node.ports import EngineError, OrchestratorError
 from node.state.apply import apply
 from tests.fakes.consensus import run_here
 from tests.fakes.peers import LoopbackLink

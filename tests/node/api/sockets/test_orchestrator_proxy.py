@@ -20,9 +20,9 @@ from node.commands import ReportOrchestrator
 from node.compose.syntax import parse_plain_yaml
 from node.engine.memory import MemoryEngine
 from node.model import OrchestratorStatus
-from node.orchestrators.keeper import OrchestratorError
 from node.peers.rpc import LinkDownError
 from node.peers.streams import Streams
+from node.ports import OrchestratorError
 from node.state.rules.privileges import AGENT_LABEL, AGENT_ROLE_LABEL
 from protocol.ids import NodeId
 from tests.fakes import states

@@ -8,9 +8,8 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from node.orchestrators.keeper import OrchestratorError
 from node.orchestrators.kubernetes.client import JsonClient
-from node.ports import Connection
+from node.ports import Connection, OrchestratorError
 
 HEAD = b"HTTP/1.0 200 OK\r\n\r\n"
 

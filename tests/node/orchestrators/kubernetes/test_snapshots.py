@@ -11,10 +11,11 @@ from msgspec.structs import replace
 
 from node import commands as c
 from node.model import Host, Refused, Restore
-from node.orchestrators.keeper import ABOUT_SNAPSHOTS, OrchestratorError
+from node.orchestrators.keeper import ABOUT_SNAPSHOTS
 from node.orchestrators.kubernetes import recovery_plan as plan, snapshots
 from node.orchestrators.kubernetes.client import JsonClient
 from node.orchestrators.kubernetes.recovery_plan import DAY_MS, EtcdReport, snapshot_name
+from node.ports import OrchestratorError
 from node.state.apply import apply
 from tests.fakes.consensus import run_here
 from tests.fakes.states import done

@@ -23,11 +23,10 @@ from node.commands import (
 from node.engine.memory import MemoryEngine
 from node.engine.swarm import DockerSwarm
 from node.model import DEFAULT_ENVIRONMENT_ID, RefusedError
-from node.orchestrators.keeper import OrchestratorError
 from node.orchestrators.swarm import membership, nodes
 from node.orchestrators.swarm.membership import choose_data_port, choose_pool, status_of
 from node.orchestrators.swarm.model import HOST_LABEL, AskStanding, SwarmNode
-from node.ports import EngineError
+from node.ports import EngineError, OrchestratorError
 from tests.fakes.states import admit, grown, node_id
 from tests.fakes.swarm import SwarmWorld
 from tests.node.api.client import Client

@@ -1,0 +1,34 @@
+"""Finds volumes by the names that users type."""
+
+from typing import Any
+
+from node.cli.errors import CliError
+from node.cli.names import NamedRow, pick
+from node.cli.output import clean
+from node.cli.session import ApiSession
+
+Json = dict[str, Any]
+
+
+def list_volumes(session: ApiSession) -> list[NamedRow]:
+    """Return the volumes, by `HOST:NAME` and by their name alone; each row gets the name of its `host`.
+
+    An anonymous one that a container has left is called after that container, too.
+    """
+    hosts = {row["id"]: row.get("name") or row["hostname"] for row in session.list("host")}
+    found = []
+    for row in session.list("volume"):
+        if (host := hosts.get(row["hostId"])) is not None:
+            known = filter(None, (row["description"], row["name"] or row["externalId"] or row["id"]))
+            names = tuple(each for name in known for each in (f"{host}:{name}", name))
+            found.append(NamedRow({**row, "host": host}, names))
+    return sorted(found, key=lambda each: (each.row["name"] is None, each.names[::-1]))
+
+
+def find_current(session: ApiSession, text: str) -> Json:
+    """Return a volume of Docker, but none of the copies that moves make and leave."""
+    row = pick([each for each in list_volumes(session) if not each.row.get("copy")], text, "volume", session.where).row
+    if row["externalId"] is None:
+        why = "other programs may use a folder of a host" if row["isHostPath"] else "nothing was written to it"
+        raise CliError(f"{clean(text)} cannot move", why, "see Moving a volume in docs/recovery.md")
+    return row

@@ -1,0 +1,69 @@
+"""Requests to a member's peer port from a host without a valid certificate, which joins or asks for readmission."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+
+import trio
+
+from node.peers.credentials import is_of_other_ca, stranger_context
+from node.peers.outbox import NETWORK_ERRORS
+from protocol.errors import DecodeError, ProtocolError
+from protocol.join import Endpoint, JoinMessage, decode_join, encode_join
+from protocol.messages import Kind
+from protocol.pki import node_id_of
+from protocol.wire import Frame, FrameReader, encode_frame
+
+CONNECT_TIMEOUT = 5.0
+REPLY_TIMEOUT = 30.0
+
+
+class OtherCaError(DecodeError):
+    """What answered last has a certificate of a CA that is not trusted."""
+
+
+@dataclass(slots=True)
+class Conversation:
+    """A TLS connection to a member's peer port, for one request at a time."""
+
+    stream: trio.abc.Stream
+    address: str
+    port: int
+    _reader: FrameReader = field(default_factory=FrameReader)
+    _number: int = 0
+
+    async def ask(self, kind: Kind, message: JoinMessage) -> JoinMessage:
+        return decode_join(await self.exchange(kind, encode_join(message)))
+
+    async def exchange(self, kind: Kind, payload: bytes) -> bytes:
+        """Send a request and return the reply; DecodeError if it is refused."""
+        self._number += 1
+        await self.stream.send_all(encode_frame(Frame(kind, self._number, payload)))
+        with trio.fail_after(REPLY_TIMEOUT):
+            while True:
+                data = await self.stream.receive_some(65536)
+                if not data:
+                    raise DecodeError("the member closed the connection")
+                for frame in self._reader.feed(bytes(data)):
+                    if frame.kind == Kind.FAILED:
+                        raise DecodeError(frame.payload.decode("utf-8", "replace"))
+                    return frame.payload
+
+
+async def connect_as_stranger(peers: Sequence[Endpoint], ca_pem: str) -> Conversation:
+    context = stranger_context(ca_pem)
+    why, failure = "the cluster names no member", DecodeError
+    for endpoint in peers:
+        where = f"{endpoint.address}:{endpoint.port}"
+        stream = None
+        try:
+            with trio.fail_after(CONNECT_TIMEOUT):
+                stream = trio.SSLStream(await trio.open_tcp_stream(endpoint.address, endpoint.port), context)
+                await stream.do_handshake()
+            node_id_of(stream.getpeercert(binary_form=True) or b"")
+            return Conversation(stream, endpoint.address, endpoint.port)
+        except (trio.TooSlowError, ProtocolError, *NETWORK_ERRORS) as error:
+            why = f"no member's peer port answers; the last tried was {where}: {error or 'no answer'}"
+            failure = OtherCaError if is_of_other_ca(error) else DecodeError
+            if stream is not None:
+                await trio.aclose_forcefully(stream)
+    raise failure(why)
