@@ -6,7 +6,7 @@ STOP_TIMEOUT, unless the disk or the kernel hangs.  Containers, the overlay and 
 
 if __name__ == "__main__":
     # Before the other imports, which take a while: a signal in that time must not cause a traceback.
-    from node.startup_signals import catch_signals
+    from node.installation.startup_signals import catch_signals
 
     catch_signals()
 
@@ -25,20 +25,20 @@ import trio
 
 import dns
 from dns.control import LISTEN, remove_lock
-from node.adapters import Options, open_adapters
 from node.assembly import Node
+from node.assembly.adapters import Options, open_adapters
 from node.config import DATA_DIR, RUN_DIR, Folders, api_url, sends_keys_in_clear
-from node.error_groups import first_error
 from node.host.upgrader import Upgrader
 from node.installation.container import IS_IMAGE
 from node.installation.trial import PASSED
-from node.logs import name_error, set_up
 from node.ports import EngineError
+from node.runtime.error_groups import first_error
+from node.runtime.errors import CannotRunError
+from node.runtime.logs import name_error, set_up
+from node.runtime.sd_notify import feed_watchdog, report_start
+from node.runtime.watchdog import Watchdog
 from node.store.errors import StoreFailedError
 from node.store.identity import DataFolder, Identity
-from node.tasks.errors import CannotRunError
-from node.tasks.sd_notify import feed_watchdog, report_start
-from node.tasks.watchdog import Watchdog
 
 STOP_TIMEOUT = 8.0
 """Seconds from the signal until all remaining tasks are cancelled; a write to the disk is still completed."""
@@ -156,7 +156,7 @@ async def _run_parts(node: Node, welcome: str) -> None:
         base        ends last, so that this node stays in touch with the others: link, gossip, consensus
         `- work     ends first, so that nothing new starts: all other parts
 
-    node.tasks.supervisor restarts a failed part alone.  A part that fails to start ends the daemon, and so does an
+    node.runtime.supervisor restarts a failed part alone.  A part that fails to start ends the daemon, and so does an
     error that means that this host cannot run.
     """
     async with trio.open_nursery() as outer:

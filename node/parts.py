@@ -13,7 +13,7 @@ import trio
 from node.peers.rpc import RpcHandler
 from node.plan.host.problems import Problem
 from node.plan.host.waking import Topic
-from node.tasks.supervisor import Supervisor
+from node.runtime.supervisor import Supervisor
 from protocol.messages import Kind
 
 

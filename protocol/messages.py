@@ -45,7 +45,7 @@ class Kind(IntEnum):
     USAGE = 15
     """Ask a host how busy it is; node.plan.host.machine has the reply."""
     LOOKUP = 16
-    """Ask a host to send a DNS question as one of its containers does; node.host.lookups has both messages."""
+    """Ask a host to send a DNS question as one of its containers does; node.network.names.lookups has both messages."""
     CLAIM = 17
     """A node that starts asks whether it may be its host: protocol.claim."""
     JOIN_SECRET = 18
@@ -63,7 +63,7 @@ class Kind(IntEnum):
     BALANCER_STATUS = 24
     """Ask a host for the counters of a load balancer, by the id of its service: node.host.balancers.counters."""
     SURVEY = 30
-    """Ask a host how complete its log is, and whether it hears a leader: node.host.recovery."""
+    """Ask a host how complete its log is, and whether it hears a leader: node.membership.recovery."""
     RECOVER = 31
     """Ask the host with the most complete log for the plan of a recovery, or to carry it out."""
     SNAPSHOTS = 46
@@ -87,7 +87,8 @@ class Kind(IntEnum):
     FIND_BUILDS = 61
     """Ask which hosts have a build from no registry under a tag: node.host.manual_builds."""
     SEEN_FROM = 77
-    """Also from strangers: no payload, and the reply is the address that the request came from: node.joining.nat."""
+    """Also from strangers: no payload, and the reply is the address that the request came from:
+    node.cli.joining.nat."""
     ORCHESTRATOR = 78
     """Ask the keeper of Kubernetes or Swarm on a host: node.host.orchestrator."""
     OUTAGE_ALERTS = 82

@@ -18,7 +18,7 @@ from node.http.connection import ResponseReader
 from node.http.parser import InvalidMessage
 from node.http.rendering import render_request
 from node.model import ORDER_MS
-from node.tasks.processes import ProgramLimitError, run_program
+from node.runtime.processes import ProgramLimitError, run_program
 
 CHECK_TIMEOUT = 10.0
 MAX_ADDRESSES = 32

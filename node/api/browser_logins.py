@@ -15,8 +15,6 @@ from node.api.calls.browser import cookie_header, cookie_of
 from node.api.calls.call import NodeContext, Urls
 from node.api.calls.context import Scope, urls_of
 from node.api.calls.ids import format_id
-from node.api.http_server.errors import ApiError, http_error
-from node.api.http_server.messages import Request, Response
 from node.api.resources.parse import parse_params
 from node.api.resources.session_tokens import Headers, session_cookies
 from node.auth.access import ANONYMOUS, still
@@ -36,6 +34,8 @@ from node.auth.providers.kinds import DIRECTORIES, site_url_of
 from node.auth.providers.provider import LoginRefused, ProviderError
 from node.auth.sessions import SESSION_MS
 from node.auth.throttle import RateLimit
+from node.http.server.errors import ApiError, http_error
+from node.http.server.messages import Request, Response
 from node.model import AuditEntry, LoginProvider, RefusedError
 from node.ports import Unavailable
 from node.state.site_access import active_provider

@@ -1,8 +1,8 @@
 """What the links to rancher-compose lead to until an administrator sets others: an answer that says how to."""
 
 from node.api.definitions.settings import DOWNLOADS, PLATFORMS
-from node.api.http_server.errors import http_error
-from node.api.http_server.messages import Request, Response
+from node.http.server.errors import http_error
+from node.http.server.messages import Request, Response
 
 
 async def answer_download(request: Request) -> Response:

@@ -9,12 +9,12 @@ from functools import cache
 from node.api.definitions.settings import DOWNLOADS
 from node.api.definitions.webhooks import PATH as WEBHOOKS
 from node.api.downloads import answer_download
-from node.api.http_server.messages import Handler, Relay, Tunneller
-from node.api.http_server.routing import PathRoute, Routes
 from node.api.pages.assets import answer_asset
 from node.api.pages.ui import pages_or
 from node.api.v1 import Api, OtherApi
 from node.auth.browser_logins import PATH as LOGIN
+from node.http.server.messages import Handler, Relay, Tunneller
+from node.http.server.routing import PathRoute, Routes
 
 
 def _catalog(api: Api) -> Handler:

@@ -10,12 +10,6 @@ import trio
 from node.api.calls.call import NodeContext
 from node.api.calls.context import CHALLENGE
 from node.api.calls.plain_http import refuse_plain_http
-from node.api.http_server.errors import ApiError
-from node.api.http_server.messages import Relay, Request, Response
-from node.api.http_server.routing import PathRoute
-from node.api.http_server.server import serve
-from node.api.http_server.tls import Contexts
-from node.api.http_server.websocket import SocketServer
 from node.api.routes import make_routes
 from node.api.sockets.feed import Feed
 from node.api.sockets.proxying import Proxying
@@ -24,6 +18,12 @@ from node.api.sockets.streaming import stream_routes
 from node.api.sockets.subscribe import subscribing
 from node.api.v1 import Api
 from node.auth.access import Credentials, decide
+from node.http.server.errors import ApiError
+from node.http.server.messages import Relay, Request, Response
+from node.http.server.routing import PathRoute
+from node.http.server.server import serve
+from node.http.server.tls import Contexts
+from node.http.server.websocket import SocketServer
 from node.model import State
 from node.parts import Part
 from node.peers.streams import Streams

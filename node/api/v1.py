@@ -36,10 +36,6 @@ from node.api.definitions.stack_plans import (
 )
 from node.api.definitions.stacks import STACK
 from node.api.derived.index import Index
-from node.api.http_server.errors import JSON, ApiError, unavailable_error
-from node.api.http_server.messages import Request, Response
-from node.api.http_server.websocket import SocketServer
-from node.api.join_script import script
 from node.api.pages import explorer
 from node.api.resources import methods, schemas
 from node.api.resources.command_line import has_ticket, read_command_line, send_package
@@ -55,7 +51,11 @@ from node.auth import tickets
 from node.auth.access import ANONYMOUS, Caller
 from node.auth.throttle import RateLimit
 from node.commands import AnyCommand, Batch
+from node.http.server.errors import JSON, ApiError, unavailable_error
+from node.http.server.messages import Request, Response
+from node.http.server.websocket import SocketServer
 from node.installation import wheels
+from node.membership.join_script import script
 from node.model import RefusedError, host_of_node
 from node.model.images import with_current_example
 from node.ports import Unavailable

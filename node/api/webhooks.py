@@ -14,10 +14,10 @@ from node.api.calls.call import NodeContext
 from node.api.definitions.definition import Values
 from node.api.definitions.stacks import redeploy_values
 from node.api.definitions.webhooks import PATH, WebhookRow, find_webhook
-from node.api.http_server.errors import JSON, ApiError, unavailable_error
-from node.api.http_server.messages import Request, Response
 from node.auth.keys import secret_matches
 from node.commands import RedeployStack
+from node.http.server.errors import JSON, ApiError, unavailable_error
+from node.http.server.messages import Request, Response
 from node.model import AuditEntry, RefusedError
 from node.ports import Unavailable
 from node.state.tables.redeploys import is_requested, next_number

@@ -10,26 +10,24 @@ from functools import partial
 
 import trio
 
-from node.adapters import Adapters, Options
+from node.api.audit.writer import AuditWriter
 from node.api.calls.access import Access
 from node.api.calls.call import NodeContext
 from node.api.metrics.answers import Metrics
+from node.api.operations import NodeOperations
 from node.api.serving import api_part, container_route
 from node.api.sockets.feed import Feed
 from node.api.sockets.merged_logs import MergedLogs
+from node.assembly.adapters import Adapters, Options
 from node.assembly.base import BaseParts, LaterParts
 from node.assembly.data import DataParts
 from node.assembly.host import HostParts
 from node.assembly.integrations import IntegrationParts
 from node.assembly.membership import MembershipParts
 from node.assembly.monitoring import MonitoringParts
+from node.auth.providers.confirmations import Confirmations
 from node.consensus.leader_loop import LeaderLoop
-from node.host.address_tracker import AddressTracker
-from node.host.api_certificate import OwnFiles
-from node.host.audit_writer import AuditWriter
 from node.host.authority import CaRotator
-from node.host.claims import Claims
-from node.host.confirmations import Confirmations
 from node.host.disk_watch import DiskWatch
 from node.host.domain_certificates import DomainCertifier
 from node.host.engine_health import EngineHealth
@@ -37,15 +35,17 @@ from node.host.health_checks import HealthChecks
 from node.host.image_puller import ImagePuller
 from node.host.key_rotator import KeyRotator
 from node.host.metadata import MetadataServer
-from node.host.readmission import Readmission
 from node.host.redeployer import Redeployer
 from node.host.secret_comparer import SecretComparer
 from node.host.secret_keys import KeyDistributor
-from node.host.tunnel_health import TunnelHealth
 from node.host.upgrader import Upgrader
 from node.host.wheel_store import WheelStore
+from node.membership.address_tracker import AddressTracker
+from node.membership.api_certificate import OwnFiles
+from node.membership.claims import Claims
+from node.membership.readmission import Readmission
 from node.model import Change, State
-from node.operations import NodeOperations
+from node.network.overlay.tunnel_health import TunnelHealth
 from node.parts import Part, Parts
 from node.plan.host.waking import changed_topics
 from node.store.identity import DataFolder, Identity

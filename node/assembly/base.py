@@ -6,13 +6,13 @@ from functools import partial
 
 import trio
 
-from node.adapters import Adapters
+from node.assembly.adapters import Adapters
 from node.config import FEATURE_LEVEL, VERSION
 from node.consensus.crash_loop import CrashLoopGuard
 from node.consensus.driver import Consensus
-from node.host.local_identity import LocalIdentity
 from node.host.shared_keys import SharedKeys
-from node.joining.probes import ProbeService
+from node.membership.local_identity import LocalIdentity
+from node.membership.probes import ProbeService
 from node.model import Host, host_of_node
 from node.parts import Part, Parts
 from node.peers.credentials import TlsContexts

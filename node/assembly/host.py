@@ -2,22 +2,22 @@
 
 from dns.control import ServerOptions
 from dns.messages import VERSION as DNS_PROTOCOL
-from node.adapters import Options
 from node.api.sockets.feed import Feed
+from node.assembly.adapters import Options
 from node.assembly.base import BaseParts
 from node.config import VERSION
-from node.host.address_guard import AddressGuard
 from node.host.agent import Agent
 from node.host.balancers.part import Balancers
 from node.host.host_reporter import HostReporter
 from node.host.local_images import LocalImages
 from node.host.manual_builds import ManualBuildFinder
-from node.host.names import Names
 from node.host.orchestrator import FOLDER, Orchestrator
-from node.host.overlay_loop import OverlayLoop
 from node.host.volume_backups.quiescing import Quiescer
 from node.host.volume_mover import VolumeMover
 from node.installation.container import launcher
+from node.network.names.zone_feeder import Names
+from node.network.overlay.address_guard import AddressGuard
+from node.network.overlay.reconciler import OverlayLoop
 from node.peers.reachability import HostReachability
 from node.peers.streams import Streams
 

@@ -4,17 +4,17 @@ from pathlib import Path
 
 import trio
 
+from node.api.audit.writer import AuditWriter
 from node.assembly.base import BaseParts
 from node.assembly.host import HostParts
-from node.host.api_certificate import OwnFiles, SignedByCluster
-from node.host.audit_writer import AuditWriter
-from node.host.certificate_renewal import CertificateRenewal
-from node.host.claims import Claims
 from node.host.join_secrets import JoinSecrets
-from node.host.readmission import Rejoiner
-from node.host.recovery import Recoverer
-from node.joining.admission import MAX_JOINS_AT_ONCE, Admission
-from node.joining.preflight import check_host_firewall
+from node.membership.admission import MAX_JOINS_AT_ONCE, Admission
+from node.membership.api_certificate import OwnFiles, SignedByCluster
+from node.membership.certificate_renewal import CertificateRenewal
+from node.membership.claims import Claims
+from node.membership.preflight import check_host_firewall
+from node.membership.readmission import Rejoiner
+from node.membership.recovery import Recoverer
 from node.plan.api_names import api_names
 from protocol.join import Finding
 from protocol.pki import Certificate, certificate_from_pem

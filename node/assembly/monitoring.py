@@ -3,8 +3,8 @@
 from collections.abc import Awaitable, Callable
 from functools import partial
 
-from node.adapters import Options
 from node.api.derived.problems import ProblemList
+from node.assembly.adapters import Options
 from node.assembly.base import BaseParts
 from node.assembly.host import HostParts
 from node.assembly.membership import MembershipParts
@@ -14,11 +14,11 @@ from node.host.bundles import DebugBundles
 from node.host.cluster_doctor import ClusterDoctor
 from node.host.container_path import ContainerPath
 from node.host.doctor import Doctor
-from node.host.lookups import Lookups
-from node.host.names_check import ask_by_datagram, ask_names
 from node.host.problem_reporter import ProblemReporter, TargetProbes
 from node.host.usage import Usages
 from node.host.usage_history import UsageHistory
+from node.network.names.lookups import Lookups
+from node.network.names.self_check import ask_by_datagram, ask_names
 from protocol.join import Finding
 
 

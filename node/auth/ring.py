@@ -13,7 +13,7 @@ import msgspec
 
 from node.auth.sessions import MAX_AHEAD_MS, SESSION_MS
 from node.model import KeyRotation, KeyStep
-from node.sealing import seal_bytes
+from node.model.sealing import seal_bytes
 from protocol.errors import AuthenticityError
 from protocol.ids import NodeId
 from protocol.seal import (

@@ -15,7 +15,7 @@ from random import Random
 
 import msgspec
 
-from node.sealing import seal_text
+from node.model.sealing import seal_text
 from protocol.errors import AuthenticityError
 from protocol.seal import (
     BOX_SEAL_BYTES,

@@ -9,9 +9,9 @@ from typing import Annotated
 
 import msgspec
 
-from node.joining.admission import CA_CONTEXT
+from node.membership.admission import CA_CONTEXT
 from node.model import CLUSTER_WIDE, Host, State
-from node.sealing import open_copy, seal_text
+from node.model.sealing import open_copy, seal_text
 from protocol.errors import AuthenticityError
 from protocol.seal import open_sealed
 

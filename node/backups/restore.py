@@ -16,10 +16,10 @@ from node.backups.file import BackupError, BackupHeader, decode_backup, read_hea
 from node.backups.keys import CA, open_keys
 from node.commands import SealCaKey, ShareEnvironmentKey, SingleCommand, UpdateHost
 from node.config import FEATURE_LEVEL, VERSION
-from node.joining.admission import seal_ca_key
-from node.joining.bootstrap import ClusterSettings, admit_founder, new_identity
+from node.membership.admission import seal_ca_key
+from node.membership.bootstrap import ClusterSettings, admit_founder, new_identity
 from node.model import Refused, Restore, State, host_of_node
-from node.sealing import seal_key_to
+from node.model.sealing import seal_key_to
 from node.state.apply import apply
 from node.state.clock import next_time
 from node.state.codec import decode_state

@@ -21,12 +21,12 @@ from node.cli.errors import CliError
 from node.cli.options import all_options
 from node.config import DATA_DIR, RUN_DIR, ApiTls, ConfigError, Folders, PlainHttp, check_host_name
 from node.installation.container import IS_IMAGE, MEMBER, MEMBERSHIP
+from node.installation.startup_signals import hold_signals
 from node.installation.unit import SYSTEMD, render_unit
-from node.startup_signals import hold_signals
 
 if TYPE_CHECKING:
-    from node.joining.addresses import Chosen
-    from node.joining.leftovers import Leftovers
+    from node.cli.joining.leftovers import Leftovers
+    from node.network.addresses import Chosen
     from node.ports import EngineVersion
     from node.store.identity import DataFolder, Identity
     from protocol.join import Finding, KernelFeatures
@@ -177,7 +177,7 @@ def choose_api_tls(host: HostFlags, now: ApiTls | None = None) -> ApiTls:
         return replace(chosen, certificate=None, key=None)
     if host.api_cert is None or host.api_key_file is None:
         raise click.UsageError("--api-cert and --api-key-file go together")
-    from node.host.api_certificate import UnusableError, check_files
+    from node.membership.api_certificate import UnusableError, check_files
 
     certificate, key = host.api_cert.absolute(), host.api_key_file.absolute()
     try:
@@ -246,7 +246,7 @@ def held_folder(place: DaemonSettings) -> "Iterator[DataFolder]":
 
 def choose_address(wanted: str | None, overlay_network: str) -> "Chosen":
     """Return the address for the other hosts; never guess between several."""
-    from node.joining.addresses import AddressUnclear, local_interfaces, pick_advertise_address
+    from node.network.addresses import AddressUnclear, local_interfaces, pick_advertise_address
 
     if wanted == AUTO:
         why = "only a host that joins can ask the cluster for its address"
@@ -261,7 +261,7 @@ def choose_address(wanted: str | None, overlay_network: str) -> "Chosen":
 
 def own_addresses() -> tuple[str, ...]:
     """Return every address of this host."""
-    from node.joining.addresses import local_interfaces
+    from node.network.addresses import local_interfaces
 
     return tuple(address for interface in local_interfaces() for address in interface.addresses)
 
@@ -270,7 +270,7 @@ async def look_for_leftovers(place: DaemonSettings) -> "Leftovers | None":
     """Return what a former membership left on this host; None with the in-memory engine, which leaves nothing."""
     if not place.has_overlay:
         return None
-    from node.joining.leftovers import LeftoversError, find_leftovers
+    from node.cli.joining.leftovers import LeftoversError, find_leftovers
 
     try:
         return await find_leftovers(place.folders.dns_socket)
@@ -281,7 +281,7 @@ async def look_for_leftovers(place: DaemonSettings) -> "Leftovers | None":
 
 async def clear_leftovers(leftovers: "Leftovers") -> None:
     """Remove what a former membership left, and say so."""
-    from node.joining.leftovers import LeftoversError
+    from node.cli.joining.leftovers import LeftoversError
 
     try:
         cleared = await leftovers.remove()
@@ -292,7 +292,7 @@ async def clear_leftovers(leftovers: "Leftovers") -> None:
 
 def find_in_use(network: str, leftovers: "Leftovers | None" = None) -> tuple[str, ...]:
     """Return the routes of this host that overlap with a network, except those of an earlier node."""
-    from node.joining.addresses import find_overlaps, local_routes
+    from node.network.addresses import find_overlaps, local_routes
     from node.plan.host.overlay_model import TUNNELS
 
     return find_overlaps(local_routes(), network, ours=(*TUNNELS.values(), *(leftovers.links if leftovers else ())))
@@ -305,7 +305,7 @@ async def look_at_kernel(place: DaemonSettings, network: str, port: int) -> "Ker
     if not place.has_overlay:
         # An engine in memory needs no overlay, so nothing is missing.
         return KernelFeatures(wireguard_kernel=True, wireguard_go=True, vxlan=True, tun=True, nft=True)
-    from node.overlay.overlay import FAILURES, Overlay
+    from node.network.overlay.overlay import FAILURES, Overlay
 
     try:
         found = await Overlay().probe(network, port)
@@ -334,7 +334,7 @@ def version_asker(place: DaemonSettings) -> "Callable[[], Awaitable[EngineVersio
 
 def say_findings(findings: "Sequence[Finding]", *, file: Any = None) -> None:
     """Print a line for each finding."""
-    from node.joining.preflight import render_findings
+    from node.membership.preflight import render_findings
 
     for line in render_findings(findings):
         click.echo(line, err=file is None, file=file)

@@ -7,13 +7,13 @@ from dns.control import ControlError, end_server, remove_lock
 from node.cli.contained import check_container
 from node.cli.errors import CliError, typed
 from node.cli.hosting import DaemonSettings, held_folder, load_identity, look_for_leftovers, version_asker
+from node.cli.joining.leftovers import LeftoversError
 from node.cli.session import ApiSession
 from node.config import Folders
 from node.engine.balancer_folder import drop_balancers
 from node.engine.own_containers import retire
 from node.engine.secret_folder import SecretFolder
 from node.installation.container import IS_IMAGE
-from node.joining.leftovers import LeftoversError
 from node.ports import EngineError
 from node.store.identity import Identity
 

@@ -22,7 +22,7 @@ from node.cli.hosting import DaemonSettings, become_daemon, held_folder, load_id
 from node.cli.output import clean, render_moment
 from node.cli.reach import Target
 from node.cli.session import ApiSession
-from node.joining.bootstrap import ClusterSettings
+from node.membership.bootstrap import ClusterSettings
 from node.model import Cluster, Host, State
 from node.state.host_removal import summarize_data
 from node.state.secrets import secret_rows

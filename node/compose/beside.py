@@ -15,9 +15,9 @@ from typing import Literal
 
 import msgspec
 
-from node.archive import ArchiveEntry, write_archive
 from node.compose.project import Project, with_launches
 from node.model import LaunchConfig, SecretMount, ServiceConfig
+from node.model.folder_archives import ArchiveEntry, write_archive
 from node.state.resources.volumes import is_within
 from node.state.units import launches_of, part_named
 

@@ -14,7 +14,7 @@ from dataclasses import dataclass, replace
 from typing import NamedTuple
 from zlib import crc32
 
-from node.tasks.errors import CannotRunError
+from node.runtime.errors import CannotRunError
 from protocol.ids import Index
 from protocol.raft.messages import Entry
 

@@ -34,9 +34,6 @@ from node.consensus.ports import Storage, StoreFailedError, Transport as Transpo
 from node.consensus.proposals import SUBMIT, Proposals, Verdicts
 from node.consensus.snapshots import Snapshots, UnreadableSnapshotError
 from node.consensus.state_machine import StateMachine
-from node.error_groups import first_error
-from node.failpoints import failpoint
-from node.logs import describe_error
 from node.model import Done, Refused, RefusedError, State
 from node.model.features import needed_level, without_new_fields
 from node.parts import Part
@@ -44,10 +41,13 @@ from node.peers.rpc import RpcHandler
 from node.plan.host.problems import Problem
 from node.plan.leader.features import explain_needed_level
 from node.ports import MemberView, Offload, Unavailable
+from node.runtime.alarm import Alarm
+from node.runtime.error_groups import first_error
+from node.runtime.failpoints import failpoint
+from node.runtime.logs import describe_error
+from node.runtime.notify import notify
+from node.runtime.supervisor import Supervisor
 from node.state import encode_state
-from node.tasks.alarm import Alarm
-from node.tasks.notify import notify
-from node.tasks.supervisor import Supervisor
 from protocol.errors import ProtocolError
 from protocol.ids import Index, NodeId
 from protocol.messages import Kind

@@ -25,9 +25,9 @@ from node.plan.leader.members import drained_nodes, plan_members
 from node.plan.leader.quotas.limits import fitting
 from node.plan.leader.rounds import ClusterView, Planner, Round
 from node.ports import Unavailable
+from node.runtime.slices import in_slices
+from node.runtime.wakeup import Wakeup
 from node.state.plans import plan_number
-from node.tasks.slices import in_slices
-from node.tasks.wakeup import Wakeup
 from protocol.ids import NodeId
 from protocol.raft.messages import Config
 from protocol.raft.vocabulary import PeerStatus

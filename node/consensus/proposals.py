@@ -15,11 +15,11 @@ import trio
 
 from node.commands import AnyCommand, Proposal, decode_command, decode_proposal, encode_command, encode_proposal
 from node.consensus.ports import Transport
-from node.logs import describe_error
 from node.model import Done, Refused, RefusedError, Result, State
 from node.peers.rpc import Codec, PeerCaller, Rpc, RpcError, msgpack_codec
 from node.plan.authorization import authorize_command
 from node.ports import OutcomeUnknown, Unavailable
+from node.runtime.logs import describe_error
 from node.state import FAULTY, TOO_OLD, count_results, find_result, is_sweeping
 from protocol.errors import AuthenticityError, DecodeError, ProtocolError
 from protocol.ids import NodeId

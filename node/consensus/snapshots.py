@@ -20,14 +20,14 @@ from node.consensus.context import ConsensusContext
 from node.consensus.crash_loop import CrashLoopGuard
 from node.consensus.ports import NoRoomError, Storage, StoreFailedError
 from node.consensus.state_machine import check_level_supported
-from node.logs import describe_error
 from node.model import Refused, State
 from node.plan.host.problems import Problem
 from node.plan.leader.quotas.log_limit import ENTRY_BYTES, LogLimit
 from node.ports import Offload
+from node.runtime.logs import describe_error
+from node.runtime.supervisor import Supervisor
 from node.state import decode_state, encode_state
 from node.store.errors import NewerStateError
-from node.tasks.supervisor import Supervisor
 from protocol.ids import Index
 from protocol.raft.core import Raft
 from protocol.raft.messages import RaftMessage, SnapshotChunk, SnapshotMeta

@@ -16,14 +16,14 @@ from node.consensus.output_order import cut_piece
 from node.consensus.ports import Applied
 from node.consensus.proposals import UNREADABLE
 from node.consensus.quota_watch import QuotaWatch
-from node.failpoints import SNAPSHOT_VARIABLE, failpoint
-from node.logs import describe_error, trace_error
 from node.model import Change, Refused, Result, State
 from node.plan.leader.quotas.limits import why_over
+from node.runtime.failpoints import SNAPSHOT_VARIABLE, failpoint
+from node.runtime.logs import describe_error, trace_error
+from node.runtime.notify import notify
 from node.state import FAULTY, TOO_MUCH, Fault, Indexes, apply_proposals, is_sweeping, rehearse
 from node.state.clock import next_time
 from node.store.errors import OldDataError
-from node.tasks.notify import notify
 from protocol.ids import Index
 from protocol.raft.messages import Entry, EntryKind
 from protocol.wire import OLDEST_FEATURE_LEVEL

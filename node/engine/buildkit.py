@@ -16,10 +16,10 @@ from tempfile import TemporaryDirectory
 
 import trio
 
-from node.error_groups import first_error
 from node.model.local_images import BuildOptions
 from node.ports import EngineError, ReadBytes, WriteBytes
-from node.tasks.processes import open_program
+from node.runtime.error_groups import first_error
+from node.runtime.processes import open_program
 
 PROBE_TIMEOUT = 30.0
 KEPT_BYTES = 16 * 1024

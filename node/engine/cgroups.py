@@ -13,7 +13,7 @@ from pathlib import Path
 from node.engine.processes import PROC
 from node.installation.container import on_host
 from node.ports import UsageCounters
-from node.untrusted_files import read_head
+from node.runtime.untrusted_files import read_head
 
 _ID = re.compile(r"[0-9a-f]{64}")
 

@@ -39,7 +39,6 @@ from node.engine.secret_folder import SecretFolder
 from node.engine.selinux import label_for_containers
 from node.engine.streaming import Streaming
 from node.engine.volumes import list_volumes, measure_volumes, remove_volume
-from node.error_groups import first_error
 from node.installation.container import HOST_ROOT
 from node.model import ImageBuild
 from node.plan.host.spec import CLUSTER_LABEL, UUID_LABEL
@@ -64,6 +63,7 @@ from node.ports import (
     UsageCounters,
     VolumeCopier,
 )
+from node.runtime.error_groups import first_error
 from node.store.files import write_private
 
 CALLS_AT_ONCE = 8

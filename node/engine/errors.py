@@ -12,8 +12,8 @@ import docker.errors
 import requests.exceptions
 import urllib3.exceptions
 
-from node.logs import describe_error
 from node.ports import EngineError, EngineErrorCode
+from node.runtime.logs import describe_error
 
 MAX_TEXT = 2000
 _WORDS: tuple[tuple[str, EngineErrorCode], ...] = (

@@ -19,7 +19,7 @@ from node.ports import (
     EngineContainer,
     EngineError,
 )
-from node.untrusted_files import read_head
+from node.runtime.untrusted_files import read_head
 
 NAME_LABEL = "io.rancher.container.name"
 MAX_COMPLAINT = 200

@@ -1,6 +1,7 @@
 """Containers and networks that a former membership of this host left in Docker, whichever cluster they were of.
 
-Finds and removes them for `node.joining.leftovers`.  A running node never calls this: it sees only its own cluster's.
+Finds and removes them for `node.cli.joining.leftovers`.  A running node never calls this: it sees only its own
+cluster's.
 """
 
 from collections.abc import Mapping, Sequence

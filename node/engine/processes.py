@@ -7,7 +7,7 @@ import re
 from collections.abc import Collection, Iterator
 from pathlib import Path
 
-from node.untrusted_files import read_head
+from node.runtime.untrusted_files import read_head
 
 PROC = Path("/proc")
 _ID = re.compile(r"[0-9a-f]{64}")

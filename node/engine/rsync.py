@@ -23,7 +23,7 @@ from node.engine.volumes import OWNER_LABEL
 from node.installation.container import IS_IMAGE
 from node.plan.host.spec import CLUSTER_LABEL
 from node.ports import CopyPass, EngineError
-from node.untrusted_files import read_head
+from node.runtime.untrusted_files import read_head
 
 MOVE_LABEL = "io.corral.move"
 """Has the uuid of a move: on its containers, and on the volumes that it has made.  It writes to no others."""

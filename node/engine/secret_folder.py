@@ -14,9 +14,9 @@ from typing import Any
 
 import msgspec
 
-from node.archive import ArchiveEntry, read_archive
 from node.engine.selinux import label_for_containers
 from node.model import SecretMount
+from node.model.folder_archives import ArchiveEntry, read_archive
 from node.ports import EngineError, SecretFiles
 
 IN_MEMORY = ("tmpfs", "ramfs")

@@ -18,7 +18,7 @@ import docker
 import docker.errors
 from docker.utils import decode_json_header
 
-from node.archive import ArchiveEntry
+from node.model.folder_archives import ArchiveEntry
 from node.ports import ContainerSpec, EngineError
 
 _PARENT = "/corral-seed"

@@ -17,7 +17,7 @@ from node.engine.buildkit import relay_output
 from node.engine.image_store import client_logins
 from node.engine.streaming import ClientCall
 from node.ports import STACK_LABEL, EngineError, Login
-from node.tasks.processes import open_program
+from node.runtime.processes import open_program
 
 NO_PROGRAM = (
     "stacks need the program `docker` on the managers, and not from a snap: "

@@ -19,7 +19,7 @@ from node.engine.cutting import Demultiplexer, LogCutter
 from node.engine.raw import RawAnswer, ask_raw, upgrade_raw
 from node.model.timing import backoff
 from node.ports import BOTH, CopyMode, EngineError, ExecSpec, LogLine
-from node.untrusted_files import read_head
+from node.runtime.untrusted_files import read_head
 
 MAX_STATS_BYTES = 1024 * 1024
 RESIZE_TRIES = 6

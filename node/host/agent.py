@@ -20,7 +20,6 @@ from node.consensus.errors import ErrorLog
 from node.host.balancers.part import Balancers
 from node.host.builds import Fetch, name_of, open_login, pull_image, resolve
 from node.host.secret_values import expand_launch, hiding, open_files, open_referenced
-from node.logs import describe_error
 from node.model import Host, RefusedError, State, host_of_node
 from node.parts import Part
 from node.plan.host.agent import cut_report, host_steps, pick_own, plan_ended, running_ids, without_holds
@@ -52,9 +51,10 @@ from node.plan.host.agent_steps import (
     time_to_stop,
 )
 from node.ports import Engine, EngineContainer, EngineError, SecretFiles, Unavailable
+from node.runtime.logs import describe_error
+from node.runtime.slices import in_slices
+from node.runtime.wakeup import Wakeup
 from node.state.rules.privileges import asks_for_key
-from node.tasks.slices import in_slices
-from node.tasks.wakeup import Wakeup
 from protocol.ids import NodeId
 
 SETTLE = 0.005

@@ -27,7 +27,7 @@ from node.peers.rpc import PeerClient
 from node.plan.alerts import GIVE_UP_MS, Watch, delay_ms, is_due, plan_alerts, receivers_of
 from node.plan.problems.problem import Problem
 from node.ports import Offload, Unavailable
-from node.tasks.wakeup import Wakeup
+from node.runtime.wakeup import Wakeup
 from protocol.errors import AuthenticityError
 
 MAX_INTERVAL = 15.0

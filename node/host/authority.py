@@ -11,15 +11,15 @@ import trio
 
 from node.commands import AnnounceCa, FinishCaStep, ReportCaStep
 from node.consensus.driver import Consensus
-from node.host.certificate_renewal import CertificateRenewal
-from node.joining.admission import Admission
+from node.membership.admission import Admission
+from node.membership.certificate_renewal import CertificateRenewal
 from node.model import CaRotation, RefusedError, State, host_of_node
 from node.parts import Part
 from node.peers.link import Link
 from node.peers.rpc import RpcError
 from node.plan.authority import plan_ca, trusted_cas
 from node.ports import Unavailable
-from node.tasks.wakeup import Wakeup
+from node.runtime.wakeup import Wakeup
 from protocol.errors import ProtocolError
 from protocol.pki import certificate_from_der, certificate_to_pem, is_issued_by, key_digest
 

@@ -27,10 +27,9 @@ from node.backups.file import (
 from node.backups.keys import HeldKey, KeyRequest, answer_request, held_keys
 from node.commands import RecordBackup
 from node.config import VERSION
-from node.host.local_identity import LocalIdentity
 from node.host.restic import Restic, ResticError, open_repository
 from node.installation.container import on_host
-from node.logs import describe_error
+from node.membership.local_identity import LocalIdentity
 from node.model import Host, RefusedError, State
 from node.parts import Part
 from node.peers.rpc import (
@@ -50,9 +49,10 @@ from node.plan.host.backups import (
     surplus_files,
 )
 from node.ports import Offload, Replica, Unavailable
+from node.runtime.logs import describe_error
+from node.runtime.wakeup import Wakeup
 from node.state.codec import encode_state
 from node.store.files import write_private
-from node.tasks.wakeup import Wakeup
 from protocol.messages import Kind
 
 REPLY_TIMEOUT = 3.0

@@ -11,6 +11,7 @@ import trio
 from node.model import ImageBuild
 from node.model.builds import UNRESOLVED
 from node.model.local_images import is_local
+from node.model.sealing import open_copy, open_secret
 from node.model.secret_purposes import password_purpose
 from node.plan.host.agent_steps import (
     Pull,
@@ -19,7 +20,6 @@ from node.plan.host.agent_steps import (
 )
 from node.plan.host.logins import CANNOT_READ, SealedLogin, explain_pull, how_to_log_in, is_refusal, warn_of_login
 from node.ports import Engine, EngineError, Login
-from node.sealing import open_copy, open_secret
 from protocol.errors import AuthenticityError
 
 REGISTRY_TIMEOUT = 5.0

@@ -13,12 +13,12 @@ import msgspec
 import trio
 
 from node.host.cluster_doctor import OWN_TIMEOUT, ClusterDoctor, ask_all
-from node.logs import RECENT
 from node.model import Host, State
 from node.parts import Part
 from node.peers.rpc import EMPTY, Rpc, msgpack_codec
 from node.plan.problems.problem import Problem
 from node.ports import Offload
+from node.runtime.logs import RECENT
 from protocol.messages import Kind
 
 MAX_FILE_BYTES = 512 * 1024

@@ -11,11 +11,11 @@ import msgspec
 import trio
 
 from node.host.doctor import LINK, Doctor, Ways, list_findings
-from node.logs import describe_error
 from node.model import Host
 from node.parts import Part
 from node.peers.rpc import RequestFailedError, Rpc, fan_out, msgpack_codec
 from node.plan.examination import Located, Row, fold, locate, plan_pairs, row_of
+from node.runtime.logs import describe_error
 from protocol.ids import NodeId
 from protocol.join import Finding
 from protocol.messages import Kind

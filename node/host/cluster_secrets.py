@@ -10,11 +10,11 @@ from random import Random
 
 from node.host.secret_keys import command_steps
 from node.model import CLUSTER_WIDE, RefusedError, SealedSecret
+from node.model.sealing import open_key, open_secret, seal_secret
 from node.plan.host.secret_keys import MakeKey, key_holders
 from node.ports import Replica, Unavailable
-from node.sealing import open_key, open_secret, seal_secret
+from node.runtime.slices import in_slices
 from node.state.secrets import keys_of
-from node.tasks.slices import in_slices
 from protocol.errors import AuthenticityError
 
 

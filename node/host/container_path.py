@@ -1,6 +1,6 @@
 """The doctor's checks from a container's place on the bridge: its DNS server, and the bridges of other hosts.
 
-node.overlay.bridge_probe sends the packets.  Where that cannot be done, a warning says so.
+node.network.overlay.bridge_probe sends the packets.  Where that cannot be done, a warning says so.
 """
 
 from collections.abc import Awaitable, Callable, Sequence
@@ -10,12 +10,12 @@ from typing import Protocol
 import trio
 
 from dns.control import LISTEN
-from node.host.names_check import ask_names
-from node.logs import describe_error
 from node.model import Container, Host, State
+from node.network.names.self_check import ask_names
 from node.plan.host.bridge_frames import pick_probe_address
 from node.plan.host.firewall_advice import Firewall, advise_bridge
 from node.plan.host.overlay_model import TUNNELS
+from node.runtime.logs import describe_error
 from protocol.join import Finding
 
 CHECK = "containers"
@@ -24,7 +24,7 @@ MAX_PROBED_CONTAINERS = 5
 
 
 class StandIn(Protocol):
-    """The part of node.overlay.bridge_probe.BridgeProbe that this module needs."""
+    """The part of node.network.overlay.bridge_probe.BridgeProbe that this module needs."""
 
     bridge: str
 

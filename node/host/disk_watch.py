@@ -14,7 +14,7 @@ from node.model import Host, RefusedError, host_of_node
 from node.parts import Part
 from node.plan.host.disk import find_unneeded, is_nearly_full, pick_removals
 from node.ports import Engine, EngineError, Unavailable
-from node.tasks.slices import in_slices
+from node.runtime.slices import in_slices
 from protocol.ids import NodeId
 
 SPACE_EVERY = 10.0

@@ -17,9 +17,8 @@ from node.auth.ring import ring_of
 from node.consensus.driver import Consensus, Transport
 from node.host import container_path
 from node.host.container_path import ContainerPath
-from node.host.overlay_loop import OverlayLoop
-from node.joining.capabilities import check_capabilities
-from node.joining.preflight import (
+from node.membership.host_support import check_capabilities
+from node.membership.preflight import (
     ProbeTarget,
     ask_docker,
     check_certificate,
@@ -28,9 +27,9 @@ from node.joining.preflight import (
     probe_orchestrator,
     probe_pair,
 )
-from node.joining.probes import ProbeService
-from node.logs import describe_error
+from node.membership.probes import ProbeService
 from node.model import Host, host_of_node
+from node.network.overlay.reconciler import OverlayLoop
 from node.parts import Part
 from node.peers.rpc import EMPTY, PeerCaller, Rpc, RpcError, msgpack_codec
 from node.plan.engine_health import explain_engine, hosts_without_engine
@@ -39,6 +38,7 @@ from node.plan.host import firewall_advice
 from node.plan.host.firewall_advice import advise_ports
 from node.plan.host.problems import host_problems, orchestrator_problem
 from node.ports import Engine
+from node.runtime.logs import describe_error
 from node.store.identity import Identity
 from protocol.ids import NodeId
 from protocol.join import Finding, Findings

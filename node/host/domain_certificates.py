@@ -16,15 +16,15 @@ from node.acme.internet import AcmeOrder, AcmeOutcome, Internet
 from node.certificates import BadCertificate, describe
 from node.commands import AddDomainIssuer, ClaimDomainOrder, DropDomainCertificate, StoreDomainCertificate
 from node.model import DomainCertificate, DomainIssuer, RefusedError, SealedSecret, host_of_node
+from node.model.sealing import open_bytes, open_key, seal_secret
 from node.model.secret_purposes import domain_purpose, issuer_purpose
 from node.parts import Part
 from node.plan.host import domain_certificates as plan
 from node.plan.host.domain_certificates import CertificateDuty
 from node.ports import Replica, Unavailable
-from node.sealing import open_bytes, open_key, seal_secret
+from node.runtime.wakeup import Wakeup
 from node.state.secrets import keys_of
 from node.state.traffic.certificates import CA_SETTING, EMAIL_SETTING, acme_directory, certificate_of, issuer_of
-from node.tasks.wakeup import Wakeup
 from protocol.errors import AuthenticityError
 from protocol.ids import NodeId
 

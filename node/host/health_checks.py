@@ -15,14 +15,14 @@ import trio
 
 from node.commands import ReportHealth
 from node.consensus.driver import Consensus
-from node.host.dialing import Dial, dial_loopback
 from node.model import HealthCheck, RefusedError
+from node.network.dialing import Dial, dial_loopback
 from node.parts import Part
 from node.plan.host.health_checks import FIRST_WAIT, CheckTarget, Schedule
 from node.ports import Unavailable
+from node.runtime.wakeup import Wakeup
 from node.state.rules.health_checks import judge_status, read_request_line
 from node.state.tables.health import MAX_VERDICTS
-from node.tasks.wakeup import Wakeup
 from protocol.ids import NodeId
 
 MAX_AT_ONCE = 256

@@ -10,13 +10,13 @@ import trio
 from node.commands import ReportHost
 from node.config import VERSION
 from node.consensus.driver import Consensus
-from node.host.local_identity import LocalIdentity
 from node.host.machine import Hardware, Machine
+from node.membership.local_identity import LocalIdentity
 from node.model import Host, HostFacts, RefusedError, host_of_node
 from node.parts import Part
 from node.ports import Engine, EngineError, EngineVersion, Unavailable
+from node.runtime.wakeup import Wakeup
 from node.store.identity import Identity
-from node.tasks.wakeup import Wakeup
 
 REPORT_EVERY = 300.0
 REPORT_RETRY = 1.0

@@ -12,15 +12,15 @@ from msgspec.structs import replace
 
 from node.commands import AnyCommand, ReportPull
 from node.host.builds import Fetch, pull_image
-from node.logs import name_error
 from node.model import Done, PullTask, RefusedError, State, host_of_node
 from node.parts import Part
 from node.plan.host.agent_steps import Pull
 from node.plan.host.logins import find_login
 from node.plan.leader.pull_tasks import LONGEST_MS, TOO_LONG, pulls_of_host
 from node.ports import Engine, EngineError, Unavailable
+from node.runtime.logs import name_error
+from node.runtime.wakeup import Wakeup
 from node.state.tables.pull_tasks import MAX_ERROR
-from node.tasks.wakeup import Wakeup
 from protocol.ids import NodeId
 
 AT_ONCE = 2

@@ -10,10 +10,10 @@ from functools import partial
 import trio
 
 from node.model import JoinToken, State
+from node.model.sealing import open_key, open_secret
 from node.parts import Part
 from node.peers.rpc import TEXT, PeerCaller, PeerClient, Rpc
 from node.plan.host.secret_keys import hosts_to_ask
-from node.sealing import open_key, open_secret
 from protocol.errors import AuthenticityError
 from protocol.ids import NodeId
 from protocol.messages import Kind

@@ -18,18 +18,18 @@ import trio
 from node.auth.ring import open_ring, ring_of
 from node.commands import ConfirmKeyStep, EndKeyStep, InstallKeys
 from node.consensus.driver import Consensus
-from node.host.claims import Asker
-from node.host.local_identity import LocalIdentity
 from node.host.shared_keys import SharedKeys
+from node.membership.claims import Asker
+from node.membership.local_identity import LocalIdentity
 from node.model import KeyRotation, RefusedError, State, host_of_node
 from node.parts import Part
 from node.peers.rpc import PeerCaller, RpcHandler
 from node.plan.leader.builder import Steps
 from node.plan.leader.key_rotations import awaited_hosts, plan_key_rotation
 from node.ports import Unavailable
+from node.runtime.slices import in_slices
+from node.runtime.wakeup import Wakeup
 from node.store.files import write_checked
-from node.tasks.slices import in_slices
-from node.tasks.wakeup import Wakeup
 from protocol.errors import DecodeError
 from protocol.ids import NodeId
 from protocol.messages import Kind

@@ -14,7 +14,6 @@ from weakref import WeakValueDictionary
 
 import trio
 
-from node.error_groups import first_error
 from node.host.builds import open_login
 from node.model import Host, ImageBuild, State, host_of_node
 from node.model.images import find_fault
@@ -47,8 +46,9 @@ from node.plan.host.local_images import (
 )
 from node.plan.host.logins import find_login
 from node.ports import BOTH, OUT, EngineError, HasState, ImageStore, Login, ReadBytes
-from node.tasks.slices import in_slices
-from node.tasks.wakeup import Wakeup
+from node.runtime.error_groups import first_error
+from node.runtime.slices import in_slices
+from node.runtime.wakeup import Wakeup
 from protocol.errors import DecodeError
 from protocol.ids import NodeId
 from protocol.messages import Kind

@@ -15,18 +15,18 @@ from typing import TypeVar
 import msgspec
 import trio
 
-from node.api.join_script.user_data import render_user_data
 from node.clouds.cloud import DRIVERS, Cloud, CloudError, CloudSettings, connect
 from node.commands import ClaimMachine, ReportMachine
 from node.host.cluster_secrets import ClusterSecrets
 from node.installation.wheels import digests
+from node.membership.join_script.user_data import render_user_data
 from node.model import CloudMachine, RefusedError
 from node.parts import Part
 from node.plan.leader import machines as plan
 from node.plan.tokens import Maker, new_token_uuid
 from node.ports import Offload, Replica, Unavailable
+from node.runtime.wakeup import Wakeup
 from node.state.tables.machines import live_machines
-from node.tasks.wakeup import Wakeup
 from protocol.errors import AuthenticityError
 from protocol.ids import NodeId
 from protocol.tokens import new_join_token, render_token, token_secret_hash

@@ -1,7 +1,7 @@
 """The server that containers reach at `http://rancher-metadata/`: metadata, and `/v1` for those with a key.
 
 It answers from the local state, which it reads only while someone asks or waits.  node.plan.host.metadata has the tree,
-and node.host.address_guard makes the address of a request a proof of who asks.
+and node.network.overlay.address_guard makes the address of a request a proof of who asks.
 """
 
 from collections.abc import Callable, Generator, Iterator, Sequence
@@ -16,23 +16,23 @@ import msgspec
 import trio
 
 from dns.zone import NAMESERVER_ADDRESS
-from node.api.http_server.errors import JSON, ApiError
-from node.api.http_server.messages import KIB, HttpLimits, Request, Response
-from node.api.http_server.routing import PathRoute, Routes
-from node.api.http_server.server import serve
-from node.api.http_server.websocket import SocketServer
 from node.auth.container_keys import derive_secret
-from node.host.address_guard import AddressGuard
 from node.host.secret_values import expand_metadata
+from node.http.server.errors import JSON, ApiError
+from node.http.server.messages import KIB, HttpLimits, Request, Response
+from node.http.server.routing import PathRoute, Routes
+from node.http.server.server import serve
+from node.http.server.websocket import SocketServer
 from node.model import Container, Service, State, host_of_node
+from node.network.overlay.address_guard import AddressGuard
 from node.parts import Part
 from node.plan.host import metadata
 from node.plan.host.metadata import VERSIONS, Inventory, MetadataTree
 from node.plan.host.overlay_rules import METADATA_PORT
 from node.plan.host.waking import Topic
 from node.ports import EngineError, Replica
-from node.tasks.turns import Turns
-from node.tasks.wakeup import Wakeup
+from node.runtime.turns import Turns
+from node.runtime.wakeup import Wakeup
 from protocol.ids import NodeId
 
 MIB = 1024 * KIB

@@ -22,15 +22,15 @@ from msgspec.structs import replace
 
 from node.commands import ReportOrchestrator
 from node.consensus.driver import Consensus
-from node.error_groups import first_error
 from node.model import MAX_STATUS_MESSAGE, Host, OrchestratorStatus, RefusedError, State, host_of_node
 from node.orchestrators.keeper import ABOUT_SNAPSHOTS, Keeper, KeeperOutside
 from node.parts import Part
 from node.peers.link import Link
 from node.peers.rpc import BYTES, PeerCaller, Rpc, RpcError
 from node.ports import Connection, EngineError, Offload, OrchestratorError, StreamingEngine, Unavailable
+from node.runtime.error_groups import first_error
+from node.runtime.wakeup import Wakeup
 from node.store.files import write_private
-from node.tasks.wakeup import Wakeup
 from protocol.ids import NodeId
 from protocol.messages import Kind
 

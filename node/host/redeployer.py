@@ -17,7 +17,7 @@ from node.model import RefusedError, Stack
 from node.parts import Part
 from node.plan.leader.redeploys import RedeployMove, has_redeploy, outcome, plan_redeploy
 from node.ports import Replica, Unavailable
-from node.tasks.wakeup import Wakeup
+from node.runtime.wakeup import Wakeup
 
 LOOK_AGAIN = 0.25
 AT_REST = 60.0

@@ -17,10 +17,10 @@ import trio
 
 from node.installation.container import on_host
 from node.model import SealedSecret, State
+from node.model.sealing import open_bytes, open_key
 from node.model.secret_purposes import repository_purpose
-from node.sealing import open_bytes, open_key
+from node.runtime.processes import ProgramOutput, open_program
 from node.state.tables.backup_repositories import NO_REPOSITORY, SFTP, repository_of
-from node.tasks.processes import ProgramOutput, open_program
 from protocol.errors import AuthenticityError
 
 MAX_OUTPUT = 16 * 1024 * 1024

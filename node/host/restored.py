@@ -18,7 +18,7 @@ from node.peers.rpc import EMPTY, PeerCaller, PeerClient, Rpc, Senders, json_cod
 from node.plan.host.agent import pick_own
 from node.plan.host.backups import describe_resuming
 from node.ports import Engine, EngineError, Offload, Replica
-from node.tasks.wakeup import Wakeup
+from node.runtime.wakeup import Wakeup
 from protocol.errors import DecodeError
 from protocol.ids import NodeId
 from protocol.messages import Kind

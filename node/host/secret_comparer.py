@@ -13,11 +13,11 @@ import trio
 
 from node.host.join_secrets import MAX_ASKED, REPLY_TIMEOUT
 from node.model import SealedSecret, Secret, State
+from node.model.sealing import open_bytes, open_key
 from node.model.secret_purposes import file_purpose
 from node.parts import Part
 from node.peers.rpc import BYTES, PeerCaller, PeerClient, Rpc, msgpack_codec
 from node.plan.host.secret_keys import hosts_to_ask
-from node.sealing import open_bytes, open_key
 from protocol.errors import AuthenticityError
 from protocol.ids import NodeId
 from protocol.messages import Kind

@@ -21,14 +21,14 @@ from node.model import (
     SealedSecret,
     State,
 )
+from node.model.sealing import copy_key, draw_key, open_bytes, open_key, seal_secret
 from node.parts import Part
 from node.plan.host.secret_keys import AnyDuty, MakeKey, Reseal, ShareKey, secrets_steps
 from node.plan.leader.builder import Steps, finish
 from node.ports import Unavailable
-from node.sealing import copy_key, draw_key, open_bytes, open_key, seal_secret
+from node.runtime.slices import in_slices
+from node.runtime.wakeup import Wakeup
 from node.state.secrets import SecretRow, purpose_of
-from node.tasks.slices import in_slices
-from node.tasks.wakeup import Wakeup
 from protocol.errors import AuthenticityError
 from protocol.ids import NodeId
 

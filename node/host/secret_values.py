@@ -11,9 +11,9 @@ from typing import Any
 import trio
 
 from node.model import Host, LaunchConfig, Service, State
+from node.model.sealing import open_bytes, open_copy
 from node.plan.host.secret_files import HostSecrets, SealedFiles, SealedValue
 from node.ports import EngineError, SecretFiles
-from node.sealing import open_bytes, open_copy
 from node.state.rules.secret_references import MAX_ADDED, Expander, map_launch, map_texts, reference_to, references_in
 from protocol.errors import AuthenticityError
 

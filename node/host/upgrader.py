@@ -25,8 +25,8 @@ from node.parts import Part
 from node.peers.rpc import RpcError
 from node.plan.host.upgrade import UpgradeStep, plan_own_upgrade
 from node.ports import Replica, Unavailable
+from node.runtime.wakeup import Wakeup
 from node.store.files import write_private
-from node.tasks.wakeup import Wakeup
 from protocol.ids import NodeId
 
 AT_LEAST_EVERY = 300.0

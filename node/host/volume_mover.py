@@ -16,7 +16,6 @@ from typing import Any, Protocol
 import trio
 
 from node.commands import ReleaseVolumes, ReportVolumeMove
-from node.error_groups import first_error
 from node.host.builds import Fetch, name_of, pull_image
 from node.host.image_puller import PullerReplica
 from node.model import UNRESOLVED, Hold, Host, RefusedError, VolumeMove, host_of_node
@@ -28,10 +27,11 @@ from node.plan.host.agent_steps import Pull
 from node.plan.host.logins import pull_login
 from node.plan.leader.placement.arrival import check_arrival, find_cargoes
 from node.ports import OUT, CopyPass, Engine, EngineError, Unavailable, VolumeCopier
+from node.runtime.error_groups import first_error
+from node.runtime.slices import in_slices
+from node.runtime.wakeup import Wakeup
 from node.state.resources.cargo import Cargo, replaced_units
 from node.state.tables.volume_moves import MAX_ERROR, open_moves
-from node.tasks.slices import in_slices
-from node.tasks.wakeup import Wakeup
 from protocol.ids import NodeId
 
 MAX_PASSES = 5

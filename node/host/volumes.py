@@ -26,7 +26,7 @@ from node.peers.rpc import (
     msgpack_codec,
 )
 from node.ports import EngineError, EngineVolume, HasState, OutcomeUnknown
-from node.tasks.wakeup import Wakeup
+from node.runtime.wakeup import Wakeup
 from protocol.messages import Kind
 
 FRESH = 1.0

@@ -9,9 +9,9 @@ from pathlib import Path
 
 import trio
 
-from node.host.file_transfer import PART_REQUEST, PartRequest, answer_part, file_digest, request_parts
 from node.installation.offered_wheel import describe_wheel
 from node.model import RefusedError, Wheel
+from node.peers.file_transfer import PART_REQUEST, PartRequest, answer_part, file_digest, request_parts
 from node.peers.rpc import BYTES, PeerCaller, PeerClient, Rpc
 from node.ports import Offload
 from node.state.tables.cluster_upgrades import DIGEST, MAX_WHEEL_BYTES

@@ -1,1 +1,1 @@
-"""HTTP mechanisms that all parts share: the client for URLs, the SSRF guard, and the message parser."""
+"""HTTP for all parts: the server, the client for URLs, the SSRF guard, and the message parser."""

@@ -42,7 +42,7 @@ def is_internal(address: str, cluster_networks: Sequence[str]) -> bool:
 
 def _is_on_this_host(address: str) -> bool:
     """Return whether the kernel's route to an address ends at this host or at one of its containers."""
-    from node.joining.addresses import local_interfaces  # The process that fetches catalogs need not load this.
+    from node.network.addresses import local_interfaces  # The process that fetches catalogs need not load this.
 
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe, suppress(OSError):
         probe.connect((address, 9))

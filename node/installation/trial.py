@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import BinaryIO, NoReturn
 
 from node.installation.layout import running_release
-from node.startup_signals import ENDING, hold_signals
+from node.installation.startup_signals import ENDING, hold_signals
 
 PASSED = 76
 """The exit status of a daemon with `--trial` that was active and healthy."""

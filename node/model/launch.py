@@ -58,7 +58,8 @@ class SecretMount(msgspec.Struct, frozen=True, gc=False, forbid_unknown_fields=T
     mode: int = msgspec.field(default_factory=lambda: 0o444)
     """Always written: msgspec knows a plain default by its identity, which differs between replicas for this number."""
     kind: Literal["file", "folder", "seed"] = "file"
-    """The value of the last two is an archive (node.archive).  A folder is mounted like a file.  A seed is not mounted:
+    """The value of the last two is an archive (node.model.folder_archives).  A folder is mounted like a file.  A seed
+    is not mounted:
     `target` is a path on the host, where it is unpacked if nothing is there."""
 
 

@@ -1,4 +1,4 @@
-"""The purposes that secrets are sealed for: the associated data of their encryption (node.sealing).
+"""The purposes that secrets are sealed for: the associated data of their encryption (node.model.sealing).
 
 A secret opens only for the purpose that it was sealed for, so these texts are part of the format and never change.
 """

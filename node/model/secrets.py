@@ -1,7 +1,7 @@
 """Rows of an environment's secrets: its key, and what is sealed to it.
 
 Every host has these rows, but only hosts of the environment can open the secrets.  node.plan.host.secret_keys decides
-which hosts get the key; node.sealing has the encryption.
+which hosts get the key; node.model.sealing has the encryption.
 """
 
 from typing import ClassVar, Literal

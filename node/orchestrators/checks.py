@@ -9,11 +9,11 @@ from node.config import KUBELET_MARK
 from node.engine.client import DEFAULT_URL
 from node.engine.raw import connect_raw
 from node.engine.swarm import DockerSwarm
-from node.joining.preflight import check_port
+from node.membership.preflight import check_port
+from node.network.overlay.firewall import find_firewall
 from node.orchestrators.kubernetes.checks import check_kubernetes
 from node.orchestrators.swarm.keeper import FOREIGN, LIVE_RESTORE
 from node.orchestrators.swarm.model import LocalSwarm
-from node.overlay.firewall import find_firewall
 from node.plan.host.firewall_advice import describe_ports, ports_for
 from node.ports import EngineError
 from protocol.join import Finding

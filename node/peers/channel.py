@@ -11,7 +11,7 @@ from contextlib import suppress
 
 import trio
 
-from node.tasks.turns import Turns
+from node.runtime.turns import Turns
 
 READ_BYTES = 65536
 CHUNK_BYTES = 16384

@@ -12,12 +12,12 @@ from random import Random
 import msgspec
 import trio
 
-from node.logs import describe_error
 from node.peers.datagrams import Datagrams
 from node.peers.invalid_input import InvalidInput, InvalidInputLog
 from node.plan.host.problems import LABEL
 from node.ports import MemberView
-from node.tasks.notify import notify
+from node.runtime.logs import describe_error
+from node.runtime.notify import notify
 from protocol.errors import ProtocolError
 from protocol.ids import Incarnation, NodeId
 from protocol.probe import ProbeKeys, is_probe

@@ -18,7 +18,6 @@ from weakref import WeakKeyDictionary
 
 import trio
 
-from node.error_groups import first_error, flatten
 from node.model.timing import backoff
 from node.peers.channel import Channel
 from node.peers.credentials import TlsContexts, is_of_other_ca, server_name
@@ -26,7 +25,8 @@ from node.peers.invalid_input import CutError, InvalidInput, InvalidInputLog
 from node.peers.outbox import NETWORK_ERRORS, Outbox
 from node.peers.rpc import LinkDownError, PeerCaller, RequestFailedError, RpcError, RpcHandler, Senders
 from node.ports import Unavailable
-from node.tasks.turns import Turns
+from node.runtime.error_groups import first_error, flatten
+from node.runtime.turns import Turns
 from protocol.errors import DecodeError, ProtocolError
 from protocol.ids import NodeId
 from protocol.join import MAX_JOIN_BYTES

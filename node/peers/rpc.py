@@ -16,8 +16,8 @@ from typing import Generic, Protocol, TypeVar
 import msgspec
 import trio
 
-from node.logs import describe_error
 from node.model import Host, State, host_of_node
+from node.runtime.logs import describe_error
 from protocol.errors import AuthenticityError, DecodeError
 from protocol.ids import NodeId
 from protocol.messages import Kind

@@ -12,7 +12,6 @@ from typing import Protocol
 
 import trio
 
-from node.logs import describe_error
 from node.peers.channel import Channel
 from node.peers.outbox import NETWORK_ERRORS
 from node.peers.rpc import LinkDownError, RequestFailedError
@@ -23,6 +22,7 @@ from node.peers.stream_messages import (
     decode_stream_message,
     encode_stream_message,
 )
+from node.runtime.logs import describe_error
 from protocol.errors import ProtocolError
 from protocol.messages import Kind
 from protocol.wire import Frame, FrameReader, encode_frame

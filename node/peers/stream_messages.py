@@ -6,9 +6,9 @@ Sizes are checked before anything is decoded.
 
 import msgspec
 
-from node.logs import describe_error
 from node.model.local_images import BuildOptions
 from node.ports import CopyMode, LogLine
+from node.runtime.logs import describe_error
 from protocol.errors import DecodeError
 
 MAX_REQUEST_BYTES = 256 * 1024

@@ -14,7 +14,6 @@ from typing import Protocol
 import msgspec
 import trio
 
-from node.error_groups import first_error
 from node.model import Container, Host, host_of_node
 from node.peers.channel import Channel
 from node.peers.outbox import NETWORK_ERRORS
@@ -62,6 +61,7 @@ from node.ports import (
     OrchestratorError,
     StreamingEngine,
 )
+from node.runtime.error_groups import first_error
 from protocol.errors import DecodeError
 from protocol.ids import NodeId
 from protocol.messages import Kind

@@ -13,8 +13,8 @@ from typing import Any
 import msgspec
 from msgspec import inspect
 
-from node.logs import RecentLine
 from node.model import State
+from node.runtime.logs import RecentLine
 
 REDACTED = "[redacted]"
 MAX_ROWS = 5000

@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from node.tasks.errors import CannotRunError, FatalError
+from node.runtime.errors import CannotRunError, FatalError
 
 
 class CorruptStoreError(CannotRunError):

@@ -8,7 +8,7 @@ import os
 from contextlib import suppress
 from pathlib import Path
 
-from node.tasks.errors import CannotRunError
+from node.runtime.errors import CannotRunError
 
 PRIVATE = 0o600
 

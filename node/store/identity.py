@@ -15,10 +15,10 @@ from pathlib import Path
 import msgspec
 
 from node.config import ApiTls
-from node.logs import describe_error
 from node.model import OverlayMode
+from node.runtime.errors import CannotRunError
+from node.runtime.logs import describe_error
 from node.store.files import CorruptFileError, read_checked, write_checked, write_private
-from node.tasks.errors import CannotRunError
 from protocol.ids import NodeId
 
 IDENTITY_VERSION = 1

@@ -12,7 +12,7 @@ from pathlib import Path
 import msgspec
 from msgspec.structs import replace
 
-from node.failpoints import failpoint
+from node.runtime.failpoints import failpoint
 from node.store import records
 from node.store.database import Database
 from node.store.errors import CorruptStoreError, NoRoomError, OldDataError, StoreFailedError

@@ -4,9 +4,9 @@ import sys
 
 import trio
 
-from node.api.http_server.listeners import open_tcp_listeners
-from node.api.http_server.messages import Request, Response
-from node.api.http_server.server import serve
+from node.http.server.listeners import open_tcp_listeners
+from node.http.server.messages import Request, Response
+from node.http.server.server import serve
 
 
 async def main(address: str, port: int, size: int) -> None:

@@ -13,9 +13,9 @@ from types import SimpleNamespace
 from typing import cast
 
 from node.model import Host
+from node.model.kubernetes_release import DEFAULT_RELEASE, image_of
 from node.orchestrators.kubernetes import addons, components, files, layout, pki
 from node.orchestrators.kubernetes.keeper import PAUSE_IMAGE
-from node.orchestrators.kubernetes.release import DEFAULT_RELEASE, image_of
 from protocol.pki import utc
 from scripts.lablib import Lab
 

@@ -18,7 +18,7 @@ from random import Random
 import trio
 
 from node.config import FEATURE_LEVEL, VERSION
-from node.joining.conversation import Conversation
+from node.membership.conversation import Conversation
 from node.peers.credentials import TlsContexts, stranger_context
 from node.peers.datagrams import UdpDatagrams
 from node.peers.link import Link, LinkHooks

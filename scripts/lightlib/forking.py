@@ -27,9 +27,9 @@ LOADED = (
     "node.cli.commands.start",
     "node.daemon",
     "node.engine.memory",
-    "node.joining.bootstrap",
-    "node.joining.join",
-    "node.overlay.overlay",
+    "node.membership.bootstrap",
+    "node.cli.joining.join",
+    "node.network.overlay.overlay",
 )
 
 _context = multiprocessing.get_context("forkserver")
@@ -95,7 +95,9 @@ def _exec(path: str, argv: Sequence[str], variables: Mapping[str, str]) -> NoRet
 
 def _run(program: Program) -> None:
     """Be `python -m node` in the new process."""
-    from node import cli, daemon, failpoints, startup_signals
+    from node import cli, daemon
+    from node.installation import startup_signals
+    from node.runtime import failpoints
 
     _leave_session()
     for number, (path, mode) in enumerate(((program.stdin, "rb"), (program.stdout, "ab"), (program.stderr, "ab"))):

@@ -17,10 +17,10 @@ from trio.testing import memory_stream_pair
 from wsproto import ConnectionType, WSConnection
 from wsproto.events import AcceptConnection, CloseConnection, Ping, RejectConnection, RejectData, Request, TextMessage
 
-from node.api.http_server.messages import HttpLimits
-from node.api.http_server.server import ConnectionPool
 from node.api.routes import make_routes
 from node.api.v1 import Api
+from node.http.server.messages import HttpLimits
+from node.http.server.server import ConnectionPool
 
 TIMEOUT = 10.0
 """Seconds for one request; rancher-compose waits no longer."""

@@ -20,10 +20,10 @@ from node.model import (
     Service,
     State,
 )
+from node.model.sealing import draw_key, seal_key_to, seal_secret
 from node.model.secret_purposes import certificate_purpose
 from node.plan.host.balancers.layout import BalancerLayout, plan_layout
 from node.plan.host.balancers.targets import TargetFinder
-from node.sealing import draw_key, seal_key_to, seal_secret
 from protocol.ids import NodeId
 from tests.fakes.states import grown, launch, with_stack
 

@@ -19,7 +19,7 @@ def _responder() -> Responder:
 
 @dataclass(slots=True)
 class FakeLookups:
-    """Stands in for node.host.lookups.Lookups."""
+    """Stands in for node.network.names.lookups.Lookups."""
 
     responder: Responder = field(default_factory=_responder)
     has_other: bool = False

@@ -8,13 +8,13 @@ from typing import Any
 import msgspec
 import trio
 
-from node.api.http_server.messages import Request, Response
 from node.api.serving import container_route
 from node.api.sockets.feed import Feed
 from node.engine.memory import MemoryEngine
-from node.host.address_guard import AddressGuard
 from node.host.metadata import MetadataServer
+from node.http.server.messages import Request, Response
 from node.model import State
+from node.network.overlay.address_guard import AddressGuard
 from node.peers.streams import Streams
 from node.plan.host.waking import changed_topics
 from tests.fakes.replica import FakeReplica

@@ -16,7 +16,7 @@ from typing import Any
 from msgspec.structs import replace
 
 from node.commands import SealCaKey, decode_proposal
-from node.joining.admission import CA_CONTEXT
+from node.membership.admission import CA_CONTEXT
 from node.peers.credentials import TlsContexts, server_name
 from node.store.identity import DataFolder, Identity
 from node.store.log import LogStore

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from node.failpoints import SNAPSHOT_VARIABLE
+from node.runtime.failpoints import SNAPSHOT_VARIABLE
 from scripts.lightlib.cluster import LightCluster, LightNode, eventually, run_node
 from scripts.lightlib.failover import STACKS
 from tests.light.test_failpoints import OFTEN

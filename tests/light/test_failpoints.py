@@ -17,7 +17,7 @@ from functools import partial
 import pytest
 
 from node.consensus.crash_loop import MAX_ENDS
-from node.failpoints import SITES, SNAPSHOT_VARIABLE, VARIABLE
+from node.runtime.failpoints import SITES, SNAPSHOT_VARIABLE, VARIABLE
 from scripts.lightlib.cluster import LightCluster, LightNode, NotSoError, eventually, run_node
 from scripts.lightlib.failover import STACKS, Writer
 

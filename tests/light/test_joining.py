@@ -12,9 +12,9 @@ import msgspec
 import pytest
 import trio
 
+from node.cli.joining.join import Joining, JoinRefusedError, join_cluster
 from node.config import Folders
 from node.engine.memory import MemoryEngine
-from node.joining.join import Joining, JoinRefusedError, join_cluster
 from protocol.join import Endpoint, Finding, KernelFeatures, decode_join_info, encode_join_info
 from protocol.pki import ca_digest, certificate_from_pem, certificate_to_pem, new_ca, new_key, utc
 from protocol.tokens import new_join_token, parse_token, render_token

@@ -5,7 +5,7 @@ import signal
 import pytest
 
 from node.consensus.crash_loop import MAX_ENDS
-from node.failpoints import SNAPSHOT_VARIABLE, VARIABLE
+from node.runtime.failpoints import SNAPSHOT_VARIABLE, VARIABLE
 from scripts.lightlib.cluster import LightCluster, LightNode, eventually, run_node
 from scripts.lightlib.failover import STACKS
 from tests.light.test_failpoints import OFTEN, wait_dead

@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from node.host.api_certificate import Shown
+from node.membership.api_certificate import Shown
 from protocol.pki import certificate_from_der, names_of
 from scripts.lightlib.cluster import CLUSTER, ROOT, LightCluster, LightNode, eventually, run_node
 from tests.node.peers.certificates import ca_pem, show

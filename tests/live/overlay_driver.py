@@ -13,9 +13,9 @@ from concurrent.futures import ProcessPoolExecutor
 import msgspec
 import trio
 
-from node.overlay.overlay import Overlay
+from node.network.overlay.overlay import Overlay
 from node.plan.host.overlay_model import OverlayConfig
-from tests.node.overlay.contract import check_contract
+from tests.node.network.overlay.contract import check_contract
 
 STEP_TIMEOUT = 60
 

@@ -17,8 +17,8 @@ from node.engine.dockerd import LONGEST_STOP_CALL, STOPS_AT_ONCE, DockerEngine
 from node.model import DeviceRequest, HostFacts, PortBinding, VolumeOptions
 from node.plan.host.spec import OVERLAY_NETWORK, render_spec
 from node.ports import ContainerSpec, Engine, EngineError, NetworkSpec
+from node.runtime.untrusted_files import HEAD_BYTES
 from node.state.resources.addresses import gateway_of
-from node.untrusted_files import HEAD_BYTES
 from scripts.lablib import Lab
 from tests.fakes.states import done, grown, launch, node_id
 from tests.live.engine_lab import ENGINES, client_of, close, one_host

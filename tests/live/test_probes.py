@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from node.joining import preflight, probes
+from node.membership import preflight, probes
 from protocol.probe import ProbeKeys, derive_probe_key
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")

@@ -6,7 +6,7 @@ from math import inf
 
 import trio
 
-from node.overlay import vips
+from node.network.overlay import vips
 
 
 async def follow(tunnel: str) -> None:

@@ -11,7 +11,8 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from node import assembly, daemon, operations
+from node import assembly, daemon
+from node.api import operations
 from node.assembly import Node
 from node.assembly.base import removal_alarms
 from node.consensus.crash_loop import RECORD_BYTES
@@ -20,7 +21,7 @@ from node.parts import Part, Parts
 from node.peers.rpc import PeerCaller, RpcError, RpcHandler, Senders
 from node.plan.host.waking import Topic
 from node.ports import ConsensusView, Unavailable
-from node.tasks.supervisor import Supervisor
+from node.runtime.supervisor import Supervisor
 from protocol.errors import ProtocolError
 from protocol.ids import Index, NodeId, Term
 from protocol.messages import Kind

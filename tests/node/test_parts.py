@@ -22,9 +22,11 @@ from trio.testing import MockClock, memory_stream_pair
 
 from dns.control import ServerOptions
 from node import daemon
+from node.api.audit.writer import AuditWriter
 from node.api.serving import api_part
 from node.api.sockets.feed import Feed
 from node.auth.providers.calls import ProviderCalls
+from node.auth.providers.confirmations import Confirmations
 from node.commands import (
     AddCatalogSource,
     AdmitPerson,
@@ -43,24 +45,18 @@ from node.consensus.quota_watch import QuotaWatch
 from node.engine.memory import MemoryEngine
 from node.host.agent import Agent
 from node.host.alerts import Alerts
-from node.host.api_certificate import OwnFiles
-from node.host.audit_writer import AuditWriter
 from node.host.authority import CaRotator
 from node.host.balancers.part import Balancers
 from node.host.catalogs.part import Catalogs
 from node.host.catalogs.store import ArchiveStore
 from node.host.cluster_secrets import ClusterSecrets
-from node.host.confirmations import Confirmations
 from node.host.disk_watch import DiskWatch
 from node.host.engine_health import EngineHealth
 from node.host.health_checks import HealthChecks
 from node.host.image_puller import ImagePuller
 from node.host.key_rotator import KeyRotator
 from node.host.local_images import LocalImages
-from node.host.names import Names
-from node.host.overlay_loop import OverlayLoop
 from node.host.problem_reporter import ProblemReporter
-from node.host.readmission import Rejoiner
 from node.host.redeployer import Redeployer
 from node.host.restored import RestoredHosts
 from node.host.secret_keys import KeyDistributor
@@ -68,21 +64,25 @@ from node.host.shared_keys import SharedKeys
 from node.host.volume_backups.part import VolumeBackups
 from node.host.volume_mover import VolumeMover
 from node.host.volumes import Volumes
-from node.joining.conversation import OtherCaError
-from node.joining.probes import ProbeService
+from node.membership.api_certificate import OwnFiles
+from node.membership.conversation import OtherCaError
+from node.membership.probes import ProbeService
+from node.membership.readmission import Rejoiner
 from node.model import DEFAULT_ENVIRONMENT_ID, AlertMessage, AlertReceiver, ExternalIdentity, HealthCheck, NextCa
+from node.network.names.zone_feeder import Names
+from node.network.overlay.reconciler import OverlayLoop
 from node.peers.datagrams import UdpDatagrams
 from node.peers.rpc import LinkDownError, PeerCaller
 from node.peers.streams import Streams
 from node.plan.leader.quotas.usage import PIECE_ROWS
 from node.plan.problems.problem import Problem as AnyProblem
 from node.ports import DiskSpace, EngineError, EngineVolume
+from node.runtime.supervisor import Supervisor
+from node.runtime.wakeup import Wakeup
 from node.state.secrets import keys_of
 from node.state.tables.health import container_health
 from node.store.errors import StoreFailedError
 from node.store.files import CorruptFileError
-from node.tasks.supervisor import Supervisor
-from node.tasks.wakeup import Wakeup
 from protocol.messages import Kind
 from protocol.pki import certificate_to_der
 from tests.fakes.balancers import EMPTY, balancing
@@ -105,30 +105,24 @@ from tests.fakes.peers import LoopbackLink
 from tests.fakes.replica import FakeReplica
 from tests.fakes.sites import Site
 from tests.fakes.states import grown, launch, node_id, with_service, with_stack
+from tests.node.api.audit.test_writer import entry, rows
 from tests.node.api.client import context_of
-from tests.node.api.http_server.test_server import ask as ask_server
 from tests.node.api.sockets.test_streaming import NoLink
 from tests.node.api.sockets.test_subscribe import Node, heard, names
 from tests.node.backups.test_restore import after_restore
 from tests.node.consensus.test_quota_watch import crowded
-from tests.node.host import (
-    host_parts,
-    test_api_certificate as certificates,
-    test_image_puller,
-    test_metadata,
-    test_secret_keys,
-    test_upgrader,
-)
+from tests.node.host import host_parts, test_image_puller, test_metadata, test_secret_keys, test_upgrader
 from tests.node.host.alert_site import Lead, add_receiver, problem
 from tests.node.host.test_agent import SharedEngine, until
-from tests.node.host.test_audit_writer import entry, rows
 from tests.node.host.test_backups import BackingUp
-from tests.node.host.test_claims import make_claims
 from tests.node.host.test_machines import CloudSite
-from tests.node.host.test_names import METADATA, FakeServer
 from tests.node.host.test_orchestrator import READY, KeptHost
-from tests.node.host.test_tunnel_health import Tunnel
 from tests.node.host.test_usage_history import history_of, samples
+from tests.node.http.server.test_server import ask as ask_server
+from tests.node.membership import test_api_certificate as certificates
+from tests.node.membership.test_claims import make_claims
+from tests.node.network.names.test_zone_feeder import METADATA, FakeServer
+from tests.node.network.overlay.test_tunnel_health import Tunnel
 from tests.node.peers.certificates import NOW
 from tests.node.peers.test_gossip import A, B, knows, make_speaker
 from tests.node.plan.host.test_overlay import bare_host

@@ -21,7 +21,7 @@ from dns.messages import Full
 from node.commands import Proposal, decode_command, decode_proposal, encode_command, encode_proposal
 from node.consensus.leadership_transfer import TRANSFER
 from node.consensus.proposals import SUBMIT, UNREADABLE
-from node.joining.admission import RENEW, Renewal
+from node.membership.admission import RENEW, Renewal
 from node.peers import stream_messages as streams
 from node.peers.rpc import msgpack_codec
 from node.ports import ERR, OUT, LogLine

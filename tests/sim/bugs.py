@@ -86,7 +86,7 @@ BUGS: tuple[Bug, ...] = (
     ),
     Bug(
         "a recovery drops entries that are not known to be committed",
-        "node.host.recovery",
+        "node.membership.recovery",
         "self.offload(_replay, consensus.state, entries)",
         "self.offload(_replay, consensus.state, ())",
         LOST_MAJORITY,
@@ -107,7 +107,7 @@ BUGS: tuple[Bug, ...] = (
     ),
     Bug(
         "a host that was given up recovers the cluster, too",
-        "node.host.recovery",
+        "node.membership.recovery",
         "if why := why or why_no_recovery(",
         "if why := why_no_recovery(",
         LOST_MAJORITY,
@@ -720,14 +720,14 @@ BUGS: tuple[Bug, ...] = (
     ),
     Bug(
         "host readmitted without a yes",
-        "node.host.readmission",
+        "node.membership.readmission",
         "if not is_readmitted(host, round(now * 1000)):",
         "if False:",
         ENTRY,
     ),
     Bug(
         "impostor readmitted in place of a host",
-        "node.host.readmission",
+        "node.membership.readmission",
         "if not hmac.compare_digest(proof, request.proof):",
         "if False:",
         ENTRY,
@@ -755,7 +755,7 @@ BUGS: tuple[Bug, ...] = (
     ),
     Bug(
         "renewed certificate for no environment",
-        "node.joining.admission",
+        "node.membership.admission",
         "        where = None if environment_id is None else",
         "        where = None if environment_id else",
         ENTRY,
@@ -769,7 +769,7 @@ BUGS: tuple[Bug, ...] = (
     ),
     Bug(
         "unfit host let in",
-        "node.joining.admission",
+        "node.membership.admission",
         "refused = refused or refusal_of(check_facts(request.facts, self._facts(), self.now()))",
         "refused = refused or None",
         ENTRY,
@@ -928,7 +928,7 @@ BUGS: tuple[Bug, ...] = (
     ),
     Bug(
         "any refusal of a claim is the sign of a copy",
-        "node.host.claims",
+        "node.membership.claims",
         'if error.code != "Conflict":',
         "if False:",
         COPIES,

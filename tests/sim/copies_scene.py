@@ -15,12 +15,12 @@ from typing import Any, cast
 import trio
 
 from node.commands import AnyCommand
-from node.host.claims import Claims, Place
+from node.membership.claims import Claims, Place
 from node.model import Done, Host, Refused, RefusedError, State, host_of_node
 from node.peers.rpc import PeerCaller
 from node.ports import Unavailable
+from node.runtime.errors import CannotRunError
 from node.state import apply
-from node.tasks.errors import CannotRunError
 from protocol.ids import NodeId
 from protocol.messages import Kind
 from tests.fakes.states import grown, node_id

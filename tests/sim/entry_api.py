@@ -4,7 +4,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from node.auth.sessions import issue_session, read_session
-from node.joining.admission import Renewal
+from node.membership.admission import Renewal
 from node.peers.rpc import LinkDownError, RequestFailedError
 from node.plan.api_names import API_NAMES_LABEL
 from node.ports import Unavailable

@@ -13,8 +13,8 @@ from msgspec.structs import replace
 
 from node.commands import ReadmitHost, RemoveHost, RotateCa, SealCaKey
 from node.consensus.driver import Consensus
-from node.host.readmission import Rejoiner
-from node.joining.admission import seal_ca_key
+from node.membership.admission import seal_ca_key
+from node.membership.readmission import Rejoiner
 from node.model import RefusedError, State, host_of_node
 from node.peers.rpc import PeerCaller
 from node.ports import Unavailable

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from math import inf
 
 from node.commands import AdmitHost, AnyCommand, Batch, SealCaKey, SingleCommand, encode_command
-from node.joining.admission import CA_CONTEXT
+from node.membership.admission import CA_CONTEXT
 from node.model import Done, Result, State, host_of_node
 from node.store.identity import Identity
 from protocol.errors import AuthenticityError

@@ -8,17 +8,17 @@ from typing import Any, cast
 
 import trio
 
+from node.cli.joining.host_io import JoinHostIO, Listener, write_membership
 from node.consensus.driver import Consensus
 from node.consensus.leader_loop import LeaderLoop
 from node.host.authority import CaRotator
-from node.host.certificate_renewal import RENEW_RETRY, CertificateRenewal
-from node.host.local_identity import LocalIdentity
-from node.host.readmission import Readmission
-from node.joining.admission import Admission
-from node.joining.conversation import Conversation
-from node.joining.host_io import JoinHostIO, Listener, write_membership
-from node.joining.preflight import AskVersion, Local, PairReport, ProbeTarget, _judge_port, judge_mtu
-from node.joining.probes import ProbeService, Reached
+from node.membership.admission import Admission
+from node.membership.certificate_renewal import RENEW_RETRY, CertificateRenewal
+from node.membership.conversation import Conversation
+from node.membership.local_identity import LocalIdentity
+from node.membership.preflight import AskVersion, Local, PairReport, ProbeTarget, _judge_port, judge_mtu
+from node.membership.probes import ProbeService, Reached
+from node.membership.readmission import Readmission
 from node.peers.credentials import TlsContexts
 from node.peers.link import LinkHooks
 from node.peers.rpc import PeerCaller, RpcHandler
@@ -206,7 +206,7 @@ class Host:
 
 
 async def probe(world: World, me: str, target: ProbeTarget, key: bytes) -> PairReport:
-    """As node.joining.preflight has it, on the simulated wires."""
+    """As node.membership.preflight has it, on the simulated wires."""
     keys, arrived = world.probed.get(target.address), 0
     for sequence in range(PROBES):
         await trio.sleep(world.wires.latency())

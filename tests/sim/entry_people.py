@@ -11,10 +11,10 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.asymmetric.types import CertificatePublicKeyTypes
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
+from node.cli.joining.join import Joining, JoinRefusedError, join_cluster
 from node.config import FEATURE_LEVEL, VERSION
 from node.engine.memory import MemoryEngine
-from node.joining.conversation import Conversation
-from node.joining.join import Joining, JoinRefusedError, join_cluster
+from node.membership.conversation import Conversation
 from node.model import host_of_node
 from node.peers.outbox import NETWORK_ERRORS
 from protocol.admission import proof_of, refusal_of

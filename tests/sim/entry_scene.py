@@ -28,8 +28,8 @@ from node.commands import (
     decode_proposal,
 )
 from node.config import Folders
-from node.joining.admission import seal_ca_key
-from node.joining.bootstrap import ClusterSettings, bootstrap_cluster
+from node.membership.admission import seal_ca_key
+from node.membership.bootstrap import ClusterSettings, bootstrap_cluster
 from node.model import DEFAULT_ENVIRONMENT_ID, HostFacts, RefusedError, State, host_of_node
 from node.peers.rpc import LinkDownError, RequestFailedError
 from node.plan.authorization import authorize_command

@@ -16,7 +16,6 @@ from trio.testing import MockClock
 from node import commands as c
 from node.engine.memory import MemoryEngine
 from node.engine.memory_copier import MemoryCopier
-from node.error_groups import first_error
 from node.host.agent import Agent
 from node.host.volume_mover import VolumeMover
 from node.model import Done, Refused, RefusedError, State
@@ -26,6 +25,7 @@ from node.peers.streams import StreamFailed
 from node.plan.leader.placement.arrival import find_cargoes
 from node.plan.leader.rounds import ClusterView, Planner
 from node.ports import CopyPass, EngineError, Unavailable
+from node.runtime.error_groups import first_error
 from node.state import apply
 from node.state.tables.volume_moves import open_moves
 from tests.fakes.states import grown, launch, node_id, with_service, with_stack

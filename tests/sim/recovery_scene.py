@@ -19,7 +19,7 @@ from node.config import FEATURE_LEVEL
 from node.consensus.driver import Consensus
 from node.consensus.generations import generation_of
 from node.consensus.leader_loop import LeaderLoop
-from node.host.recovery import Recoverer
+from node.membership.recovery import Recoverer
 from node.model import DEFAULT_ENVIRONMENT_ID, ClusterRecovery, RefusedError, State
 from node.peers.rpc import LinkDownError, PeerCaller, RequestFailedError, RpcHandler
 from node.plan.host.recovery import RecoveryPlan, explain_given_up

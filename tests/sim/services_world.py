@@ -23,6 +23,7 @@ from node.commands import (
 from node.engine.memory import MemoryEngine, first_digest
 from node.host.agent import carry_out
 from node.model import DEFAULT_ENVIRONMENT_ID, Container, Done, HostFacts, State
+from node.model.sealing import copy_key, draw_key
 from node.plan.host.agent import plan_host
 from node.plan.host.agent_steps import (
     AgentMemory,
@@ -36,7 +37,6 @@ from node.plan.host.agent_steps import (
 )
 from node.plan.leader.rounds import ClusterView, Planner
 from node.ports import ContainerSpec, EngineContainer, EngineError
-from node.sealing import copy_key, draw_key
 from node.state import apply
 from node.state.plans import plan_number
 from node.state.tables.health import ObserverRing, health_now, observing_hosts

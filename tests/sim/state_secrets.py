@@ -28,10 +28,10 @@ from node.model import (
     State,
     host_of_node,
 )
+from node.model.sealing import open_key, open_secret, seal_secret
 from node.model.secret_purposes import file_purpose, password_purpose
 from node.plan.host.secret_keys import plan_secrets
 from node.plan.leader.services.rotation import WHY
-from node.sealing import open_key, open_secret, seal_secret
 from node.state.secrets import keys_of, living_seal_names
 from node.state.tables.secret_files import secrets_by_name
 from tests.sim.state_parts import Seat

@@ -9,11 +9,11 @@ import pytest
 import trio
 from playwright.sync_api import Browser, Page
 
-from node.api.http_server.messages import HttpLimits, Request
-from node.api.http_server.server import ConnectionPool
-from node.api.http_server.websocket import handshake_headers
 from node.api.routes import make_routes
 from node.api.sockets.proxying import Proxying
+from node.http.server.messages import HttpLimits, Request
+from node.http.server.server import ConnectionPool
+from node.http.server.websocket import handshake_headers
 from node.peers.streams import Streams
 from scripts.lightlib.cluster import PATIENCE
 from tests.fakes.replica import ME

@@ -6,7 +6,7 @@ from typing import Any
 
 from playwright.sync_api import Page, expect
 
-from node.adapters import TIMING
+from node.assembly.adapters import TIMING
 from scripts.lightlib.cluster import LightCluster, eventually, run_node
 from tests.ui.conftest import address_of, drop_timers
 

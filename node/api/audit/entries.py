@@ -18,11 +18,11 @@ from node.api.calls.ids import format_id, parse_id
 from node.api.definitions import BY_ID, BY_PATH, definition_of_row
 from node.api.definitions.definition import Definition
 from node.api.definitions.stack_plans import STACK_PLAN
-from node.api.http_server.errors import ApiError
-from node.api.http_server.messages import Request, Response
 from node.api.resources.output import link_named
 from node.api.resources.parse import ResourcePath, parse_body
 from node.auth.access import ANONYMOUS, Caller
+from node.http.server.errors import ApiError
+from node.http.server.messages import Request, Response
 from node.model import ADMIN_ACCOUNT_ID, AuditEntry, Host, State
 from node.state.tables.audit import LOGIN, LOGOUT, MAX_TEXT, MAX_WORD
 from node.state.tables.members import find_account

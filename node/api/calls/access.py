@@ -15,7 +15,6 @@ from uuid import UUID
 import trio
 
 from node.api.calls.second_factors import OpenSecret, use_approval, use_code
-from node.api.http_server.errors import ApiError
 from node.auth.devices import NONCE_BITS, Device, read_device, sign_device
 from node.auth.password_rule import why_weak
 from node.auth.passwords import MAX_PASSWORD_CHARS, Lane, Passwords, TooManyWaiting
@@ -24,9 +23,10 @@ from node.auth.providers.provider import LoginRefused, Person, ProviderError, Re
 from node.auth.sessions import Session, issue_session, times_ended
 from node.auth.throttle import LoginAttempt, Throttle
 from node.commands import AdmitPerson, CreateOwnEnvironment, EndAllSessions, EndSession, SetPassword
+from node.http.server.errors import ApiError
 from node.model import Account, LoginProvider, Password, RefusedError, SealedSecret, State
+from node.model.sealing import seal_secret
 from node.ports import Replica, Unavailable
-from node.sealing import seal_secret
 from node.state.secrets import keys_of
 from node.state.site_access import RESTRICTED, is_stranger
 from node.state.tables.accounts import MAX_LOGIN, PROVIDER

@@ -11,8 +11,8 @@ from ipaddress import ip_address
 from random import Random
 
 from node.api.calls.call import Urls
-from node.api.http_server.errors import ApiError
-from node.api.http_server.messages import Request
+from node.http.server.errors import ApiError
+from node.http.server.messages import Request
 from node.model import State
 from node.plan.api_names import API_NAMES_LABEL, known_names
 

@@ -12,6 +12,7 @@ import trio
 from node.api.calls.access import Access
 from node.api.derived.index import Index
 from node.api.derived.problems import ProblemList
+from node.api.operations import NodeOperations
 from node.api.sockets.merged_logs import MergedLogs
 from node.auth.access import Caller
 from node.auth.ring import Signing
@@ -23,7 +24,6 @@ from node.host.catalogs.part import Catalogs
 from node.host.cluster_secrets import ClusterSecrets
 from node.host.join_secrets import JoinSecrets
 from node.host.local_images import LocalImages
-from node.host.lookups import Lookups
 from node.host.machines import CloudMachines
 from node.host.orchestrator import Orchestrator
 from node.host.repositories import Repositories
@@ -37,7 +37,7 @@ from node.model import (
     AuditEntry,
     State,
 )
-from node.operations import NodeOperations
+from node.network.names.lookups import Lookups
 from node.ports import ConsensusView, MemberView, Offload, Replica
 from protocol.ids import NodeId
 from protocol.join import Endpoint
@@ -110,7 +110,7 @@ class NodeContext(msgspec.Struct, frozen=True, kw_only=True):
     bundle: Callable[[], Awaitable[bytes]]
     """Returns a debug bundle: node.host.bundles."""
     rejoin: Callable[[str | None, Sequence[Endpoint]], Awaitable[None]] | None = None
-    """Root's word on a host that is locked out: node.host.readmission."""
+    """Root's word on a host that is locked out: node.membership.readmission."""
 
 
 @dataclass(frozen=True, slots=True)

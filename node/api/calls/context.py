@@ -11,9 +11,9 @@ from node.api.calls.call import Urls
 from node.api.calls.ids import format_id, parse_id
 from node.api.definitions.definition import Role
 from node.api.definitions.rights import VIEWABLE, strongest
-from node.api.http_server.errors import ApiError
-from node.api.http_server.messages import Request
 from node.auth.access import Caller, Credentials, decide
+from node.http.server.errors import ApiError
+from node.http.server.messages import Request
 from node.model import State
 from node.state.tables.members import roles_in
 

@@ -5,9 +5,9 @@ and the client checks it against the digest of the cluster's CA.
 """
 
 from node.api.calls.context import Scope, urls_of
-from node.api.http_server.errors import http_error
-from node.api.http_server.messages import Request, Response
 from node.config import is_loopback
+from node.http.server.errors import http_error
+from node.http.server.messages import Request, Response
 
 OPEN_PATH = "/v1/join"
 

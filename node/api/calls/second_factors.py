@@ -2,10 +2,10 @@
 
 from collections.abc import Callable
 
-from node.api.http_server.errors import ApiError
 from node.auth import approvals, totp
 from node.auth.sessions import times_ended
 from node.commands import TrySecondFactor, UseLoginApproval
+from node.http.server.errors import ApiError
 from node.model import Account, SealedSecret, SecondFactor
 from node.ports import Replica, Unavailable
 from node.state.tables.second_factors import factor_of

@@ -19,7 +19,6 @@ from node.api.definitions.common import (
 )
 from node.api.definitions.definition import Action, Creation, Definition, Input, Relationship, Values, define
 from node.api.definitions.projects import PROJECT
-from node.api.http_server.errors import ApiError
 from node.commands import (
     AnyCommand,
     CreateAccount,
@@ -31,6 +30,7 @@ from node.commands import (
     UpdateAccount,
     UpdatePassword,
 )
+from node.http.server.errors import ApiError
 from node.model import ADMIN_ACCOUNT_ID, Account, Environment, Password
 from node.state.site_access import active_provider
 from node.state.tables.accounts import ACCESS_MODE, LOCAL_AUTH, PROVIDER

@@ -13,8 +13,8 @@ from node.api.calls.call import Call
 from node.api.calls.ids import format_id
 from node.api.definitions.common import common_fields, common_values, find_in, rows_of
 from node.api.definitions.definition import Action, Creation, Definition, Input, Values, define
-from node.api.http_server.errors import ApiError
 from node.commands import AddAlertReceiver, AddAlertSilence, AnyCommand, RemoveAlertReceiver, RemoveAlertSilence
+from node.http.server.errors import ApiError
 from node.model import CLUSTER_WIDE, AlertFormat, AlertReceiver, AlertSilence
 from node.model.secret_purposes import receiver_purpose
 from node.state.tables.alerts import MAX_SILENCE_SECONDS, MAX_TEXT

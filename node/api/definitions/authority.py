@@ -7,8 +7,8 @@ from node.api.calls.call import Call
 from node.api.calls.ids import format_id
 from node.api.definitions.definition import Action, Definition, Input, Values, define
 from node.api.definitions.keys import url_for_hosts
-from node.api.http_server.errors import ApiError
 from node.commands import ReadmitHost, RotateCa
+from node.http.server.errors import ApiError
 from node.model import CaPhase, Cluster
 from node.plan.authority import advise_on_ca, describe_progress
 from protocol.errors import ProtocolError

@@ -10,15 +10,15 @@ from node.api.calls.ids import format_id
 from node.api.definitions.common import account_of, common_fields, common_values, find_in, may_see_owned, rows_of
 from node.api.definitions.definition import Action, Creation, Definition, Input, Relationship, Values, define
 from node.api.definitions.stacks import environment_for_new
-from node.api.http_server.errors import ApiError
 from node.commands import AnyCommand, RemoveBackupRepository, SetBackupRepository
+from node.http.server.errors import ApiError
 from node.model import BackupRepository, State
 from node.model.secret_purposes import repository_purpose
 from node.plan.host.snapshots import MAX_SNAPSHOTS, VolumeSnapshot
 from node.plan.host.volume_backups import HostVolume, volumes_in
+from node.runtime.slices import in_slices
 from node.state.resources.volumes import is_within, shared_folders
 from node.state.tables.backup_repositories import MAX_LOCATION, check_location
-from node.tasks.slices import in_slices
 
 LOST = "its password is lost, because the last host that could read it is gone: set the repository again"
 _ACTIVE = frozenset({"active"})

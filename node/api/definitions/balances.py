@@ -4,8 +4,8 @@ from node.api.calls.call import Call
 from node.api.calls.ids import format_id
 from node.api.definitions.definition import Action, Definition, Input, Relationship, Values, define
 from node.api.derived.index import Index
-from node.api.http_server.errors import ApiError
 from node.commands import MoveContainer
+from node.http.server.errors import ApiError
 from node.model import Container
 from node.plan.leader.builder import Steps
 from node.plan.leader.placement.explaining import allocations_of

@@ -9,7 +9,6 @@ from node.api.calls.access import Access
 from node.api.calls.call import Call
 from node.api.definitions.common import common_fields, common_values, find_in, rows_of, text_or_keep
 from node.api.definitions.definition import Action, Creation, Deferred, Definition, Input, Values, define
-from node.api.http_server.errors import ApiError
 from node.commands import (
     AddCatalogSource,
     AnyCommand,
@@ -19,6 +18,7 @@ from node.commands import (
     SingleCommand,
     UpdateCatalogSource,
 )
+from node.http.server.errors import ApiError
 from node.model import CatalogSource, GitRemote, SealedSecret, State
 from node.model.secret_purposes import git_purpose
 from node.state.tables.catalog_sources import MAX_TEXT, check_new_name, check_remote, sources_of

@@ -14,9 +14,9 @@ from node.api.definitions.key_rotations import KEY_ROTATION_ACTIONS, key_rotatio
 from node.api.definitions.problems import may_see_problem
 from node.api.definitions.recovery import RECOVER_ACTION
 from node.api.derived.reach import describe_isolation, isolated_since, spare_voters
-from node.api.http_server.messages import Response
+from node.api.operations import NodeOperations
+from node.http.server.messages import Response
 from node.model import Cluster, Host
-from node.operations import NodeOperations
 from node.plan.problems import undated_problems
 from node.plan.problems.cluster import problems_of_cluster
 from node.plan.problems.hosts import problems_of_alarms

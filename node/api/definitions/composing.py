@@ -12,10 +12,10 @@ from node.api.calls.call import Call
 from node.api.calls.ids import format_id
 from node.api.definitions.common import LEAVING, STACK_STATES
 from node.api.definitions.definition import Action, Definition, File, Input, Values, define
-from node.api.http_server.errors import ApiError
-from node.api.http_server.turns import list_off_loop, off_loop
 from node.compose.project import DOCKER_FILE, RANCHER_FILE, ComposeFiles, described
+from node.http.server.errors import ApiError
 from node.model import Service, Stack
+from node.runtime.checkpoints import list_off_loop, off_loop
 
 
 def _compose_values(call: Call, row: ComposeFiles) -> Values:

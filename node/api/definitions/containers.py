@@ -33,8 +33,8 @@ from node.api.derived.conditions import CONDITION, container_condition, describe
 from node.api.derived.container_states import container_message
 from node.api.derived.exits import EXIT_CAUSES, exit_cause, exit_reason
 from node.api.derived.rows import Label, Volume, mounts_of, ports_of, volumes_on
-from node.api.http_server.errors import ApiError
 from node.commands import AnyCommand, CreateContainer, RestartContainer, SetContainerDesired, UpdateContainer
+from node.http.server.errors import ApiError
 from node.model import Container, Host, Service
 from node.plan.conditions import container_state
 from node.plan.engine_health import answers, describe_engine

@@ -12,9 +12,9 @@ import msgspec
 
 from node.api.calls.call import Call
 from node.api.calls.ids import PREFIXES
-from node.api.http_server.messages import Response
+from node.api.operations import NodeOperations
 from node.commands import AnyCommand
-from node.operations import NodeOperations
+from node.http.server.messages import Response
 
 Role = Literal[
     "admin", "project", "user", "owner", "member", "restricted", "readonly", "readAdmin", "service", "superadmin"

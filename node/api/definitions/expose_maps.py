@@ -16,8 +16,8 @@ from node.api.calls.ids import format_id, parse_id
 from node.api.definitions.common import MAP_STATES, RowsOf, account_of, common_fields, common_values, may_see_owned
 from node.api.definitions.definition import Definition, Relationship, Values, define
 from node.api.derived.rows import uuid_of
-from node.api.http_server.turns import filter_rows
 from node.model import Container, Service
+from node.runtime.checkpoints import filter_rows
 from node.state.service_states import STAGES
 from node.state.traffic.selectors import adopts
 

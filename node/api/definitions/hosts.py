@@ -30,8 +30,8 @@ from node.api.definitions.volume_moves import MOVE_ACTIONS, move_values
 from node.api.derived.drains import drain_values, pods_left
 from node.api.derived.reach import describe_absence, describe_isolation, is_reachable
 from node.api.derived.rows import IpAddressRow, host_address
-from node.api.http_server.errors import ApiError
 from node.commands import DrainHost, RemoveHost, SetHostState, UpdateHost
+from node.http.server.errors import ApiError
 from node.model import FACT_LABELS, Container, Host
 from node.plan.engine_health import answers, describe_engine
 from node.plan.host.problems import orchestrator_problem, problem_text

@@ -23,14 +23,14 @@ from node.api.definitions.common import (
 from node.api.definitions.definition import Action, Creation, Definition, Input, Relationship, Values, define
 from node.api.definitions.settings import read_api_host
 from node.api.definitions.stacks import environment_for_new
-from node.api.http_server.errors import ApiError
-from node.api.join_script.script import pasted_line
-from node.api.join_script.user_data import render_user_data
 from node.auth.access import Caller
 from node.auth.keys import new_api_key
 from node.commands import AnyCommand, CreateApiKey, CreateToken, SetTokenState, UpdateApiKey
 from node.config import api_url
+from node.http.server.errors import ApiError
 from node.installation.wheels import digests
+from node.membership.join_script.script import pasted_line
+from node.membership.join_script.user_data import render_user_data
 from node.model import ApiKey, JoinToken, host_of_node
 from node.model.secret_purposes import token_purpose
 from node.plan.tokens import Maker, new_token_uuid, why_over

@@ -11,7 +11,7 @@ import msgspec
 from node.api.calls.ids import format_id
 from node.api.definitions.definition import Definition, Field, Input, Values, define
 from node.api.derived.rows import uuid_of
-from node.api.http_server.errors import ApiError
+from node.http.server.errors import ApiError
 from node.model import HealthCheck, LaunchConfig, Sidekick
 from node.model.launch import CAPABILITIES
 from node.state.rules.configs import check_labels

@@ -20,10 +20,10 @@ from node.api.definitions.common import (
 from node.api.definitions.definition import Definition, Input, Relationship, Values, define
 from node.api.derived.index import Index
 from node.api.derived.rows import AT_ONCE, uuid_of
-from node.api.http_server.errors import ApiError
-from node.api.http_server.turns import filter_rows
 from node.commands import AddServiceLink, RemoveServiceLink, SetServiceLinks
+from node.http.server.errors import ApiError
 from node.model import Service, ServiceLink, State, WantedLink
+from node.runtime.checkpoints import filter_rows
 from node.state.tables.service_links import MAX_ENVIRONMENT_LINKS
 
 SORTED_AT_ONCE = 8192

@@ -12,15 +12,15 @@ from node.api.calls.call import Call
 from node.api.calls.ids import format_id
 from node.api.definitions.definition import Action, Definition, Input, Values, define
 from node.api.definitions.streams import HOLDER, SocketAccess
-from node.api.http_server.errors import ApiError
 from node.auth.access import Caller
+from node.http.server.errors import ApiError
 from node.model import Environment, Host, State
 from node.model.local_images import MAX_NAME, BuildOptions, is_image_name
 from node.peers.stream_messages import AddImage, RemoveImage
 from node.plan.host.local_images import find_image_users
 from node.ports import EngineError
+from node.runtime.slices import in_slices
 from node.state.tables.members import roles_in
-from node.tasks.slices import in_slices
 
 IMAGE = "image"
 """The claim of a ticket that gives access to the websocket for a build or a push."""

@@ -2,10 +2,10 @@
 
 from node.api.calls.call import Call
 from node.api.definitions.definition import Creation, Definition, Input, define
-from node.api.http_server.errors import ApiError
 from node.auth.approvals import APPROVAL_MS, REQUEST_CHARS
 from node.auth.sessions import times_ended
 from node.commands import ApproveLogin
+from node.http.server.errors import ApiError
 from node.model import LoginApproval
 from node.state.tables.members import find_account
 

@@ -10,11 +10,11 @@ from node.api.calls.call import Call
 from node.api.definitions.definition import Action, Creation, Definition, Field, Input, Values, define
 from node.api.definitions.identities import external_values
 from node.api.definitions.keys import url_for_hosts
-from node.api.http_server.errors import ApiError
 from node.auth.browser_logins import setup_url
 from node.auth.providers.kinds import DIRECTORIES, KINDS, settings_of, site_url_of
 from node.auth.providers.provider import ProviderError
 from node.commands import AnyCommand, DisableProvider, DraftProvider, SetSiteAccess
+from node.http.server.errors import ApiError
 from node.model import ExternalIdentity, LoginProvider, ProviderConfig, ProviderKind
 from node.model.secret_purposes import provider_purpose
 from node.state.site_access import active_provider, draft_provider

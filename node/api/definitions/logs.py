@@ -18,8 +18,8 @@ from node.api.definitions.common import CONTAINER_STATES, SERVICE_STATES, STACK_
 from node.api.definitions.definition import Action, Definition, File, Input, define
 from node.api.definitions.streams import SocketAccess, claims_of, has_process
 from node.api.derived.logs import Frame, LogFrame, LogQuery, Subject, encode_frames, parse_moment, to_claim
-from node.api.http_server.errors import JSON, ApiError
-from node.api.http_server.messages import Response
+from node.http.server.errors import JSON, ApiError
+from node.http.server.messages import Response
 from node.model import Container, Environment, Service, Stack
 
 LOGS, QUERY_CLAIM = "logs", "wish"

@@ -5,7 +5,7 @@ import binascii
 
 from node.api.calls.call import Call
 from node.api.definitions.definition import Action, Definition, Input, Values, define
-from node.api.http_server.errors import ApiError
+from node.http.server.errors import ApiError
 from node.model import Container
 from node.plan.host.lookup import MAX_QUERY_BYTES, Lookup, LookupFailed
 

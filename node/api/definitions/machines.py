@@ -27,12 +27,12 @@ from node.api.definitions.definition import (
 )
 from node.api.definitions.keys import url_for_hosts
 from node.api.definitions.stacks import environment_for_new
-from node.api.http_server.errors import ApiError
-from node.api.join_script.user_data import labels_text
 from node.clouds.cloud import DRIVERS, Cloud, CloudError, CloudSettings, Offers
 from node.commands import AnyCommand, CreateMachine, RemoveMachine, SetMachineKeys
 from node.config import is_loopback
+from node.http.server.errors import ApiError
 from node.installation.wheels import digests
+from node.membership.join_script.user_data import labels_text
 from node.model import CloudMachine, SealedSecret
 from node.model.secret_purposes import cloud_purpose
 from node.state.tables.machines import host_on

@@ -7,8 +7,8 @@ from node.api.calls.call import Call
 from node.api.calls.ids import format_id
 from node.api.definitions.common import DEFAULT_STATES, common_fields, common_values, find_in, rows_of
 from node.api.definitions.definition import Definition, Relationship, Values, define
-from node.api.http_server.errors import ApiError
 from node.commands import Member
+from node.http.server.errors import ApiError
 from node.model import ProjectMember
 from node.state.tables.members import ACCOUNT_TYPE, roles_in
 

@@ -2,7 +2,7 @@
 
 from node.api.calls.call import Call
 from node.api.definitions.definition import Input, Values, define
-from node.api.http_server.errors import ApiError
+from node.http.server.errors import ApiError
 from node.model import Environment, Host, Orchestration, RefusedError, State
 from node.ports import OrchestratorError
 from node.state.host_removal import is_only_control, why_needed
@@ -29,7 +29,7 @@ def release_values(state: State, row: Environment) -> Values:
     if row.orchestration != "kubernetes":
         version, prefix = row.kubernetes_version or None, row.kubernetes_image_prefix or None
         return {"kubernetesVersion": version, "kubernetesImagePrefix": prefix}
-    from node.orchestrators.kubernetes.release import release_of, wanted_release
+    from node.model.kubernetes_release import release_of, wanted_release
 
     wanted = wanted_release(row, release_of(state, row.id))
     return {"kubernetesVersion": wanted.version, "kubernetesImagePrefix": wanted.image_prefix}

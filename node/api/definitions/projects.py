@@ -44,7 +44,6 @@ from node.api.derived.rows import (
     network_of,
     ports_of,
 )
-from node.api.http_server.turns import filter_rows
 from node.commands import (
     ChangeMember,
     CreateEnvironment,
@@ -54,6 +53,7 @@ from node.commands import (
     UpdateEnvironment,
 )
 from node.model import DEFAULT_ENVIRONMENT_ID, Container, Environment, Host, Table
+from node.runtime.checkpoints import filter_rows
 from node.state.tables.members import ACCOUNT_TYPE, roles_in
 
 Follow = Callable[[Call, Environment], Iterable[Any]]

@@ -1,7 +1,7 @@
 """The action `recover` of the cluster, with its input and its plan."""
 
 from node.api.definitions.definition import Action, Definition, Input, Values, define
-from node.operations import NodeOperations
+from node.api.operations import NodeOperations
 
 
 async def _recover(operations: NodeOperations, data: Input) -> Values:

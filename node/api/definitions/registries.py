@@ -24,7 +24,6 @@ from node.api.definitions.stacks import environment_for_new
 from node.api.definitions.storage import all_images
 from node.api.derived.processes import start_states
 from node.api.derived.rows import Image
-from node.api.http_server.turns import filter_rows
 from node.commands import (
     AnyCommand,
     CreateRegistry,
@@ -35,6 +34,7 @@ from node.commands import (
 from node.model import Registry, RegistryCredential
 from node.model.images import registry_of
 from node.model.secret_purposes import password_purpose
+from node.runtime.checkpoints import filter_rows
 
 State = Literal["active", "inactive", "removed"]
 

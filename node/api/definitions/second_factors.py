@@ -5,10 +5,10 @@ from node.api.calls.call import Call
 from node.api.calls.ids import format_id, parse_id
 from node.api.calls.second_factors import FIELD, wrong_code
 from node.api.definitions.definition import Action, Deferred, Definition, Input, Values, define
-from node.api.http_server.errors import ApiError
 from node.auth import totp
 from node.auth.sessions import times_ended
 from node.commands import AddSecondFactor, AnyCommand, RemoveSecondFactor
+from node.http.server.errors import ApiError
 from node.model import Account, SparedSession
 from node.model.secret_purposes import totp_purpose
 from node.state.tables.members import all_accounts

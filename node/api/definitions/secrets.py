@@ -18,8 +18,8 @@ from node.api.definitions.common import (
 )
 from node.api.definitions.definition import Action, Creation, Deferred, Definition, Input, Relationship, Values, define
 from node.api.definitions.stacks import environment_for_new
-from node.api.http_server.errors import ApiError
 from node.commands import AnyCommand, CreateSecret, RemoveSecret, UpdateSecret
+from node.http.server.errors import ApiError
 from node.model import Secret
 from node.model.secret_purposes import file_purpose
 from node.ports import Unavailable

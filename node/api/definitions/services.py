@@ -43,8 +43,8 @@ from node.api.derived.builds import describe_mixed_builds, digest_values
 from node.api.derived.conditions import CONDITION, TROUBLES, Condition, describe_failure, service_condition
 from node.api.derived.domains import label_warnings
 from node.api.derived.reach import runs
-from node.api.http_server.errors import ApiError
 from node.commands import ActivateService, AnyCommand, CreateService, DeactivateService, RemoveService, UpdateService
+from node.http.server.errors import ApiError
 from node.model import Container, DependencyCondition, Domain, LaunchConfig, Service, ServiceConfig, ServiceKind
 from node.plan.conditions import container_state
 from node.state.launch_history import versions_of

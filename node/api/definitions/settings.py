@@ -9,10 +9,10 @@ from node.api.calls.call import Call
 from node.api.definitions.backups import check_backup_setting
 from node.api.definitions.catalog_sources import URL_SETTING, read_url_setting, write_url_setting
 from node.api.definitions.definition import Creation, Deferred, Definition, Input, Values, define
-from node.api.http_server.errors import ApiError
 from node.auth import password_rule
 from node.certificates import BadCertificate, describe
 from node.commands import SetSetting
+from node.http.server.errors import ApiError
 from node.installation.container import IMAGE
 from node.model.images import find_fault
 from node.plan import alerts, docker_access

@@ -14,8 +14,6 @@ from node.api.calls.call import Call
 from node.api.definitions.common import LEAVING
 from node.api.definitions.definition import Input
 from node.api.definitions.stack_secrets import StackSecrets
-from node.api.http_server.errors import ApiError
-from node.api.http_server.turns import off_loop
 from node.commands import (
     CreateStack,
     StackLinks,
@@ -35,7 +33,9 @@ from node.compose.project import (
     named_volumes,
     privileged_services,
 )
+from node.http.server.errors import ApiError
 from node.model import Container, Service, Stack, StackFiles, State
+from node.runtime.checkpoints import off_loop
 from node.state.resources.volumes import anonymous_paths
 from node.state.rules.published import wanted_ports
 from node.state.service_states import STAGES, rolls_back_well

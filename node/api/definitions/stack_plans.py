@@ -12,13 +12,13 @@ import msgspec
 
 from node.api.calls.call import Call
 from node.api.definitions.definition import Definition, Values, define
-from node.api.http_server.errors import ApiError
-from node.api.http_server.turns import list_off_loop, off_loop
 from node.commands import AnyCommand, CreateStack, UpgradeStack
 from node.compose.project import described
+from node.http.server.errors import ApiError
 from node.model import Done, Refused, RefusedError, Service, Stack, State
 from node.plan.leader.placement.explaining import allocations_of
 from node.plan.leader.placement.scheduler import NoPlace, Scheduler
+from node.runtime.checkpoints import list_off_loop, off_loop
 from node.state.apply import apply
 from node.state.protection import launches_in
 from node.state.rules.affinity import is_global

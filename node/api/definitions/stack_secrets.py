@@ -14,13 +14,13 @@ import trio
 from msgspec.structs import replace
 
 from node.api.calls.call import Call
-from node.api.http_server.errors import ApiError
-from node.api.http_server.turns import off_loop
 from node.commands import StackSecret
 from node.compose.project import RANCHER_FILE, ComposeFiles, ComposeService, Project
+from node.http.server.errors import ApiError
 from node.model import LaunchConfig, Secret, ServiceConfig, StackFiles
 from node.model.secret_purposes import file_purpose
 from node.ports import Unavailable
+from node.runtime.checkpoints import off_loop
 from node.state.rules.secret_references import reference_to, referred_by
 from node.state.tables.secret_files import secrets_by_name
 from node.state.units import launches_of

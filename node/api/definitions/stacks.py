@@ -22,7 +22,6 @@ from node.api.definitions.services import health_of
 from node.api.definitions.stack_files import upgrade_by_files, with_services
 from node.api.derived.conditions import CONDITION, Condition, describe_troubles, service_condition, stack_condition
 from node.api.derived.processes import NO_WAY_BACK, start_states
-from node.api.http_server.errors import ApiError
 from node.commands import (
     ActivateService,
     Batch,
@@ -34,6 +33,7 @@ from node.commands import (
     UpdateStack,
     UpgradeMove,
 )
+from node.http.server.errors import ApiError
 from node.model import DEFAULT_ENVIRONMENT_ID, Service, ServiceState, Stack
 from node.state.service_states import UNFINISHED, states_before, upgrade_state
 from node.state.tables.redeploys import next_number

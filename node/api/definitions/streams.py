@@ -13,9 +13,9 @@ from node.api.calls.call import Call
 from node.api.definitions.definition import Action, Definition, Input, Relationship, Values, define
 from node.api.definitions.rights import strongest
 from node.api.derived.index import Index
-from node.api.http_server.errors import ApiError
 from node.auth import tickets
 from node.auth.access import Caller, still
+from node.http.server.errors import ApiError
 from node.model import Container, Host, State, Table
 from node.peers.stream_messages import Attach, CopyFiles, ReachPort
 from node.plan import docker_access

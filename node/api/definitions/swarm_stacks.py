@@ -10,7 +10,7 @@ from node.api.calls.call import Call
 from node.api.calls.ids import format_id
 from node.api.definitions.common import LABEL_CHARS, STACK_STATES, common_fields, refused, text_or_keep
 from node.api.definitions.definition import Creation, Definition, Effect, Input, Values, define
-from node.api.http_server.errors import ApiError
+from node.http.server.errors import ApiError
 from node.ports import Unavailable
 
 if TYPE_CHECKING:

@@ -15,7 +15,6 @@ from node.api.definitions.launch import (
 )
 from node.api.derived.builds import digest_values
 from node.api.derived.processes import NO_WAY_BACK
-from node.api.http_server.errors import ApiError
 from node.commands import (
     AnyCommand,
     CancelUpgrade,
@@ -26,6 +25,7 @@ from node.commands import (
     UpgradeService,
     UpgradeToService,
 )
+from node.http.server.errors import ApiError
 from node.model import ImageBuild, LaunchVersion, Service, UsualPace
 from node.state.launch_history import version_numbered
 from node.state.service_kinds import runs_containers

@@ -7,8 +7,8 @@ import msgspec
 from node.api.calls.call import Call
 from node.api.calls.ids import format_id
 from node.api.definitions.definition import File
-from node.api.http_server.errors import JSON, ApiError
-from node.api.http_server.messages import Response
+from node.http.server.errors import JSON, ApiError
+from node.http.server.messages import Response
 from node.model import Container, Host, Service
 from node.plan.host.usage_history import HOST, LENGTHS, STEPS, add_up
 

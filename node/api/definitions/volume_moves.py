@@ -3,11 +3,11 @@
 from node.api.calls.call import Call
 from node.api.calls.ids import format_id
 from node.api.definitions.definition import Action, Deferred, Definition, Input, Values, define
-from node.api.http_server.errors import ApiError
-from node.api.http_server.turns import finish
 from node.commands import CancelVolumeMove, MoveVolume
+from node.http.server.errors import ApiError
 from node.model import Host, RefusedError, State
 from node.plan.leader.placement.arrival import check_arrival, find_cargoes
+from node.runtime.checkpoints import finish
 from node.state.resources.cargo import MAX_CARGO, Cargo
 
 MAX_TRIED = 8

@@ -31,11 +31,11 @@ from node.api.derived.rows import (
     volumes_on,
 )
 from node.api.derived.volume_users import VolumeUser, copy_of, users_by_name, users_of
-from node.api.http_server.errors import ApiError
-from node.api.http_server.turns import finish
 from node.commands import ForgetVolume
+from node.http.server.errors import ApiError
 from node.model import Container, Service, State
 from node.ports import EngineError, EngineVolume
+from node.runtime.checkpoints import finish
 from node.state.resources.volumes import is_folder
 
 MAX_USERS = 100

@@ -10,9 +10,9 @@ from node.api.calls.ids import format_id, parse_id
 from node.api.definitions.common import LABEL_CHARS
 from node.api.definitions.definition import Creation, Definition, Input, Relationship, Values, define
 from node.api.definitions.keys import url_for_hosts
-from node.api.http_server.errors import ApiError
 from node.auth.keys import new_api_key
 from node.commands import AddWebhook, RemoveWebhook
+from node.http.server.errors import ApiError
 from node.model import RedeployStatus, Stack, State, Webhook
 
 PATH = "/v1-webhooks"

@@ -1,6 +1,6 @@
 """Indexes for one state, each computed at most once.
 
-Slow computations pause for other tasks (node.api.http_server.turns); requests that need the same index share the work.
+Slow computations pause for other tasks (node.runtime.checkpoints); requests that need the same index share the work.
 """
 
 from collections import defaultdict

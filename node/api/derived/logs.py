@@ -12,9 +12,9 @@ from typing import Any, Literal
 import msgspec
 
 from node.api.calls.ids import format_id
-from node.api.http_server.turns import filter_rows
 from node.model import Container, State, Table
 from node.ports import ERR, UNFINISHED, LogLine
+from node.runtime.checkpoints import filter_rows
 
 Subject = Literal["container", "service", "environment", "project"]
 """Whose logs: a stack is an `environment` in the API, and an environment a `project`."""

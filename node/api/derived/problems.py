@@ -5,12 +5,12 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 import trio
 from msgspec.structs import replace
 
-from node.api.http_server.turns import finish
 from node.certificates import BadCertificate, describe
 from node.model import State
 from node.plan.problems import find_problems
 from node.plan.problems.problem import LocalView, Problem
 from node.ports import Replica
+from node.runtime.checkpoints import finish
 from protocol.errors import ProtocolError
 from protocol.ids import NodeId
 from protocol.pki import certificate_from_der

@@ -12,10 +12,10 @@ import trio
 from node.api.calls.browser import check_name
 from node.api.calls.call import NodeContext
 from node.api.calls.context import CHALLENGE
-from node.api.http_server.errors import JSON, ApiError
-from node.api.http_server.messages import Request, Response
 from node.api.metrics.series import Scrape, visible_hosts
 from node.auth.access import Credentials, decide
+from node.http.server.errors import JSON, ApiError
+from node.http.server.messages import Request, Response
 from node.model import host_of_node
 
 TEXT = "text/plain; version=0.0.4; charset=utf-8"

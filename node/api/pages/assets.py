@@ -3,9 +3,9 @@
 from functools import lru_cache
 from pathlib import Path
 
-from node.api.http_server.errors import http_error
-from node.api.http_server.messages import Request, Response
 from node.api.pages import ui
+from node.http.server.errors import http_error
+from node.http.server.messages import Request, Response
 
 _FOLDER = Path(__file__).parent / "static"
 _TYPES = {"explorer.css": "text/css; charset=utf-8", "explorer.js": "text/javascript; charset=utf-8"}

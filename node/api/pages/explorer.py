@@ -9,9 +9,9 @@ from typing import Any
 
 import msgspec
 
-from node.api.http_server.messages import Response
 from node.api.pages import forms
 from node.api.pages.markup import EMPTY, Markup, join, tag
+from node.http.server.messages import Response
 
 Json = Mapping[str, Any]
 

@@ -9,8 +9,8 @@ from functools import lru_cache
 from pathlib import Path
 
 from node.api.calls.browser import wants_html
-from node.api.http_server.messages import Handler, Request, Response
 from node.api.resources.parse import parse_params
+from node.http.server.messages import Handler, Request, Response
 
 FOLDER = Path(__file__).parents[2] / "web" / "dist"
 MAX_FILES = 256

@@ -8,13 +8,13 @@ import trio
 
 from node.api.audit.entries import AuditedRequest
 from node.api.calls.call import Call
-from node.api.http_server.errors import ApiError
-from node.api.http_server.messages import Response
 from node.api.resources.output import Json
 from node.api.resources.parse import ResourcePath
 from node.auth import tickets
 from node.auth.ring import Signing
 from node.config import VERSION
+from node.http.server.errors import ApiError
+from node.http.server.messages import Response
 from node.installation import wheels
 
 _CLAIM = "package"

@@ -14,9 +14,9 @@ from functools import partial
 import trio
 
 from node.api.calls.call import Call
-from node.api.http_server.errors import JSON
-from node.api.http_server.messages import Request, Response
 from node.api.resources.listing import Params
+from node.http.server.errors import JSON
+from node.http.server.messages import Request, Response
 from node.ports import Offload
 
 SMALL_BYTES = 4 * 1024

@@ -15,7 +15,7 @@ from node.api.calls.times import parse_date
 from node.api.definitions import BY_ID
 from node.api.definitions.definition import Definition, Field, Input
 from node.api.definitions.rights import ADMIN_ROLES
-from node.api.http_server.errors import ApiError
+from node.http.server.errors import ApiError
 from node.state.rules.bounds import MAX_VALUES
 
 Mode = Literal["create", "update"]

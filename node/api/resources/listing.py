@@ -16,8 +16,6 @@ from node.api.calls.ids import parse_id
 from node.api.calls.times import parse_date
 from node.api.definitions import definition_of_row
 from node.api.definitions.definition import Definition, Field, Values
-from node.api.http_server.errors import ApiError
-from node.api.http_server.turns import RENDERED_AT_A_TIME, with_checkpoints
 from node.api.resources.output import (
     Json,
     ResourceWriter,
@@ -29,6 +27,8 @@ from node.api.resources.output import (
     render,
 )
 from node.api.resources.schemas import modifiers_of
+from node.http.server.errors import ApiError
+from node.runtime.checkpoints import RENDERED_AT_A_TIME, with_checkpoints
 
 DEFAULT_LIMIT = 100
 MAX_LIMIT = 10_000

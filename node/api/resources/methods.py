@@ -11,9 +11,6 @@ from node.api.calls.ids import format_id
 from node.api.definitions import BY_ID, changed_as, definition_of_row
 from node.api.definitions.definition import Action, Creation, Deferred, Definition, Effect, File, Input
 from node.api.definitions.rights import READING, may_act
-from node.api.http_server.errors import ApiError
-from node.api.http_server.messages import Response
-from node.api.http_server.turns import finish
 from node.api.resources.inputs import read_input
 from node.api.resources.listing import Params, list_rows, render_whole, values_named
 from node.api.resources.output import (
@@ -32,7 +29,10 @@ from node.api.resources.output import (
     why_read_only,
 )
 from node.commands import AnyCommand, CreateEnvironment, UpdateEnvironment, UpdateHost
+from node.http.server.errors import ApiError
+from node.http.server.messages import Response
 from node.model import RefusedError
+from node.runtime.checkpoints import finish
 
 _UNIQUE_IN_CLUSTER: Mapping[type[Any], str] = {
     CreateEnvironment: "environment",

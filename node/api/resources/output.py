@@ -18,8 +18,8 @@ from node.api.definitions import BY_ID, DEFINITIONS, LINKED_ONLY, definition_of_
 from node.api.definitions.definition import Action, Definition, Relationship, Role, Values
 from node.api.definitions.projects import PROJECT
 from node.api.definitions.rights import ADMIN_ROLES, READING, letters_of, may_act
-from node.api.http_server.errors import ApiError
-from node.api.http_server.turns import RENDERED_AT_A_TIME, filter_rows, finish, with_checkpoints
+from node.http.server.errors import ApiError
+from node.runtime.checkpoints import RENDERED_AT_A_TIME, filter_rows, finish, with_checkpoints
 
 Json = dict[str, Any]
 

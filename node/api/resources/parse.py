@@ -8,8 +8,8 @@ from urllib.parse import parse_qsl, unquote
 import msgspec
 
 from node.api.definitions import BY_PATH, LINKED_ONLY
-from node.api.http_server.errors import ApiError
-from node.api.http_server.messages import Request
+from node.http.server.errors import ApiError
+from node.http.server.messages import Request
 
 MAX_JSON_DEPTH = 32
 MAX_PARAMS = 256

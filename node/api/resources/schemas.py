@@ -6,9 +6,9 @@ from node.api.calls.call import Call
 from node.api.definitions import BY_PATH, DEFINITIONS
 from node.api.definitions.definition import Definition, Field
 from node.api.definitions.rights import ADMIN_ROLES, may_act
-from node.api.http_server.errors import ApiError
 from node.api.resources.inputs import may_set
 from node.api.resources.output import Json, is_includeable, is_visible, rights, role_for
+from node.http.server.errors import ApiError
 
 _ORDERED = ("eq", "ne", "lt", "lte", "gt", "gte", "null", "notnull")
 _TEXTUAL = ("eq", "ne", "prefix", "like", "notlike", "null", "notnull")

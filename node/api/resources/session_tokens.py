@@ -14,8 +14,6 @@ from node.api.calls.call import Urls
 from node.api.calls.context import session_cookie
 from node.api.calls.ids import format_id
 from node.api.definitions.identities import external_values, identities_of
-from node.api.http_server.errors import ApiError, unavailable_error
-from node.api.http_server.messages import Request
 from node.api.resources.listing import empty_collection
 from node.api.resources.output import Json
 from node.api.resources.parse import parse_body
@@ -24,6 +22,8 @@ from node.auth.access import Caller
 from node.auth.browser_logins import PATH
 from node.auth.providers.kinds import DIRECTORIES, GITHUB, settings_of
 from node.auth.sessions import SESSION_MS
+from node.http.server.errors import ApiError, unavailable_error
+from node.http.server.messages import Request
 from node.model import Account, LoginProvider, State
 from node.ports import Unavailable
 from node.state.site_access import active_provider, draft_provider

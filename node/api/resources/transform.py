@@ -7,8 +7,8 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from node.api.definitions.launch import CONFIG_FIELDS
-from node.api.http_server.errors import ApiError
 from node.engine.docker_names import CONFIG, HOST_CONFIG
+from node.http.server.errors import ApiError
 
 Json = dict[str, Any]
 

@@ -18,12 +18,12 @@ import msgspec
 import trio
 
 from node.api.calls.call import Call
-from node.api.http_server.errors import ApiError
-from node.api.http_server.turns import with_checkpoints
 from node.api.resources.output import MAX_ANSWER_BYTES, ResourceWriter, embed, is_visible, render
 from node.api.sockets.affected import Changed, Key, affected, differences, find_gone
+from node.http.server.errors import ApiError
 from node.model import Change, State, Table
 from node.parts import Part
+from node.runtime.checkpoints import with_checkpoints
 from protocol.ids import Index, NodeId
 
 log = logging.getLogger(__name__)

@@ -11,11 +11,11 @@ from urllib.parse import unquote, urlsplit
 
 import msgspec
 
-from node.api.http_server.messages import Request
-from node.api.http_server.websocket import check_handshake, handshake_headers, wants_websocket
 from node.http.connection import ResponseReader
 from node.http.parser import InvalidMessage, ResponseHead
 from node.http.rendering import LAST_CHUNK, render_chunk, render_head
+from node.http.server.messages import Request
+from node.http.server.websocket import check_handshake, handshake_headers, wants_websocket
 
 PATH = "/v1/container-proxy"
 SANDBOX = "sandbox allow-downloads allow-forms allow-modals allow-popups allow-scripts"

@@ -32,13 +32,13 @@ from node.api.derived.logs import (
     moment_text,
     parse_moment,
 )
-from node.api.http_server.turns import with_checkpoints
-from node.error_groups import first_error
 from node.model import Container, Service, State
 from node.peers.stream_ends import StreamClosed, StreamEnd
 from node.peers.stream_messages import Ended, Lines, ReadLog, StreamRequest
 from node.peers.streams import StreamFailed
 from node.plan.conditions import container_state
+from node.runtime.checkpoints import with_checkpoints
+from node.runtime.error_groups import first_error
 from node.state.tables.drains import as_its_host_runs_it
 from node.state.units import launches_of
 

@@ -15,25 +15,25 @@ import trio
 
 from node.api.audit.entries import name_caller
 from node.api.calls.call import NodeContext
-from node.api.http_server.errors import ApiError
-from node.api.http_server.messages import HttpLimits, Request, Response, Tunnel
-from node.api.http_server.places import count_down
-from node.api.http_server.server import LINGER, RECEIVE_BYTES
 from node.api.sockets import orchestrator_rules as rules
 from node.api.sockets.http_heads import copy_body
 from node.api.sockets.merged_logs import Opens
 from node.api.sockets.orchestrator_rules import Passage
 from node.api.sockets.proxying import receive_output
 from node.auth.access import Caller, still
-from node.error_groups import first_error
 from node.http.connection import ResponseReader, receive_body
 from node.http.parser import InvalidMessage, RequestParser
 from node.http.rendering import LAST_CHUNK, render_chunk, render_head
+from node.http.server.errors import ApiError
+from node.http.server.messages import HttpLimits, Request, Response, Tunnel
+from node.http.server.places import count_down
+from node.http.server.server import LINGER, RECEIVE_BYTES
 from node.model import Host, host_of_node
 from node.peers.stream_ends import StreamClosed, StreamEnd
 from node.peers.stream_messages import Input, InputEnd, ReachOrchestrator
 from node.peers.streams import StreamFailed
 from node.ports import Offload, Unavailable
+from node.runtime.error_groups import first_error
 
 MAX_PER_CALLER = 128
 """Requests in progress through this node, of one account or of an environment's keys with one role."""

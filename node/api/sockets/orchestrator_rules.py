@@ -15,14 +15,14 @@ import msgspec
 from node.api.audit.entries import account_of_caller, is_worth
 from node.api.calls import browser
 from node.api.calls.context import Scope, role_of, scope_of, urls_of
-from node.api.http_server.errors import JSON, ApiError
-from node.api.http_server.messages import Request, Response
 from node.api.sockets import http_heads
 from node.api.sockets.http_heads import AnswerHead, Headers
 from node.api.sockets.socket_routes import check_origin
 from node.auth.access import Caller
 from node.http.parser import InvalidMessage, ResponseHead
 from node.http.rendering import render_head
+from node.http.server.errors import JSON, ApiError
+from node.http.server.messages import Request, Response
 from node.model import AuditEntry, Host, State
 from node.state.tables.audit import MAX_WORD
 from protocol.ids import NodeId

@@ -12,21 +12,21 @@ import msgspec
 import trio
 
 from node.api.definitions.streams import PROXY, why_lost
-from node.api.http_server.errors import ApiError, http_error
-from node.api.http_server.messages import Request, Response, Tunnel
 from node.api.sockets.http_heads import PATH, copy_body, render_request, rewrite_answer
 from node.api.sockets.merged_logs import Opens, Watched
 from node.api.sockets.streaming import INPUT_BYTES, container_of
 from node.auth import tickets
 from node.auth.ring import Signing
-from node.error_groups import first_error
 from node.http.connection import ResponseReader
 from node.http.parser import InvalidMessage
 from node.http.rendering import render_head
+from node.http.server.errors import ApiError, http_error
+from node.http.server.messages import Request, Response, Tunnel
 from node.model import Container
 from node.peers.stream_ends import StreamClosed, StreamEnd
 from node.peers.stream_messages import Ended, ExecOutput, Input, ReachPort
 from node.peers.streams import StreamFailed
+from node.runtime.error_groups import first_error
 
 RECEIVE_BYTES = 32 * 1024
 SILENCE = 300.0

@@ -11,10 +11,10 @@ from urllib.parse import urlsplit
 import msgspec
 
 from node.api.calls.call import Call, Urls
-from node.api.http_server.errors import ApiError
-from node.api.http_server.messages import Request
-from node.api.http_server.websocket import Socket
 from node.api.resources.listing import Params
+from node.http.server.errors import ApiError
+from node.http.server.messages import Request
+from node.http.server.websocket import Socket
 
 Serve = Callable[[Call, Socket, Params], Awaitable[None]]
 """Serves a websocket; `call` is from the time of the handshake, `call.again()` is current."""

@@ -33,12 +33,11 @@ from node.api.definitions.streams import (
 )
 from node.api.derived.index import Index
 from node.api.derived.logs import Frame, LogQuery, encode_frames, from_claim
-from node.api.http_server.websocket import Socket, SocketClosed
 from node.api.resources.listing import Params
 from node.api.sockets.merged_logs import MergedLogs, Opens, Watched
 from node.api.sockets.socket_routes import Serve, SocketRoute, SocketRoutes
 from node.auth.access import Caller, still
-from node.error_groups import first_error
+from node.http.server.websocket import Socket, SocketClosed
 from node.model import Container, State
 from node.peers.log_lines import LineJoiner
 from node.peers.stream_ends import StreamClosed, StreamEnd
@@ -62,6 +61,7 @@ from node.peers.stream_messages import (
 )
 from node.peers.streams import StreamFailed
 from node.ports import LogLine
+from node.runtime.error_groups import first_error
 
 INPUT_BYTES = 32 * 1024
 COLUMNS, ROWS = 80, 24

@@ -10,13 +10,13 @@ import trio
 
 from node.api.calls.call import Call
 from node.api.definitions import BY_PATH
-from node.api.http_server.errors import ApiError
-from node.api.http_server.websocket import TRY_AGAIN, Socket
 from node.api.resources.listing import Params
 from node.api.resources.output import chosen_fields
 from node.api.sockets.affected import event_types
 from node.api.sockets.feed import CHANGE, Feed, Subscriber, Subscription
 from node.api.sockets.socket_routes import Serve
+from node.http.server.errors import ApiError
+from node.http.server.websocket import TRY_AGAIN, Socket
 from node.model import host_of_node
 from node.ports import Replica
 from protocol.ids import Index, NodeId

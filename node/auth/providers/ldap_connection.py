@@ -14,7 +14,7 @@ import ldap3
 from ldap3.core.exceptions import LDAPCommunicationError
 
 from node.auth.providers.provider import LoginRefused, ProviderError
-from node.logs import describe_error
+from node.runtime.logs import describe_error
 
 Encryption = Literal["ldaps", "starttls", "plain"]
 ANSWER_SECONDS = 5

@@ -63,7 +63,7 @@ def keygen(session: ApiSession, file: Path) -> None:
     from the cluster; only it opens these backups.
     """
     from node.backups.file import Recipient, render_key_file
-    from node.sealing import draw_key
+    from node.model.sealing import draw_key
 
     private, public = draw_key(SystemRandom())
     _write_new(file, render_key_file(private).encode())

@@ -21,7 +21,7 @@ from node.cli.lazy import CliCommand, CliGroup
 from node.cli.options import list_options, reach_options
 from node.cli.output import Column
 from node.cli.session import ApiSession, pass_session
-from node.host.resolvers import ResolvConf, parse_resolv_conf
+from node.network.names.resolvers import ResolvConf, parse_resolv_conf
 
 Json = dict[str, Any]
 TYPES = ("A", "AAAA", "CNAME", "MX", "NS", "PTR", "SOA", "SRV", "TXT")

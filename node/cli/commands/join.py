@@ -42,7 +42,7 @@ from node.config import API_PORT, OVERLAY_PORTS, PEER_PORT, api_url
 from node.installation.container import IS_IMAGE, read_membership
 
 if TYPE_CHECKING:
-    from node.joining.join import Joined
+    from node.cli.joining.join import Joined
     from node.store.identity import Identity
 
 USUAL_NETWORK = "10.42.0.0/16"
@@ -138,8 +138,8 @@ def _join(place: DaemonSettings, host: HostFlags, base: str, token: str) -> "Joi
     """Join the cluster and return this host's new identity."""
     import trio
 
-    from node.joining.addresses import Chosen
-    from node.joining.join import JoinRefusedError
+    from node.cli.joining.join import JoinRefusedError
+    from node.network.addresses import Chosen
     from protocol.errors import ProtocolError
     from protocol.tokens import parse_token
 
@@ -166,8 +166,8 @@ def _refusal(error: Any) -> CliError:
 
 def _first_known(group: BaseExceptionGroup[BaseException], place: DaemonSettings) -> BaseException:
     """Return the most useful error of a group."""
-    from node.error_groups import first_error
-    from node.joining.join import JoinRefusedError
+    from node.cli.joining.join import JoinRefusedError
+    from node.runtime.error_groups import first_error
     from protocol.errors import ProtocolError
 
     if group.subgroup(KeyboardInterrupt) is not None:
@@ -204,7 +204,7 @@ async def _run_join(
 
     from dns.control import LISTEN
     from node.cli.client import fetch_join_info
-    from node.joining.join import Joining, join_cluster
+    from node.cli.joining.join import Joining, join_cluster
 
     async def fetch(url: str) -> bytes:
         return await trio.to_thread.run_sync(fetch_join_info, url, abandon_on_cancel=True)

@@ -43,7 +43,7 @@ from node.config import API_PORT, OVERLAY_PORTS, PEER_PORT, VERSION, api_url, se
 from node.installation.container import IS_IMAGE
 
 if TYPE_CHECKING:
-    from node.joining.bootstrap import ClusterSettings, NewCluster
+    from node.membership.bootstrap import ClusterSettings, NewCluster
     from node.model import HostFacts, OverlayMode
     from node.ports import EngineVersion
     from node.store.identity import Identity
@@ -118,7 +118,7 @@ def command(
 
 def plan_cluster(host: HostFlags, mode: "OverlayMode", network: str, bits: int, *, is_open: bool) -> "ClusterSettings":
     """Return the cluster that was asked for, defaults filled in; what the host is comes later."""
-    from node.joining.bootstrap import ClusterSettings
+    from node.membership.bootstrap import ClusterSettings
     from node.model import HostFacts
 
     name, labels = host_name(host.name), read_pairs(host.labels, "--label")
@@ -205,7 +205,7 @@ def _bootstrap(place: DaemonSettings, settings: "ClusterSettings") -> "NewCluste
     """Check this host and write a new cluster into its folder."""
     import trio
 
-    from node.joining.bootstrap import bootstrap_cluster
+    from node.membership.bootstrap import bootstrap_cluster
 
     facts = trio.run(check_host, place, settings)
     with held_folder(place) as folder:
@@ -220,8 +220,8 @@ def _bootstrap(place: DaemonSettings, settings: "ClusterSettings") -> "NewCluste
 async def check_host(place: DaemonSettings, settings: "ClusterSettings") -> "HostFacts":
     """Print what was found out about this host, a line each, and return what it is; CliError if it cannot be a node."""
     from dns.control import LISTEN
-    from node.joining.preflight import Local, ask_docker, check_local
-    from node.overlay.firewall import find_firewall
+    from node.membership.preflight import Local, ask_docker, check_local
+    from node.network.overlay.firewall import find_firewall
 
     asks = version_asker(place)
     network, leftovers = settings.overlay_network, await look_for_leftovers(place)

@@ -24,7 +24,7 @@ from node.installation import unit
 from node.installation.layout import BIN, find_place, installed_by
 
 if TYPE_CHECKING:
-    from node.joining.leftovers import Leftovers
+    from node.cli.joining.leftovers import Leftovers
 
 OTHERWISE = {
     "deb": ("a Debian package", "`apt-get purge corral`"),
@@ -72,7 +72,7 @@ def command(session: ApiSession, yes: bool) -> None:
 
 
 async def _find_leftovers(folders: Folders) -> "Leftovers | None":
-    from node.joining.leftovers import LeftoversError, find_leftovers
+    from node.cli.joining.leftovers import LeftoversError, find_leftovers
 
     try:
         return await find_leftovers(folders.dns_socket)

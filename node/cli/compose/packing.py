@@ -5,8 +5,8 @@ import stat
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
-from node.archive import MAX_ENTRIES, ArchiveEntry, read_archive, write_archive
 from node.compose.beside import LocalPath
+from node.model.folder_archives import MAX_ENTRIES, ArchiveEntry, read_archive, write_archive
 from node.state.secrets import MAX_VALUE_BYTES
 
 LEFT_OUT = frozenset({

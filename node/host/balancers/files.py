@@ -7,12 +7,12 @@ import msgspec
 
 from node.engine.balancer_folder import BalancerFolder
 from node.model import State
+from node.model.sealing import open_bytes, open_key
 from node.plan.host.balancers.config import HaproxyConfig, render_config
 from node.plan.host.balancers.layout import BalancerLayout, plan_targets
 from node.plan.host.balancers.targets import BalancerTargets, TargetFinder
 from node.plan.host.spec import BALANCER_CONFIG
 from node.ports import EngineError
-from node.sealing import open_bytes, open_key
 from node.state.traffic.certificates import ServedCertificate
 from protocol.errors import AuthenticityError
 

@@ -16,7 +16,7 @@ from node.parts import Part
 from node.plan.host.balancer_status import BalancerStatus, TargetStatus, combined
 from node.plan.host.spec import runs_haproxy
 from node.ports import EngineError, HasState, Offload, StreamingEngine
-from node.tasks.wakeup import Wakeup
+from node.runtime.wakeup import Wakeup
 from protocol.ids import NodeId
 
 if TYPE_CHECKING:

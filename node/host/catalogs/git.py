@@ -138,7 +138,7 @@ def fetch(job: FetchJob, git: Git) -> FetchResult:
         return FetchResult()
     # Most runs end above, and need not load the readers.
     from node.host.catalogs.archive import write_archive
-    from node.host.file_transfer import file_digest
+    from node.peers.file_transfer import file_digest
 
     git.run("fetch", "--quiet", "--depth=1", "--no-tags", "--no-recurse-submodules", "--", job.url, ref)
     commit, path = git.run("rev-parse", "--verify", "FETCH_HEAD^{commit}").decode().strip(), Path(job.path)

@@ -16,12 +16,12 @@ from pathlib import Path
 import msgspec
 
 from node.host.catalogs.job import FetchJob, FetchResult
-from node.host.file_transfer import PART_REQUEST, PartRequest, answer_part, file_digest, request_parts
 from node.model import CatalogSource, RefusedError
+from node.peers.file_transfer import PART_REQUEST, PartRequest, answer_part, file_digest, request_parts
 from node.peers.rpc import BYTES, PeerCaller, PeerClient, Rpc, RpcError
 from node.ports import Offload
+from node.runtime.processes import ProgramLimitError, run_program
 from node.state.tables.catalog_sources import SOURCE_NAME
-from node.tasks.processes import ProgramLimitError, run_program
 from protocol.ids import NodeId
 from protocol.messages import Kind
 

@@ -24,9 +24,9 @@ from node.model.volume_backups import REPLACING
 from node.parts import Part
 from node.plan.host.volume_backups import next_backup
 from node.ports import EngineError, Offload, Replica, StreamingEngine, Unavailable
+from node.runtime.wakeup import Wakeup
 from node.state.tables.backup_repositories import repository_of
 from node.state.tables.volume_tasks import MAX_TOLD
-from node.tasks.wakeup import Wakeup
 from protocol.ids import NodeId
 
 LOOK_EVERY = 60.0

@@ -2,11 +2,11 @@
 
 from node.commands import AddControlPlane
 from node.model import Host, State, control_plane_of
+from node.model.sealing import open_bytes, open_key, seal_secret
 from node.model.secret_purposes import control_plane_purpose
 from node.orchestrators.keeper import KeeperOutside
 from node.orchestrators.kubernetes.pki import KubeAuthorities, make_authorities, read_authorities
 from node.ports import OrchestratorError
-from node.sealing import open_bytes, open_key, seal_secret
 from node.state.secrets import keys_of
 
 START_ANEW = "choose cattle for the environment and then kubernetes, which starts an empty one"

@@ -16,13 +16,13 @@ import trio
 from msgspec.structs import replace
 
 from node.model import MAX_LEFT_PODS, Host, LeftPod, State
+from node.model.kubernetes_release import release_of
 from node.orchestrators.keeper import KeeperOutside
 from node.orchestrators.kubernetes import addons, care_plan
 from node.orchestrators.kubernetes.care_plan import LeaseWatch
 from node.orchestrators.kubernetes.client import AS_CORRAL, JsonClient, StatusError
 from node.orchestrators.kubernetes.layout import node_name
 from node.orchestrators.kubernetes.objects import KubeList, KubeObject
-from node.orchestrators.kubernetes.release import release_of
 from node.ports import Connection, EngineError, OrchestratorError
 
 APPLY_EVERY = 300.0

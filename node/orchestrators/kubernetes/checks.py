@@ -8,11 +8,11 @@ from pathlib import Path
 from node.config import KUBELET_MARK
 from node.installation.container import IS_IMAGE
 from node.installation.unit import SYSTEMD
-from node.joining.preflight import check_port
+from node.membership.preflight import check_port
+from node.network.overlay.pods import find_users
 from node.orchestrators.kubernetes import layout
-from node.overlay.pods import find_users
 from node.plan.host.overlay_model import overlaps
-from node.tasks.processes import run_program_blocking
+from node.runtime.processes import run_program_blocking
 from protocol.join import Finding
 
 PACKAGES = {"containerd": "containerd", "runc": "runc", "iptables": "iptables", "nft": "nftables"}

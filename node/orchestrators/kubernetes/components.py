@@ -11,9 +11,9 @@ from pathlib import Path
 import msgspec
 
 from node.model import Host, KubernetesRelease, LaunchConfig
+from node.model.kubernetes_release import image_of
 from node.orchestrators.kubernetes import layout
 from node.orchestrators.kubernetes.layout import Component, inside
-from node.orchestrators.kubernetes.release import image_of
 
 API_COMPONENTS: tuple[Component, ...] = ("kube-apiserver", "kube-controller-manager", "kube-scheduler")
 ETCD_FOLDER, ETCD_CONFIG, ETCD_DATA = "etcd", "config.json", "data"

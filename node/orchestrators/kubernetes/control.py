@@ -14,13 +14,13 @@ from msgspec.structs import replace
 
 from node.commands import KeepSystemServices, SetControlHosts
 from node.model import ControlHost, Host, KubernetesRelease, LaunchConfig, State, control_plane_of
+from node.model.kubernetes_release import image_of, release_of, wanted_release
 from node.orchestrators.keeper import KeeperOutside
 from node.orchestrators.kubernetes import components, control_plan as plan, layout, recovery_plan, snapshots
 from node.orchestrators.kubernetes.components import API_COMPONENTS, ETCD_CONFIG, ETCD_DATA, ETCD_FOLDER
 from node.orchestrators.kubernetes.control_plan import VOTING, ControlPicture, MemberFile
 from node.orchestrators.kubernetes.etcd import FAILURES, Etcd
 from node.orchestrators.kubernetes.finder import ApiFinder
-from node.orchestrators.kubernetes.release import image_of, release_of, wanted_release
 from node.orchestrators.kubernetes.restoring import DATABASE, restore_etcd
 from node.ports import EngineError, OrchestratorError
 from node.state.tables.system_stacks import system_services

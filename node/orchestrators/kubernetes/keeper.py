@@ -6,15 +6,15 @@ from functools import partial
 from typing import TypeVar
 
 from node.model import MAX_STATUS_MESSAGE, SYSTEM_STACK, Host, OrchestratorStatus, State, control_plane_of
+from node.model.kubernetes_release import release_of
+from node.network.overlay import pods
+from node.network.overlay.overlay import FAILURES
 from node.orchestrators.keeper import Keeper, KeeperOutside
 from node.orchestrators.kubernetes.authorities import open_authorities
 from node.orchestrators.kubernetes.care import Care
 from node.orchestrators.kubernetes.control import Control, api_hosts
 from node.orchestrators.kubernetes.finder import ApiFinder
-from node.orchestrators.kubernetes.release import release_of
 from node.orchestrators.kubernetes.worker import KubeWorker, remove_worker
-from node.overlay import pods
-from node.overlay.overlay import FAILURES
 from node.ports import Connection, EngineError, OrchestratorError
 
 PAUSE_IMAGE = "pause:3.10.1"

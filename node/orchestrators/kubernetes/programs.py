@@ -19,8 +19,8 @@ from pathlib import Path
 
 from node.installation.unit import SYSTEMD
 from node.ports import OrchestratorError
+from node.runtime.processes import ProgramLimitError, run_program_blocking
 from node.store.files import write_private
-from node.tasks.processes import ProgramLimitError, run_program_blocking
 
 MAX_LOG_BYTES = 8 * 2**20
 TAIL_BYTES = 4096

@@ -13,11 +13,11 @@ from pathlib import Path
 import msgspec
 
 from node.model import ControlHost, ControlPlane, Host, LaunchConfig, State
+from node.model.kubernetes_release import image_of
 from node.orchestrators.keeper import KeeperOutside
 from node.orchestrators.kubernetes.client import JsonClient
 from node.orchestrators.kubernetes.components import ETCD_DATA, ETCD_FOLDER, peer_url
 from node.orchestrators.kubernetes.control_plan import member_name
-from node.orchestrators.kubernetes.release import image_of
 from node.orchestrators.kubernetes.snapshots import MAX_FILE_BYTES, read_snapshot
 from node.ports import ContainerSpec, EngineError, OrchestratorError
 

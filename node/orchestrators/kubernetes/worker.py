@@ -9,9 +9,9 @@ from pathlib import Path
 from node.config import KUBELET_MARK
 from node.installation.unit import SYSTEMD
 from node.model import Host
+from node.network.overlay import pods
 from node.orchestrators.kubernetes import checks, files, layout, pki
 from node.orchestrators.kubernetes.programs import HostProgram, call_unconfined
-from node.overlay import pods
 from node.plan.host.overlay_model import gateway_of
 from node.ports import OrchestratorError
 from node.store.files import write_private

@@ -1,6 +1,6 @@
 """Which login is used to pull an image, and what to tell users if the pull fails.
 
-Pure: passwords stay sealed here; node.sealing opens them on the host that pulls.
+Pure: passwords stay sealed here; node.model.sealing opens them on the host that pulls.
 """
 
 from shlex import quote

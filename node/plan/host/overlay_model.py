@@ -1,6 +1,7 @@
 """The vocabulary of the overlay: addresses, what is wanted, what a host has, what is reported.
 
-Only values; nothing here looks at a host.  `overlay.py` decides with them, `node/overlay/` reads the facts and carries
+Only values; nothing here looks at a host.  `overlay.py` decides with them, `node/network/overlay/` reads the facts and
+carries
 the steps out.  Addresses are text in the form the kernel prints; IPv4 only.
 """
 
@@ -113,7 +114,7 @@ class OverlayConfig:
     """Empty: the mode's usual name."""
     vni: int = 42
     peer_port: int = 8090
-    """Where other hosts try the tunnel: node.host.tunnel_health."""
+    """Where other hosts try the tunnel: node.network.overlay.tunnel_health."""
     address_is_own: bool = True
     """False behind NAT, where no link is expected to have the underlay address."""
 

@@ -1,7 +1,7 @@
 """The overlay's packet rules as text: the nft table, and what goes into chains of iptables.
 
 Fail closed: an overlay address may come in only from the bridge or the tunnel and go out only there, whatever the
-routes say at that moment.  `node/overlay/firewall.py` loads the text; nothing here runs a program.
+routes say at that moment.  `node/network/overlay/firewall.py` loads the text; nothing here runs a program.
 """
 
 from hashlib import sha256

@@ -1,4 +1,4 @@
-"""The steps of the overlay's plans: imperative values that say why, carried out by `node/overlay/`.
+"""The steps of the overlay's plans: imperative values that say why, carried out by `node/network/overlay/`.
 
 Vital ones end the round when they fail, since what follows would do harm without them, or fail too.
 """

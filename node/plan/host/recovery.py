@@ -1,7 +1,7 @@
 """Whether a cluster may be recovered, from which host's log, and what is lost by that.  Pure.
 
 All hosts that ask the same survivors choose the same log, and only the host with that log forms the new group.  So two
-recoveries at once meet on one host.  node.host.recovery asks and acts.
+recoveries at once meet on one host.  node.membership.recovery asks and acts.
 """
 
 from collections.abc import Collection, Mapping

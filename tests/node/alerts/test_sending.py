@@ -14,8 +14,8 @@ from msgspec.structs import replace
 from node.alerts.destination import DeliveryError, Destination, closed_networks
 from node.alerts.sending import deliver
 from node.http.ssrf import is_internal
-from node.joining.addresses import local_interfaces
 from node.model import AlertFormat, AlertItem, AlertMessage, RefusedError
+from node.network.addresses import local_interfaces
 from node.orchestrators.kubernetes.layout import SERVICE_NETWORK
 from tests.fakes.alerts import MailServer, Webhook, serving
 from tests.fakes.replica import START, FakeReplica

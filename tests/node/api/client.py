@@ -14,7 +14,6 @@ import trio
 from node.api.calls.access import Access
 from node.api.calls.call import NodeContext
 from node.api.derived.problems import ProblemList
-from node.api.http_server.messages import Request, Response
 from node.api.routes import make_routes
 from node.api.sockets.socket_routes import SocketRoutes
 from node.api.v1 import Api
@@ -31,6 +30,7 @@ from node.host.usage import Usages
 from node.host.usage_history import UsageHistory
 from node.host.volumes import Volumes
 from node.host.wheel_store import WheelStore
+from node.http.server.messages import Request, Response
 from node.model import AuditEntry, RefusedError
 from node.plan.host.balancer_status import BalancerStatus
 from node.plan.problems.problem import LocalView

@@ -19,9 +19,9 @@ from node.api.definitions import BY_ID, DEFINITIONS
 from node.commands import Batch
 from node.model import State
 from node.plan.leader.rounds import ClusterView, Planner
+from node.runtime.slices import in_slices
 from node.state.rules.affinity import RULE_PREFIX
 from node.state.rules.bounds import MAX_RULES, MAX_VALUES
-from node.tasks.slices import in_slices
 from tests.fakes.states import reports
 from tests.fakes.steps import LONGEST, TRIES, StepClock
 from tests.node.api.extremes import varied

@@ -7,9 +7,9 @@ import httpx
 import msgspec
 import pytest
 
-from node.api.http_server.messages import Request
 from node.auth.browser_logins import LIFETIME_MS
 from node.auth.providers.kinds import make_provider
+from node.http.server.messages import Request
 from protocol.seal import public_of
 from tests.fakes.oauth_servers import CLIENT, SECRET, GitHubStandIn, json_server
 from tests.fakes.replica import FakeReplica

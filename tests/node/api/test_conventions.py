@@ -6,11 +6,11 @@ from typing import Any
 import pytest
 
 from node.api.calls.call import Call
-from node.api.http_server.messages import Request, Response
-from node.api.http_server.websocket import Socket
 from node.api.resources.listing import Params
 from node.api.sockets.socket_routes import SocketRoute
 from node.commands import UpdateHost
+from node.http.server.messages import Request, Response
+from node.http.server.websocket import Socket
 from node.plan.api_names import API_NAMES_LABEL
 from tests.fakes.replica import FakeReplica
 from tests.node.api.client import BASE, Client, make_service, make_stack

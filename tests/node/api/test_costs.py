@@ -6,11 +6,11 @@ from functools import partial
 
 import pytest
 
-from node.api.http_server.errors import ApiError
-from node.api.http_server.messages import HttpLimits, Request
 from node.api.resources.inputs import MAX_TEXT
 from node.api.resources.listing import MAX_FILTERS, MAX_VALUE, is_like
 from node.api.resources.parse import method_of, parse_body, parse_params, parse_path
+from node.http.server.errors import ApiError
+from node.http.server.messages import HttpLimits, Request
 from tests.fakes.replica import FakeReplica
 from tests.fakes.steps import processor_time
 from tests.node.api.client import Client, make_service, make_stack

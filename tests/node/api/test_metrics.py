@@ -8,10 +8,10 @@ import msgspec
 import pytest
 import trio
 
-from node.api.http_server.messages import Request
 from node.api.metrics.answers import Metrics
 from node.api.metrics.exposition import MAX_SERIES, render_metrics
 from node.api.metrics.series import Scrape
+from node.http.server.messages import Request
 from node.model import DEFAULT_ENVIRONMENT_ID, State
 from node.plan.problems.problem import Problem, ProblemSubject
 from node.ports import MemberView, UsageCounters

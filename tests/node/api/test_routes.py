@@ -2,8 +2,8 @@
 
 import pytest
 
-from node.api.http_server.messages import Handler, Request, Response, Tunnel
-from node.api.http_server.routing import PathRoute, Routes
+from node.http.server.messages import Handler, Request, Response, Tunnel
+from node.http.server.routing import PathRoute, Routes
 
 
 def saying(text: str) -> Handler:

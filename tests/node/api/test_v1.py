@@ -7,8 +7,8 @@ from typing import Any
 import pytest
 import trio
 
-from node.api.http_server.errors import ApiError
 from node.commands import CreateStack, ReportAlarms, ReportHost, SetSetting, UpdateStack
+from node.http.server.errors import ApiError
 from node.model import Host, RefusedError
 from node.model.hosts import HostAlarm
 from node.plan.leader.quotas.limits import SETTING

@@ -3,8 +3,8 @@
 import pytest
 
 from node.api.calls.browser import COOKIE, cookie_of
-from node.api.http_server.messages import Request
 from node.auth.devices import Device, read_device, sign_device
+from node.http.server.messages import Request
 
 OLD, NEW = b"o" * 32, b"n" * 32
 DEVICE = Device(7, "0123456789abcdef")

@@ -21,7 +21,7 @@ from node.backups.file import (
     recipient_of_passphrase,
     render_key_file,
 )
-from node.sealing import draw_key
+from node.model.sealing import draw_key
 from protocol.seal import DATAGRAM_SEAL_BYTES, MAX_KEPT_BYTES, public_of
 
 PRIVATE, PUBLIC = draw_key(Random(1))

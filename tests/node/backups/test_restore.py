@@ -9,12 +9,12 @@ from node.backups.file import BackupError, encode_backup
 from node.backups.restore import RestoredCluster, open_backup, restore_cluster
 from node.commands import ResumeCluster
 from node.config import FEATURE_LEVEL
-from node.joining.bootstrap import ClusterSettings
+from node.membership.bootstrap import ClusterSettings
 from node.model import Hold, HostFacts, Restore, State, VolumeMove, VolumeTask
+from node.model.sealing import open_key, open_secret
 from node.model.secret_purposes import token_purpose
 from node.plan.host.agent_steps import Create, Stop
 from node.plan.leader.rounds import ClusterView, Planner
-from node.sealing import open_key, open_secret
 from protocol.ids import NodeId
 from tests.fakes.replica import START
 from tests.fakes.states import done, grown, node_id, with_service, with_stack

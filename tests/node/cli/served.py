@@ -14,8 +14,7 @@ from typing import Any
 import msgspec
 import trio
 
-from node.api.http_server.listeners import open_tcp_listeners, open_unix_listener
-from node.api.http_server.server import serve
+from node.api.audit.writer import AuditWriter
 from node.api.routes import make_routes
 from node.api.serving import client_issuer, orchestrator_relay
 from node.api.sockets.feed import Feed
@@ -25,12 +24,13 @@ from node.api.sockets.subscribe import subscribing
 from node.api.v1 import Api
 from node.commands import AnyCommand, Batch, HealthVerdict, ReportHealth
 from node.engine.memory import MemoryEngine, _Held
-from node.host.api_certificate import Shown
-from node.host.audit_writer import AuditWriter
 from node.host.cluster_secrets import ClusterSecrets
 from node.host.local_images import LocalImages
 from node.host.manual_builds import ManualBuildFinder
 from node.host.volumes import Volumes
+from node.http.server.listeners import open_tcp_listeners, open_unix_listener
+from node.http.server.server import serve
+from node.membership.api_certificate import Shown
 from node.model import Done, RefusedError, State
 from node.peers.rpc import LinkDownError
 from node.peers.streams import Streams

@@ -6,10 +6,10 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from node.archive import MAX_ENTRIES, read_archive, write_archive
 from node.cli.compose.packing import look_at
 from node.commands import ReportHost
 from node.model import Container, ContainerStatus, LaunchConfig
+from node.model.folder_archives import MAX_ENTRIES, read_archive, write_archive
 from node.state.secrets import MAX_VALUE_BYTES
 from node.state.tables.secret_files import secrets_by_name, secrets_version
 from tests.fakes.sealed import give_key

@@ -6,7 +6,7 @@ from node.cli.commands.dns import expand_name
 from node.cli.errors import CliError
 from node.cli.finding import check_offers
 from node.cli.names import candidates_of
-from node.host.resolvers import ResolvConf
+from node.network.names.resolvers import ResolvConf
 from tests.node.cli.conftest import Typed
 from tests.node.cli.served import Served
 

@@ -19,7 +19,7 @@ from node.cli.hosting import DaemonSettings, daemon_argv, daemon_variables, held
 from node.cli.welcome import ClusterWelcome, render_joined, render_welcome
 from node.config import Folders, api_url
 from node.installation.unit import SYSTEMD, options_of, render_unit
-from node.joining.bootstrap import ClusterSettings, bootstrap_cluster
+from node.membership.bootstrap import ClusterSettings, bootstrap_cluster
 from node.model import HostFacts
 from node.store.identity import DataFolder
 from protocol.tokens import new_join_token, render_token

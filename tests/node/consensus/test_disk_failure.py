@@ -12,7 +12,7 @@ from node.consensus.driver import Consensus
 from node.model import DEFAULT_ENVIRONMENT_ID, RefusedError
 from node.plan.leader.quotas.log_limit import LAST_RETRY as LAST_SNAPSHOT_RETRY
 from node.ports import Unavailable
-from node.tasks.supervisor import FIRST_WAIT
+from node.runtime.supervisor import FIRST_WAIT
 from protocol.ids import Index, Term
 from protocol.raft.messages import (
     AppendReply,

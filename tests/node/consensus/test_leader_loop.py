@@ -25,7 +25,7 @@ from node.plan.leader.hosts import LOST_AFTER
 from node.plan.leader.members import plan_members
 from node.plan.leader.rounds import ClusterView, Planner
 from node.ports import Unavailable
-from node.tasks.slices import SLICE, in_slices
+from node.runtime.slices import SLICE, in_slices
 from protocol.ids import Index, NodeId
 from protocol.raft.messages import make_config
 from protocol.raft.vocabulary import Limits, PeerStatus, ProgressState

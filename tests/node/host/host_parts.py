@@ -12,12 +12,12 @@ import trio
 
 from node.consensus.driver import Consensus
 from node.engine.memory import MemoryEngine
-from node.host.address_tracker import AddressTracker
-from node.host.certificate_renewal import CertificateRenewal
 from node.host.host_reporter import HostReporter
-from node.host.local_identity import LocalIdentity
 from node.host.machine import Hardware, Machine
-from node.joining.admission import Admission, Renewal
+from node.membership.address_tracker import AddressTracker
+from node.membership.admission import Admission, Renewal
+from node.membership.certificate_renewal import CertificateRenewal
+from node.membership.local_identity import LocalIdentity
 from node.peers.credentials import TlsContexts
 from node.ports import MemberView
 from node.store.identity import DataFolder, Identity

@@ -14,13 +14,13 @@ from node.backups.keys import KeyRequest, answer_request
 from node.backups.restore import open_backup
 from node.commands import MarkHostDown, RecordBackup, SealCaKey, SetSetting
 from node.host.backups import StateBackups
-from node.host.local_identity import LocalIdentity
-from node.joining.admission import seal_ca_key
+from node.membership.admission import seal_ca_key
+from node.membership.local_identity import LocalIdentity
 from node.model import DEFAULT_ENVIRONMENT_ID, ControlPlane, Host, Restore
+from node.model.sealing import seal_text
 from node.peers.rpc import LinkDownError, PeerCaller
 from node.plan.host.backups import explain_state_backups
 from node.ports import OrchestratorError
-from node.sealing import seal_text
 from node.store.identity import DataFolder
 from protocol.errors import DecodeError
 from protocol.ids import NodeId

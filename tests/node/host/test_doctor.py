@@ -19,10 +19,10 @@ from node.engine.memory import MemoryEngine
 from node.host.cluster_doctor import ClusterDoctor
 from node.host.container_path import ContainerPath
 from node.host.doctor import PAIRS_AT_ONCE, Doctor, ProbeRequest, list_findings
-from node.host.overlay_loop import OverlayLoop
-from node.joining.preflight import ALARM_DAYS, DAY_SECONDS, check_host_firewall, find_no_firewall
-from node.joining.probes import ProbeListener, ProbeService
+from node.membership.preflight import ALARM_DAYS, DAY_SECONDS, check_host_firewall, find_no_firewall
+from node.membership.probes import ProbeListener, ProbeService
 from node.model import OrchestratorStatus, State
+from node.network.overlay.reconciler import OverlayLoop
 from node.peers.rpc import LinkDownError, PeerCaller, RequestFailedError
 from node.plan.host.firewall_advice import Firewall
 from node.plan.host.overlay_model import OverlayReport, PeerReport

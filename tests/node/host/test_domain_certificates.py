@@ -13,9 +13,9 @@ from node.acme.internet import AcmeOutcome
 from node.certificates import check_pair
 from node.commands import MarkHostDown, RemoveHost, RenewDomainCertificate, SetHostState, SetSetting
 from node.host import domain_certificates
+from node.model.sealing import open_key, open_secret
 from node.model.secret_purposes import domain_purpose
 from node.plan.host.domain_certificates import DAY, HOUR, MINUTE, ORDERS_PER_ACCOUNT, PATIENT_CHECKS
-from node.sealing import open_key, open_secret
 from node.state.traffic.certificates import LETS_ENCRYPT, challenge_thumbprint, issuer_of
 from tests.fakes.sites import DEV, SHOP, FakeInternet, Site, seal_private
 

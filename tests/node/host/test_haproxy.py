@@ -23,12 +23,12 @@ from node.engine.balancer_folder import BalancerFolder
 from node.host.balancers.files import CANDIDATE, HaproxyFiles
 from node.host.balancers.haproxy import Haproxy
 from node.model import Domain, DomainCertificate, DomainIssuer, ExternalTarget, HealthCheck, PortRule, State, Stickiness
+from node.model.sealing import seal_secret
 from node.model.secret_purposes import domain_purpose
 from node.plan.host.balancer_status import judged
 from node.plan.host.balancers.layout import BalancerLayout
 from node.plan.host.balancers.targets import TargetFinder
 from node.ports import EngineError
-from node.sealing import seal_secret
 from protocol.ids import NodeId
 from tests.fakes.balancers import EMPTY, KEY as KEY_ROW, SEAL_PRIVATE, balancing, certified, changed, planned, serving
 from tests.fakes.states import node_id

@@ -9,9 +9,9 @@ import trio
 from trio.testing import MockClock
 
 from node.consensus.driver import Consensus
-from node.host.dialing import dial_any
 from node.host.health_checks import COMPARE_EVERY, MAX_AT_ONCE, HealthChecks, check_health
 from node.model import HealthCheck
+from node.network.dialing import dial_any
 from node.state.tables.health import container_health
 from tests.fakes.states import node_id
 from tests.node.host.test_agent import until

@@ -10,9 +10,9 @@ from trio.testing import MockClock
 from node.commands import AddEnvironmentKey, CreateToken, RemoveHost, SetTokenState
 from node.host.join_secrets import REPLY_TIMEOUT, JoinSecrets
 from node.model import EnvironmentKey, JoinToken, State
+from node.model.sealing import copy_key, draw_key, seal_secret
 from node.model.secret_purposes import token_purpose
 from node.peers.rpc import LinkDownError, PeerCaller
-from node.sealing import copy_key, draw_key, seal_secret
 from protocol.ids import NodeId
 from protocol.messages import Kind
 from protocol.seal import new_private_key, public_of

@@ -10,12 +10,12 @@ import trio
 from msgspec.structs import replace
 from trio.testing import MockClock, wait_all_tasks_blocked
 
-from node.api.http_server.messages import Request, Response
 from node.auth.access import Credentials, decide, still
 from node.auth.container_keys import container_secret
 from node.commands import CreateEnvironment, CreateStack, UpdateService, UpdateStack
 from node.host import metadata
 from node.host.metadata import MAX_WAITING
+from node.http.server.messages import Request, Response
 from node.model import ContainerStatus, ServiceLink, Sidekick, State
 from node.plan.host.metadata import has_news
 from node.plan.host.spec import render_spec

@@ -11,9 +11,9 @@ from msgspec.structs import replace
 from trio.testing import MockClock
 
 from node import commands as c
-from node.api.http_server.messages import Request
 from node.api.webhooks import MAX_AUDITED, MAX_WAITING
 from node.host.redeployer import Redeployer
+from node.http.server.messages import Request
 from node.model import UNRESOLVED, Container, ImageBuild, RefusedError, Service
 from node.plan.leader.rounds import ClusterView, Planner
 from node.state.tables.redeploys import MAX_WEBHOOKS

@@ -8,10 +8,10 @@ from node.commands import CreateSecret, RemoveHost, encode_command
 from node.consensus.proposals import MAX_PROPOSED_BYTES
 from node.host.secret_comparer import SecretComparer
 from node.host.secret_keys import command_for
+from node.model.sealing import seal_secret
 from node.model.secret_purposes import file_purpose
 from node.peers.rpc import LinkDownError, PeerCaller
 from node.plan.host.secret_keys import plan_secrets
-from node.sealing import seal_secret
 from node.state.secrets import MAX_VALUE_BYTES
 from protocol.errors import DecodeError
 from protocol.ids import NodeId

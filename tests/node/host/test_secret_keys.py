@@ -27,14 +27,14 @@ from node.host.agent import Agent, carry_out
 from node.host.image_puller import ImagePuller
 from node.host.secret_keys import TURN, KeyDistributor, command_steps
 from node.model import DEFAULT_ENVIRONMENT_ID, Container, ContainerStatus, EnvironmentKey, SealedSecret, State
+from node.model.sealing import seal_secret
 from node.model.secret_purposes import password_purpose
 from node.plan.host.agent_steps import Pull
 from node.plan.host.logins import SealedLogin
 from node.plan.host.secret_keys import AnyDuty
 from node.plan.leader.builder import Steps
-from node.sealing import seal_secret
+from node.runtime.supervisor import Supervisor
 from node.state.secrets import keys_of
-from node.tasks.supervisor import Supervisor
 from protocol.seal import new_private_key, public_of
 from tests.fakes.consensus import ME, leading_alone, now_ms
 from tests.fakes.states import admit, launch

@@ -9,11 +9,11 @@ from node.engine.memory import MemoryEngine
 from node.host.agent import carry_out
 from node.host.secret_values import expand_metadata
 from node.model import EnvironmentKey, Secret, SecretMount, State
+from node.model.sealing import seal_key_to, seal_secret
 from node.model.secret_purposes import file_purpose
 from node.plan.host.agent_steps import Create
 from node.plan.host.secret_files import HostSecrets
 from node.ports import ContainerSpec, EngineError
-from node.sealing import seal_key_to, seal_secret
 from node.state.rules.secret_references import MAX_ADDED
 from protocol.seal import public_of
 from tests.fakes.metadata import serving

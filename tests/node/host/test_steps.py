@@ -14,12 +14,12 @@ import trio
 from msgspec.structs import replace
 from trio.testing import MockClock
 
+from node.api.audit.writer import MAX_REFUSED, MAX_STRANGERS, MAX_WAITING, REFUSED_EVERY, AuditWriter
 from node.consensus.state_check import EVERY, LOOK_EVERY
 from node.engine.memory import MemoryEngine
-from node.host.address_tracker import SEEDS_EVERY
-from node.host.audit_writer import MAX_REFUSED, MAX_STRANGERS, MAX_WAITING, REFUSED_EVERY, AuditWriter
 from node.host.image_puller import ImagePuller
 from node.host.usage import USAGE, Usages
+from node.membership.address_tracker import SEEDS_EVERY
 from node.model import AuditRow, HostPull, PullTask, State
 from node.state import DIGEST_FORMAT, state_digest
 from node.state.tables.audit import MAX_ROWS, MAX_TEXT
@@ -33,9 +33,9 @@ from tests.fakes.replica import START
 from tests.fakes.states import node_id
 from tests.fakes.steps import StepClock
 from tests.fakes.usages import BUSY
+from tests.node.api.audit.test_writer import entry
 from tests.node.host.host_parts import HostParts, MachineHere, view
 from tests.node.host.test_agent import until
-from tests.node.host.test_audit_writer import entry
 from tests.node.peers.certificates import NOW
 
 pytestmark = pytest.mark.tier(4)

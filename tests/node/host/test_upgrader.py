@@ -13,12 +13,12 @@ import pytest
 import trio
 
 from node import commands as c
-from node.host.file_transfer import PART_BYTES, PART_REQUEST
 from node.host.upgrader import PROVEN_AFTER, Upgrader
 from node.host.wheel_store import WheelStore
 from node.installation.layout import INSTALLED_BY, InstallDir
 from node.installation.offered_wheel import MAX_FILES, MAX_UNPACKED_BYTES, describe_wheel
 from node.model import RefusedError
+from node.peers.file_transfer import PART_BYTES, PART_REQUEST
 from node.state.tables.cluster_upgrades import MAX_WHEEL_BYTES
 from protocol.errors import DecodeError
 from protocol.ids import NodeId

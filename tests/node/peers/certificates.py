@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 from functools import cache
 from pathlib import Path
 
-from node.host.api_certificate import Shown, new_context
+from node.membership.api_certificate import Shown, new_context
 from node.peers.credentials import TlsContexts
 from protocol.ids import NodeId
 from protocol.pki import (

@@ -8,9 +8,9 @@ import msgspec
 
 import node
 from node.host.bundles import CUT, cut
-from node.logs import RECENT_LINES, RecentLines
 from node.plan.bundle import REDACTED, redact, redact_finding, redact_line
 from node.ports import EngineError
+from node.runtime.logs import RECENT_LINES, RecentLines
 
 SECRET = "hunter2"
 LEVELS = ("debug", "info", "warning", "error", "exception", "critical")

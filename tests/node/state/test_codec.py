@@ -9,8 +9,8 @@ import pytest
 from hypothesis import given, settings, strategies as st
 from msgspec import inspect
 
-from node.logs import describe_error
 from node.model import TABLES, Done, Result, Stack, State
+from node.runtime.logs import describe_error
 from node.state import decode_state, encode_state, state_digest
 from node.state.codec import PER_PIECE
 from node.state.recent import join_results, split_results

@@ -4,10 +4,10 @@ import trio
 from trio.testing import MockClock
 
 from node.api.calls.catching_up import APART, CatchUp
-from node.api.http_server.messages import Request, Response
 from node.api.sockets.socket_routes import SocketRoute
 from node.auth.keys import new_api_key
 from node.commands import CreateApiKey
+from node.http.server.messages import Request, Response
 from tests.clients.wire import basic
 from tests.fakes.replica import FakeReplica
 from tests.node.api.client import Client

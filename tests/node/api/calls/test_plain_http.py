@@ -4,7 +4,7 @@ import msgspec
 import pytest
 
 from node.api.calls.plain_http import refuse_plain_http
-from node.api.http_server.messages import Request
+from node.http.server.messages import Request
 
 HOST = (("host", "h1:8080"),)
 

@@ -5,9 +5,9 @@ from typing import Any
 import msgspec
 import pytest
 
-from node.api.http_server.messages import Request, Response
 from node.api.v1 import Api
 from node.auth.password_rule import SETTING as MIN_LENGTH
+from node.http.server.messages import Request, Response
 from node.plan.leader.quotas.limits import SETTING as QUOTA
 from node.state.tables.accounts import PROVIDER
 from tests.fakes.replica import FakeReplica

@@ -8,7 +8,7 @@ from node.commands import AddEnvironmentKey
 from node.host.alerts import AlertPost
 from node.host.cluster_secrets import ClusterSecrets
 from node.model import CLUSTER_WIDE
-from node.sealing import draw_key, seal_key_to
+from node.model.sealing import draw_key, seal_key_to
 from node.state.secrets import keys_of
 from protocol.seal import public_of
 from tests.fakes import states

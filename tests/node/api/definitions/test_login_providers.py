@@ -13,9 +13,9 @@ from trio.testing import MockClock
 from node.auth.access import Credentials, decide, still
 from node.auth.approvals import request_of
 from node.auth.providers.calls import AT_ONCE, VALID_MS
+from node.auth.providers.confirmations import RENEW_MS, Confirmations
 from node.auth.providers.provider import ProviderError, ProviderIdentity
 from node.commands import AdmitPerson, ConfirmPerson
-from node.host.confirmations import RENEW_MS, Confirmations
 from node.model import ExternalIdentity
 from node.plan.leader.quotas.limits import Quotas, why_over
 from node.plan.leader.quotas.usage import QuotaUsage

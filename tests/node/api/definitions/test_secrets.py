@@ -7,8 +7,8 @@ import trio
 from trio.testing import MockClock
 
 from node.commands import CreateCertificate, CreateRegistryCredential, UpdateCertificate, UpdateRegistryCredential
+from node.model.sealing import open_secret
 from node.model.secret_purposes import certificate_purpose, password_purpose
-from node.sealing import open_secret
 from tests.fakes.replica import FakeReplica
 from tests.fakes.sealed import PRIVATE, certificate, give_key
 from tests.node.api.client import Client, make_service, make_stack

@@ -7,9 +7,9 @@ import pytest
 
 from node.commands import CreateStack
 from node.model import LaunchConfig
+from node.model.sealing import open_bytes
 from node.model.secret_purposes import file_purpose
 from node.plan.leader.quotas.growth import growths_of
-from node.sealing import open_bytes
 from node.state.tables.secret_files import secrets_by_name, uses_of
 from tests.fakes.sealed import PRIVATE, give_key
 from tests.node.api.client import Client

@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
-from node.api.http_server.messages import Response
 from node.api.pages.explorer import Page, render_page
 from node.api.pages.markup import Markup, join, tag
+from node.http.server.messages import Response
 from tests.fakes.replica import FakeReplica
 from tests.node.api.client import BASE, Client, make_service, make_stack
 from tests.node.api.test_conventions import FIREFOX, header, opened

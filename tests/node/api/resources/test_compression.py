@@ -6,9 +6,9 @@ from dataclasses import replace
 import pytest
 import trio
 
-from node.api.http_server.errors import JSON
-from node.api.http_server.messages import Request, Response
 from node.api.resources.compression import MAX_WAITING, Compressor, accepts_gzip
+from node.http.server.errors import JSON
+from node.http.server.messages import Request, Response
 from tests.fakes.replica import FakeReplica
 from tests.fakes.steps import LONGEST, StepClock
 from tests.node.api.client import Client, make_service, make_stack

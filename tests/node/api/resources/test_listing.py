@@ -4,9 +4,9 @@ import time
 
 import pytest
 
-from node.api.http_server.errors import ApiError
 from node.api.resources.listing import is_like
 from node.api.resources.output import LARGE_BYTES, MAX_WRITTEN_BYTES, ResourceWriter
+from node.http.server.errors import ApiError
 from tests.fakes.replica import FakeReplica
 from tests.node.api.client import BASE, Client, make_service, make_stack
 

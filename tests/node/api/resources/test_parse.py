@@ -5,9 +5,9 @@ import json
 import pytest
 from hypothesis import given, settings, strategies as st
 
-from node.api.http_server.errors import ApiError
-from node.api.http_server.messages import Request
 from node.api.resources.parse import ResourcePath, is_deeper, method_of, parse_body, parse_params, parse_path
+from node.http.server.errors import ApiError
+from node.http.server.messages import Request
 
 
 @pytest.mark.parametrize(

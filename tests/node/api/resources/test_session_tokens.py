@@ -7,9 +7,9 @@ import msgspec
 import pytest
 from trio.testing import MockClock
 
-from node.api.http_server.messages import Request, Response
 from node.api.sockets.socket_routes import SocketRoute
 from node.auth.sessions import SESSION_MS
+from node.http.server.messages import Request, Response
 from tests.fakes.replica import FakeReplica
 from tests.node.api.client import BASE, Answer, Client
 from tests.node.api.definitions.test_accounts import enabled, logged_in, person

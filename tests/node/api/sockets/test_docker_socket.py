@@ -10,18 +10,18 @@ import trio
 from trio.testing import memory_stream_pair
 from wsproto.events import CloseConnection, TextMessage
 
-from node.api.http_server.messages import HttpLimits
-from node.api.http_server.server import ConnectionPool
 from node.api.sockets.streaming import stream_routes
 from node.commands import SetMembers, SetSetting
 from node.engine.memory import MemoryEngine
+from node.http.server.messages import HttpLimits
+from node.http.server.server import ConnectionPool
 from node.peers.streams import Streams
 from node.plan import docker_access
 from tests.fakes.replica import ME, FakeReplica
 from tests.node.api.client import Client
 from tests.node.api.definitions.test_accounts import enabled, member
-from tests.node.api.http_server.test_websocket import HEADERS, Peer
 from tests.node.api.sockets.test_streaming import PATIENCE, NoLink, admit_here, text_of
+from tests.node.http.server.test_websocket import HEADERS, Peer
 
 PING = base64.b64encode(b"GET /_ping HTTP/1.1\r\nHost: docker\r\n\r\n").decode()
 HOST = "/v1/projects/1a5/hosts/1h1"

@@ -7,7 +7,6 @@ import pytest
 import trio
 from hypothesis import given, strategies as st
 
-from node.api.http_server.messages import Request
 from node.api.sockets.http_heads import AnswerHead, copy_body, render_request, rewrite_answer
 from node.http.connection import ResponseReader
 from node.http.parser import (
@@ -15,6 +14,7 @@ from node.http.parser import (
     InvalidMessage,
     ResponseParser,
 )
+from node.http.server.messages import Request
 
 ASKED = Request(
     "GET",

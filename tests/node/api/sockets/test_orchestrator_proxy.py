@@ -10,8 +10,6 @@ import pytest
 import trio
 from trio.testing import MockClock, memory_stream_pair, wait_all_tasks_blocked
 
-from node.api.http_server.messages import HttpLimits
-from node.api.http_server.server import ConnectionPool
 from node.api.routes import make_routes
 from node.api.serving import orchestrator_relay
 from node.api.sockets.orchestrator_proxy import CHECK_EVERY, MAX_PER_CALLER
@@ -19,6 +17,8 @@ from node.auth.container_keys import container_secret
 from node.commands import ReportOrchestrator
 from node.compose.syntax import parse_plain_yaml
 from node.engine.memory import MemoryEngine
+from node.http.server.messages import HttpLimits
+from node.http.server.server import ConnectionPool
 from node.model import OrchestratorStatus
 from node.peers.rpc import LinkDownError
 from node.peers.streams import Streams

@@ -9,13 +9,13 @@ import pytest
 import trio
 from trio.testing import memory_stream_pair
 
-from node.api.http_server.messages import HttpLimits
-from node.api.http_server.server import ConnectionPool
 from node.api.routes import make_routes
 from node.api.sockets.proxying import Proxying
 from node.commands import RemoveHost
 from node.engine.memory import MemoryEngine
 from node.engine.memory_streams import MemoryServer
+from node.http.server.messages import HttpLimits
+from node.http.server.server import ConnectionPool
 from node.peers.streams import Streams
 from node.ports import ContainerSpec
 from tests.fakes.replica import ME

@@ -11,20 +11,20 @@ import trio
 from trio.testing import memory_stream_pair
 from wsproto.events import CloseConnection, TextMessage
 
-from node.api.http_server.messages import HttpLimits
-from node.api.http_server.server import ConnectionPool
 from node.api.sockets.streaming import stream_routes
 from node.auth import tickets
 from node.commands import ChangeMember, CreateService, RemoveHost, SetContainerDesired
 from node.engine.memory import MemoryEngine
+from node.http.server.messages import HttpLimits
+from node.http.server.server import ConnectionPool
 from node.peers.streams import Streams
 from node.ports import ERR, ContainerSpec
 from tests.fakes import states
 from tests.fakes.replica import ME, FakeReplica
 from tests.node.api.client import KEYS, Client, make_service, make_stack
 from tests.node.api.definitions.test_accounts import ENABLE, logged_in, member
-from tests.node.api.http_server.test_websocket import HEADERS, Peer
 from tests.node.api.resources.test_methods import add_container, report
+from tests.node.http.server.test_websocket import HEADERS, Peer
 
 pytestmark = pytest.mark.tier(2)
 

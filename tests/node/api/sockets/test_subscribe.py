@@ -16,8 +16,6 @@ from trio.testing import MockClock, memory_stream_pair
 from wsproto.events import CloseConnection, TextMessage
 
 from node.api.calls.call import Call
-from node.api.http_server.messages import Request, Response
-from node.api.http_server.websocket import Socket, run_socket
 from node.api.resources.listing import Params
 from node.api.sockets import affected, feed
 from node.api.sockets.affected import event_types
@@ -56,13 +54,15 @@ from node.commands import (
     UpdateStack,
     UpgradeService,
 )
+from node.http.server.messages import Request, Response
+from node.http.server.websocket import Socket, run_socket
 from node.model import Domain, ExternalIdentity, MemberRole
 from protocol.seal import Keyring
 from tests.fakes.replica import ME, FakeReplica
 from tests.fakes.signing import derive_keys
 from tests.fakes.states import admit, launch
 from tests.node.api.client import context_of
-from tests.node.api.http_server.test_websocket import Peer
+from tests.node.http.server.test_websocket import Peer
 
 FOLLOW = "/v1/subscribe?eventNames=resource.change"
 KEYS = derive_keys(Keyring(bytes(32)))

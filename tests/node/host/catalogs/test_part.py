@@ -14,8 +14,8 @@ from node.commands import AddCatalogSource, RemoveCatalogSource
 from node.host.catalogs.part import Catalogs
 from node.host.catalogs.store import ArchiveStore
 from node.host.cluster_secrets import ClusterSecrets
-from node.host.file_transfer import PART_REQUEST
 from node.model import GitRemote, RefusedError
+from node.peers.file_transfer import PART_REQUEST
 from node.peers.rpc import LinkDownError, RequestFailedError
 from node.ports import ConsensusView, Unavailable
 from node.state.tables.catalog_sources import sources_of

@@ -12,9 +12,9 @@ import pytest
 from msgspec.structs import replace
 
 from node.model import ControlPlane, Host, OrchestratorStatus
+from node.model.kubernetes_release import DEFAULT_RELEASE
 from node.orchestrators.kubernetes import control_plan
 from node.orchestrators.kubernetes.control_plan import GRACE_MS, JOIN_MS, VOTING, EtcdMember, MemberFile, member_name
-from node.orchestrators.kubernetes.release import DEFAULT_RELEASE
 from protocol.ids import NodeId
 
 SEEDS = 100

@@ -18,13 +18,13 @@ from node.model import (
     SealedSecret,
     State,
 )
+from node.model.kubernetes_release import DEFAULT_RELEASE, release_of, wanted_release
+from node.model.sealing import copy_key, draw_key, open_bytes, seal_secret
 from node.model.secret_purposes import control_plane_purpose
 from node.orchestrators.kubernetes.components import launch_of
-from node.orchestrators.kubernetes.release import DEFAULT_RELEASE, release_of, wanted_release
 from node.plan.authorization import authorize_command
 from node.plan.host.secret_keys import Reseal
 from node.plan.leader.rounds import ClusterView
-from node.sealing import copy_key, draw_key, open_bytes, seal_secret
 from node.state.apply import apply
 from node.state.protection import ProtectionWatch
 from node.state.tables.control_planes import MAX_CONTROL_HOSTS

@@ -7,9 +7,9 @@ from msgspec.structs import replace
 
 from node import commands as c
 from node.model import LaunchConfig, SealedSecret, SecretMount, State
+from node.model.sealing import seal_secret
 from node.model.secret_purposes import file_purpose
 from node.plan.leader.placement.volume_homes import VOLUMES_LABEL
-from node.sealing import seal_secret
 from node.state.jobs import START_ONCE
 from tests.fakes.service_world import ServiceWorld
 from tests.fakes.states import done

@@ -1,0 +1,176 @@
+"""Writes audit entries to the state, after the requests were answered and many entries at a time.
+
+The backlog is bounded: refusals of one kind are counted together, and lost entries are counted and reported.
+node.api.audit decides what is logged, node.state.tables.audit how long it is kept.
+"""
+
+import logging
+from collections import deque
+from collections.abc import Hashable
+from math import inf
+
+import msgspec
+import trio
+
+from node.commands import RecordAudit
+from node.model import AuditEntry, RefusedError
+from node.ports import Replica, Unavailable
+from node.runtime.wakeup import Wakeup
+from protocol.ids import NodeId
+
+GATHER = 0.5
+"""Seconds in which entries are collected for one command."""
+MAX_WAITING = 1000
+MAX_TOGETHER = 64
+REFUSED_EVERY = 60.0
+"""Seconds between two reports of refusals; the first after a quiet time is written at once."""
+MAX_ATTEMPTS = 3
+"""After so many unexpected errors, entries are dropped: they would block the log for good."""
+MAX_REFUSED = 60
+"""Kinds of refusals to known callers in one report; the others are counted together."""
+MAX_STRANGERS = 20
+"""Kinds of refusals to unknown callers in one report."""
+
+log = logging.getLogger("corral.audit")
+
+
+class Tally:
+    """Counts refusals; those of the same kind become one entry."""
+
+    def __init__(self, at_most: int) -> None:
+        self._at_most = at_most
+        self._kinds: dict[Hashable, AuditEntry] = {}
+
+    def __bool__(self) -> bool:
+        return bool(self._kinds)
+
+    def add(self, entry: AuditEntry) -> None:
+        key: Hashable = (entry.event, entry.who, entry.client, entry.resource_id, entry.code)
+        if key not in self._kinds and len(self._kinds) >= self._at_most:
+            key = None
+            entry = AuditEntry(
+                created=entry.created, event="api.refused", who="others", auth_type=entry.auth_type, code=entry.code
+            )
+        first = self._kinds.get(key)
+        self._kinds[key] = entry if first is None else msgspec.structs.replace(first, times=first.times + 1)
+
+    def take(self) -> list[AuditEntry]:
+        taken, self._kinds = list(self._kinds.values()), {}
+        return taken
+
+
+class Backlog:
+    """The entries that are not written yet; `now` is in seconds."""
+
+    def __init__(self) -> None:
+        self._entries: deque[AuditEntry] = deque()
+        self._since = inf
+        """When the oldest waiting entry was added."""
+        self._refused = Tally(MAX_REFUSED)
+        self._strangers = Tally(MAX_STRANGERS)
+        self._refused_at = -inf
+        """When refusals may be reported again."""
+        self._lost = 0
+        self._latest = 0
+
+    def add(self, entry: AuditEntry, now: float) -> None:
+        """Add an entry, with a time that no other entry has."""
+        self._latest = max(entry.created, self._latest + 1)
+        entry = msgspec.structs.replace(entry, created=self._latest)
+        if entry.code >= 400:
+            (self._strangers if entry.auth_type is None else self._refused).add(entry)
+        elif len(self._entries) < MAX_WAITING:
+            self._entries.append(entry)
+            self._since = min(self._since, now)
+        else:
+            if not self._lost:
+                log.warning("the audit log accepts no entries: changes from now on will be missing in it")
+            self.lose(1)
+
+    def lose(self, entries: int) -> None:
+        """Count lost entries, to report them in the log."""
+        self._lost += entries
+
+    def due_at(self) -> float:
+        """When there is something to write."""
+        if len(self._entries) >= MAX_TOGETHER:
+            return -inf
+        refused_at = self._refused_at if self._refused or self._strangers else inf
+        return min(self._since + GATHER, refused_at)
+
+    def take(self, now: float) -> tuple[AuditEntry, ...]:
+        """Return the entries to write now, and remove them from the backlog."""
+        taken = [self._entries.popleft() for _ in range(min(MAX_TOGETHER, len(self._entries)))]
+        self._since = now if self._entries else inf
+        if self._lost and not self._entries:
+            self._latest += 1
+            taken.append(AuditEntry(created=self._latest, event="audit.lost", times=self._lost))
+            self._lost = 0
+        if now >= self._refused_at and (self._refused or self._strangers):
+            taken += self._refused.take() + self._strangers.take()
+            self._refused_at = now + REFUSED_EVERY
+        return tuple(taken)
+
+
+class AuditWriter:
+    """Writes this node's audit entries."""
+
+    def __init__(self, node: NodeId, replica: Replica) -> None:
+        self._node = node
+        self._replica = replica
+        self._backlog = Backlog()
+        self._sending: tuple[AuditEntry, ...] = ()
+        self._attempts = 0
+        """How often these entries have failed with an unexpected error."""
+        self._wakeup = Wakeup()
+        self._turn = trio.Lock()
+
+    def note(self, entry: AuditEntry) -> None:
+        """Add an entry to write soon; never blocks."""
+        self._backlog.add(entry, trio.current_time())
+        self._wakeup.set()
+
+    async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+        """Write entries until cancelled."""
+        task_status.started()
+        while True:
+            while not self._sending and (wait := self._backlog.due_at() - trio.current_time()) > 0:
+                await self._wakeup.wait(at_most=wait)
+            await self._write(trio.current_time())
+
+    async def flush(self) -> None:
+        """Write all remaining entries; the caller limits the time."""
+        while self._sending or self._backlog.due_at() < inf:
+            try:
+                await self._write(inf)
+            except Exception:
+                log.exception("the audit log could not be written: please report this")
+
+    async def _write(self, now: float) -> None:
+        async with self._turn:
+            # Send entries of an interrupted attempt again: the state accepts each entry only once.
+            self._sending = self._sending or self._backlog.take(now)
+            try:
+                await self._send()
+            except Exception:
+                self._note_failed()
+                raise
+
+    def _note_failed(self) -> None:
+        """Drop entries that fail each time."""
+        self._attempts += 1
+        if self._attempts >= MAX_ATTEMPTS:
+            log.error("%d entries are missing in the audit log: each attempt to write them failed", len(self._sending))
+            self._backlog.lose(sum(each.times for each in self._sending))
+            self._sending, self._attempts = (), 0
+
+    async def _send(self) -> None:
+        while self._sending:
+            try:
+                await self._replica.submit(RecordAudit(node=self._node, entries=self._sending))
+            except Unavailable as missing:
+                await trio.sleep(missing.retry_after)
+                continue
+            except RefusedError as refused:
+                log.error("%d entries are missing in the audit log: %s", len(self._sending), refused)
+            self._sending, self._attempts = (), 0

@@ -1,0 +1,261 @@
+"""All that a node takes from its host: clock, chance, threads, disk, sockets, Docker and the kernel's network.
+
+`open_adapters` returns the real ones.  The simulator has its own, and builds the same node on them.
+"""
+
+import errno
+import socket
+import time
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import asynccontextmanager, closing
+from dataclasses import dataclass, field, replace
+from functools import partial
+from pathlib import Path
+from random import Random, SystemRandom
+from typing import TYPE_CHECKING, Any
+
+import msgspec
+import trio
+
+from dns.control import LISTEN, ServerOptions, ensure_server
+from node.acme.internet import Internet
+from node.config import Folders
+from node.consensus.crash_loop import RECORD_BYTES
+from node.consensus.driver import SNAPSHOT_EVERY, Consensus
+from node.consensus.ports import Storage
+from node.host.container_path import StandIn
+from node.host.health_checks import check_health, check_health_in_memory
+from node.host.machine import Machine
+from node.http.server.listeners import open_tcp_listeners, open_unix_listener
+from node.installation.layout import running_release
+from node.membership.claims import Place, find_place
+from node.membership.conversation import Conversation, connect_as_stranger
+from node.membership.preflight import FindFirewall, find_no_firewall
+from node.model import HealthCheck
+from node.network.addresses import AddressUnclear, has_address, local_interfaces, pick_advertise_address
+from node.network.dialing import Dial, dial_any, dial_loopback
+from node.network.names.resolvers import HostResolvers
+from node.network.names.zone_feeder import Forwarder, ZoneServer
+from node.network.overlay.address_guard import MetadataNetwork
+from node.network.overlay.docker_firewall import has_lost_rules
+from node.network.overlay.firewall import find_firewall
+from node.network.overlay.reconciler import BRIDGE
+from node.peers.credentials import TlsContexts
+from node.peers.datagrams import Datagrams, UdpDatagrams
+from node.peers.invalid_input import InvalidInputLog
+from node.peers.link import Link, LinkHooks
+from node.peers.reachability import answers
+from node.ports import Offload, StreamingEngine, VolumeFiles
+from node.runtime.errors import CannotRunError
+from node.runtime.failpoints import entries_per_snapshot
+from node.runtime.supervisor import Supervisor
+from node.store.identity import DataFolder, Identity
+from node.store.lasting import open_lasting
+from node.store.log import LogStore
+from node.store.threaded import ThreadedStore
+from protocol.join import Endpoint
+from protocol.raft.vocabulary import DEFAULT_LIMITS, Limits, Timing
+from protocol.swim.timing import SwimTiming
+
+if TYPE_CHECKING:
+    from node.network.overlay.overlay import Overlay
+
+TIMING = Timing(election_timeout=0.7, election_spread=0.4, heartbeat_interval=0.25)
+"""A killed leader is noticed at once by its broken connections.  Heartbeats are only for leaders that hang or are cut
+off: with these values writes mostly continue within a second, and a delay of half a second causes no election."""
+GOSSIP_TIMING = SwimTiming(probe_interval=0.75, suspicion_multiplier=3, silent_after=TIMING.heartbeat_interval + 0.1)
+"""A third fewer probes than by default, to spare idle hosts.  A confirmed suspicion then lasts 2.25 s.  A host that
+Raft hears counts as silent when a heartbeat is 0.1 s late."""
+
+
+class Options(msgspec.Struct, frozen=True):
+    """Options of this run of the daemon."""
+
+    folders: Folders
+    engine: str = "docker"
+    bind: str = "0.0.0.0"
+    dns_listen: tuple[str, ...] = LISTEN
+    voters: int | None = None
+    """The number of voters while this node leads; None leaves it to protocol.raft.voters."""
+    is_trial: bool = False
+    """Whether this run only shows that the release works here: node.installation.trial."""
+
+
+def now_ms() -> int:
+    """Return the wall clock time in milliseconds since the epoch."""
+    return time.time_ns() // 1_000_000
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Adapters:
+    """The outside of one run of a node; the defaults are the real things, on a host without Docker."""
+
+    storage: Storage
+    applying: memoryview
+    """Outlives a crash: node.consensus.crash_loop."""
+    place: Place
+    datagrams: Datagrams
+    peer_listeners: list[trio.SocketListener]
+    open_api_listeners: Callable[[], Awaitable[Sequence[trio.abc.Listener[Any]]]]
+    engine: StreamingEngine
+    overlay: "Overlay | None" = None
+    forwarder: Forwarder | None = None
+    find_address: Callable[[Identity], str | None] = lambda identity: identity.address
+    """Returns the address that this host has now, or None if that is unclear."""
+    host_answers: Callable[[str, int], Awaitable[bool]] | None = None
+    """Whether the kernel at an address and port answers; None if containers end with their daemon anyway."""
+    tunnel_answers: Callable[[str, int], Awaitable[bool]] = answers
+    """The same for an address in the overlay."""
+    has_lost_rules: Callable[[], bool] | None = None
+    """Whether Docker's firewall rules are gone; blocks."""
+    find_firewall: FindFirewall = find_no_firewall
+    stand_in: StandIn | None = None
+    """Acts as a container on the overlay's bridge."""
+    balancers: Path | None = None
+    """Where load balancers get their files; None if containers run nothing."""
+    usage: Path | None = None
+    """Where a day of usage is kept; None: nowhere."""
+    volume_files: VolumeFiles | None = None
+    metadata_network: MetadataNetwork | None = None
+    find_dns_server: Callable[[ServerOptions], Awaitable[ZoneServer]] = ensure_server
+    dial: Dial = dial_loopback
+    """Opens sockets to containers and to the DNS server.  Only a host with an overlay dials beyond loopback."""
+    check_health: Callable[[str, HealthCheck], Awaitable[str | None]] = check_health_in_memory
+    internet: Internet | None = None
+    """Checks domains and orders their certificates; None where no balancer could answer a challenge."""
+    connect_as_stranger: Callable[[Sequence[Endpoint], str], Awaitable[Conversation]] | None = None
+    """Connects to a member without a certificate; None where there is no TLS."""
+    release: Path = field(default_factory=running_release)
+    """The environment that this process runs from."""
+    machine: Machine = field(default_factory=Machine)
+    resolvers: HostResolvers = field(default_factory=HostResolvers)
+    now_ms: Callable[[], int] = now_ms
+    rng: Random = field(default_factory=SystemRandom)
+    """Also draws keys and nonces."""
+    offload: Offload = trio.to_thread.run_sync
+    slow_steps: Callable[[], int] = int
+    """Returns the count of node.runtime.watchdog."""
+    supervisor: Supervisor = field(default_factory=Supervisor)
+    make_link: Callable[[TlsContexts, LinkHooks, InvalidInputLog], Link] = Link
+    make_consensus: Callable[..., Consensus] = Consensus
+    timing: Timing = TIMING
+    gossip_timing: SwimTiming = GOSSIP_TIMING
+    limits: Limits = DEFAULT_LIMITS
+    snapshot_every: int = SNAPSHOT_EVERY
+
+
+@asynccontextmanager
+async def open_adapters(identity: Identity, folder: DataFolder, options: Options) -> AsyncIterator[Adapters]:
+    """Open the log and bind the peer port; CannotRunError says why a port cannot be used."""
+    snapshot_every = entries_per_snapshot(SNAPSHOT_EVERY)
+    with closing(LogStore(folder.log_file, must_exist=True)) as store:
+        adapters = Adapters(
+            storage=ThreadedStore(store),
+            applying=open_lasting(folder.applying_file, RECORD_BYTES),
+            place=find_place(folder.path),
+            connect_as_stranger=connect_as_stranger,
+            peer_listeners=await _listen("peer port", options.bind, identity.peer_port),
+            datagrams=_bind_udp(options.bind, identity.peer_port),
+            open_api_listeners=partial(_listen_for_api, options, identity.api_port),
+            engine=_make_engine(identity, folder, options),
+            balancers=None if options.engine == "memory" else options.folders.balancers,
+            usage=folder.path / "usage",
+            limits=replace(DEFAULT_LIMITS, keep_entries=min(DEFAULT_LIMITS.keep_entries, snapshot_every)),
+            snapshot_every=snapshot_every,
+        )
+        yield adapters if options.engine == "memory" else _with_overlay(_with_files(adapters, identity))
+
+
+def _with_files(adapters: Adapters, identity: Identity) -> Adapters:
+    from node.engine.volume_files import DockerVolumeFiles
+
+    return replace(adapters, volume_files=DockerVolumeFiles(identity.cluster_id))
+
+
+def _make_engine(identity: Identity, folder: DataFolder, options: Options) -> StreamingEngine:
+    """Return the engine that was chosen; only its modules are loaded."""
+    if options.engine == "memory":
+        from node.engine.memory import MemoryEngine
+
+        return MemoryEngine(now_ms, switches=options.folders.run)
+    from node.engine.dockerd import DockerEngine
+
+    run = options.folders
+    return DockerEngine(
+        identity.cluster_id, resolv_dir=folder.path / "resolv", secrets_dir=run.secrets, balancers_dir=run.balancers
+    )
+
+
+def _with_overlay(adapters: Adapters) -> Adapters:
+    from node.network.overlay.bridge_probe import BridgeProbe
+    from node.network.overlay.metadata_network import KernelMetadataNetwork
+    from node.network.overlay.overlay import Overlay
+    from node.network.overlay.vips import VipForwarder
+
+    overlay = Overlay()
+    return replace(
+        adapters,
+        forwarder=VipForwarder(BRIDGE),
+        overlay=overlay,
+        metadata_network=KernelMetadataNetwork(overlay, BRIDGE),
+        find_address=_find_address,
+        host_answers=answers,
+        dial=dial_any,
+        check_health=partial(check_health, dial=dial_any),
+        has_lost_rules=has_lost_rules,
+        find_firewall=find_firewall,
+        stand_in=BridgeProbe(BRIDGE),
+        internet=Internet(),
+    )
+
+
+def _find_address(identity: Identity) -> str | None:
+    if has_address(identity.address):
+        return identity.address
+    try:
+        return pick_advertise_address(local_interfaces(), None, overlay_network=identity.overlay_network).address
+    except AddressUnclear:
+        return None
+
+
+async def _listen_for_api(options: Options, port: int) -> list[trio.abc.Listener[Any]]:
+    options.folders.run.mkdir(mode=0o755, parents=True, exist_ok=True)
+    tcp = await _listen("API port", options.bind, port)
+    try:
+        return [*tcp, open_unix_listener(options.folders.api_socket)]
+    except OSError:
+        for listener in tcp:
+            listener.socket.close()
+        raise
+
+
+async def _listen(what: str, bind: str, port: int) -> list[trio.SocketListener]:
+    try:
+        return await open_tcp_listeners(bind, port)
+    except OSError as error:
+        raise _port_taken(error, what, "TCP", bind, port) from None
+
+
+def _bind_udp(bind: str, port: int) -> UdpDatagrams:
+    udp = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+    try:
+        udp.bind((bind, port))
+    except OSError as error:
+        raise _port_taken(error, "peer port", "UDP", bind, port) from None
+    return UdpDatagrams(udp)
+
+
+def _port_taken(error: OSError, what: str, kind: str, bind: str, port: int) -> CannotRunError:
+    """Return the error for a port that cannot be bound; a member cannot change its ports, so do not suggest others."""
+    where = f"{what} {kind} {bind}:{port}"
+    match error.errno:
+        case errno.EADDRINUSE:
+            flag = "t" if kind == "TCP" else "u"
+            find = f"`ss -ln{flag}p 'sport = :{port}'`"
+            return CannotRunError(
+                f"{where} is in use on this host; see who holds it with {find}, stop that, start again"
+            )
+        case errno.EADDRNOTAVAIL:
+            return CannotRunError(f"{where}: this host has no such address; give one that it has with --bind")
+        case _:
+            return CannotRunError(f"{where}: {error.strerror or error}")

@@ -1,0 +1,119 @@
+"""The leader asks the login provider about each of its accounts, again and again, and writes what has changed.
+
+No verdict changes nothing: then the account's access ends by itself at `confirmed_until` (docs/access.md).
+"""
+
+import logging
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from dataclasses import dataclass, field
+from math import inf
+
+import trio
+
+from node.auth.providers.calls import AT_ONCE, VALID_MS, ProviderCalls, stored, stored_groups
+from node.auth.providers.provider import LoginRefused, Person, ProviderError, ProviderIdentity
+from node.commands import ConfirmPerson
+from node.model import ExternalAccount, ExternalIdentity, LoginProvider, RefusedError
+from node.parts import Part
+from node.ports import Replica, Unavailable
+from node.runtime.wakeup import Wakeup
+from node.state.site_access import active_provider
+from protocol.ids import NodeId
+
+INTERVAL = 300.0
+RENEW_MS = 4 * 3600 * 1000
+"""A confirmation that changes nothing is written only this long after the last."""
+MAX_FAILURES = 32
+"""After so many connections in a row have failed, the rest of the round is left out."""
+
+log = logging.getLogger(__name__)
+
+
+@dataclass(slots=True)
+class Confirmations:
+    me: NodeId
+    replica: Replica
+    calls: ProviderCalls
+    now_ms: Callable[[], int]
+    interval: float = INTERVAL
+    _wakeup: Wakeup = field(default_factory=Wakeup)
+    _alarms: tuple[str, ...] = ()
+    _failures: list[ProviderError] = field(default_factory=list)
+
+    @property
+    def part(self) -> Part:
+        return Part(
+            "confirmations", self.run, wakes_on=("login_providers",), wake=self._wakeup.set, alarms=lambda: self._alarms
+        )
+
+    async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+        """Confirm until cancelled; a new leader begins within a tenth of the interval."""
+        task_status.started()
+        while True:
+            provider = active_provider(self.replica.state)
+            if provider is not None and self.replica.consensus.leader == self.me:
+                await self.confirm_all(provider)
+                await self._wakeup.wait(at_most=self.interval)
+            else:
+                self._alarms = ()
+                await self._wakeup.wait(at_most=inf if provider is None else self.interval / 10)
+
+    async def confirm_all(self, provider: LoginProvider) -> None:
+        """One round."""
+        self._failures = []
+        numbers = iter(list(self.replica.state.external_accounts))
+        async with trio.open_nursery() as nursery:
+            for _ in range(AT_ONCE):
+                nursery.start_soon(self._work, provider, numbers)
+        try:
+            await self.calls.call(provider, "confirm", lambda each: each.check())
+            self._alarms = ()
+        except ProviderError as error:
+            self._alarms = (f"the login provider fails at the step {error.step}: {error}; local logins still work",)
+
+    async def _work(self, provider: LoginProvider, numbers: Iterator[int]) -> None:
+        for number in numbers:
+            await trio.lowlevel.checkpoint()
+            if len(self._failures) >= MAX_FAILURES or self.replica.consensus.leader != self.me:
+                return
+            row = self.replica.state.external_accounts.get(number)
+            if row is None or row.realm != provider.realm:
+                continue
+            try:
+                with suppress(RefusedError, Unavailable):  # The next round does it.
+                    await self._confirm(provider, row)
+                self._failures.clear()
+            except ProviderError as error:
+                log.debug("account 1a%d is not confirmed: %s", number, error)
+                self._failures += [error] if error.step in ("connection", "certificate", "bind") else []
+
+    async def _confirm(self, provider: LoginProvider, row: ExternalAccount) -> None:
+        before = Person(_identity(row.identity), tuple(map(_identity, row.groups)), self.calls.token_of(row))
+        try:
+            person = await self.calls.call(provider, "confirm", lambda each: each.confirm(before))
+        except LoginRefused as refused:
+            if row.confirmed_until:
+                log.info("account 1a%d loses its access: %s", row.id, refused)
+                await self.replica.submit(
+                    ConfirmPerson(id=row.id, before=row.confirmed_until, identity=row.identity, valid_ms=0)
+                )
+            return
+        identity, groups = stored(person.identity), stored_groups(person)
+        secret = None if person.token == before.token else await self.calls.seal_token(row.realm, person)
+        is_due = row.confirmed_until - self.now_ms() < VALID_MS - RENEW_MS
+        if is_due or secret is not None or (identity, groups) != (row.identity, row.groups):
+            await self.replica.submit(
+                ConfirmPerson(
+                    id=row.id,
+                    before=row.confirmed_until,
+                    identity=identity,
+                    groups=groups,
+                    secret=secret,
+                    valid_ms=VALID_MS,
+                )
+            )
+
+
+def _identity(row: ExternalIdentity) -> ProviderIdentity:
+    return ProviderIdentity(row.type, row.id, row.login, row.name)

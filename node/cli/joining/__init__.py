@@ -1,0 +1,1 @@
+"""The steps of `node join` on the new host, before its daemon starts."""

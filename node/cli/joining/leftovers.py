@@ -1,0 +1,99 @@
+"""What a former membership left on this host: containers, their network, the overlay, the DNS server, pods.
+
+They remain when the data folder was moved away or lost, also after a reboot.  A new membership must not fail because of
+them: the pre-flight names them, and they are removed once all checks have passed.
+"""
+
+from pathlib import Path
+
+import msgspec
+import trio
+
+from dns.control import ControlError, end_server, lock_of, remove_lock
+from node.config import KUBELET_MARK
+from node.engine.leftovers import EngineLeftovers, find_in_engine, remove_from_engine
+from node.installation.container import on_host
+from node.network.overlay.overlay import FAILURES, Overlay
+from node.plan.host.overlay import Traces
+from node.plan.host.spec import CLUSTER_LABEL
+from node.ports import EngineError, OrchestratorError
+from protocol.join import Finding
+
+CHECK = "former membership"
+MAX_NAMES = 5
+UNREACHABLE = "*"
+"""How /proc/net/route shows the route behind the overlay's, which leads nowhere."""
+
+
+class LeftoversError(Exception):
+    """Something could not be removed; the message says what, and how to remove it."""
+
+
+class Leftovers(msgspec.Struct, frozen=True):
+    """What was found on this host."""
+
+    engine: EngineLeftovers
+    overlay: Traces
+    dns_socket: Path | None
+    """The control socket of a DNS server that still runs."""
+    has_kubelet: bool = False
+
+    @property
+    def links(self) -> tuple[str, ...]:
+        """The links whose routes will be gone."""
+        return (*self.engine.bridges, *((UNREACHABLE,) if self.overlay.is_any else ()))
+
+    def check(self, data_dir: Path, *, is_joining: bool) -> Finding | None:
+        """Return what will be removed as a warning, or why it must not be; None on a clean host."""
+        for folder in self.engine.data_dirs:
+            if folder != data_dir and on_host(folder / "identity").exists():
+                why = f"the containers here are those of a node that is stopped; its data is in {folder}"
+                return Finding(CHECK, "fail", why, f"`node start --data-dir {folder}`, and `node leave` if it is to go")
+        if self.engine.containers and not is_joining:
+            # Perhaps the disk with the data folder is not mounted: a new cluster would not bring its services back.
+            why = f"left {self.describe()} here, and a new cluster would not run them again"
+            by_label = f"docker rm -f $(docker ps -aq --filter label={CLUSTER_LABEL})"
+            return Finding(CHECK, "fail", why, f"mounting or restoring the data folder; or remove them: `{by_label}`")
+        words = self.describe()
+        return Finding(CHECK, "warn", f"left {words} here: removed when all checks have passed") if words else None
+
+    async def remove(self) -> Finding | None:
+        """Remove everything, containers first; LeftoversError says what remains.  None on a clean host."""
+        words = self.describe()
+        if not words:
+            return None
+        try:
+            await trio.to_thread.run_sync(remove_from_engine, self.engine)
+            if self.has_kubelet:
+                from node.orchestrators.kubernetes.worker import remove_worker
+
+                await trio.to_thread.run_sync(remove_worker)
+            if self.dns_socket is not None:
+                await end_server(self.dns_socket)
+                remove_lock(self.dns_socket)
+        except (EngineError, ControlError, OrchestratorError, *FAILURES) as error:
+            raise LeftoversError(str(error)) from error
+        if failures := (await Overlay().apply(None)).failures:
+            raise LeftoversError("; ".join(failures))
+        return Finding(CHECK, "ok", f"is cleared away: {words}; volumes stay")
+
+    def describe(self) -> str:
+        """Return all of it in one line; empty on a clean host."""
+        names = sorted(self.engine.containers.values())
+        more = f" and {len(names) - MAX_NAMES} more" if len(names) > MAX_NAMES else ""
+        parts = [f"containers ({', '.join(names[:MAX_NAMES])}{more})"] if names else []
+        parts += [f"the Docker network {name}" for name in self.engine.networks]
+        parts += ["the overlay's tunnel, routes and rules"] if self.overlay.is_any else []
+        parts += ["Kubernetes' kubelet and pods"] if self.has_kubelet else []
+        parts += ["the DNS server"] if self.dns_socket is not None else []
+        return ", ".join(parts)
+
+
+async def find_leftovers(dns_socket: Path) -> Leftovers:
+    """Look at this host, on which no node runs, and change nothing; LeftoversError if that is impossible."""
+    try:
+        engine = await trio.to_thread.run_sync(find_in_engine)
+        overlay = await Overlay().find_traces()
+    except (EngineError, *FAILURES) as error:
+        raise LeftoversError(str(error)) from error
+    return Leftovers(engine, overlay, dns_socket if lock_of(dns_socket).exists() else None, KUBELET_MARK.exists())

@@ -1,0 +1,73 @@
+"""The checks of a joining host that learns its address from the cluster, as one behind one-to-one NAT must.
+
+A member tells where the host's connection comes from.  That address counts only once the member's probes of it arrive.
+"""
+
+from collections.abc import Sequence
+from ipaddress import IPv6Address, ip_address
+
+import trio
+
+from node.membership.conversation import Conversation
+from node.membership.probes import probe_tcp
+from protocol.errors import DecodeError
+from protocol.join import Endpoint, Finding, JoinFacts
+from protocol.messages import Kind
+
+MEMBER_TIMEOUT = 5.0
+MAX_NAMED = 5
+
+
+async def ask_address(conversation: Conversation) -> str | None:
+    """Return the address that the member sees this host come from; None if it cannot tell."""
+    try:
+        seen = ip_address((await conversation.exchange(Kind.SEEN_FROM, b"")).decode())
+    except (DecodeError, ValueError):
+        return None
+    return str(seen.ipv4_mapped or seen if isinstance(seen, IPv6Address) else seen)
+
+
+def is_unreachable(facts: JoinFacts, found: Sequence[Finding]) -> bool:
+    """Whether the member could not connect to this host; the other way works, or there were no findings."""
+    return any(each.check == f"peer port TCP {facts.peer_port}" and not each.ok for each in found)
+
+
+def warn_of_private(own: str, seen: str) -> Finding:
+    """Return the warning for a host that the member reaches at its own address, but sees come from another."""
+    advice = "leaving, and joining with `--advertise auto`, if hosts outside this network are to join"
+    return Finding("address", "warn", f"{own} is advertised, but the cluster sees this host at {seen}", advice)
+
+
+def judge_seen(facts: JoinFacts, found: Sequence[Finding]) -> tuple[Finding, ...]:
+    """Return the findings of a pre-flight at the address that the cluster sees, with the verdict on it first."""
+    rest = [each for each in found if each.check != "address" or not each.ok]
+    if facts.advertise in facts.addresses:
+        return (Finding("address", "ok", f"{facts.advertise}, as the cluster sees this host"), *rest)
+    if not is_unreachable(facts, found):
+        return (Finding("address", "ok", f"{facts.advertise}, as the cluster sees this host behind NAT"), *rest)
+    why = f"this host is behind NAT: the cluster sees it at {facts.advertise}, and finds no way back"
+    advice = (
+        f"let TCP and UDP {facts.peer_port} and UDP {facts.overlay_port} of {facts.advertise} through to this host, in "
+        "the security group or the router; without a public address of its own, a host needs a VPN and --advertise"
+    )
+    return (Finding("address", "fail", why, advice), *rest)
+
+
+async def check_members(peers: Sequence[Endpoint]) -> Finding:
+    """Fail unless this host reaches every member: the one that it asked may be the only one that it can."""
+    silent: list[str] = []
+
+    async def try_member(peer: Endpoint) -> None:
+        if not (await probe_tcp(peer.address, peer.port, None, timeout=MEMBER_TIMEOUT)).ok:
+            silent.append(f"{peer.address}:{peer.port}")
+
+    async with trio.open_nursery() as nursery:
+        for peer in peers:
+            nursery.start_soon(try_member, peer)
+    if not silent:
+        return Finding("members", "ok", f"{len(peers)} of {len(peers)} reached")
+    advice = (
+        "see that they are up, and advertise addresses that this host can reach; hosts behind the same NAT need a "
+        "router that lets them reach each other's public addresses (hairpin NAT)"
+    )
+    return Finding("members", "fail", f"this host cannot reach {', '.join(sorted(silent)[:MAX_NAMED])}", advice)

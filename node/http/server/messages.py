@@ -1,0 +1,108 @@
+"""Requests and responses as handlers see them, and the limits of the server.
+
+Header names are in lower case, and values are text (latin-1, RFC 9110).
+"""
+
+import re
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, field
+
+import msgspec
+import trio
+
+KIB = 1024
+_TOKEN = re.compile(r"(/scripts/|/v1-webhooks/[^/]*/)[^/]+", re.IGNORECASE)
+"""The join token in `/v1/scripts/TOKEN`, and the secret of a webhook."""
+
+
+@dataclass(frozen=True, slots=True)
+class HttpLimits:
+    """The limits of a server; requests that exceed them are refused or cut off."""
+
+    head_bytes: int = 32 * KIB
+    body_bytes: int = 1024 * KIB
+    buffered_bytes: int = 32 * 1024 * KIB
+    """For each listener, of all request bodies at one time: they are read before the client is authenticated."""
+    answered_bytes: int = 256 * 1024 * KIB
+    """For each listener, of all unread answers; beyond that, large answers are refused."""
+    connections: int = 1024
+    """For each listener.  At the limit, a waiting connection is closed for a new one: node.http.server.places."""
+    connections_per_client: int = 128
+    """For one TCP address."""
+    connections_per_network: int = 512
+    """For neighbouring addresses, which may belong to one attacker: a /24 of IPv4, a /64 of IPv6."""
+    requests_at_a_time: int = 8
+    """Requests, or parts of them, that are processed in one round of the event loop."""
+    chunks: int = 1024
+    """In one body; one more is allowed for each 64 bytes."""
+    handshakes: int = 256
+    """TLS handshakes at the same time; each costs 40 KB, and the client is not authenticated yet."""
+    handshake_timeout: float = 5.0
+    head_timeout: float = 10.0
+    """From the first byte of a request, or from the start of the connection, to the end of the head."""
+    body_timeout: float = 30.0
+    idle_timeout: float = 75.0
+    """Between two requests on one connection."""
+    write_timeout: float = 30.0
+    sockets: int = 4096
+    """Websockets for each listener.  They no longer count as connections, since their clients are authenticated."""
+    sockets_per_client: int = 2048
+    """For one TCP address, which may be a proxy."""
+    stop_timeout: float = 3.0
+    """The time for unfinished requests when the server stops."""
+
+
+@dataclass(frozen=True, slots=True)
+class Request:
+    """A complete request."""
+
+    method: str
+    path: str
+    """Percent-encoded as sent, without the query."""
+    query: str = ""
+    headers: tuple[tuple[str, str], ...] = ()
+    body: bytes = field(default=b"", repr=False)
+    client: str = ""
+    """The client's IP address; empty on the unix socket."""
+    is_local: bool = False
+    """Whether it came over the unix socket, which only root can open."""
+    scheme: str = "http"
+    certificate: bytes | None = field(default=None, repr=False)
+    """The client's, as DER; TLS has proven only that it has the private key."""
+
+    @property
+    def loggable_path(self) -> str:
+        """The path without its token, if it contains one."""
+        return _TOKEN.sub(r"\1…", self.path)
+
+    def header(self, name: str) -> str | None:
+        """Return the first value of a header; `name` is in lower case."""
+        for key, value in self.headers:
+            if key == name:
+                return value
+        return None
+
+
+class Response(msgspec.Struct, frozen=True):
+    """A response; the server adds Content-Length and Date."""
+
+    status: int
+    body: bytes = b""
+    headers: tuple[tuple[str, str], ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class Tunnel:
+    """Takes over the connection instead of a response, with the input that followed the request."""
+
+    serve: Callable[[trio.abc.Stream, bytes], Awaitable[None]] = field(repr=False)
+
+
+Tunneller = Callable[[Request], Response | Tunnel | None]
+"""Takes requests that bypass the handler; returns None for all others."""
+Relay = Callable[[Request], Awaitable[Response | Tunnel]]
+"""Takes a request before its body is read: the body is the first input of the tunnel."""
+Relays = Callable[[Request], Relay | None]
+Handler = Callable[[Request], Awaitable[Response]]
+Gate = Callable[[Request], Response | None]
+"""Checks a request's head; returns a refusal or None."""

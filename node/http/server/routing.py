@@ -1,0 +1,62 @@
+"""The routing table of an HTTP server: maps path prefixes to handlers."""
+
+from dataclasses import dataclass
+
+from node.http.server.errors import http_error
+from node.http.server.messages import Handler, Relay, Request, Response, Tunnel, Tunneller
+from node.http.server.websocket import SocketServer, Upgrader
+
+
+async def _not_found(request: Request) -> Response:
+    return http_error(404)
+
+
+async def _no_websocket(request: Request) -> Response | SocketServer:
+    return http_error(404, "there is no websocket at this path")
+
+
+@dataclass(frozen=True, slots=True)
+class PathRoute:
+    """The handlers for a path and everything below it."""
+
+    prefix: str
+    """In lower case, without a trailing slash; empty for all other paths."""
+    handle: Handler = _not_found
+    upgrade: Upgrader = _no_websocket
+    """Checks the handshake of a websocket."""
+    tunnel: Tunneller | None = None
+    """Takes over whole connections, websockets included."""
+    relay: Relay | None = None
+    """Likewise, and reads the body itself."""
+
+
+class Routes:
+    """The table for an HTTP server; the longest matching prefix wins."""
+
+    def __init__(self, *routes: PathRoute) -> None:
+        self._routes = sorted(routes, key=lambda route: len(route.prefix), reverse=True)
+
+    def find(self, path: str) -> PathRoute:
+        """Return the entry for a path: `/v1` matches `/v1/hosts`, but not `/v10`."""
+        below = f"{path.lower()}/"
+        for route in self._routes:
+            if not route.prefix or below.startswith(f"{route.prefix}/"):
+                return route
+        return PathRoute("")
+
+    async def handle(self, request: Request) -> Response:
+        """Answer a request."""
+        return await self.find(request.path).handle(request)
+
+    async def upgrade(self, request: Request) -> Response | SocketServer:
+        """Check the handshake of a websocket."""
+        return await self.find(request.path).upgrade(request)
+
+    def tunnel(self, request: Request) -> Response | Tunnel | None:
+        """Return the tunnel that takes over a request's connection, or None."""
+        tunnel = self.find(request.path).tunnel
+        return None if tunnel is None else tunnel(request)
+
+    def relay(self, request: Request) -> Relay | None:
+        """Return what takes a request before its body is read, or None."""
+        return self.find(request.path).relay

@@ -1,0 +1,323 @@
+"""Websockets: the handshake, and a socket with limits and keepalives.
+
+Incoming messages have a largest size, outgoing ones must be read in time, silent clients are pinged, and an invalid
+frame closes the socket with its code.  Rules: RFC 6455, implemented by wsproto; no extensions.
+"""
+
+import base64
+import binascii
+from collections.abc import Awaitable, Callable
+
+import msgspec
+import trio
+
+from node.http.server.errors import ApiError, http_error
+from node.http.server.messages import KIB, Request, Response
+from node.runtime.turns import Turns
+
+RECEIVE_BYTES = 8 * KIB
+"""The most that is parsed at once: some 1,400 of the smallest frames."""
+EVENTS_AT_A_TIME = 100
+NORMAL, GOING_AWAY, TOO_BIG, FAILED, TRY_AGAIN = 1000, 1001, 1009, 1011, 1013
+FRAGMENT_BYTES = 64
+"""The average size of fragments in a message with very many of them."""
+MAX_REASON_BYTES = 120
+"""A control frame has room for 125 bytes, two of them for the code."""
+
+
+class SocketLimits(msgspec.Struct, frozen=True):
+    """The limits of a websocket."""
+
+    message_bytes: int = 256 * KIB
+    """For an incoming message, with all its fragments."""
+    fragments: int = 8192
+    """In one message; one more is allowed for each 64 bytes.  Without a limit, empty fragments could go on for ever."""
+    write_timeout: float = 10.0
+    """For one outgoing message; slower clients are disconnected."""
+    ping_interval: float = 30.0
+    ping_timeout: float = 20.0
+    """From a ping to any answer."""
+    close_timeout: float = 1.0
+    """For the client's part of the closing handshake."""
+
+
+class SocketClosed(Exception):
+    """The websocket is closed."""
+
+
+def wants_websocket(request: Request) -> bool:
+    """Whether the request asks for a websocket."""
+    return "websocket" in _words(request, "upgrade") and "upgrade" in _words(request, "connection")
+
+
+def check_handshake(request: Request) -> Response | None:
+    """Return a refusal for an invalid handshake, else None (RFC 6455, 4.2.1)."""
+    if request.method != "GET":
+        return http_error(405, "a websocket begins with GET")
+    if request.body:
+        return http_error(400, "a websocket's handshake has no body")
+    if request.header("sec-websocket-version") != "13":
+        wanted = (("Sec-WebSocket-Version", "13"),)
+        return ApiError("Upgrade Required", "this node speaks version 13 of the protocol", headers=wanted).response()
+    try:
+        key = base64.b64decode(request.header("sec-websocket-key") or "", validate=True)
+    except binascii.Error:
+        key = b""
+    return None if len(key) == 16 else http_error(400, "Sec-WebSocket-Key is not 16 bytes in base64")
+
+
+def handshake_headers(request: Request) -> list[tuple[str, str]]:
+    """Return the headers of the answer that accepts a handshake."""
+    # Imported on first use: most daemons never need it.
+    from wsproto.utilities import generate_accept_token
+
+    token = generate_accept_token((request.header("sec-websocket-key") or "").encode())
+    return [("Upgrade", "websocket"), ("Connection", "Upgrade"), ("Sec-WebSocket-Accept", token.decode())]
+
+
+def _words(request: Request, name: str) -> set[str]:
+    values = (value for key, value in request.headers if key == name)
+    return {word.strip().lower() for value in values for word in value.split(",")}
+
+
+class Socket:
+    """An open websocket.  Any task may send.  One task must always receive, or the client's closing goes unnoticed."""
+
+    def __init__(
+        self,
+        stream: trio.abc.Stream,
+        limits: SocketLimits | None = None,
+        trailing: bytes = b"",
+        turns: Turns | None = None,
+    ) -> None:
+        """Take over a stream; `trailing` is input that followed the handshake, other sockets share `turns`."""
+        from wsproto.connection import SERVER, Connection
+
+        self._stream = stream
+        self._limits = limits or SocketLimits()
+        self._turns = turns or Turns(1)
+        self._ws = Connection(SERVER, trailing_data=trailing)
+        self._writing = trio.Lock()
+        self._is_cut = False
+        """Whether the client is gone, or a frame was sent incompletely: then nothing more can be sent."""
+        self._is_closing = False
+        self._is_over = False
+        """Whether the client has closed the websocket or sent something invalid."""
+        self._is_breached = False
+        """Whether further input cannot be parsed."""
+        self._is_reading = False
+        self._heard_at = trio.current_time()
+        self._parts: list[str | bytes] = []
+        self._size = 0
+        self._fragments = 0
+        self._events = 0
+
+    async def send_text(self, text: str) -> None:
+        """Send a text message; SocketClosed if the client is gone or too slow."""
+        from wsproto.events import TextMessage
+
+        await self._send(TextMessage(text))
+
+    async def send_bytes(self, payload: bytes) -> None:
+        """Send a binary message; SocketClosed if the client is gone or too slow."""
+        from wsproto.events import BytesMessage
+
+        await self._send(BytesMessage(payload))
+
+    async def receive(self) -> str | bytes | None:
+        """Return the next message, or None at the end; answers pings."""
+        self._is_reading = True
+        try:
+            while not self._is_over:
+                message = await self._next_message()
+                if message is not None:
+                    return message
+                if not self._is_over:
+                    await self._receive_more()
+            return None
+        finally:
+            self._is_reading = False
+
+    async def drain(self) -> None:
+        """Drop all messages until the client closes, for sockets that only send."""
+        while await self.receive() is not None:
+            pass
+
+    async def close(self, code: int = NORMAL, reason: str = "") -> None:
+        """Send a close frame; harmless if the websocket is closed already."""
+        from wsproto.connection import ConnectionState
+        from wsproto.events import CloseConnection
+
+        if self._is_closing or self._ws.state not in (ConnectionState.OPEN, ConnectionState.REMOTE_CLOSING):
+            return
+        self._is_closing = True
+        reason = reason.encode()[:MAX_REASON_BYTES].decode(errors="ignore")
+        try:
+            await self._write(CloseConnection(code, reason or None))
+        except SocketClosed:
+            pass
+
+    async def finish(self, code: int, reason: str = "") -> None:
+        """Close, and wait a moment for the client's close frame: if the stream ended at once, ours could get lost."""
+        await self.close(code, reason)
+        with trio.move_on_after(self._limits.close_timeout):
+            while not self._is_over:
+                await self.receive()
+            while not self._is_cut and self._is_breached:
+                self._is_cut = not await self._receive_some()
+
+    async def keep_alive(self) -> None:
+        """Ping a silent client; return when it does not answer."""
+        from wsproto.events import Ping
+
+        interval, timeout = self._limits.ping_interval, self._limits.ping_timeout
+        while not self._is_over:
+            await trio.sleep_until(self._heard_at + interval)
+            if self._heard_at + interval > trio.current_time():
+                continue
+            await self._turns.take()  # Sockets that were opened together are due together.
+            asked_at = trio.current_time()
+            try:
+                await self._send(Ping())
+            except SocketClosed:
+                return
+            await trio.sleep(timeout)
+            if not self._is_reading:
+                # The task that serves the socket is busy, so there may be unread input.
+                self._heard_at = trio.current_time()
+            elif self._heard_at < asked_at:
+                self._is_cut = True
+                await self._turns.take()
+                return
+
+    async def _next_message(self) -> str | bytes | None:
+        """Return the next complete message of the input, if there is one."""
+        from wsproto.connection import ConnectionState
+        from wsproto.events import CloseConnection, Message, Ping
+
+        for event in self._ws.events():
+            self._events += 1
+            if self._events % EVENTS_AT_A_TIME == 0:
+                await trio.lowlevel.checkpoint()
+                await self._turns.take()
+            match event:
+                case Message(data=piece, message_finished=is_whole):
+                    self._parts.append(piece if isinstance(piece, str) else bytes(piece))
+                    self._size += len(piece)
+                    self._fragments += 1
+                    if (why := self._why_too_big()) is not None:
+                        self._is_breached = True
+                        await self._break_off(TOO_BIG, why)
+                        return None
+                    if is_whole:
+                        return self._take_message()
+                    if len(self._parts) > EVENTS_AT_A_TIME:
+                        self._parts = [self._joined()]
+                case Ping():
+                    await self._answer(event.response())
+                case CloseConnection(code=code, reason=reason):
+                    self._is_breached = self._ws.state is ConnectionState.OPEN
+                    await self._break_off(code, reason or "")
+                    return None
+        return None
+
+    def _why_too_big(self) -> str | None:
+        if self._size > self._limits.message_bytes:
+            return f"a message may have {self._limits.message_bytes} bytes"
+        if self._fragments > self._limits.fragments + self._size // FRAGMENT_BYTES:
+            return f"the fragments of a message have {FRAGMENT_BYTES} bytes or more on average"
+        return None
+
+    def _take_message(self) -> str | bytes:
+        message = self._joined()
+        self._parts, self._size, self._fragments = [], 0, 0
+        return message
+
+    def _joined(self) -> str | bytes:
+        # wsproto ensures that all parts of a message have the same type.
+        if isinstance(self._parts[0], str):
+            return "".join(part for part in self._parts if isinstance(part, str))
+        return b"".join(part for part in self._parts if isinstance(part, bytes))
+
+    async def _break_off(self, code: int, reason: str) -> None:
+        self._is_over = True
+        await self.close(code, reason)
+
+    async def _answer(self, event: object) -> None:
+        try:
+            await self._send(event)
+        except SocketClosed:
+            self._is_over = self._is_cut
+
+    async def _receive_more(self) -> None:
+        if chunk := await self._receive_some():
+            self._heard_at = trio.current_time()
+            self._ws.receive_data(chunk)
+        else:
+            self._is_over = self._is_cut = True
+        await self._turns.take()  # Also at the end: behind a proxy, all sockets end at the same time.
+
+    async def _receive_some(self) -> bytes:
+        try:
+            return bytes(await self._stream.receive_some(RECEIVE_BYTES))
+        except (trio.BrokenResourceError, trio.ClosedResourceError):
+            return b""
+
+    async def _send(self, event: object) -> None:
+        if self._is_closing:
+            raise SocketClosed("the socket is closing")
+        await self._write(event)
+
+    async def _write(self, event: object) -> None:
+        from wsproto.events import Event
+        from wsproto.utilities import LocalProtocolError
+
+        assert isinstance(event, Event)
+        with trio.move_on_after(self._limits.write_timeout):
+            async with self._writing:
+                if self._is_cut:
+                    raise SocketClosed("the peer is gone")
+                try:
+                    wire = bytes(self._ws.send(event))
+                except LocalProtocolError:
+                    raise SocketClosed("the socket is closed") from None
+                # Until all of it is sent, the stream cannot be used, even if this task is cancelled.
+                self._is_cut = True
+                try:
+                    await self._stream.send_all(wire)
+                except (trio.BrokenResourceError, trio.ClosedResourceError):
+                    raise SocketClosed("the peer is gone") from None
+                self._is_cut = False
+                return
+        self._is_cut = True
+        raise SocketClosed("the peer does not read")
+
+
+async def run_socket(socket: Socket, serve: "SocketServer", going_away: trio.CancelScope) -> None:
+    """Run `serve` until it returns, the client is gone, or `going_away` is cancelled; then close.
+
+    Raises only errors of `serve`, after closing the websocket with "internal error".
+    """
+    code = FAILED
+    try:
+        with going_away:
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(_keep_alive, socket, nursery.cancel_scope)
+                try:
+                    await serve(socket)
+                except* SocketClosed:
+                    pass
+                nursery.cancel_scope.cancel()
+        code = GOING_AWAY if going_away.cancelled_caught else NORMAL
+    finally:
+        await socket.finish(code, "this node stops" if code == GOING_AWAY else "")
+
+
+async def _keep_alive(socket: Socket, scope: trio.CancelScope) -> None:
+    await socket.keep_alive()
+    scope.cancel()
+
+
+SocketServer = Callable[[Socket], Awaitable[None]]
+Upgrader = Callable[[Request], Awaitable["Response | SocketServer"]]
+"""Checks a valid handshake: returns a refusal, or the function that serves the websocket."""

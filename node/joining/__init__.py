@@ -1,1 +1,0 @@
-"""Bootstrapping a cluster, and joining one: the checks on both sides, and the members' part."""

@@ -1,0 +1,329 @@
+"""The members' side of a join: check the token and the facts of the new host, probe it, and have the leader admit it.
+
+Any node answers; only the leader signs certificates, new ones and renewals.  The CA's key is in the replicated state,
+sealed to each voter, and is opened only for the moment of signing.
+"""
+
+import logging
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, field
+from random import Random, SystemRandom
+
+import msgspec
+import trio
+
+from node.auth.ring import ring_of
+from node.commands import AdmitHost, SealCaKey
+from node.config import VERSION
+from node.consensus.driver import Consensus, Transport
+from node.membership.preflight import ORCHESTRATION, PairReport, ProbeTarget, no_firewall, probe_pair, target_of
+from node.membership.probes import ProbeService
+from node.model import AuditEntry, HostFacts, JoinToken, NextCa, RefusedError, State, host_of_node
+from node.model.sealing import seal_bytes
+from node.parts import Part
+from node.peers.rpc import BYTES, PeerCaller, Rpc, RpcError, Senders, msgpack_codec
+from node.plan.api_names import api_names
+from node.plan.facts import cluster_facts, join_entry
+from node.plan.leader import seals
+from node.plan.tokens import refuse_token, token_of
+from node.ports import Unavailable
+from node.store.identity import Identity
+from protocol.admission import ClusterFacts, check_facts, refusal_of
+from protocol.errors import AuthenticityError, DecodeError, ProtocolError
+from protocol.ids import NodeId, parse_node_id
+from protocol.join import (
+    Endpoint,
+    Finding,
+    GossipKey,
+    JoinInfo,
+    JoinRefused,
+    JoinReply,
+    JoinRequest,
+    OverlaySettings,
+    PreflightReply,
+    PreflightRequest,
+    decode_join,
+    encode_join,
+    encode_join_info,
+)
+from protocol.messages import Kind
+from protocol.pki import (
+    Certificate,
+    PrivateKey,
+    certificate_from_der,
+    certificate_to_der,
+    certificate_to_pem,
+    cross_sign,
+    issue,
+    issue_api,
+    key_from_pem,
+    key_to_pem,
+    new_ca,
+    new_key,
+    utc,
+)
+from protocol.probe import derive_probe_key
+from protocol.seal import open_sealed
+from protocol.swim.messages import Address
+
+PROBE_SECONDS = 30.0
+MAX_JOINS_AT_ONCE = 4
+FORWARD_TIMEOUT = 15.0
+MAX_ENDPOINTS = 64
+ROLE = "host"
+CA_CONTEXT = b"corral cluster CA key"
+
+log = logging.getLogger("corral.admission")
+
+
+class Renewal(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
+    """A member's request for a new certificate for its key."""
+
+    csr: bytes
+    for_api: bool = False
+    """Whether the certificate is for its API, and not for the peer link."""
+
+
+RENEW = Rpc(Kind.RENEW, msgpack_codec(Renewal), BYTES)
+"""Has the leader sign a certificate, and returns it as DER."""
+SEEN_FROM = Rpc(Kind.SEEN_FROM, BYTES, BYTES, senders=Senders.HOSTS_AND_STRANGERS)
+# These carry the messages of protocol.join.  A member forwards a JOIN to the leader as an ADMIT, without reading it.
+PREFLIGHT = Rpc(Kind.PREFLIGHT, BYTES, BYTES, senders=Senders.HOSTS_AND_STRANGERS)
+JOIN = Rpc(Kind.JOIN, BYTES, BYTES, senders=Senders.HOSTS_AND_STRANGERS)
+ADMIT = Rpc(Kind.ADMIT, BYTES, BYTES, timeout=FORWARD_TIMEOUT)
+
+
+def seal_ca_key(ca_key_pem: bytes, seal_key: bytes, rng: Random) -> bytes:
+    """Seal the CA key: only the holder of the private half of `seal_key` can open it."""
+    return seal_bytes(seal_key, ca_key_pem, CA_CONTEXT, rng)
+
+
+@dataclass(slots=True, eq=False)
+class Admission:
+    """The handlers of SEEN_FROM, PREFLIGHT, JOIN, ADMIT and RENEW, and the planner that seals the CA key to voters."""
+
+    identity: Identity
+    consensus: Consensus
+    transport: Transport
+    probes: ProbeService
+    overlay_port: int | None
+    """The port that a joining host may probe; None without an overlay."""
+    now: Callable[[], float]
+    limit: trio.Semaphore
+    audit: Callable[[AuditEntry], None] = lambda entry: None
+    """Called with an audit entry for each host that joined, and for each refused token."""
+    probe: Callable[[str, ProbeTarget, bytes], Awaitable[PairReport]] = probe_pair
+    rng: Random = field(default_factory=SystemRandom)
+    describe_firewall: Callable[[], Awaitable[tuple[Finding, ...]]] = no_firewall
+
+    @property
+    def part(self) -> Part:
+        return Part(
+            "admission",
+            handlers={
+                **SEEN_FROM.serve(self.answer_seen_from),
+                **PREFLIGHT.serve(self.answer_preflight),
+                **JOIN.serve(self.answer_join),
+                **ADMIT.serve(self.answer_admit),
+                **RENEW.serve(self.answer_renew),
+            },
+        )
+
+    def join_info(self) -> bytes:
+        """Return the body of GET /v1/join, which needs no token."""
+        state = self.consensus.state
+        alive = [m for m in self.consensus.members.values() if m.status in ("alive", "suspect")]
+        mine = [m for m in alive if m.node == self.identity.node]
+        others = [m for m in alive if m.node != self.identity.node]
+        info = JoinInfo(
+            cluster_id=state.cluster.id,
+            ca=certificate_to_pem(certificate_from_der(state.cluster.ca)).decode(),
+            peers=tuple(Endpoint(m.address, m.peer_port) for m in (*mine, *others)[:MAX_ENDPOINTS]),
+            version=VERSION,
+            feature_level=state.feature_level,
+            overlay_mode=state.cluster.overlay_mode,
+            overlay_network=state.cluster.overlay_network,
+            clock=self.now(),
+        )
+        return encode_join_info(info)
+
+    async def answer_seen_from(self, caller: PeerCaller, payload: bytes) -> bytes:
+        """Tell a host the address that it comes from."""
+        return caller.address.encode()
+
+    async def answer_preflight(self, caller: PeerCaller, payload: bytes) -> bytes:
+        """Check the new host's facts, and probe its ports from here."""
+        request = decode_join(payload)
+        if not isinstance(request, PreflightRequest):
+            raise DecodeError("expected a pre-flight request")
+        refused = refuse_token(self.consensus.state, request.token, self.now())
+        if refused is not None:
+            self.audit(join_entry(self.consensus.state, request.token, caller.address, None, round(self.now() * 1000)))
+            return encode_join(refused)
+        key = derive_probe_key(request.token.secret.encode(), request.nonce)
+        if not self.probes.expect(key, PROBE_SECONDS):
+            return encode_join(JoinRefused("busy", "too many hosts are joining just now", "try again in a minute"))
+        choice = describe_choice(self.consensus.state, int(request.token.environment_id.removeprefix("1a")))
+        async with self.limit:
+            findings = check_facts(request.facts, self._facts(), self.now())
+            if not any(each.check == "address" and not each.ok for each in findings):
+                # Probe only if the address is usable.
+                findings += (await self.probe(self.identity.name, target_of(request.facts), key)).findings
+            findings += await self.describe_firewall()
+        findings += choice
+        log.info("pre-flight of %s at %s", request.facts.name, caller.address)
+        return encode_join(PreflightReply(self.identity.name, findings, self.overlay_port))
+
+    async def answer_join(self, caller: PeerCaller, payload: bytes) -> bytes:
+        """Forward a new host's request to the leader."""
+        if self.consensus.is_leader:
+            return await self.answer_admit(caller, payload)
+        leader = self.consensus.raft.leader
+        if leader is None:
+            return encode_join(_no_leader("no leader is known here"))
+        try:
+            return await ADMIT.call(self.transport, leader, payload)
+        except RpcError as error:
+            return encode_join(_no_leader(str(error)))
+
+    async def answer_admit(self, caller: PeerCaller, payload: bytes) -> bytes:
+        """Admit a host; only the leader can, for requests of its own and forwarded ones."""
+        request = decode_join(payload)
+        if not isinstance(request, JoinRequest):
+            raise DecodeError("expected a join request")
+        try:
+            return encode_join(await self._admit(request))
+        except Unavailable as error:
+            return encode_join(_no_leader(str(error)))
+        except RefusedError as error:
+            return encode_join(JoinRefused("bad_request", str(error)))
+        except ProtocolError as error:
+            return encode_join(JoinRefused("bad_request", f"the certificate request is not good: {error}"))
+
+    async def answer_renew(self, caller: PeerCaller, renewal: Renewal) -> bytes:
+        """Sign a new certificate for a member, which has shown its current one."""
+        return self.renew(renewal, caller.host(self.consensus.state).node)
+
+    def renew(self, renewal: Renewal, node: NodeId) -> bytes:
+        """Return a new certificate, as DER, for an authenticated member."""
+        state = self.consensus.state
+        host = host_of_node(state, node)
+        if not renewal.for_api:
+            return certificate_to_der(self._sign(renewal.csr, node, None if host is None else host.environment_id))
+        if host is None:
+            raise AuthenticityError("only hosts of the cluster have an API")
+        ca, ca_key = self._authority(state)
+        names = api_names(state, host)
+        now = utc(self.now())
+        return certificate_to_der(issue_api(renewal.csr, node_id=node, names=names, ca=ca, ca_key=ca_key, now=now))
+
+    def plan_seals(self, state: State) -> tuple[SealCaKey, ...]:
+        """Return commands that seal the CA key to each voter, or remove the copies of hosts that no longer vote."""
+        voters = self.consensus.raft.config.voters
+        plan = seals.plan_seals(state, voters, self.identity.node, leads=self.consensus.is_leader)
+        step = state.cluster.ca_step
+        if plan.take_back:
+            return tuple(SealCaKey(node=node, sealed=None, ca_step=step) for node in plan.take_back)
+        if not plan.give:
+            return ()
+        key = self._ca_key_pem(state)
+        sealed = {host.node: seal_ca_key(key, host.seal_key, self.rng) for host in plan.give}
+        return tuple(SealCaKey(node=node, sealed=copy, ca_step=step) for node, copy in sealed.items())
+
+    def draw_ca(self, state: State, *, has_key: bool) -> NextCa:
+        """Return a new CA whose key is sealed to the voters; with `has_key` the present CA signs it, too."""
+        key, voters = new_key(), self.consensus.raft.config.voters
+        ca = new_ca(state.cluster.id, key, utc(self.now()))
+        hosts = [host for host in state.hosts.values() if host.removed is None and host.node in voters]
+        return NextCa(
+            certificate=certificate_to_der(ca),
+            cross=certificate_to_der(cross_sign(ca, *self._authority(state))) if has_key else b"",
+            sealed_keys={host.node: seal_ca_key(key_to_pem(key), host.seal_key, self.rng) for host in hosts},
+        )
+
+    async def _admit(self, request: JoinRequest) -> JoinReply | JoinRefused:
+        state = self.consensus.state
+        refused = refuse_token(state, request.token, self.now())
+        refused = refused or refusal_of(check_facts(request.facts, self._facts(), self.now()))
+        if refused is not None:
+            return refused
+        node = parse_node_id(request.facts.node_id)
+        environment = state.environments[int(request.token.environment_id.removeprefix("1a"))]
+        certificate = self._sign(request.csr, node, environment.id)
+        command = _admit_command(request, node, token_of(state, request.token), state)
+        done = await self.consensus.submit(command)
+        log.info("admitted %s (%s) to %s", request.facts.name, node[:8], environment.name)
+        self.audit(join_entry(state, request.token, request.facts.advertise, done.id, round(self.now() * 1000)))
+        # After the admission: each later rotation has a copy for the new host.
+        ring = ring_of(self.identity, self.consensus.state.cluster.key_rotation)
+        return JoinReply(
+            certificate=certificate_to_der(certificate),
+            ca=state.cluster.ca,
+            gossip_keys=(GossipKey(ring.newest),),
+            cluster_id=state.cluster.id,
+            environment_id=f"1a{environment.id}",
+            environment_name=environment.name,
+            host_id=f"1h{done.id}",
+            members=tuple(Endpoint(*address) for address in self._gossip_addresses()),
+            overlay=OverlaySettings(
+                state.cluster.overlay_mode, state.cluster.overlay_network, request.facts.overlay_port
+            ),
+        )
+
+    def _facts(self) -> ClusterFacts:
+        alive = {m.node for m in self.consensus.members.values() if m.status in ("alive", "suspect")}
+        return cluster_facts(self.consensus.state, alive=alive, version=VERSION)
+
+    def _sign(self, csr: bytes, node: NodeId, environment_id: int | None) -> Certificate:
+        ca, ca_key = self._authority(self.consensus.state)
+        where = None if environment_id is None else f"1a{environment_id}"
+        return issue(csr, node_id=node, role=ROLE, environment_id=where, ca=ca, ca_key=ca_key, now=utc(self.now()))
+
+    def _authority(self, state: State) -> tuple[Certificate, PrivateKey]:
+        return certificate_from_der(state.cluster.ca), key_from_pem(self._ca_key_pem(state))
+
+    def _ca_key_pem(self, state: State) -> bytes:
+        sealed = state.sealed_ca_keys.get(self.identity.node)
+        if sealed is None:
+            raise Unavailable("the leader has not received the cluster's signing key yet; try again in a moment")
+        return open_sealed(self.identity.seal_private, sealed, context=CA_CONTEXT)
+
+    def _gossip_addresses(self) -> list[Address]:
+        alive = [m for m in self.consensus.members.values() if m.status == "alive"]
+        return [Address(member.address, member.peer_port) for member in alive[:MAX_ENDPOINTS]]
+
+
+def describe_choice(state: State, environment_id: int) -> tuple[Finding, ...]:
+    """Tell a joining host what it has to check itself for: node.orchestrators.checks."""
+    choice: str = state.environments[environment_id].orchestration
+    if choice == "kubernetes":
+        from node.model.kubernetes_release import release_of
+
+        choice += f" {release_of(state, environment_id).version}"
+    return () if choice == "cattle" else (Finding(ORCHESTRATION, "ok", choice),)
+
+
+def _no_leader(why: str) -> JoinRefused:
+    return JoinRefused("no_leader", why, "see `node status` on a member; a majority of the voters must be up")
+
+
+def _admit_command(request: JoinRequest, node: NodeId, token: JoinToken, state: State) -> AdmitHost:
+    """Return the command that admits a host, which supports the feature level of `state`."""
+    facts = request.facts
+    return AdmitHost(
+        uuid=f"{node[:8]}-{node[8:12]}-{node[12:16]}-{node[16:20]}-{node[20:]}",
+        environment_id=token.environment_id,
+        node=node,
+        name=facts.name,
+        address=facts.advertise,
+        peer_port=facts.peer_port,
+        api_port=facts.api_port,
+        overlay_port=facts.overlay_port,
+        overlay_key=request.wireguard_key,
+        seal_key=request.seal_key,
+        labels=dict(request.labels),
+        facts=HostFacts(docker_version=facts.docker_version, docker_api=facts.docker_api, node_version=facts.version),
+        feature_level=state.feature_level,
+        ca_step=state.cluster.ca_step,
+        counted_token=None if token.uses_left is None else token.id,
+    )

@@ -1,0 +1,164 @@
+"""Renews this host's certificate when two thirds of its time are over, and warns before it expires.
+
+Also the only place where this host's certificate, or the CAs that it trusts, change while it runs.
+"""
+
+import logging
+from collections.abc import Callable
+from dataclasses import dataclass, field
+
+import trio
+
+from node.consensus.driver import Consensus, Transport
+from node.membership.admission import RENEW, Admission, Renewal
+from node.membership.local_identity import LocalIdentity
+from node.membership.preflight import DAY_SECONDS, check_certificate
+from node.model import RefusedError
+from node.peers.credentials import TlsContexts
+from node.peers.rpc import RpcError
+from node.ports import Unavailable
+from protocol.errors import ProtocolError
+from protocol.pki import (
+    Certificate,
+    ca_digest,
+    certificate_from_der,
+    certificate_from_pem,
+    certificate_to_pem,
+    certificates_from_pem,
+    is_issued_by,
+    key_from_pem,
+    new_csr,
+    node_id_of,
+    renew_at,
+    utc,
+    verify_issued_by,
+    verify_key,
+)
+from protocol.readmission import ReadmitReply
+
+CHECK_EVERY = 3600.0
+RENEW_RETRY = 60.0
+WARN_EVERY = DAY_SECONDS
+
+log = logging.getLogger("corral.certificate")
+
+
+@dataclass(slots=True, eq=False)
+class CertificateRenewal:
+    """Asks the leader for certificates: for this host, and for its API."""
+
+    identity: LocalIdentity
+    consensus: Consensus
+    transport: Transport
+    admission: Admission
+    credentials: TlsContexts
+    now: Callable[[], float]
+    on_trust: Callable[[], None] = lambda: None
+    """Called when this host trusts other CAs."""
+    known_step: int = 0
+    """`Cluster.ca_step` when this host was readmitted: its own state may be older for a while."""
+    _warn_again_at: float = 0.0
+    _changing: trio.Lock = field(default_factory=trio.Lock)
+
+    @property
+    def certificate(self) -> Certificate:
+        """This host's."""
+        return certificate_from_pem(self.identity.current.certificate_pem.encode())
+
+    def is_trusted(self, certificate: Certificate) -> bool:
+        """Whether a CA that this host trusts has signed it."""
+        return any(is_issued_by(certificate, ca) for ca in certificates_from_pem(self.identity.current.ca_pem))
+
+    async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+        """Check the certificate once an hour until cancelled."""
+        task_status.started()
+        while True:
+            due = renew_at(self.certificate)
+            wait = CHECK_EVERY
+            if self.now() >= due:
+                try:
+                    await self.renew()
+                except (ProtocolError, RpcError, Unavailable) as error:
+                    log.warning("this host's certificate is due for renewal and could not be renewed: %s", error)
+                    wait = RENEW_RETRY
+            self._warn_before_expiry()
+            await trio.sleep(wait)
+
+    async def ask_certificate(self, renewal: Renewal) -> bytes:
+        """Have the leader sign a certificate; return it as DER, or raise Unavailable or an error of the link."""
+        me, leader = self.identity.current.node, self.consensus.raft.leader
+        if leader is None:
+            raise Unavailable("no leader is known")
+        if leader == me:
+            return self.admission.renew(renewal, me)
+        return await RENEW.call(self.transport, leader, renewal)
+
+    async def renew(self) -> None:
+        """Get a new certificate from the leader, and use it."""
+        certificate = await self.ask_certificate(self._request())
+        async with self._changing:
+            await self._take(certificate, self.identity.current.ca_pem)
+
+    async def sign_own(self) -> None:
+        """Renew without a leader; RefusedError unless this host holds the CA key."""
+        me = self.identity.current.node
+        if me not in self.consensus.state.sealed_ca_keys:
+            raise RefusedError("Conflict", "only voters sign for themselves: `node host readmit` brings back others")
+        async with self._changing:
+            await self._take(self.admission.renew(self._request(), me), self.identity.current.ca_pem)
+
+    async def trust(self, ca_pem: str) -> None:
+        """Trust exactly these CAs; the first one signs."""
+        async with self._changing:
+            await self._save(ca_pem)
+
+    async def take_readmission(self, reply: ReadmitReply, ca_pem: str) -> None:
+        """Take the certificate of a readmission, and trust only its CA, which must be one of `ca_pem`.
+
+        If this host's certificate is still valid, the CA that has signed it stays trusted.
+        """
+        async with self._changing:
+            if reply.verdict == "valid":
+                if ca_pem not in self.identity.current.ca_pem:
+                    await self._save(ca_pem + self.identity.current.ca_pem)
+            else:
+                certificate = certificate_from_der(reply.certificate)
+                issuer = next((ca for ca in certificates_from_pem(ca_pem) if is_issued_by(certificate, ca)), None)
+                if issuer is None:
+                    raise ProtocolError("the leader sent a certificate of another CA")
+                await self._take(reply.certificate, certificate_to_pem(issuer).decode())
+            self.known_step = reply.ca_step
+
+    def _request(self) -> Renewal:
+        identity = self.identity.current
+        return Renewal(new_csr(identity.node, key_from_pem(identity.key_pem.encode())))
+
+    async def _take(self, certificate: bytes, ca_pem: str) -> None:
+        identity, parsed = self.identity.current, certificate_from_der(certificate)
+        verify_issued_by(parsed, certificate_from_pem(ca_pem.encode()), utc(self.now()))
+        verify_key(parsed, key_from_pem(identity.key_pem.encode()))
+        if node_id_of(certificate) != identity.node:
+            raise ProtocolError("the leader sent a certificate of another node")
+        await self._save(ca_pem, certificate_pem=certificate_to_pem(parsed).decode())
+        log.info("renewed this host's certificate, in force until %s", f"{parsed.not_valid_after_utc:%Y-%m-%d}")
+
+    async def _save(self, ca_pem: str, **changes: str) -> None:
+        before = self.identity.current.ca_pem
+        with trio.CancelScope(shield=True):  # What is on the disk must also be in use.
+            if (signer := certificate_from_pem(before.encode())) != certificate_from_pem(ca_pem.encode()):
+                await self.identity.note_former_ca(ca_digest(signer))
+            await self.identity.save(ca_pem=ca_pem, **changes)
+        if ca_pem == before:
+            self.credentials.reload()
+            return
+        self.credentials.trust(ca_pem)
+        self.on_trust()
+        digests = (f"sha256:{ca_digest(ca).hex()[:16]}" for ca in certificates_from_pem(ca_pem))
+        log.info("this host now trusts the CA %s", " and ".join(digests))
+
+    def _warn_before_expiry(self) -> None:
+        """Log once a day that the certificate expires soon: the warnings of failed attempts are easily missed."""
+        finding = check_certificate(self.certificate, self.now())
+        if finding.level != "ok" and self.now() >= self._warn_again_at:
+            self._warn_again_at = self.now() + WARN_EVERY
+            log.error("this host's certificate: %s; %s", finding.detail, finding.try_)

@@ -1,0 +1,61 @@
+"""The cloud-init user data with which a new machine installs Docker and Corral, and joins (docs/clouds.md).
+
+It runs the line that an administrator would paste.  Every process on the machine can read user data, so its token
+should be for one use.
+"""
+
+import shlex
+import ssl
+import textwrap
+from collections.abc import Mapping
+
+from node.membership.join_script.script import pasted_line
+
+PATH = "/var/lib/corral-join.sh"
+_CONFIG = f"""#cloud-config
+runcmd:
+  - [sh, {PATH}]
+write_files:
+  - path: {PATH}
+    permissions: "0600"
+    content: |
+"""
+_START = """set -u
+export DEBIAN_FRONTEND=noninteractive
+prepare() {
+    missing=
+    command -v docker >/dev/null || missing="docker.io"
+    command -v nft >/dev/null || missing="$missing nftables"
+    command -v curl >/dev/null || missing="$missing curl"
+    python3 -c 'import ensurepip' 2>/dev/null || missing="$missing python3-venv"
+    [ -z "$missing" ] || { apt-get update -q && apt-get install -qy $missing; } || return
+    command -v docker >/dev/null || apt-get install -qy docker-cli
+}
+"""
+_TRUST = """export CURL_CA_BUNDLE=/var/lib/corral-join.pem
+{{ cat /etc/ssl/certs/ca-certificates.crt; echo '{ca}'; }} >"$CURL_CA_BUNDLE"
+"""
+_JOIN = """for attempt in $(seq 40); do
+    prepare && {line} && exit
+    [ ! -e /var/lib/corral/identity ] || exit 1
+    sleep 20
+done
+exit 1
+"""
+
+
+def labels_text(labels: Mapping[str, str]) -> str:
+    """Return labels as the join script reads them."""
+    return "&".join(f"{key}={value}".replace("%", "%25").replace("&", "%26") for key, value in labels.items())
+
+
+def render_user_data(
+    url: str, token: str, digests: tuple[str, str], ca: bytes, *, name: str = "", labels: Mapping[str, str] = {}
+) -> str:
+    """Return the text; `digests` are those of the package and of its dependencies.  Labels must be printable ASCII."""
+    variables = {"CATTLE_AGENT_IP": "auto", "CORRAL_HOST_NAME": name, "CATTLE_HOST_LABELS": labels_text(labels)}
+    script = _START + "".join(f"export {key}={shlex.quote(value)}\n" for key, value in variables.items() if value)
+    if url.startswith("https:"):
+        script += _TRUST.format(ca=ssl.DER_cert_to_PEM_cert(ca))
+    script += _JOIN.format(line=pasted_line(url, token, *digests, shell="sh"))
+    return _CONFIG + textwrap.indent(script, " " * 6)

@@ -1,0 +1,1 @@
+"""The containers' network: the overlay between hosts, and DNS names."""

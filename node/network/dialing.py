@@ -1,0 +1,33 @@
+"""Dialers: they open the daemon's sockets to containers and to the DNS server; node.assembly.adapters chooses one.
+
+With `--engine memory` no interface has those addresses, so packets for them would leave by the default route.
+"""
+
+import errno
+import socket
+from collections.abc import Callable
+from contextlib import suppress
+from ipaddress import ip_address
+
+Dial = Callable[[tuple[str, int], socket.SocketKind], socket.socket]
+"""Returns a non-blocking socket that has begun to connect to an IP address and port; raises OSError."""
+
+
+def dial_any(to: tuple[str, int], kind: socket.SocketKind) -> socket.socket:
+    """Begin to connect to any address.  A stream socket becomes writable when the attempt has ended: connect(2)."""
+    sock = socket.socket(socket.AF_INET6 if ":" in to[0] else socket.AF_INET, kind | socket.SOCK_NONBLOCK)
+    try:
+        with suppress(BlockingIOError):
+            sock.connect(to)
+    except OSError:
+        sock.close()
+        raise
+    return sock
+
+
+def dial_loopback(to: tuple[str, int], kind: socket.SocketKind) -> socket.socket:
+    """Begin to connect to a loopback address, and refuse other addresses without sending a packet."""
+    address = ip_address(to[0])
+    if not address.is_loopback and not address.is_unspecified:  # Linux takes 0.0.0.0 for 127.0.0.1.
+        raise OSError(errno.ENETUNREACH, "the memory engine dials only loopback addresses")
+    return dial_any(to, kind)

@@ -1,0 +1,1 @@
+"""Feeds this host's DNS server with the zone, and checks what it answers."""

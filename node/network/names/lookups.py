@@ -1,0 +1,156 @@
+"""Sends DNS questions as a container sends them: from its network, to the servers of its own resolv.conf.
+
+A question for a container on another host goes there over the peer link.  Changes nothing, and runs nothing inside the
+container.
+"""
+
+import ctypes
+import os
+import socket
+from collections.abc import Callable
+from dataclasses import dataclass
+from threading import Thread
+from typing import Protocol
+
+import trio
+
+from dns.foreign import is_answer_to
+from dns.upstream import Address, parse_server
+from dns.zone import NAMESERVER_ADDRESS
+from node.model import Container, host_of_node
+from node.network.dialing import Dial, dial_loopback
+from node.network.names.resolvers import parse_resolv_conf
+from node.parts import Part
+from node.peers.rpc import PeerCaller, PeerClient, Rpc, RpcError, msgpack_codec
+from node.plan.host.lookup import (
+    Lookup,
+    LookupFailed,
+    LookupQuestion,
+    Try,
+)
+from node.ports import ContainerNetwork, EngineError, HasState
+from node.runtime.logs import describe_error
+from protocol.ids import NodeId
+from protocol.messages import Kind
+
+MAX_SERVERS = 3
+"""How many servers of a resolv.conf C libraries ask."""
+TRY_TIMEOUT = 3.0
+LOOKUP_TIMEOUT = MAX_SERVERS * TRY_TIMEOUT + 2.0
+MAX_ANSWER_BYTES = 4096
+CLONE_NEWNET = 0x40000000
+
+
+LOOKUP = Rpc(
+    Kind.LOOKUP, msgpack_codec(LookupQuestion), msgpack_codec(Lookup), timeout=LOOKUP_TIMEOUT, errors=(LookupFailed,)
+)
+
+
+class FindsNetworks(Protocol):
+    """The part of the engine that this module needs."""
+
+    async def find_network(self, external_id: str) -> ContainerNetwork: ...
+
+
+@dataclass(slots=True, eq=False)
+class Lookups:
+    """Asks for this node's API, and for other hosts."""
+
+    me: NodeId
+    replica: HasState
+    engine: FindsNetworks
+    link: PeerClient
+    forwards_to: Callable[[], tuple[str, ...]] = tuple
+    """Returns the resolvers of this host."""
+    stand_in: str | None = None
+    """Where the DNS server listens if containers are only in memory, and have no network with its address."""
+    dial: Dial = dial_loopback
+
+    @property
+    def part(self) -> Part:
+        return Part("lookups", handlers=LOOKUP.serve(self._handle_question))
+
+    async def ask(self, container: Container, query: bytes) -> Lookup:
+        """Send `query` as a container does; raise LookupFailed if its host cannot."""
+        host = self.replica.state.hosts.get(container.host_id or 0)
+        if host is None or host.removed is not None:
+            raise LookupFailed(f"{container.name} is on no host")
+        try:
+            return await LOOKUP.call(self.link, host.node, LookupQuestion(container.id, query))
+        except RpcError as error:
+            raise LookupFailed(f"host {host.name}: {error}") from None
+
+    async def _handle_question(self, caller: PeerCaller, question: LookupQuestion) -> Lookup:
+        state = self.replica.state
+        host, row = host_of_node(state, self.me), state.containers.get(question.container)
+        if row is None or host is None or row.host_id != host.id or row.seen.external_id is None:
+            raise LookupFailed("there is no such container on this host")
+        try:
+            network = await self.engine.find_network(row.seen.external_id)
+        except EngineError as error:
+            raise LookupFailed(str(error)) from None
+        tries: list[Try] = []
+        for server in parse_resolv_conf(network.resolv_conf).servers[:MAX_SERVERS]:
+            where = self.stand_in if self.stand_in and server == NAMESERVER_ADDRESS else server
+            tries.append(await _try(network.pid, server, where, question.query, self.dial))
+            if tries[-1].answer:
+                break
+        return Lookup(network.resolv_conf, tuple(tries), self._forwards_to(row))
+
+    def _forwards_to(self, row: Container) -> tuple[str, ...]:
+        # On the host's network, the DNS server cannot tell containers apart.
+        return row.launch.dns if row.launch.dns and row.launch.network_mode != "host" else self.forwards_to()
+
+
+async def _try(pid: int, server: str, where: str, query: bytes, dial: Dial) -> Try:
+    began = trio.current_time()
+    answer, error = b"", f"no answer within {TRY_TIMEOUT:.0f} s"
+    with trio.move_on_after(TRY_TIMEOUT):
+        try:
+            address = parse_server(where)
+            sock = await trio.to_thread.run_sync(open_socket_in, pid, address, dial)
+            answer, error = await _ask(trio.socket.from_stdlib_socket(sock), query), ""
+        except (OSError, ValueError) as failed:
+            error = describe_error(failed)
+    return Try(server, trio.current_time() - began, answer, error)
+
+
+async def _ask(sock: trio.socket.SocketType, query: bytes) -> bytes:
+    with sock:
+        await sock.send(query)
+        while True:
+            received = await sock.recv(MAX_ANSWER_BYTES)
+            if is_answer_to(query, received):
+                return received
+
+
+def open_socket_in(pid: int, server: Address, dial: Dial = dial_loopback) -> socket.socket:
+    """Return a datagram socket to `server`, in the network namespace of a process; raise OSError."""
+    results: list[socket.socket | OSError] = []
+
+    def enter() -> None:
+        try:
+            results.append(_open_in(pid, server, dial))
+        except OSError as error:
+            results.append(error)
+
+    # In a thread that ends afterwards: the others must stay in the host's network.
+    thread = Thread(target=enter, name="lookup")
+    thread.start()
+    thread.join()
+    if isinstance(results[0], OSError):
+        raise results[0]
+    return results[0]
+
+
+def _open_in(pid: int, server: Address, dial: Dial) -> socket.socket:
+    descriptor = os.open(f"/proc/{pid}/ns/net", os.O_RDONLY | os.O_CLOEXEC)
+    try:
+        # setns(2); `os` has it from Python 3.12 on.  The host's own network needs no rights.
+        is_own = os.fstat(descriptor).st_ino == os.stat("/proc/thread-self/ns/net").st_ino
+        if not is_own and ctypes.CDLL(None, use_errno=True).setns(descriptor, CLONE_NEWNET):
+            number = ctypes.get_errno()
+            raise OSError(number, os.strerror(number))
+    finally:
+        os.close(descriptor)
+    return dial(server, socket.SOCK_DGRAM)

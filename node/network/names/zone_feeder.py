@@ -1,0 +1,327 @@
+"""Feeds this host's DNS server: renders the names of its environment from the state and gossip, and sends changes.
+
+The server is a separate process that outlives the daemon; it is started here if it does not run.  Level-triggered:
+after a failure the next attempt comes later each time, and a lasting failure is an alarm.  The kernel gets the
+targets of stable addresses in the same round, and first: no name leads to an address that is not forwarded yet.
+"""
+
+import logging
+from collections.abc import Awaitable, Callable, Collection, Mapping
+from dataclasses import dataclass, field, replace
+from math import inf
+from typing import Literal, Protocol
+
+import trio
+
+from dns.control import ControlError, ServerOptions, end_server, ensure_server
+from dns.messages import StatusReply
+from dns.zone import NAMESERVER_ADDRESS, Zone, is_prefix
+from node.consensus.driver import Consensus
+from node.model import host_of_node
+from node.model.timing import backoff
+from node.network.names.resolvers import HostResolvers
+from node.parts import Part
+from node.plan.host.names import Forward, NameRenderer, bridge_clients
+from node.plan.host.overlay_model import TUNNELS
+from node.runtime.wakeup import Wakeup
+from node.state.tables.service_links import MAX_ENVIRONMENT_LINKS
+from node.state.traffic.vips import VIP_NETWORK
+from protocol.ids import NodeId
+
+SETTLE = 0.02
+APART = 0.05
+"""The shortest time between two rounds."""
+AT_LEAST_EVERY = 10.0
+RETRY_AFTER = 1.0
+MAX_RETRY_AFTER = 15.0
+"""The longest time between two attempts; it doubles after each failure."""
+ALARM_AFTER = 5.0
+"""Failures that last longer are an alarm; replacing the server takes a moment."""
+MAX_TOLD = 5
+"""Omitted names that one log line lists."""
+MAX_WHY = 500
+ASK_EVERY = 1.0
+"""How often to check that the server still runs."""
+UNHEARD_AFTER = 5.0
+"""Seconds from the start after which a host that gossip has never heard of counts as dead."""
+REACHABILITY_EVERY = 1.0
+"""How often to check hosts whose daemon is silent."""
+
+log = logging.getLogger("corral.names")
+
+
+class ZoneServer(Protocol):
+    """The part of dns.control.ControlClient that this module needs."""
+
+    async def publish(self, zone: Zone) -> int: ...
+
+    async def status(self) -> StatusReply: ...
+
+    async def aclose(self) -> None: ...
+
+
+class Forwarder(Protocol):
+    """What forwards stable addresses: node.network.overlay.vips."""
+
+    problem: str
+
+    async def apply(self, forwards: Mapping[str, Forward], tunnel: str, *, is_current: bool = True) -> None: ...
+
+
+@dataclass(slots=True, eq=False)
+class NameProblems:
+    """Problems with this host's names, and the time until the next attempt."""
+
+    why: str = ""
+    """Why the server does not have the newest names."""
+    since: float = inf
+    failures: int = 0
+    """The number of consecutive failures."""
+    server: str = ""
+    """Where the server cannot listen, as it reports."""
+    unserved_links: int = 0
+    forwarding: str = ""
+    """Why stable addresses are not forwarded as they should be."""
+    forwarding_since: float = inf
+
+    def note_forwarding(self, why: str, now: float) -> None:
+        self.forwarding, self.forwarding_since = why[:MAX_WHY], min(self.forwarding_since, now) if why else inf
+
+    def note_failed(self, why: str, now: float) -> float:
+        """Count a failure; return how long to wait."""
+        self.why, self.since = why[:MAX_WHY], min(self.since, now)
+        self.failures += 1
+        return backoff(self.failures, RETRY_AFTER, MAX_RETRY_AFTER)
+
+    def note_mended(self) -> None:
+        self.since, self.failures = inf, 0
+
+    def is_serious(self, now: float) -> bool:
+        """Whether containers of this host get wrong answers, or none."""
+        return now >= min(self.since, self.forwarding_since) + ALARM_AFTER or bool(self.server)
+
+    def alarms(self, now: float) -> tuple[str, ...]:
+        """Return the current problems, each with advice."""
+        found = []
+        if now >= self.since + ALARM_AFTER:
+            found.append(
+                f"names on this host may be old: {self.why}; it is tried again by itself, see the daemon's log"
+            )
+        if now >= self.forwarding_since + ALARM_AFTER:
+            found.append(f"stable addresses may not work on this host: {self.forwarding}; it is tried again by itself")
+        if self.server:
+            find = "see who holds the address with `ss -lntup 'sport = :53'` and stop that"
+            found.append(f"the DNS server of this host does not listen everywhere: {self.server}; {find}")
+        if self.unserved_links:
+            most = f"an environment has names for {MAX_ENVIRONMENT_LINKS} links between services"
+            found.append(f"{most}: {self.unserved_links} links of the newest give no alias; remove links")
+        return tuple(found)
+
+
+@dataclass(slots=True, eq=False)
+class Names:
+    """Keeps the DNS server's zone up to date with the state and gossip."""
+
+    me: NodeId
+    consensus: Consensus
+    dead: Callable[[], frozenset[NodeId]]
+    options: ServerOptions
+    now_ms: Callable[[], int]
+    wakeup: Wakeup = field(default_factory=Wakeup)
+    also_allow: tuple[str, ...] = ()
+    """Networks that may send queries, besides this host's containers."""
+    find_server: Callable[[ServerOptions], Awaitable[ZoneServer]] = ensure_server
+    unreachable: Callable[[frozenset[NodeId]], Awaitable[frozenset[NodeId]]] | None = None
+    """Returns which dead members have an unreachable host; None: all of them."""
+    lost: frozenset[NodeId] = frozenset()
+    """The members whose containers answer no more, as far as this host knows."""
+    resolvers: HostResolvers = field(default_factory=HostResolvers)
+    bridge_addresses: Callable[[], Mapping[str, str]] = dict
+    """Returns the addresses of containers on Docker's own bridge, by uuid."""
+    forwarder: Forwarder | None = None
+    heard: Callable[[], Collection[NodeId]] | None = None
+    """Returns the members that gossip knows, dead or alive."""
+    on_lost: Callable[[frozenset[NodeId]], None] = lambda nodes: None
+    """Gets the nodes that have entered or left `lost`."""
+    counts: Mapping[str, int] = field(default_factory=dict)
+    """The server's counters of queries, as it has last told them."""
+    _unheard: frozenset[NodeId] | None = None
+    """The hosts that were in the state at the start, and of which gossip has not heard since."""
+    _unheard_at: float = inf
+    _doubtful: bool = False
+    """Whether a host is reachable without its daemon: it may go away at any time, and only polling would show that."""
+    _client: ZoneServer | None = None
+    _asked_at: float = -inf
+    """When the server's status was last requested."""
+    _zone: Zone | None = None
+    _renderer: NameRenderer | None = None
+    _problem: NameProblems = field(default_factory=NameProblems)
+    _loop: trio.CancelScope = field(default_factory=trio.CancelScope)
+    _is_ending: bool = False
+    _ended: trio.Event = field(default_factory=trio.Event)
+
+    @property
+    def part(self) -> Part:
+        return Part(
+            "names",
+            self.run,
+            wakes_on=("containers", "services", "stacks", "hosts", "gossip"),
+            wake=self.wakeup.set,
+            alarms=lambda: self.alarms,
+            problem=lambda: self.problem,
+        )
+
+    @property
+    def alarms(self) -> tuple[str, ...]:
+        """The current problems with names on this host, each with advice."""
+        return self._problem.alarms(trio.current_time())
+
+    @property
+    def is_served(self) -> bool:
+        """Whether the DNS server has taken the names of this run, and listens."""
+        return self._zone is not None and not self._problem.failures and not self._problem.server
+
+    @property
+    def problem(self) -> Literal["names"] | None:
+        """What other hosts are told about the names of this host: node.plan.host.problems."""
+        return "names" if self._problem.is_serious(trio.current_time()) else None
+
+    async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+        """Publish zones until cancelled, or until `stop_server` is called; when cancelled, leave the server running."""
+        task_status.started()
+        self._loop, self._ended = trio.CancelScope(), trio.Event()
+        try:
+            with self._loop:
+                if not self._is_ending:
+                    await self._follow()
+        finally:
+            with trio.CancelScope(shield=True, deadline=trio.current_time() + 1):
+                await self._close()
+            self._ended.set()
+
+    async def _follow(self) -> None:
+        while True:
+            try:
+                await self._publish()
+            except ControlError as error:
+                log.warning("the DNS server does not accept the newest names: %s", error)
+                await self._fail(str(error))
+                continue
+            self._problem.note_mended()
+            at_most = REACHABILITY_EVERY if self._doubtful else AT_LEAST_EVERY
+            at_most = RETRY_AFTER if self._problem.forwarding else at_most
+            await self.wakeup.wait(at_most=at_most, settle=SETTLE, apart=APART)
+
+    async def _fail(self, why: str) -> None:
+        """Close the connection to the server, and wait until the next attempt."""
+        wait = self._problem.note_failed(why, trio.current_time())
+        await self._close()
+        await trio.sleep(wait)
+
+    async def stop_server(self) -> None:
+        """Stop the DNS server, since this host leaves the cluster."""
+        # Otherwise the loop would start the server again.
+        self._is_ending = True
+        self._loop.cancel()
+        await self._ended.wait()
+        await self._forward({})
+        try:
+            await end_server(self.options.control)
+        except ControlError as error:
+            log.error("%s", error)
+
+    async def _publish(self) -> None:
+        is_new = self._client is None
+        if self._client is None:
+            self._client = await self.find_server(self.options)
+        is_current = self.consensus.is_current
+        # The server has a zone from before; until this node has caught up, a new one would be older.
+        # But the kernel has lost its table if the host has restarted.
+        zone = await self._render(await self._find_lost()) if is_current or self.forwarder else None
+        if zone is not None and self._renderer is not None:
+            await self._forward(self._renderer.table.forwards, is_current=is_current)
+        if zone is not None and is_current and (is_new or zone is not self._zone):
+            await self._client.publish(zone)
+            self._zone = zone
+        if trio.current_time() >= self._asked_at + ASK_EVERY:
+            # Check that the server still runs and listens.
+            status = await self._client.status()
+            said, self.counts = status.problem, status.counts
+            if said and said != self._problem.server:
+                log.warning("the DNS server does not listen everywhere: %s", said)
+            self._problem.server, self._asked_at = said, trio.current_time()
+
+    async def _forward(self, forwards: Mapping[str, Forward], *, is_current: bool = True) -> None:
+        if self.forwarder is not None:
+            tunnel = TUNNELS[self.consensus.state.cluster.overlay_mode]
+            await self.forwarder.apply(forwards, tunnel, is_current=is_current)
+            self._problem.note_forwarding(self.forwarder.problem, trio.current_time())
+
+    async def _find_lost(self) -> frozenset[NodeId]:
+        unheard = self._find_unheard()
+        is_early = trio.current_time() < self._unheard_at
+        dead = (self.dead() if is_early else self.dead() | unheard) - {self.me}
+        lost = dead if self.unreachable is None else await self.unreachable(dead)
+        changed, self.lost = lost ^ self.lost, lost
+        if changed:
+            self.on_lost(changed)
+        self._doubtful = lost != dead or (is_early and bool(unheard))
+        return lost
+
+    def _find_unheard(self) -> frozenset[NodeId]:
+        """Gossip forgets all with the daemon, and calls no one dead who was gone before that."""
+        if self.heard is None:
+            return frozenset()
+        hosts = self.consensus.state.hosts.values()
+        if self._unheard is None:
+            self._unheard = frozenset(row.node for row in hosts if row.removed is None)
+            self._unheard_at = trio.current_time() + UNHEARD_AFTER
+        if self._unheard:
+            self._unheard &= {row.node for row in hosts if row.removed is None}.difference(self.heard())
+        return self._unheard
+
+    async def _render(self, lost: frozenset[NodeId]) -> Zone | None:
+        """Return the zone for the newest state, the same object if nothing changed; None if this node is no host."""
+        state = self.consensus.state
+        host = host_of_node(state, self.me)
+        if host is None:
+            return None
+        # An interrupted renderer cannot be used again.
+        renderer, self._renderer = self._renderer, None
+        if renderer is None or (renderer.environment_id, renderer.local_host_id) != (host.environment_id, host.id):
+            renderer = NameRenderer(host.environment_id, host.id)
+        for _ in renderer.follow(state, lost):
+            await trio.lowlevel.checkpoint()
+        self._renderer = renderer
+        self._problem.unserved_links = renderer.services.unserved_links
+        _log_left_out(renderer)
+        previous, (scopes, resolvers) = self._zone, bridge_clients(state, host.id, self.bridge_addresses())
+        networks = (state.cluster.overlay_network, *([VIP_NETWORK] if renderer.table.forwards else ()))
+        # The serial must grow over restarts of the daemon, since the server outlives them.
+        zone = Zone(
+            serial=max(previous.serial + 1 if previous else 0, self.now_ms()),
+            names=renderer.table.names,
+            scopes={**renderer.table.scopes, **scopes},
+            upstreams=self.resolvers.current().servers,
+            resolvers={**renderer.table.resolvers, **resolvers},
+            # The host itself asks from our own address.  An invalid prefix would make the server refuse the whole zone.
+            allow=tuple(filter(is_prefix, (host.subnet, NAMESERVER_ADDRESS, *self.also_allow))),
+            networks=tuple(filter(is_prefix, networks)),
+        )
+        return previous if previous is not None and _same(previous, zone) else zone
+
+    async def _close(self) -> None:
+        if self._client is not None:
+            await self._client.aclose()
+            self._client = None
+
+
+def _log_left_out(renderer: NameRenderer) -> None:
+    if renderer.left_out:
+        some = ", ".join(f"{each!r:.80}" for each in renderer.left_out[:MAX_TOLD])
+        log.info("%d names are not valid in DNS and are left out: %s", len(renderer.left_out), some)
+        renderer.left_out.clear()
+
+
+def _same(one: Zone, other: Zone) -> bool:
+    return replace(one, serial=other.serial) == other

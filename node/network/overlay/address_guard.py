@@ -1,0 +1,131 @@
+"""Binds the address of each container to its port of the bridge, so that no other can use it with the metadata server.
+
+It begins when a container first asks for metadata or is to get an API key; until then a host has no such rules.  It
+follows the engine and not the reports in the state, so it works without a leader.
+"""
+
+import logging
+from collections.abc import Callable, Collection, Iterable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field
+from typing import Protocol
+
+import trio
+
+from node.model import Container, host_of_node
+from node.parts import Part
+from node.ports import EngineContainer, EngineError, Replica, StreamingEngine
+from node.runtime.wakeup import Wakeup
+from node.state.rules.privileges import asks_for_key
+from protocol.ids import NodeId
+
+AT_LEAST_EVERY = 60.0
+RETRY_AFTER = 2.0
+APART = 0.05
+COVER_TIMEOUT = 10.0
+
+log = logging.getLogger("corral.metadata")
+
+Run = tuple[str, int | None]
+"""The engine's id of a container, and when it has started: each start gives it a new port."""
+
+
+class MetadataNetwork(Protocol):
+    """The host's side of the bridge."""
+
+    async def listen(self) -> trio.abc.Listener[trio.abc.Stream]:
+        """Open the port of the metadata server, or raise OSError."""
+
+    async def has_rules(self) -> bool:
+        """Whether rules are loaded, perhaps by an earlier daemon."""
+
+    async def guard(self, addresses: Collection[str], processes: Mapping[int, str]) -> None:
+        """Let only the networks of `processes` use `addresses`, each the one given for it; raises OSError."""
+
+    async def watch(self, wake: Callable[[], None]) -> None:
+        """Call `wake` when rules may have changed."""
+
+
+@dataclass(slots=True, eq=False)
+class AddressGuard:
+    """The loop that keeps the bridge's rules."""
+
+    me: NodeId
+    replica: Replica
+    engine: StreamingEngine
+    network: MetadataNetwork
+    wakeup: Wakeup = field(default_factory=Wakeup)
+    problem: str | None = None
+    _is_needed: bool = False
+    _guarded: frozenset[str] = frozenset()
+    _running: Mapping[str, Run] | None = None
+    """By uuid; None until the engine has listed its containers."""
+    _pids: dict[Run, int] = field(default_factory=dict)
+    _loaded: trio.Event = field(default_factory=trio.Event)
+
+    @property
+    def part(self) -> Part:
+        return Part("address guard", self.run, wakes_on=("own containers",), wake=self.wakeup.set, alarms=self._alarms)
+
+    def _alarms(self) -> tuple[str, ...]:
+        advice = "run `node doctor`, and see that the kernel has nftables for bridges"
+        return (f"containers get no metadata and no API here: {self.problem}; {advice}",) if self.problem else ()
+
+    def note(self, containers: Iterable[EngineContainer]) -> None:
+        """Take the engine's latest list."""
+        running = {one.uuid: (one.external_id, one.started) for one in containers if one.status == "running"}
+        if running != self._running:
+            self._running = running
+            self.wakeup.set()
+
+    async def cover(self, address: str) -> bool:
+        """Wait until the rules guard the address of a container; return whether they do."""
+        self._is_needed = True
+        with trio.move_on_after(COVER_TIMEOUT):
+            while address not in self._guarded:
+                if self.problem is None:
+                    self.wakeup.set()
+                await self._loaded.wait()
+            return True
+        return False
+
+    async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+        """Keep the rules until cancelled."""
+        task_status.started()
+        # Rules of an earlier daemon would keep restarted containers from asking.
+        self._is_needed = await self.network.has_rules() or self._is_needed
+        while not (self._is_needed or any(asks_for_key(row.launch.labels) for row in self._own_rows())):
+            await self.wakeup.wait(at_most=AT_LEAST_EVERY, apart=APART)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self.network.watch, self.wakeup.set)
+            while True:
+                wait = AT_LEAST_EVERY if await self._attempt() else RETRY_AFTER
+                await self.wakeup.wait(at_most=wait, apart=APART)
+
+    def _own_rows(self) -> list[Container]:
+        state = self.replica.state
+        host = host_of_node(state, self.me)
+        return [row for row in state.containers.values() if host and row.host_id == host.id and row.removed is None]
+
+    async def _attempt(self) -> bool:
+        """Load the rules; return whether they have all containers that run."""
+        if (running := self._running) is None:
+            return False
+        addresses = {row.uuid: row.address for row in self._own_rows() if row.address is not None}
+        runs = {running[uuid]: address for uuid, address in addresses.items() if uuid in running}
+        self._pids = {run: pid for run, pid in self._pids.items() if run in runs}
+        for run in sorted(runs.keys() - self._pids.keys()):
+            with suppress(EngineError):  # It has ended, or the next round finds it.
+                self._pids[run] = (await self.engine.find_network(run[0])).pid
+        guarded = frozenset(addresses.values())
+        try:
+            await self.network.guard(guarded, {pid: runs[run] for run, pid in self._pids.items()})
+        except OSError as error:
+            if str(error) != self.problem:
+                log.warning("the addresses of containers are not guarded: %s", error)
+            self._guarded, self.problem = frozenset(), str(error)
+        else:
+            self._guarded, self.problem = guarded, None
+            self._loaded.set()
+            self._loaded = trio.Event()
+        return self.problem is None and len(self._pids) == len(runs)

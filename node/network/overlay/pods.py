@@ -1,0 +1,58 @@
+"""What Kubernetes needs of a host's network besides the overlay: a route, a rule of iptables, and an nft table.
+
+All of it stays while the daemon is down.  Each function blocks, and may raise one of the overlay's FAILURES.
+"""
+
+from contextlib import suppress
+
+from pyroute2 import IPRoute, NetlinkError
+
+from node.network.overlay import firewall, netlink
+from node.network.overlay.probe import find_conflicts
+from node.plan.host.overlay_model import Conflict
+
+BRIDGE = "corral0"
+TABLE = "ip corral_kubernetes"
+COMMENT = "corral-kubernetes"
+ROUTE_PROTOCOL = 97
+"""Not the overlay's, which would remove the route as one that it does not want."""
+
+
+def find_users(services: str) -> list[Conflict]:
+    """Return the addresses and routes of others that overlap the network of Kubernetes' services."""
+    with IPRoute() as route:
+        links = netlink.read_links(route)
+        addresses, routes = list(netlink.read_addresses(route, links)), list(netlink.read_routes(route, links))
+    return list(find_conflicts(services, addresses, routes, {BRIDGE}))
+
+
+def open_ways(services: str, overlay: str, gateway: str) -> None:
+    """Let the host reach services without a default route, and let ports of the host lead to pods."""
+    with IPRoute() as route:
+        bridge = netlink.index_of(route, BRIDGE)
+        route.route("replace", dst=services, oif=bridge, prefsrc=gateway, proto=ROUTE_PROTOCOL, scope="link")
+    rule = f"-d {overlay} -m conntrack --ctstate DNAT -m comment --comment {COMMENT} -j ACCEPT"
+    if firewall.read_own_rules("DOCKER-USER", COMMENT) == ():
+        firewall.put_iptables_rule("DOCKER-USER", rule)
+
+
+def read_target() -> str:
+    """Return where `lead_to` has led, or ""."""
+    return firewall.read_comment(TABLE, "api") or ""
+
+
+def lead_to(address: str, target: str, port: int) -> None:
+    """Send this host's own connections to port 443 of `address` to a target, before kube-proxy's rules see them."""
+    rule = f'ip daddr {address} tcp dport 443 dnat to {target}:{port} comment "{target}"'
+    chain = f"chain api {{ type nat hook output priority -110; {rule}; }}"
+    firewall.run_script(f"table {TABLE}\ndelete table {TABLE}\ntable {TABLE} {{\n{chain}\n}}\n")
+
+
+def close_ways(services: str) -> None:
+    """Take away all that this module makes."""
+    with suppress(firewall.FirewallError):  # Without nft there is no table.
+        firewall.drop_table(TABLE)
+    for rule in firewall.read_own_rules("DOCKER-USER", COMMENT) or ():
+        firewall.remove_iptables_rule("DOCKER-USER", rule)
+    with IPRoute() as route, suppress(NetlinkError):
+        route.route("del", dst=services, proto=ROUTE_PROTOCOL, scope="link")

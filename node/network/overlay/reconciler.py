@@ -1,0 +1,175 @@
+"""Keeps this host's bridge network and overlay as the state says, and reports them.
+
+Level-triggered: changes of hosts, netlink events and time wake it; then it reads, compares and repairs.  The overlay
+keeps working while the daemon is down.
+"""
+
+import logging
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
+
+import trio
+
+from node.consensus.driver import Consensus
+from node.model import Host, State, host_of_node
+from node.parts import Part
+from node.plan.host.overlay_model import OverlayReport, gateway_of
+from node.plan.host.peers import render_overlay
+from node.ports import Engine, EngineError, NetworkSpec
+from node.runtime.wakeup import Wakeup
+from protocol.ids import NodeId
+
+if TYPE_CHECKING:
+    from node.network.overlay.overlay import Overlay
+
+AT_LEAST_EVERY = 60.0
+RETRY_AFTER = 2.0
+REMOVE_ROUNDS = 5
+ATTEMPT_TIMEOUT = 30.0
+"""How long removal waits for an attempt that is under way; an engine that hangs would take for ever."""
+NETWORK_NAME = "corral"
+BRIDGE = "corral0"
+
+log = logging.getLogger("corral.overlay")
+
+
+class IncompleteOverlayError(RuntimeError):
+    """Some steps have failed.  The log has the text only of Corral's own errors."""
+
+
+@dataclass(slots=True, eq=False)
+class OverlayLoop:
+    """The overlay's loop; `ready` is set once containers can be attached."""
+
+    me: NodeId
+    address: Callable[[], str]
+    """Returns the address that this host has now."""
+    private_key: bytes
+    consensus: Consensus
+    engine: Engine
+    overlay: "Overlay"
+    on_news: Callable[[], None] = lambda: None
+    """Called when the kind of tunnel or the MTU has changed."""
+    address_is_own: bool = True
+    wakeup: Wakeup = field(default_factory=Wakeup)
+    ready: trio.Event = field(default_factory=trio.Event)
+    report: OverlayReport | None = None
+    problem: str | None = None
+    """Why the overlay is incomplete, for `node status` and `node doctor`."""
+    _loop: trio.CancelScope = field(default_factory=trio.CancelScope)
+    _is_ending: bool = False
+    _ended: trio.Event = field(default_factory=trio.Event)
+
+    @property
+    def part(self) -> Part:
+        return Part("overlay", self.run, wakes_on=("hosts", "own address"), wake=self.wakeup.set)
+
+    def facts(self) -> tuple[str, int]:
+        """Return the kind of tunnel and its MTU; empty and 0 while there is none."""
+        return (self.report.kind or "", self.report.mtu or 0) if self.report else ("", 0)
+
+    async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+        """Apply the plan until cancelled, or until `remove` is called."""
+        self._loop, self._ended = trio.CancelScope(), trio.Event()
+        try:
+            with self._loop:
+                async with trio.open_nursery() as nursery:
+                    nursery.start_soon(self._watch)
+                    task_status.started()
+                    while not self._is_ending:
+                        wait = AT_LEAST_EVERY if await self._attempt(self._apply) else RETRY_AFTER
+                        await self.wakeup.wait(at_most=wait, settle=0.05)
+                    nursery.cancel_scope.cancel()
+        finally:
+            self._ended.set()
+
+    async def remove(self) -> None:
+        """Remove the overlay and its bridge network; all containers must be gone.
+
+        After some attempts, EngineError says what remains.
+        """
+        await self._end()
+        left = 0
+        # The engine detaches a container from the network a moment after its removal.
+        while not await self._attempt(lambda: self.engine.remove_network(NETWORK_NAME)):
+            left += 1
+            if left == REMOVE_ROUNDS:
+                break
+            await trio.sleep(RETRY_AFTER)
+        await self.overlay.apply(None)
+        if left == REMOVE_ROUNDS:
+            what = f"the Docker network {NETWORK_NAME} is still here: {self.problem}"
+            raise EngineError("failed", f"{what}; `docker network rm {NETWORK_NAME}`")
+
+    async def cut(self) -> None:
+        """Remove tunnel, routes and rules for good; the containers keep running on their bridge."""
+        await self._end()
+        await self.overlay.apply(None)
+
+    async def _end(self) -> None:
+        """End the loop, or it would create everything again.
+
+        Wait for its current attempt: the engine carries out a request even if the client has gone, and might create the
+        network after its removal.
+        """
+        self._is_ending = True
+        self.wakeup.set()
+        with trio.move_on_after(ATTEMPT_TIMEOUT):
+            await self._ended.wait()
+        self._loop.cancel()
+        await self._ended.wait()
+
+    async def _watch(self) -> None:
+        while True:
+            try:
+                await self.overlay.watch(self.wakeup.set)
+            except* Exception:
+                # Without events, the overlay is still checked every AT_LEAST_EVERY seconds, so the daemon goes on.
+                log.exception("watching the overlay failed")
+            await trio.sleep(RETRY_AFTER)
+
+    async def _attempt(self, step: Callable[[], Awaitable[None]]) -> bool:
+        """Carry out `step`; keep an error of the host or the engine as `problem`, and return whether it worked."""
+        try:
+            await step()
+        except (EngineError, OSError, ValueError, RuntimeError) as error:
+            if str(error) != self.problem:
+                log.warning("the overlay is not complete: %s", error)
+            self.problem = str(error)
+            return False
+        return True
+
+    async def _apply(self) -> None:
+        if not self.consensus.has_state:
+            return
+        state = self.consensus.state
+        host = host_of_node(state, self.me)
+        if host is None or not host.subnet:
+            return
+        config = render_overlay(state, host, self.private_key, self.address(), address_is_own=self.address_is_own)
+        report = await self.overlay.apply(config)
+        if report.mtu is not None:
+            # Docker creates the bridge, with the tunnel's MTU; then the rest of the plan can follow.
+            await self.engine.ensure_network(_network_of(state, host, report.mtu))
+            report = await self.overlay.apply(config) if report.failures else report
+        before, self.report = self.facts(), report
+        if self.facts() != before:
+            self.on_news()
+        if report.failures:
+            raise IncompleteOverlayError("; ".join(report.failures))
+        self.problem = None
+        self.ready.set()
+
+
+def _network_of(state: State, host: Host, mtu: int) -> NetworkSpec:
+    rows = (row for row in state.containers.values() if row.host_id == host.id and row.removed is None)
+    addresses = {row.seen.external_id: row.address for row in rows if row.seen.external_id and row.address}
+    return NetworkSpec(
+        name=NETWORK_NAME,
+        bridge=BRIDGE,
+        subnet=host.subnet,
+        gateway=gateway_of(host.subnet),
+        mtu=mtu,
+        addresses=addresses,
+    )

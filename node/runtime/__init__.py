@@ -1,0 +1,1 @@
+"""Runtime support for the daemon: supervised tasks, time slicing, child processes, logging and failpoints."""

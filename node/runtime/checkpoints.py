@@ -1,0 +1,91 @@
+"""Splits long work into pieces, so that other tasks can run between them.
+
+Long computations are generators that yield None as a pause; the functions here let other tasks run at each pause.
+"""
+
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator
+from itertools import islice
+from typing import TypeVar
+
+import trio
+
+from node.runtime.slices import SLICE
+from node.runtime.turns import Turns
+
+ROWS_AT_A_TIME = 100
+"""For rows that are only checked, or that are small."""
+RENDERED_AT_A_TIME = 10
+"""For rendered rows: the largest container takes a millisecond, a host with many ports more."""
+FILTERED_AT_A_TIME = 1000
+
+T = TypeVar("T")
+_THREAD = trio.CapacityLimiter(1)
+
+
+def with_checkpoints(rows: Iterable[T | None], at_a_time: int = ROWS_AT_A_TIME) -> AsyncIterator[T]:
+    """Iterate over rows; let other tasks run after `at_a_time` rows, at each pause, and when the rows take long."""
+    return _WithCheckpoints(iter(rows), at_a_time)
+
+
+class _WithCheckpoints(AsyncIterator[T]):
+    """An iterator object and not a generator: it needs no closing if it is not exhausted."""
+
+    def __init__(self, rows: Iterator[T | None], at_a_time: int) -> None:
+        self._rows = rows
+        self._at_a_time = at_a_time
+        self._place = 0
+        self._slice_ends_at = trio.current_time() + SLICE
+
+    async def __anext__(self) -> T:
+        for row in self._rows:
+            self._place += 1
+            if row is None or self._place % self._at_a_time == 0 or trio.current_time() >= self._slice_ends_at:
+                await _pause()
+                self._slice_ends_at = trio.current_time() + SLICE
+            if row is not None:
+                return row
+        raise StopAsyncIteration
+
+
+async def finish(work: Iterable[None]) -> None:
+    """Finish a computation, and let other tasks run at each pause."""
+    for _ in work:
+        await _pause()
+
+
+async def off_loop(work: Callable[[], T]) -> T:
+    """Return the result of work on a whole service or stack, done in a thread; it may read states, which never change.
+
+    One such thread runs at a time: each more would take its share of the interpreter from the event loop.
+    """
+    return await trio.to_thread.run_sync(work, limiter=_THREAD)
+
+
+async def list_off_loop(pieces: Iterator[T]) -> list[T]:
+    """The same for work in pieces: other requests get their turn between them, and it ends if it is cancelled."""
+    found: list[T] = []
+    while more := await off_loop(lambda: list(islice(pieces, RENDERED_AT_A_TIME))):
+        found += more
+    return found
+
+
+def filter_rows(rows: Iterable[T | None], where: Callable[[T], bool]) -> Iterator[T | None]:
+    """Yield the rows for which `where` is true, with a pause after many that do not match."""
+    for place, row in enumerate(rows, 1):
+        if row is not None and where(row):
+            yield row
+        elif row is None or place % FILTERED_AT_A_TIME == 0:
+            yield None
+
+
+_PIECES: trio.lowlevel.RunVar[Turns] = trio.lowlevel.RunVar("pieces")
+
+
+async def _pause() -> None:
+    """Let other tasks run: only one long answer continues in each round of the event loop."""
+    try:
+        turns = _PIECES.get()
+    except LookupError:
+        turns = Turns(1)
+        _PIECES.set(turns)
+    await turns.take()

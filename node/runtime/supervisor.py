@@ -1,0 +1,123 @@
+"""Supervises the parts of the daemon: restarts a part that fails, after a longer wait each time, and raises an alarm.
+
+A part restarts on the same object, so its `run` must reset unfinished work.  Two kinds of errors still end the daemon:
+those that mean that this host cannot run, and those of a part's first start.  The peer link and the loop that owns the
+Raft core are not supervised: an unexpected error may leave them in a wrong state, so the daemon restarts from the disk.
+"""
+
+import logging
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, field
+from math import inf
+
+import trio
+
+from node.model.timing import backoff
+from node.runtime.error_groups import first_error
+from node.runtime.errors import FatalError
+from node.runtime.logs import name_error
+
+FIRST_WAIT, LAST_WAIT = 1.0, 60.0
+"""Seconds before a part restarts: after its first failure, and at most."""
+STEADY = 300.0
+"""Seconds for which a part must have worked before its next failure counts as the first, and its alarm ends."""
+
+log = logging.getLogger("corral.parts")
+
+
+FATAL = (FatalError, MemoryError)
+
+
+@dataclass(slots=True, eq=False)
+class Failures:
+    """The failures of one part in a row."""
+
+    failures: int = 0
+    last: str = ""
+    """The last error, as the log names it."""
+    begins_at: float = -inf
+    """When the part restarts or has restarted."""
+
+    def note_failed(self, error: BaseException, now: float) -> float:
+        """The part has failed; return how long to wait."""
+        if now >= self.begins_at + STEADY:
+            self.failures = 0
+        cause = first_error(error) if isinstance(error, BaseExceptionGroup) else error
+        wait = backoff(self.failures + 1, FIRST_WAIT, LAST_WAIT)
+        self.failures, self.last, self.begins_at = self.failures + 1, name_error(cause), now + wait
+        return wait
+
+    def alarm(self, name: str, now: float) -> str | None:
+        """Return what a person has to know; None once the part has worked for long enough."""
+        if not self.failures or now >= self.begins_at + STEADY:
+            return None
+        times = "once" if self.failures == 1 else f"{self.failures} times"
+        wait = self.begins_at - now
+        then = f"it restarts in {wait:.0f} s" if wait > 0 else "it has restarted"
+        return f"the part {name} has failed {times}, last with {self.last}; {then}: report this with the daemon's log"
+
+
+@dataclass(slots=True, eq=False)
+class Supervisor:
+    """The parts of one daemon and their failures."""
+
+    _failures: dict[str, Failures] = field(default_factory=dict)
+
+    @property
+    def alarms(self) -> tuple[str, ...]:
+        """What a person has to know of parts that fail."""
+        now = trio.current_time()
+        found = (failures.alarm(name, now) for name, failures in self._failures.items())
+        return tuple(alarm for alarm in found if alarm is not None)
+
+    async def run(
+        self,
+        name: str,
+        part: Callable[..., Awaitable[None]],
+        *,
+        task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
+    ) -> None:
+        """Run a part until it returns; `part` takes a `task_status`."""
+        start, failures = _Start(task_status), self._failures.setdefault(name, Failures())
+        while (error := await _attempt(name, part, start)) is not None:
+            if (fatal := error if not start.is_done else _fatal_of(error)) is not None:
+                raise fatal
+            wait = failures.note_failed(error, trio.current_time())
+            log.error("%s failed and restarts in %.0f s: please report this", name, wait, exc_info=error)
+            await trio.sleep(wait)
+
+
+@dataclass(slots=True, eq=False)
+class _Start:
+    """Tells the daemon that a part has started, but only the first time."""
+
+    status: trio.TaskStatus[None]
+    is_done: bool = False
+
+    def started(self, value: None = None) -> None:
+        if not self.is_done:
+            self.is_done = True
+            self.status.started()
+
+
+async def _attempt(name: str, part: Callable[..., Awaitable[None]], start: _Start) -> Exception | None:
+    """Run a part and return its error; a cancellation passes through."""
+    try:
+        await part(task_status=start)
+    except Exception as error:
+        return error
+    except BaseExceptionGroup as errors:
+        # The part was cancelled, and failed while it ended.
+        failed, others = errors.split(Exception)
+        if failed is None or others is None:
+            raise
+        log.error("%s failed while it ended", name, exc_info=failed)
+        raise others from None
+    return None
+
+
+def _fatal_of(error: Exception) -> BaseException | None:
+    """Return the part of an error that has to end the daemon."""
+    if isinstance(error, ExceptionGroup):
+        return error.subgroup(FATAL)
+    return error if isinstance(error, FATAL) else None
