@@ -27,8 +27,8 @@ import dns
 from dns.control import LISTEN, remove_lock
 from node.assembly import Node
 from node.assembly.adapters import Options, open_adapters
+from node.capabilities.self_upgrade.upgrader import Upgrader
 from node.config import DATA_DIR, RUN_DIR, Folders, api_url, sends_keys_in_clear
-from node.host.upgrader import Upgrader
 from node.installation.container import IS_IMAGE
 from node.installation.trial import PASSED
 from node.ports import EngineError

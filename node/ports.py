@@ -116,7 +116,7 @@ class ContainerSpec(msgspec.Struct, frozen=True, kw_only=True):
     is_confined: bool = False
     """Whether it is refused a volume with options or a driver that `launch` does not declare."""
     is_balancer: bool = False
-    """Whether it gets the folders that node.host.balancers has made for it."""
+    """Whether it gets the folders that node.capabilities.balancers has made for it."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -43,7 +43,7 @@ class Kind(IntEnum):
     STREAM = 14
     """The first and only request of a connection, which is a stream from then on: node.peers.stream_ends."""
     USAGE = 15
-    """Ask a host how busy it is; node.plan.host.machine has the reply."""
+    """Ask a host how busy it is; node.capabilities.monitoring.plan.machine has the reply."""
     LOOKUP = 16
     """Ask a host to send a DNS question as one of its containers does; node.network.names.lookups has both messages."""
     CLAIM = 17
@@ -51,54 +51,60 @@ class Kind(IntEnum):
     JOIN_SECRET = 18
     """Ask a host with an environment's key for the secret of a join token."""
     COMPARE_SECRET = 19
-    """Ask a host with an environment's key whether a secret has a certain value: node.host.secret_comparer."""
+    """Ask a host with an environment's key whether a secret has a certain value:
+    node.capabilities.keys.secret_comparer."""
     VOLUMES = 20
     """Ask a host for the volumes on its disk; the reply is a list of node.ports.EngineVolume."""
     REMOVE_VOLUME = 21
     """Have a host remove the named volume; the reply is empty, or says why Docker has refused."""
     WHEEL = 22
-    """Ask a host for a part of the wheel of an upgrade: node.host.wheel_store."""
+    """Ask a host for a part of the wheel of an upgrade: node.capabilities.self_upgrade.wheel_store."""
     PROBE_BRIDGE = 23
-    """Ask a host to send from its bridge to that of the caller; the reply is a ProbeReply: node.host.doctor."""
+    """Ask a host to send from its bridge to that of the caller; the reply is a ProbeReply:
+    node.capabilities.monitoring.doctor."""
     BALANCER_STATUS = 24
-    """Ask a host for the counters of a load balancer, by the id of its service: node.host.balancers.counters."""
+    """Ask a host for the counters of a load balancer, by the id of its service:
+    node.capabilities.balancers.counters."""
     SURVEY = 30
     """Ask a host how complete its log is, and whether it hears a leader: node.membership.recovery."""
     RECOVER = 31
     """Ask the host with the most complete log for the plan of a recovery, or to carry it out."""
     SNAPSHOTS = 46
-    """Ask a host with an environment's key to look into a repository: node.host.repositories."""
+    """Ask a host with an environment's key to look into a repository:
+    node.capabilities.volumes.backups.repositories."""
     KEY_ROTATION = 39
-    """A host without a leader and another one show each other the latest rotation of keys: node.host.key_rotator."""
+    """A host without a leader and another one show each other the latest rotation of keys:
+    node.capabilities.keys.key_rotator."""
     READMIT = 35
     """Also from strangers: a host without a valid certificate asks for one, protocol.readmission."""
     BACKUP_KEY = 42
-    """Ask a host to seal a private key that it holds to the recipient of a backup: node.backups.keys."""
+    """Ask a host to seal a private key that it holds to the recipient of a backup:
+    node.capabilities.state_backups.keys."""
     UNKNOWN_CONTAINERS = 43
     """Ask a host which of its running containers the restored state does not know; the reply is a list of names."""
     INTRODUCE = 44
     """Also from a node with a certificate that is no known host: a leader or candidate tells its address."""
     CATALOG_PART = 54
-    """Ask a host for a part of the archive of a catalog: node.host.catalogs.store."""
+    """Ask a host for a part of the archive of a catalog: node.capabilities.catalog.store."""
     CATALOG_FETCH = 55
-    """Ask a host to fetch a catalog with git: node.host.catalogs.part."""
+    """Ask a host to fetch a catalog with git: node.capabilities.catalog.part."""
     IMAGES = 60
-    """Ask a host for its local images: node.host.local_images."""
+    """Ask a host for its local images: node.capabilities.images.local_images."""
     FIND_BUILDS = 61
-    """Ask which hosts have a build from no registry under a tag: node.host.manual_builds."""
+    """Ask which hosts have a build from no registry under a tag: node.capabilities.images.manual_builds."""
     SEEN_FROM = 77
     """Also from strangers: no payload, and the reply is the address that the request came from:
     node.cli.joining.nat."""
     ORCHESTRATOR = 78
-    """Ask the keeper of Kubernetes or Swarm on a host: node.host.orchestrator."""
+    """Ask the keeper of Kubernetes or Swarm on a host: node.capabilities.orchestrators.part."""
     OUTAGE_ALERTS = 82
-    """Ask a host whom it has told that there is no leader: node.host.outage_alerts."""
+    """Ask a host whom it has told that there is no leader: node.capabilities.alerts.outage."""
     USAGE_HISTORY = 84
-    """Ask a host for an hour or a day of usage: node.host.usage_history."""
+    """Ask a host for an hour or a day of usage: node.capabilities.monitoring.usage_history."""
     EXAMINE = 86
-    """Ask a host to examine itself, or its paths to others: node.host.cluster_doctor."""
+    """Ask a host to examine itself, or its paths to others: node.capabilities.monitoring.cluster_doctor."""
     BUNDLE = 87
-    """Ask a host for its part of a debug bundle: node.host.bundles."""
+    """Ask a host for its part of a debug bundle: node.capabilities.monitoring.bundles."""
 
 
 SINCE: Mapping[Kind, int] = {

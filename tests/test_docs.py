@@ -9,7 +9,7 @@ from pathlib import Path
 import click
 import pytest
 
-from node.catalog.versions import version_key
+from node.capabilities.catalog.templates.versions import version_key
 from node.cli.root import cli
 
 ROOT = Path(__file__).resolve().parent.parent

@@ -18,14 +18,14 @@ import msgspec
 import trio
 
 from dns.control import LISTEN, ServerOptions, ensure_server
-from node.acme.internet import Internet
+from node.capabilities.domains.acme.internet import Internet
+from node.capabilities.monitoring.container_path import StandIn
+from node.capabilities.monitoring.machine import Machine
 from node.config import Folders
 from node.consensus.crash_loop import RECORD_BYTES
 from node.consensus.driver import SNAPSHOT_EVERY, Consensus
 from node.consensus.ports import Storage
-from node.host.container_path import StandIn
 from node.host.health_checks import check_health, check_health_in_memory
-from node.host.machine import Machine
 from node.http.server.listeners import open_tcp_listeners, open_unix_listener
 from node.installation.layout import running_release
 from node.membership.claims import Place, find_place

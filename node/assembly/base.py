@@ -7,10 +7,10 @@ from functools import partial
 import trio
 
 from node.assembly.adapters import Adapters
+from node.capabilities.keys.shared_keys import SharedKeys
 from node.config import FEATURE_LEVEL, VERSION
 from node.consensus.crash_loop import CrashLoopGuard
 from node.consensus.driver import Consensus
-from node.host.shared_keys import SharedKeys
 from node.membership.local_identity import LocalIdentity
 from node.membership.probes import ProbeService
 from node.model import Host, host_of_node

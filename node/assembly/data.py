@@ -2,11 +2,11 @@
 
 from node.assembly.base import BaseParts
 from node.assembly.host import HostParts
-from node.host.backups import StateBackups
-from node.host.repositories import Repositories
-from node.host.restored import RestoredHosts
-from node.host.volume_backups.part import VolumeBackups
-from node.host.volumes import Volumes
+from node.capabilities.state_backups.part import StateBackups
+from node.capabilities.state_backups.restored import RestoredHosts
+from node.capabilities.volumes.backups.part import VolumeBackups
+from node.capabilities.volumes.backups.repositories import Repositories
+from node.capabilities.volumes.inventory import Volumes
 
 
 class DataParts:

@@ -5,15 +5,15 @@ from dns.messages import VERSION as DNS_PROTOCOL
 from node.api.sockets.feed import Feed
 from node.assembly.adapters import Options
 from node.assembly.base import BaseParts
+from node.capabilities.balancers.part import Balancers
+from node.capabilities.images.local_images import LocalImages
+from node.capabilities.images.manual_builds import ManualBuildFinder
+from node.capabilities.orchestrators.part import FOLDER, Orchestrator
+from node.capabilities.volumes.backups.quiescing import Quiescer
+from node.capabilities.volumes.mover import VolumeMover
 from node.config import VERSION
 from node.host.agent import Agent
-from node.host.balancers.part import Balancers
 from node.host.host_reporter import HostReporter
-from node.host.local_images import LocalImages
-from node.host.manual_builds import ManualBuildFinder
-from node.host.orchestrator import FOLDER, Orchestrator
-from node.host.volume_backups.quiescing import Quiescer
-from node.host.volume_mover import VolumeMover
 from node.installation.container import launcher
 from node.network.names.zone_feeder import Names
 from node.network.overlay.address_guard import AddressGuard

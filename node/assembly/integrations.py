@@ -2,11 +2,11 @@
 
 from node.assembly.base import BaseParts
 from node.auth.providers.calls import ProviderCalls
-from node.host.alerts import AlertPost
-from node.host.catalogs.part import Catalogs
-from node.host.catalogs.store import ArchiveStore
-from node.host.cluster_secrets import ClusterSecrets
-from node.host.machines import CloudMachines
+from node.capabilities.alerts.dispatcher import AlertPost
+from node.capabilities.catalog.part import Catalogs
+from node.capabilities.catalog.store import ArchiveStore
+from node.capabilities.clouds.machines import CloudMachines
+from node.capabilities.keys.cluster_secrets import ClusterSecrets
 
 
 class IntegrationParts:

@@ -7,7 +7,7 @@ import trio
 from node.api.audit.writer import AuditWriter
 from node.assembly.base import BaseParts
 from node.assembly.host import HostParts
-from node.host.join_secrets import JoinSecrets
+from node.capabilities.keys.join_secrets import JoinSecrets
 from node.membership.admission import MAX_JOINS_AT_ONCE, Admission
 from node.membership.api_certificate import OwnFiles, SignedByCluster
 from node.membership.certificate_renewal import CertificateRenewal

@@ -3,20 +3,20 @@
 from collections.abc import Awaitable, Callable
 from functools import partial
 
-from node.api.derived.problems import ProblemList
 from node.assembly.adapters import Options
 from node.assembly.base import BaseParts
 from node.assembly.host import HostParts
 from node.assembly.membership import MembershipParts
-from node.host.alerts import AlertPost, Alerts
-from node.host.balancers.counters import BalancerCounters
-from node.host.bundles import DebugBundles
-from node.host.cluster_doctor import ClusterDoctor
-from node.host.container_path import ContainerPath
-from node.host.doctor import Doctor
-from node.host.problem_reporter import ProblemReporter, TargetProbes
-from node.host.usage import Usages
-from node.host.usage_history import UsageHistory
+from node.capabilities.alerts.dispatcher import AlertPost, Alerts
+from node.capabilities.balancers.counters import BalancerCounters
+from node.capabilities.monitoring.bundles import DebugBundles
+from node.capabilities.monitoring.cluster_doctor import ClusterDoctor
+from node.capabilities.monitoring.container_path import ContainerPath
+from node.capabilities.monitoring.doctor import Doctor
+from node.capabilities.monitoring.problem_list import ProblemList
+from node.capabilities.monitoring.problem_reporter import ProblemReporter, TargetProbes
+from node.capabilities.monitoring.usage import Usages
+from node.capabilities.monitoring.usage_history import UsageHistory
 from node.network.names.lookups import Lookups
 from node.network.names.self_check import ask_by_datagram, ask_names
 from protocol.join import Finding

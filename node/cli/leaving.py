@@ -42,8 +42,8 @@ def leave_stopped(session: ApiSession, folders: Folders, engine: str, *, yes: bo
 
 async def remove_orchestrator(folders: Folders, cluster_id: str = "") -> None:
     """Take Kubernetes or Swarm off this host before its data folder goes, in which pods may have mounts."""
+    from node.capabilities.orchestrators.part import remove_stopped
     from node.engine.dockerd import DockerEngine
-    from node.host.orchestrator import remove_stopped
 
     try:
         await remove_stopped(folders.data, DockerEngine(cluster_id, resolv_dir=folders.data / "resolv"))

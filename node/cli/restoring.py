@@ -12,9 +12,9 @@ from typing import Any, Literal
 
 import trio
 
-from node.backups.file import BackupError
-from node.backups.keys import CA
-from node.backups.restore import OpenedBackup, RestoredCluster, restore_cluster
+from node.capabilities.state_backups.file import BackupError
+from node.capabilities.state_backups.keys import CA
+from node.capabilities.state_backups.restore import OpenedBackup, RestoredCluster, restore_cluster
 from node.cli.client import STALE_SINCE, Client
 from node.cli.commands.start import check_host, plan_cluster
 from node.cli.errors import CliError

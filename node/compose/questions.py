@@ -65,7 +65,7 @@ class Question:
     """Characters and ranges, such as `a-z0-9_`."""
     invalid_chars: str = ""
     generate: str = ""
-    """How a fresh default is made: node.catalog.generating."""
+    """How a fresh default is made: node.capabilities.catalog.templates.generating."""
 
 
 def read_mapping(content: bytes, name: str, warnings: dict[str, str] | None = None) -> dict[str, Value]:

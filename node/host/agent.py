@@ -14,12 +14,12 @@ import trio
 from msgspec.structs import replace
 
 from node.auth.container_keys import container_secret
+from node.capabilities.balancers.part import Balancers
+from node.capabilities.images.builds import Fetch, name_of, open_login, pull_image, resolve
+from node.capabilities.keys.secret_values import expand_launch, hiding, open_files, open_referenced
 from node.commands import Observation, ReportContainers
 from node.consensus.driver import Consensus
 from node.consensus.errors import ErrorLog
-from node.host.balancers.part import Balancers
-from node.host.builds import Fetch, name_of, open_login, pull_image, resolve
-from node.host.secret_values import expand_launch, hiding, open_files, open_referenced
 from node.model import Host, RefusedError, State, host_of_node
 from node.parts import Part
 from node.plan.host.agent import cut_report, host_steps, pick_own, plan_ended, running_ids, without_holds

@@ -7,10 +7,10 @@ from dataclasses import dataclass, field
 import msgspec
 import trio
 
+from node.capabilities.monitoring.machine import Hardware, Machine
 from node.commands import ReportHost
 from node.config import VERSION
 from node.consensus.driver import Consensus
-from node.host.machine import Hardware, Machine
 from node.membership.local_identity import LocalIdentity
 from node.model import Host, HostFacts, RefusedError, host_of_node
 from node.parts import Part

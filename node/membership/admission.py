@@ -294,7 +294,7 @@ class Admission:
 
 
 def describe_choice(state: State, environment_id: int) -> tuple[Finding, ...]:
-    """Tell a joining host what it has to check itself for: node.orchestrators.checks."""
+    """Tell a joining host what it has to check itself for: node.capabilities.orchestrators.checks."""
     choice: str = state.environments[environment_id].orchestration
     if choice == "kubernetes":
         from node.model.kubernetes_release import release_of

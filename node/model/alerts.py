@@ -59,7 +59,8 @@ class ReceiverConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_f
     is_by_admin: bool = False
     """Only then may it be at any address."""
     secret: SealedSecret | None = None
-    """A node.alerts.destination.Destination, sealed to the cluster's key: any host may be the one that has to send."""
+    """A node.capabilities.alerts.destination.Destination, sealed to the cluster's key: any host may be the one that
+    has to send."""
 
 
 class AlertReceiver(Row, ReceiverConfig, frozen=True, kw_only=True, forbid_unknown_fields=True):

@@ -52,7 +52,8 @@ class Cluster(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknow
     former_ca_holders: tuple[NodeId, ...] = ()
     """Hosts whose copy of this CA's key was dropped, and one such node that is no host any more: they may know it."""
     onsets: dict[str, int] = {}
-    """When the present problems began, by their keys, where no row says that: node.plan.problems."""
+    """When the present problems began, by their keys, where no row says that:
+    node.capabilities.monitoring.plan.problems."""
 
     @property
     def ca_step(self) -> int:

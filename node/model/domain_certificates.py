@@ -1,6 +1,6 @@
 """Rows of the certificates that hosts get for domains by themselves, and of what they get them with.
 
-node.plan.host.domain_certificates decides when.  These rows are never `removed`: they are dropped at once.
+node.capabilities.domains.plan decides when.  These rows are never `removed`: they are dropped at once.
 """
 
 from node.model.row import Row

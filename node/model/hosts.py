@@ -70,7 +70,7 @@ MAX_ALARM_TEXT = 600
 
 
 class HostAlarm(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
-    """Something wrong that only one host can see; node.plan.problems makes a problem of it."""
+    """Something wrong that only one host can see; node.capabilities.monitoring.plan.problems makes a problem of it."""
 
     kind: Literal["alarm", "certificate", "unreachable", "targets-refuse"]
     text: str = ""

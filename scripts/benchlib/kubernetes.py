@@ -12,10 +12,10 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import cast
 
+from node.capabilities.orchestrators.kubernetes import addons, components, files, layout, pki
+from node.capabilities.orchestrators.kubernetes.keeper import PAUSE_IMAGE
 from node.model import Host
 from node.model.kubernetes_release import DEFAULT_RELEASE, image_of
-from node.orchestrators.kubernetes import addons, components, files, layout, pki
-from node.orchestrators.kubernetes.keeper import PAUSE_IMAGE
 from protocol.pki import utc
 from scripts.lablib import Lab
 

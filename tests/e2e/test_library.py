@@ -7,11 +7,11 @@ from contextlib import contextmanager
 
 import pytest
 
-from node.catalog.reading import read_catalog, read_version
+from node.capabilities.catalog.templates.reading import read_catalog, read_version
 from scripts.demolib.cluster import Cluster, eventually
 from tests.e2e.day import SPARE
 from tests.e2e.traffic import remove_built_in_balancer, visit
-from tests.node.catalog.launching import LIBRARY, proposed_answers
+from tests.node.capabilities.catalog.templates.launching import LIBRARY, proposed_answers
 
 STAND_INS = {"nginx": "nginx:1.9-alpine", "redis": "redis:alpine", "memcached": "memcached:latest"}
 STACKS = {folder: f"my-{folder}" for folder in STAND_INS}

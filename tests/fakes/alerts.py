@@ -13,7 +13,7 @@ from email.message import Message
 from http.server import BaseHTTPRequestHandler
 from typing import Any, NamedTuple, TypeVar
 
-from node.alerts.destination import Destination
+from node.capabilities.alerts.destination import Destination
 from node.model import AlertReceiver
 
 ANSWER = "canary of the answer"

@@ -9,6 +9,8 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from msgspec.structs import replace
 
+from node.capabilities.balancers.plan.layout import BalancerLayout, plan_layout
+from node.capabilities.balancers.plan.targets import TargetFinder
 from node.model import (
     DEFAULT_ENVIRONMENT_ID as ENVIRONMENT,
     BalancerConfig,
@@ -22,8 +24,6 @@ from node.model import (
 )
 from node.model.sealing import draw_key, seal_key_to, seal_secret
 from node.model.secret_purposes import certificate_purpose
-from node.plan.host.balancers.layout import BalancerLayout, plan_layout
-from node.plan.host.balancers.targets import TargetFinder
 from protocol.ids import NodeId
 from tests.fakes.states import grown, launch, with_stack
 

@@ -11,7 +11,7 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 from socketserver import BaseRequestHandler, ThreadingTCPServer
 
-from node.catalog.template import OpenCatalog
+from node.capabilities.catalog.templates.template import OpenCatalog
 from node.commands import ReportCatalogRefresh
 from node.model import CatalogCopy, CatalogSource, GitRemote
 

@@ -13,7 +13,7 @@ from importlib import import_module
 from pathlib import Path
 from typing import Any
 
-from node.clouds.cloud import Ec2Settings
+from node.capabilities.clouds.cloud import Ec2Settings
 
 DEBIAN, ARM_DEBIAN = "ami-0000000000000000b", "ami-0000000000000000c"
 _IMAGES = [

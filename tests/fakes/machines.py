@@ -3,7 +3,7 @@
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
-from node.clouds.cloud import Cloud, CloudError, CloudSettings, Instance, Offer, Offers, OpenPort
+from node.capabilities.clouds.cloud import Cloud, CloudError, CloudSettings, Instance, Offer, Offers, OpenPort
 
 
 @dataclass

@@ -10,8 +10,8 @@ import trio
 
 from node.api.serving import container_route
 from node.api.sockets.feed import Feed
+from node.capabilities.metadata.server import MetadataServer
 from node.engine.memory import MemoryEngine
-from node.host.metadata import MetadataServer
 from node.http.server.messages import Request, Response
 from node.model import State
 from node.network.overlay.address_guard import AddressGuard

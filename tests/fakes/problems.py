@@ -2,9 +2,9 @@
 
 from typing import Any
 
+from node.capabilities.monitoring.plan.problems import find_problems
+from node.capabilities.monitoring.plan.problems.problem import LocalView, Problem
 from node.model import State
-from node.plan.problems import find_problems
-from node.plan.problems.problem import LocalView, Problem
 from protocol.ids import NodeId
 
 

@@ -10,11 +10,11 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
+from node.capabilities.volumes.plan.snapshots import VolumeSnapshot
 from node.commands import AddEnvironmentKey
 from node.model import DEFAULT_ENVIRONMENT_ID, SealedSecret, Secret
 from node.model.sealing import open_bytes
 from node.model.secret_purposes import file_purpose
-from node.plan.host.snapshots import VolumeSnapshot
 from node.state.secrets import keys_of
 from protocol.seal import new_private_key, public_of
 from tests.fakes.replica import START, FakeReplica

@@ -10,11 +10,11 @@ import trio
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 
-from node.acme import keys
-from node.acme.internet import AcmeOrder, AcmeOutcome, Internet
+from node.capabilities.domains.acme import keys
+from node.capabilities.domains.acme.internet import AcmeOrder, AcmeOutcome, Internet
+from node.capabilities.domains.certifier import DomainCertifier
+from node.capabilities.keys.secret_keys import command_for
 from node.commands import AnyCommand, UpdateService
-from node.host.domain_certificates import DomainCertifier
-from node.host.secret_keys import command_for
 from node.model import DEFAULT_ENVIRONMENT_ID, Domain, DomainCertificate, Done
 from node.plan.host.secret_keys import plan_secrets
 from node.state.traffic.certificates import certificate_of

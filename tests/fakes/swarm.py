@@ -14,14 +14,21 @@ from typing import Any, cast
 import msgspec
 from msgspec.structs import replace
 
+from node.capabilities.orchestrators.keeper import KeeperOutside
+from node.capabilities.orchestrators.swarm.docker_api import DockerSwarm
+from node.capabilities.orchestrators.swarm.keeper import SwarmKeeper
+from node.capabilities.orchestrators.swarm.membership import hosts_of, status_of
+from node.capabilities.orchestrators.swarm.model import (
+    HOST_LABEL,
+    Availability,
+    LocalSwarm,
+    Survival,
+    SwarmNode,
+    with_port,
+)
+from node.capabilities.orchestrators.swarm.recovery import plan_recovery
 from node.commands import MarkHostDown, MarkHostUp, RecoverSwarm, ReportOrchestrator, UpdateEnvironment
-from node.engine.swarm import DockerSwarm
 from node.model import DEFAULT_ENVIRONMENT_ID, Environment, Host, RefusedError, host_of_node
-from node.orchestrators.keeper import KeeperOutside
-from node.orchestrators.swarm.keeper import SwarmKeeper
-from node.orchestrators.swarm.membership import hosts_of, status_of
-from node.orchestrators.swarm.model import HOST_LABEL, Availability, LocalSwarm, Survival, SwarmNode, with_port
-from node.orchestrators.swarm.recovery import plan_recovery
 from node.ports import EngineError, OrchestratorError, Unavailable
 from tests.fakes.replica import FakeReplica
 from tests.fakes.states import admit, grown, node_id

@@ -3,8 +3,8 @@
 from collections.abc import Collection
 from dataclasses import dataclass, field
 
+from node.capabilities.monitoring.plan.machine import SeenUsage, Space, Usage
 from node.model import Host
-from node.plan.host.machine import SeenUsage, Space, Usage
 from tests.fakes.replica import START
 
 GIB = 1 << 30
@@ -18,7 +18,7 @@ BUSY = Usage(
 
 @dataclass(slots=True)
 class FakeUsages:
-    """Stands in for node.host.usage.Usages."""
+    """Stands in for node.capabilities.monitoring.usage.Usages."""
 
     asked: list[int] = field(default_factory=list)
     _known: dict[int, SeenUsage] = field(default_factory=dict)

@@ -9,7 +9,7 @@ from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass
 from datetime import timedelta
 
-from node.plan.problems.problem import ProblemKind
+from node.capabilities.monitoring.plan.problems.problem import ProblemKind
 from protocol.pki import certificate_to_pem, key_to_pem, new_ca, new_key, utc
 from scripts.lightlib.cluster import LightCluster, LightNode, Ran, run_node
 

@@ -16,9 +16,9 @@ import pytest
 import yaml
 
 from node.api.metrics.answers import FILES
-from node.plan.host.usage_history import UsageReading, used_between
+from node.capabilities.monitoring.plan.usage_history import UsageReading, used_between
+from node.capabilities.monitoring.usage_ring import UsageRing
 from node.ports import UsageCounters
-from node.store.usage_ring import UsageRing
 from scripts.lightlib.cluster import LightCluster, LightNode, NotSoError, eventually, free_port, run_node
 
 

@@ -9,8 +9,8 @@ from random import Random
 
 import pytest
 
+from node.capabilities.monitoring.container_path import CHECK
 from node.config import Folders
-from node.host.container_path import CHECK
 from node.installation import wheels
 from node.installation.container import IMAGE, run_line
 from protocol.tokens import new_join_token, render_token
@@ -79,7 +79,7 @@ def test_hosts_are_described_as_they_are_outside_the_container(story: Story) -> 
     story.sh("h2", "echo 'nameserver 192.0.2.53' >/run/resolv.conf; ln -sf /run/resolv.conf /etc/resolv.conf")
     look = (
         "from node.membership.claims import find_place; from node.network.names.resolvers import HostResolvers; import pathlib; "
-        "from node.host.machine import Machine; "
+        "from node.capabilities.monitoring.machine import Machine; "
         "print(find_place(pathlib.Path('/var/lib/corral')), HostResolvers().current(), Machine()._spaces().keys())"
     )
     inside = story.sh("h2", f'docker exec corral python -c "{look}"')

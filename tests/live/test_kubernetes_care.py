@@ -13,16 +13,16 @@ from typing import Any, cast
 import pytest
 from trio.testing import MockClock
 
+from node.capabilities.orchestrators.keeper import KeeperOutside
+from node.capabilities.orchestrators.kubernetes import layout, pki
+from node.capabilities.orchestrators.kubernetes.care import Care
+from node.capabilities.orchestrators.kubernetes.finder import ApiFinder
 from node.commands import DrainHost, MarkHostDown, MarkHostUp, RemoveHost, SetHostState, StopDrainedHost, UpdateHost
-from node.orchestrators.keeper import KeeperOutside
-from node.orchestrators.kubernetes import layout, pki
-from node.orchestrators.kubernetes.care import Care
-from node.orchestrators.kubernetes.finder import ApiFinder
 from protocol.pki import utc
 from scripts.lablib import kubernetes, procs
 from tests.fakes.loopback import free_port
 from tests.fakes.replica import FakeReplica
-from tests.node.orchestrators.kubernetes.test_care_plan import running
+from tests.node.capabilities.orchestrators.kubernetes.test_care_plan import running
 
 pytestmark = pytest.mark.tier(4)
 

@@ -9,10 +9,10 @@ import msgspec
 import pytest
 import trio
 
+from node.capabilities.orchestrators.keeper import KeeperOutside
+from node.capabilities.orchestrators.swarm import stacks
+from node.capabilities.orchestrators.swarm.stack_messages import StackRequest
 from node.model import Host
-from node.orchestrators.keeper import KeeperOutside
-from node.orchestrators.swarm import stacks
-from node.orchestrators.swarm.stack_messages import StackRequest
 from node.ports import EngineError, OrchestratorError
 from scripts.lablib import Lab
 from tests.fakes.sealed import PRIVATE

@@ -27,6 +27,24 @@ from node.api.serving import api_part
 from node.api.sockets.feed import Feed
 from node.auth.providers.calls import ProviderCalls
 from node.auth.providers.confirmations import Confirmations
+from node.capabilities.alerts.dispatcher import Alerts
+from node.capabilities.balancers.part import Balancers
+from node.capabilities.catalog.part import Catalogs
+from node.capabilities.catalog.store import ArchiveStore
+from node.capabilities.images.local_images import LocalImages
+from node.capabilities.images.puller import ImagePuller
+from node.capabilities.keys.ca_rotator import CaRotator
+from node.capabilities.keys.cluster_secrets import ClusterSecrets
+from node.capabilities.keys.key_rotator import KeyRotator
+from node.capabilities.keys.secret_keys import KeyDistributor
+from node.capabilities.keys.shared_keys import SharedKeys
+from node.capabilities.monitoring.plan.problems.problem import Problem as AnyProblem
+from node.capabilities.monitoring.problem_reporter import ProblemReporter
+from node.capabilities.redeploys.redeployer import Redeployer
+from node.capabilities.state_backups.restored import RestoredHosts
+from node.capabilities.volumes.backups.part import VolumeBackups
+from node.capabilities.volumes.inventory import Volumes
+from node.capabilities.volumes.mover import VolumeMover
 from node.commands import (
     AddCatalogSource,
     AdmitPerson,
@@ -44,26 +62,9 @@ from node.consensus.leader_loop import LeaderLoop
 from node.consensus.quota_watch import QuotaWatch
 from node.engine.memory import MemoryEngine
 from node.host.agent import Agent
-from node.host.alerts import Alerts
-from node.host.authority import CaRotator
-from node.host.balancers.part import Balancers
-from node.host.catalogs.part import Catalogs
-from node.host.catalogs.store import ArchiveStore
-from node.host.cluster_secrets import ClusterSecrets
 from node.host.disk_watch import DiskWatch
 from node.host.engine_health import EngineHealth
 from node.host.health_checks import HealthChecks
-from node.host.image_puller import ImagePuller
-from node.host.key_rotator import KeyRotator
-from node.host.local_images import LocalImages
-from node.host.problem_reporter import ProblemReporter
-from node.host.redeployer import Redeployer
-from node.host.restored import RestoredHosts
-from node.host.secret_keys import KeyDistributor
-from node.host.shared_keys import SharedKeys
-from node.host.volume_backups.part import VolumeBackups
-from node.host.volume_mover import VolumeMover
-from node.host.volumes import Volumes
 from node.membership.api_certificate import OwnFiles
 from node.membership.conversation import OtherCaError
 from node.membership.probes import ProbeService
@@ -75,7 +76,6 @@ from node.peers.datagrams import UdpDatagrams
 from node.peers.rpc import LinkDownError, PeerCaller
 from node.peers.streams import Streams
 from node.plan.leader.quotas.usage import PIECE_ROWS
-from node.plan.problems.problem import Problem as AnyProblem
 from node.ports import DiskSpace, EngineError, EngineVolume
 from node.runtime.supervisor import Supervisor
 from node.runtime.wakeup import Wakeup
@@ -109,15 +109,19 @@ from tests.node.api.audit.test_writer import entry, rows
 from tests.node.api.client import context_of
 from tests.node.api.sockets.test_streaming import NoLink
 from tests.node.api.sockets.test_subscribe import Node, heard, names
-from tests.node.backups.test_restore import after_restore
+from tests.node.capabilities.alerts.alert_site import Lead, add_receiver, problem
+from tests.node.capabilities.clouds.test_machines import CloudSite
+from tests.node.capabilities.images import test_puller as test_image_puller
+from tests.node.capabilities.keys import test_secret_keys
+from tests.node.capabilities.metadata import test_server as test_metadata
+from tests.node.capabilities.monitoring.test_usage_history import history_of, samples
+from tests.node.capabilities.orchestrators.test_part import READY, KeptHost
+from tests.node.capabilities.self_upgrade import test_upgrader
+from tests.node.capabilities.state_backups.test_part import BackingUp
+from tests.node.capabilities.state_backups.test_restore import after_restore
 from tests.node.consensus.test_quota_watch import crowded
-from tests.node.host import host_parts, test_image_puller, test_metadata, test_secret_keys, test_upgrader
-from tests.node.host.alert_site import Lead, add_receiver, problem
+from tests.node.host import host_parts
 from tests.node.host.test_agent import SharedEngine, until
-from tests.node.host.test_backups import BackingUp
-from tests.node.host.test_machines import CloudSite
-from tests.node.host.test_orchestrator import READY, KeptHost
-from tests.node.host.test_usage_history import history_of, samples
 from tests.node.http.server.test_server import ask as ask_server
 from tests.node.membership import test_api_certificate as certificates
 from tests.node.membership.test_claims import make_claims

@@ -115,14 +115,14 @@ BUGS: tuple[Bug, ...] = (
     # Moves of volumes.
     Bug(
         "a move leaves out its last pass",
-        "node.host.volume_mover",
+        "node.capabilities.volumes.mover",
         "await self._send(move, is_last=True)",
         "pass",
         ("moves",),
     ),
     Bug(
         "the source lets its containers run after it has said done",
-        "node.host.volume_mover",
+        "node.capabilities.volumes.mover",
         """            may_give_up = False\n""",
         """            self.agent.given_up.add(move.uuid)\n""",
         ("moves",),
@@ -173,7 +173,7 @@ BUGS: tuple[Bug, ...] = (
     ),
     Bug(
         "a new gossip key is used before all hosts have it",
-        "node.plan.leader.key_rotations",
+        "node.capabilities.keys.plan",
         "awaited_hosts(state) and waited < PATIENCE",
         "False",
         CLUSTER,
@@ -1512,7 +1512,7 @@ BUGS: tuple[Bug, ...] = (
     # Builds.
     Bug(
         "containers made from the tag, not from the digest",
-        "node.host.builds",
+        "node.capabilities.images.builds",
         "    reference = build.reference(image)\n",
         "    reference = image\n",
         SERVICES,

@@ -9,6 +9,7 @@ from zlib import crc32
 import trio
 
 from dns.zone import NAMESERVER_ADDRESS, Zone
+from node.capabilities.monitoring.plan.problems import undated_problems
 from node.commands import decode_proposal
 from node.consensus.clocks import Clocks
 from node.model import Container, Service, State, host_of_node
@@ -16,7 +17,6 @@ from node.plan.host.names import render_names
 from node.plan.host.peers import render_overlay
 from node.plan.leader.members import plan_members
 from node.plan.leader.rounds import ClusterView
-from node.plan.problems import undated_problems
 from node.ports import EngineContainer
 from node.state import state_digest
 from node.state.clock import MAX_BACK_MS

@@ -6,9 +6,9 @@ from dataclasses import dataclass, field
 import trio
 
 from node.auth.ring import SIGNING
-from node.host.shared_keys import NO_ROTATION, progress_of_rotation
+from node.capabilities.keys.plan import PATIENCE
+from node.capabilities.keys.shared_keys import NO_ROTATION, progress_of_rotation
 from node.model import State
-from node.plan.leader.key_rotations import PATIENCE
 from protocol.ids import NodeId
 from protocol.seal import derive_key
 from tests.sim.cluster import SimHost

@@ -10,7 +10,7 @@ from pathlib import Path
 import coverage
 
 SOURCES = ("protocol", "node/state", "node/plan")
-READERS = ("node/plan/host/stats.py", "node/plan/host/machine.py")
+READERS = ("node/plan/host/stats.py", "node/capabilities/monitoring/plan/machine.py")
 """These decide nothing: they read what the kernel and Docker say of a machine."""
 DATA = "reached"
 GUARDS = (r"raise ValueError\(", r"assert_never\(")

@@ -8,10 +8,10 @@ from typing import Any, cast
 
 import trio
 
+from node.capabilities.keys.ca_rotator import CaRotator
 from node.cli.joining.host_io import JoinHostIO, Listener, write_membership
 from node.consensus.driver import Consensus
 from node.consensus.leader_loop import LeaderLoop
-from node.host.authority import CaRotator
 from node.membership.admission import Admission
 from node.membership.certificate_renewal import RENEW_RETRY, CertificateRenewal
 from node.membership.conversation import Conversation

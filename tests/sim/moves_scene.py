@@ -14,10 +14,10 @@ import trio
 from trio.testing import MockClock
 
 from node import commands as c
+from node.capabilities.volumes.mover import VolumeMover
 from node.engine.memory import MemoryEngine
 from node.engine.memory_copier import MemoryCopier
 from node.host.agent import Agent
-from node.host.volume_mover import VolumeMover
 from node.model import Done, Refused, RefusedError, State
 from node.peers.stream_ends import MemoryStreamEnd, StreamClosed, memory_stream
 from node.peers.stream_messages import Ended

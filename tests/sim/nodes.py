@@ -16,16 +16,16 @@ from msgspec.structs import replace
 from dns.control import ServerOptions
 from node.assembly import Node
 from node.assembly.adapters import Adapters, Options
+from node.capabilities.monitoring.machine import Hardware, Machine
+from node.capabilities.monitoring.plan.machine import Usage
 from node.commands import AdmitHost, InitCluster, SealCaKey, SingleCommand
 from node.config import API_PORT, FEATURE_LEVEL, Folders
 from node.consensus.errors import ErrorLog
-from node.host.machine import Hardware, Machine
 from node.membership.admission import ROLE, seal_ca_key
 from node.membership.claims import Place
 from node.model import DEFAULT_ENVIRONMENT_ID, HealthCheck
 from node.network.names.resolvers import HostResolvers
 from node.network.names.zone_feeder import ZoneServer
-from node.plan.host.machine import Usage
 from node.plan.leader.builder import Failure
 from node.runtime.supervisor import Supervisor
 from node.store.identity import DataFolder, Identity

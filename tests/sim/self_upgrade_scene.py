@@ -12,9 +12,9 @@ from random import Random
 from typing import Any
 
 from node import commands as c
+from node.capabilities.self_upgrade.plan import plan_own_upgrade
 from node.config import FEATURE_LEVEL
 from node.model import ClusterUpgrade, Done, Wheel
-from node.plan.host.upgrade import plan_own_upgrade
 from node.plan.leader.cluster_upgrades import plan_cluster_upgrade
 from node.plan.leader.features import plan_feature_level
 from node.ports import MemberView

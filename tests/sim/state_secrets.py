@@ -7,6 +7,7 @@ long as any host that has its key is there, and in the end to all hosts of its e
 from collections.abc import Iterable, Sequence
 from random import Random
 
+from node.capabilities.keys.secret_keys import command_for
 from node.commands import (
     CreateRegistryCredential,
     CreateSecret,
@@ -16,7 +17,6 @@ from node.commands import (
     UpdateSecret,
 )
 from node.engine.memory import PRIVATE_REGISTRY
-from node.host.secret_keys import command_for
 from node.model import (
     DEFAULT_ENVIRONMENT_ID,
     SILENT_ENGINE,

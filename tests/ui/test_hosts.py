@@ -7,11 +7,11 @@ from pathlib import Path
 
 from playwright.sync_api import Page, expect
 
+from node.capabilities.monitoring.plan.usage_history import LENGTHS, STEPS, UsageReading, used_between
+from node.capabilities.monitoring.usage_ring import UsageRing
 from node.config import Folders
 from node.installation.container import run_line
-from node.plan.host.usage_history import LENGTHS, STEPS, UsageReading, used_between
 from node.ports import UsageCounters
-from node.store.usage_ring import UsageRing
 from scripts.lightlib.cluster import LightCluster, LightNode
 from tests.ui.conftest import NETWORK, address_of, wait_state
 

@@ -11,28 +11,28 @@ import trio
 
 from node.api.calls.access import Access
 from node.api.derived.index import Index
-from node.api.derived.problems import ProblemList
 from node.api.operations import NodeOperations
 from node.api.sockets.merged_logs import MergedLogs
 from node.auth.access import Caller
 from node.auth.ring import Signing
+from node.capabilities.alerts.dispatcher import AlertPost
+from node.capabilities.balancers.counters import BalancerCounters
+from node.capabilities.catalog.part import Catalogs
+from node.capabilities.clouds.machines import CloudMachines
+from node.capabilities.images.local_images import LocalImages
+from node.capabilities.keys.cluster_secrets import ClusterSecrets
+from node.capabilities.keys.join_secrets import JoinSecrets
+from node.capabilities.keys.secret_comparer import SecretComparer
+from node.capabilities.monitoring.problem_list import ProblemList
+from node.capabilities.monitoring.usage import Usages
+from node.capabilities.monitoring.usage_history import UsageHistory
+from node.capabilities.orchestrators.part import Orchestrator
+from node.capabilities.self_upgrade.wheel_store import WheelStore
+from node.capabilities.state_backups.part import StateBackups
+from node.capabilities.state_backups.restored import RestoredHosts
+from node.capabilities.volumes.backups.repositories import Repositories
+from node.capabilities.volumes.inventory import Volumes
 from node.config import PlainHttp
-from node.host.alerts import AlertPost
-from node.host.backups import StateBackups
-from node.host.balancers.counters import BalancerCounters
-from node.host.catalogs.part import Catalogs
-from node.host.cluster_secrets import ClusterSecrets
-from node.host.join_secrets import JoinSecrets
-from node.host.local_images import LocalImages
-from node.host.machines import CloudMachines
-from node.host.orchestrator import Orchestrator
-from node.host.repositories import Repositories
-from node.host.restored import RestoredHosts
-from node.host.secret_comparer import SecretComparer
-from node.host.usage import Usages
-from node.host.usage_history import UsageHistory
-from node.host.volumes import Volumes
-from node.host.wheel_store import WheelStore
 from node.model import (
     AuditEntry,
     State,
@@ -108,7 +108,7 @@ class NodeContext(msgspec.Struct, frozen=True, kw_only=True):
     wheels: WheelStore
     balancers: BalancerCounters
     bundle: Callable[[], Awaitable[bytes]]
-    """Returns a debug bundle: node.host.bundles."""
+    """Returns a debug bundle: node.capabilities.monitoring.bundles."""
     rejoin: Callable[[str | None, Sequence[Endpoint]], Awaitable[None]] | None = None
     """Root's word on a host that is locked out: node.membership.readmission."""
 

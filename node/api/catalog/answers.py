@@ -13,8 +13,8 @@ from node.api.calls.call import Call
 from node.api.calls.ids import format_id
 from node.api.catalog.rendering import ROOT, SCHEME, Json, ListedTemplate, RenderedCatalog, one_line, with_base
 from node.api.resources.listing import empty_collection, page_of
-from node.catalog.reading import read_version
-from node.catalog.template import Template, TemplateError
+from node.capabilities.catalog.templates.reading import read_version
+from node.capabilities.catalog.templates.template import Template, TemplateError
 from node.compose.document import ComposeError
 from node.compose.project import ComposeFiles
 from node.http.server.errors import JSON, ApiError

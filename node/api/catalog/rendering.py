@@ -14,10 +14,10 @@ from urllib.parse import quote
 
 import msgspec
 
-from node.catalog.generating import generated_defaults, signing_variable
-from node.catalog.reading import read_version
-from node.catalog.template import SWARM_PREFIX, Files, Template, TemplateError
-from node.catalog.versions import has_same_major, is_in_range
+from node.capabilities.catalog.templates.generating import generated_defaults, signing_variable
+from node.capabilities.catalog.templates.reading import read_version
+from node.capabilities.catalog.templates.template import SWARM_PREFIX, Files, Template, TemplateError
+from node.capabilities.catalog.templates.versions import has_same_major, is_in_range
 from node.compose.document import ComposeError
 from node.compose.project import DOCKER_FILE, RANCHER_FILE, ComposeFiles
 from node.compose.questions import Question, find_catalog, read_questions, text_of

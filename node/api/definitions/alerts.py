@@ -7,12 +7,12 @@ from typing import Any, get_args
 
 import msgspec
 
-from node.alerts.destination import DeliveryError, Destination
 from node.api.calls.access import Access
 from node.api.calls.call import Call
 from node.api.calls.ids import format_id
 from node.api.definitions.common import common_fields, common_values, find_in, rows_of
 from node.api.definitions.definition import Action, Creation, Definition, Input, Values, define
+from node.capabilities.alerts.destination import DeliveryError, Destination
 from node.commands import AddAlertReceiver, AddAlertSilence, AnyCommand, RemoveAlertReceiver, RemoveAlertSilence
 from node.http.server.errors import ApiError
 from node.model import CLUSTER_WIDE, AlertFormat, AlertReceiver, AlertSilence

@@ -10,12 +10,12 @@ from node.api.calls.ids import format_id
 from node.api.definitions.common import account_of, common_fields, common_values, find_in, may_see_owned, rows_of
 from node.api.definitions.definition import Action, Creation, Definition, Input, Relationship, Values, define
 from node.api.definitions.stacks import environment_for_new
+from node.capabilities.volumes.plan.backups import HostVolume, volumes_in
+from node.capabilities.volumes.plan.snapshots import MAX_SNAPSHOTS, VolumeSnapshot
 from node.commands import AnyCommand, RemoveBackupRepository, SetBackupRepository
 from node.http.server.errors import ApiError
 from node.model import BackupRepository, State
 from node.model.secret_purposes import repository_purpose
-from node.plan.host.snapshots import MAX_SNAPSHOTS, VolumeSnapshot
-from node.plan.host.volume_backups import HostVolume, volumes_in
 from node.runtime.slices import in_slices
 from node.state.resources.volumes import is_within, shared_folders
 from node.state.tables.backup_repositories import MAX_LOCATION, check_location
@@ -30,7 +30,7 @@ _KEYS = {
     "sshKey": "ssh_key",
     "knownHosts": "known_hosts",
 }
-"""Fields, and their names in node.host.restic.RepositoryKeys."""
+"""Fields, and their names in node.capabilities.volumes.backups.restic.RepositoryKeys."""
 
 
 class SnapshotList(msgspec.Struct, frozen=True):

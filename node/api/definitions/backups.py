@@ -9,13 +9,13 @@ from typing import Any
 from node.api.calls.call import Call
 from node.api.calls.times import format_time
 from node.api.definitions.definition import Action, Definition, Input, Values, define
-from node.backups.file import BackupError, read_recipient
+from node.capabilities.state_backups.file import BackupError, read_recipient
+from node.capabilities.state_backups.plan import FORMATS, RECIPIENT, file_name
 from node.commands import ResumeCluster
 from node.config import is_loopback
 from node.http.server.errors import ApiError
 from node.http.server.messages import Response
 from node.model import Cluster
-from node.plan.host.backups import FORMATS, RECIPIENT, file_name
 
 _ACTIVE = frozenset({"active"})
 

@@ -6,9 +6,9 @@ from node.api.calls.call import Call
 from node.api.calls.ids import format_id
 from node.api.definitions.definition import File, Values
 from node.api.definitions.services import containers_of
+from node.capabilities.balancers.plan.status import Counts, TargetStatus, judged
 from node.http.server.messages import Response
 from node.model import Service
-from node.plan.host.balancer_status import Counts, TargetStatus, judged
 
 _JSON = "application/json"
 

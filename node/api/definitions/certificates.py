@@ -20,7 +20,14 @@ from node.api.definitions.common import (
 from node.api.definitions.definition import Action, Creation, Deferred, Definition, Input, Relationship, Values, define
 from node.api.definitions.stacks import environment_for_new
 from node.api.derived.processes import start_states
-from node.certificates import BadCertificate, check_chain, check_pair, describe, has_same_key, warnings_of
+from node.capabilities.domains.certificates import (
+    BadCertificate,
+    check_chain,
+    check_pair,
+    describe,
+    has_same_key,
+    warnings_of,
+)
 from node.commands import AnyCommand, CreateCertificate, UpdateCertificate
 from node.http.server.errors import ApiError
 from node.model import Certificate, SealedSecret

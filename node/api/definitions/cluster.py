@@ -15,11 +15,11 @@ from node.api.definitions.problems import may_see_problem
 from node.api.definitions.recovery import RECOVER_ACTION
 from node.api.derived.reach import describe_isolation, isolated_since, spare_voters
 from node.api.operations import NodeOperations
+from node.capabilities.monitoring.plan.problems import undated_problems
+from node.capabilities.monitoring.plan.problems.cluster import problems_of_cluster
+from node.capabilities.monitoring.plan.problems.hosts import problems_of_alarms
 from node.http.server.messages import Response
 from node.model import Cluster, Host
-from node.plan.problems import undated_problems
-from node.plan.problems.cluster import problems_of_cluster
-from node.plan.problems.hosts import problems_of_alarms
 from node.ports import FollowerView
 from protocol.ids import NodeId
 

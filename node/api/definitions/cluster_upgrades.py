@@ -10,9 +10,9 @@ from typing import Any, get_args
 from node.api.calls.call import Call
 from node.api.calls.ids import format_id
 from node.api.definitions.definition import Action, Deferred, Definition, Input, Values, define
+from node.capabilities.self_upgrade.wheel_store import WheelStore
 from node.commands import FinishClusterUpgrade, RollBackClusterUpgrade, UpgradeCluster
 from node.config import is_loopback
-from node.host.wheel_store import WheelStore
 from node.http.server.errors import ApiError
 from node.model import Cluster, ClusterUpgrade, ClusterUpgradeState, Host, HostUpgradeStatus
 from node.plan.leader.cluster_upgrades import has_trouble

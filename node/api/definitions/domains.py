@@ -7,10 +7,10 @@ from node.api.calls.ids import format_id
 from node.api.definitions.common import TRANSITION_FIELDS
 from node.api.definitions.definition import Action, Definition, File, Input, Relationship, Values, define
 from node.api.derived.domains import DomainRow, DomainState, describe_domain, domain_rows
+from node.capabilities.domains.plan import name_free_at
 from node.commands import RenewDomainCertificate
 from node.http.server.errors import ApiError
 from node.model import DomainCertificate
-from node.plan.host.domain_certificates import name_free_at
 from node.state.traffic.certificates import issuer_of
 from node.state.traffic.domains import DomainSource
 

@@ -7,8 +7,8 @@ from node.api.calls.call import Call
 from node.api.calls.times import format_time
 from node.api.definitions.definition import Values
 from node.api.derived.reach import is_reachable
+from node.capabilities.monitoring.plan.machine import SeenUsage, Space
 from node.model import Host, HostFacts
-from node.plan.host.machine import SeenUsage, Space
 
 MIB = 1024 * 1024
 _MEMORY = {

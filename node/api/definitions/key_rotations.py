@@ -4,9 +4,9 @@ from typing import get_args
 
 from node.api.calls.call import Call
 from node.api.definitions.definition import Action, Definition, Values, define
+from node.capabilities.keys.plan import awaited_hosts
 from node.commands import RotateKeys
 from node.model import KeyCause, KeyRotation, KeyStep
-from node.plan.leader.key_rotations import awaited_hosts
 
 
 def key_rotation_values(call: Call) -> Values | None:

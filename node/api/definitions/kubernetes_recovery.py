@@ -14,7 +14,7 @@ from node.peers.rpc import fan_out
 from node.ports import OrchestratorError
 
 if TYPE_CHECKING:
-    from node.orchestrators.kubernetes.recovery_plan import EtcdRecoveryPlan
+    from node.capabilities.orchestrators.kubernetes.recovery_plan import EtcdRecoveryPlan
 
 ASK_TIMEOUT = 15.0
 _STATES = frozenset({"active"})
@@ -28,8 +28,8 @@ def _plane_of(call: Call, row: Environment) -> ControlPlane:
 
 async def _plan(call: Call, row: Environment, data: Input) -> "EtcdRecoveryPlan":
     # Imported late: most clusters have no Kubernetes.
-    from node.orchestrators.kubernetes.recovery_plan import AskEtcd, EtcdReport, plan_etcd_recovery
-    from node.orchestrators.kubernetes.snapshots import list_snapshots
+    from node.capabilities.orchestrators.kubernetes.recovery_plan import AskEtcd, EtcdReport, plan_etcd_recovery
+    from node.capabilities.orchestrators.kubernetes.snapshots import list_snapshots
 
     plane, said, held = _plane_of(call, row), dict[int, EtcdReport](), dict[str, Host]()
     hosts = [each for each in call.state.hosts.values() if each.removed is None]
@@ -60,7 +60,7 @@ def _recover(call: Call, row: Environment, data: Input) -> Deferred:
 
 
 def _values(call: Call, plan: "EtcdRecoveryPlan") -> Values:
-    from node.orchestrators.kubernetes.recovery_plan import taken_at
+    from node.capabilities.orchestrators.kubernetes.recovery_plan import taken_at
 
     return {
         "hostId": plan.founder and format_id("host", plan.founder.id),

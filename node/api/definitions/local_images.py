@@ -13,11 +13,11 @@ from node.api.calls.ids import format_id
 from node.api.definitions.definition import Action, Definition, Input, Values, define
 from node.api.definitions.streams import HOLDER, SocketAccess
 from node.auth.access import Caller
+from node.capabilities.images.plan import find_image_users
 from node.http.server.errors import ApiError
 from node.model import Environment, Host, State
 from node.model.local_images import MAX_NAME, BuildOptions, is_image_name
 from node.peers.stream_messages import AddImage, RemoveImage
-from node.plan.host.local_images import find_image_users
 from node.ports import EngineError
 from node.runtime.slices import in_slices
 from node.state.tables.members import roles_in

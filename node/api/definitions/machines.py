@@ -27,7 +27,7 @@ from node.api.definitions.definition import (
 )
 from node.api.definitions.keys import url_for_hosts
 from node.api.definitions.stacks import environment_for_new
-from node.clouds.cloud import DRIVERS, Cloud, CloudError, CloudSettings, Offers
+from node.capabilities.clouds.cloud import DRIVERS, Cloud, CloudError, CloudSettings, Offers
 from node.commands import AnyCommand, CreateMachine, RemoveMachine, SetMachineKeys
 from node.config import is_loopback
 from node.http.server.errors import ApiError

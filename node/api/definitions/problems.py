@@ -1,4 +1,5 @@
-"""`problem`, a type of Corral's own: all that is wrong now (node.plan.problems), as far as the caller may know it."""
+"""`problem`, a type of Corral's own: all that is wrong now (node.capabilities.monitoring.plan.problems), as far as the
+caller may know it."""
 
 from collections.abc import Sequence
 from typing import get_args
@@ -6,7 +7,7 @@ from typing import get_args
 from node.api.calls.call import Call
 from node.api.calls.ids import format_id
 from node.api.definitions.definition import Definition, Values, define
-from node.plan.problems.problem import Problem, ProblemKind, Severity
+from node.capabilities.monitoring.plan.problems.problem import Problem, ProblemKind, Severity
 
 
 def may_see_problem(call: Call, row: Problem) -> bool:

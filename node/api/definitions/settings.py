@@ -10,13 +10,14 @@ from node.api.definitions.backups import check_backup_setting
 from node.api.definitions.catalog_sources import URL_SETTING, read_url_setting, write_url_setting
 from node.api.definitions.definition import Creation, Deferred, Definition, Input, Values, define
 from node.auth import password_rule
-from node.certificates import BadCertificate, describe
+from node.capabilities.alerts import plan as alerts
+from node.capabilities.domains.certificates import BadCertificate, describe
+from node.capabilities.state_backups import plan as backups
 from node.commands import SetSetting
 from node.http.server.errors import ApiError
 from node.installation.container import IMAGE
 from node.model.images import find_fault
-from node.plan import alerts, docker_access
-from node.plan.host import backups
+from node.plan import docker_access
 from node.plan.leader import move_delay
 from node.plan.leader.quotas import limits as quotas
 from node.state.resources.volumes import SHARED_SETTING, is_folder

@@ -14,7 +14,7 @@ from node.peers.rpc import fan_out
 from node.ports import OrchestratorError
 
 if TYPE_CHECKING:
-    from node.orchestrators.swarm.recovery import SwarmRecovery
+    from node.capabilities.orchestrators.swarm.recovery import SwarmRecovery
 
 ASK_TIMEOUT = 35.0
 _STATES = frozenset({"active"})
@@ -22,9 +22,9 @@ _STATES = frozenset({"active"})
 
 async def _plan(call: Call, row: Environment, data: Input) -> "SwarmRecovery":
     # Imported late: most clusters have no swarm.
-    from node.orchestrators.swarm.membership import hosts_of
-    from node.orchestrators.swarm.model import AskSurvival, Survival
-    from node.orchestrators.swarm.recovery import plan_recovery
+    from node.capabilities.orchestrators.swarm.membership import hosts_of
+    from node.capabilities.orchestrators.swarm.model import AskSurvival, Survival
+    from node.capabilities.orchestrators.swarm.recovery import plan_recovery
 
     hosts, said = hosts_of(call.state, row.id), dict[int, Survival]()
 

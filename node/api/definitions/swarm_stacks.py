@@ -14,7 +14,7 @@ from node.http.server.errors import ApiError
 from node.ports import Unavailable
 
 if TYPE_CHECKING:
-    from node.orchestrators.swarm.stack_messages import StackVerb, SwarmStack
+    from node.capabilities.orchestrators.swarm.stack_messages import StackVerb, SwarmStack
 
 _WHY = "Swarm runs these stacks: PUT deploys one again, DELETE removes it, and Docker's client does the rest"
 
@@ -29,7 +29,7 @@ async def _ask(
 ) -> Sequence["SwarmStack"]:
     """Every host asks the same manager, which lets one change of a stack happen at a time."""
     # Imported late: most clusters have no Swarm.
-    from node.orchestrators.swarm.stack_messages import NAME, StackAnswer, StackRequest
+    from node.capabilities.orchestrators.swarm.stack_messages import NAME, StackAnswer, StackRequest
     from node.ports import OrchestratorError
 
     if not _uses_swarm(call):

@@ -7,10 +7,10 @@ import msgspec
 from node.api.calls.call import Call
 from node.api.calls.ids import format_id
 from node.api.definitions.definition import File
+from node.capabilities.monitoring.plan.usage_history import HOST, LENGTHS, STEPS, add_up
 from node.http.server.errors import JSON, ApiError
 from node.http.server.messages import Response
 from node.model import Container, Host, Service
-from node.plan.host.usage_history import HOST, LENGTHS, STEPS, add_up
 
 
 def _sources(call: Call, row: Host | Container | Service) -> tuple[str, Sequence[Host]]:

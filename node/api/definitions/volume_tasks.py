@@ -12,10 +12,10 @@ from node.api.definitions.backup_repositories import find_volumes
 from node.api.definitions.common import account_of, common_fields, common_values, find_in, may_see_owned, rows_of
 from node.api.definitions.definition import Action, Creation, Definition, Input, Relationship, Values, define
 from node.api.definitions.stacks import environment_for_new
+from node.capabilities.volumes.plan.backups import HostVolume
 from node.commands import AnyCommand, CancelVolumeTask, CreateVolumeTask
 from node.http.server.errors import ApiError
 from node.model import BackupMode, TaskVolume, VolumeTask
-from node.plan.host.volume_backups import HostVolume
 from node.state.rules.backups import MAX_COMMAND, backup_labels, read_schedule
 from node.state.tables.volume_tasks import MAX_TASK_VOLUMES
 

@@ -10,11 +10,11 @@ from typing import get_args
 
 import msgspec
 
+from node.capabilities.balancers.plan.status import BalancerStatus, TargetState, judged
+from node.capabilities.monitoring.plan.problems.problem import Problem, Severity
+from node.capabilities.monitoring.plan.usage_history import UsageReading
 from node.config import VERSION
 from node.model import Container, Host, Service, State
-from node.plan.host.balancer_status import BalancerStatus, TargetState, judged
-from node.plan.host.usage_history import UsageReading
-from node.plan.problems.problem import Problem, Severity
 from node.ports import ConsensusView, MemberView
 from node.state.rules.affinity import is_global
 from protocol.ids import NodeId

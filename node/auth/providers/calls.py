@@ -29,7 +29,7 @@ VALID_MS = SESSION_MS
 
 
 class SealsForProviders(Protocol):
-    """node.host.cluster_secrets."""
+    """node.capabilities.keys.cluster_secrets."""
 
     async def seal(self, text: str, purpose: str) -> SealedSecret: ...
 

@@ -14,7 +14,7 @@ from typing import Any
 
 import click
 
-from node.catalog.generating import signing_variable
+from node.capabilities.catalog.templates.generating import signing_variable
 from node.cli.errors import CliError, say
 from node.cli.inputs import read_file, read_pairs
 from node.cli.output import clean

@@ -18,8 +18,8 @@ from node.cli.passwords import STDIN_HELP, read_password
 from node.cli.session import CLUSTER, ApiSession, pass_session
 
 if TYPE_CHECKING:
-    from node.backups.file import BackupHeader
-    from node.backups.restore import OpenedBackup
+    from node.capabilities.state_backups.file import BackupHeader
+    from node.capabilities.state_backups.restore import OpenedBackup
 
 Json = dict[str, Any]
 FILE = click.Path(dir_okay=False, path_type=Path)
@@ -62,7 +62,7 @@ def keygen(session: ApiSession, file: Path) -> None:
     Set that as backup.recipient, and a place as backup.to: then the cluster makes a backup each day.  Keep FILE away
     from the cluster; only it opens these backups.
     """
-    from node.backups.file import Recipient, render_key_file
+    from node.capabilities.state_backups.file import Recipient, render_key_file
     from node.model.sealing import draw_key
 
     private, public = draw_key(SystemRandom())
@@ -82,9 +82,9 @@ def create(
     session: ApiSession, file: Path | None, recipient: str | None, from_stdin: bool, allow_incomplete: bool
 ) -> None:
     """Write a backup to FILE, or to a new file in this folder."""
-    from node.backups.file import BackupError, read_header, recipient_of_passphrase
+    from node.capabilities.state_backups.file import BackupError, read_header, recipient_of_passphrase
+    from node.capabilities.state_backups.plan import file_name
     from node.cli.client import failure_of
-    from node.plan.host.backups import file_name
 
     _cluster(session)
     try:
@@ -119,7 +119,7 @@ def _shown(path: Path, header: "BackupHeader", size_bytes: int) -> Json:
 
 
 def _look_at(path: Path) -> Json:
-    from node.backups.file import BackupError, read_header
+    from node.capabilities.state_backups.file import BackupError, read_header
 
     try:
         data = path.read_bytes()
@@ -154,8 +154,14 @@ def ls(session: ApiSession, folder: Path | None) -> None:
 
 
 def _open(file: Path, key_file: Path | None, *, from_stdin: bool) -> "OpenedBackup":
-    from node.backups.file import BackupError, key_of_passphrase, read_header, read_key_file, read_recipient
-    from node.backups.restore import open_backup
+    from node.capabilities.state_backups.file import (
+        BackupError,
+        key_of_passphrase,
+        read_header,
+        read_key_file,
+        read_recipient,
+    )
+    from node.capabilities.state_backups.restore import open_backup
 
     data = file.read_bytes()
     try:

@@ -15,7 +15,7 @@ from node.cli.lazy import CliCommand
 from node.cli.output import clean
 
 if TYPE_CHECKING:
-    from node.catalog.checking import VersionCheck
+    from node.capabilities.catalog.templates.checking import VersionCheck
 
 
 @click.command(
@@ -48,8 +48,8 @@ def check(folder: Path, shows_warnings: bool, as_json: bool) -> None:
 
 def _checks(folder: Path) -> "Iterator[VersionCheck]":
     # Imported late: the other commands of the group need no reader.
-    from node.catalog.checking import VersionCheck, check_version
-    from node.catalog.reading import read_catalog
+    from node.capabilities.catalog.templates.checking import VersionCheck, check_version
+    from node.capabilities.catalog.templates.reading import read_catalog
 
     files = _read_files(folder.resolve())
     for template in read_catalog(files):
@@ -61,7 +61,7 @@ def _checks(folder: Path) -> "Iterator[VersionCheck]":
 
 def _read_files(folder: Path) -> dict[str, bytes]:
     """Return the files that matter, by the paths that they have, or would have, in a repository."""
-    from node.catalog.reading import LAYOUTS, is_wanted
+    from node.capabilities.catalog.templates.reading import LAYOUTS, is_wanted
     from node.compose.document import MAX_FILE_BYTES
 
     start, root, more = folder, "", []

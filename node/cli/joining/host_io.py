@@ -38,7 +38,7 @@ class JoinHostIO:
 
     async def look_for_orchestrator(self, choice: str, overlay_network: str) -> tuple[Finding, ...]:
         """Run the checks for Kubernetes or Swarm."""
-        from node.orchestrators.checks import check_for
+        from node.capabilities.orchestrators.checks import check_for
 
         return await check_for(choice, overlay_network)
 

@@ -65,7 +65,7 @@ class Leftovers(msgspec.Struct, frozen=True):
         try:
             await trio.to_thread.run_sync(remove_from_engine, self.engine)
             if self.has_kubelet:
-                from node.orchestrators.kubernetes.worker import remove_worker
+                from node.capabilities.orchestrators.kubernetes.worker import remove_worker
 
                 await trio.to_thread.run_sync(remove_worker)
             if self.dns_socket is not None:

@@ -1,6 +1,7 @@
 """Which secrets a host writes before it starts a container.
 
-Pure: values stay sealed here; node.host.secret_values opens them for the moment in which it writes the files.
+Pure: values stay sealed here; node.capabilities.keys.secret_values opens them for the moment in which it writes the
+files.
 """
 
 from dataclasses import dataclass, field

@@ -1,4 +1,5 @@
-"""What commands mean for the receivers of alerts and for silences; node.plan.alerts decides what is sent."""
+"""What commands mean for the receivers of alerts and for silences; node.capabilities.alerts.plan decides what is
+sent."""
 
 import re
 

@@ -1,4 +1,5 @@
-"""What commands mean for the control plane of Kubernetes; node.orchestrators.kubernetes.control_plan decides them."""
+"""What commands mean for the control plane of Kubernetes; node.capabilities.orchestrators.kubernetes.control_plan
+decides them."""
 
 from msgspec.structs import replace
 

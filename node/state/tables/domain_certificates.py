@@ -1,4 +1,4 @@
-"""What commands do to the certificates of domains; node.plan.host.domain_certificates decides when hosts send them.
+"""What commands do to the certificates of domains; node.capabilities.domains.plan decides when hosts send them.
 
 Certificates and the thumbprint end up in the files of balancers, so only their exact formats are accepted.
 """

@@ -1,4 +1,4 @@
-"""What commands mean for webhooks and redeploys; node.plan.leader.redeploys decides the steps."""
+"""What commands mean for webhooks and redeploys; node.capabilities.redeploys.plan decides the steps."""
 
 from msgspec.structs import asdict, replace
 

@@ -2,7 +2,7 @@
 
 Until `done` the source is the only home of the volumes, and a hold keeps all containers off the target's copy.  That
 one command ends the old containers, makes the target the home and marks the source's copy as outdated.  The leader's
-planner then fills the free slots as always.  node.host.volume_mover does the work between the steps.
+planner then fills the free slots as always.  node.capabilities.volumes.mover does the work between the steps.
 """
 
 from collections.abc import Mapping

@@ -13,27 +13,27 @@ import trio
 
 from node.api.calls.access import Access
 from node.api.calls.call import NodeContext
-from node.api.derived.problems import ProblemList
 from node.api.routes import make_routes
 from node.api.sockets.socket_routes import SocketRoutes
 from node.api.v1 import Api
 from node.auth.providers.calls import ProviderCalls
-from node.backups.file import BackupHeader
+from node.capabilities.balancers.counters import BalancerCounters
+from node.capabilities.balancers.plan.status import BalancerStatus
+from node.capabilities.clouds.machines import CloudMachines
+from node.capabilities.keys.cluster_secrets import ClusterSecrets
+from node.capabilities.keys.join_secrets import JoinSecrets
+from node.capabilities.monitoring.machine import Machine
+from node.capabilities.monitoring.plan.problems.problem import LocalView
+from node.capabilities.monitoring.problem_list import ProblemList
+from node.capabilities.monitoring.usage import Usages
+from node.capabilities.monitoring.usage_history import UsageHistory
+from node.capabilities.self_upgrade.wheel_store import WheelStore
+from node.capabilities.state_backups.file import BackupHeader
+from node.capabilities.state_backups.restored import RestoredHosts
+from node.capabilities.volumes.inventory import Volumes
 from node.engine.memory import MemoryEngine
-from node.host.balancers.counters import BalancerCounters
-from node.host.cluster_secrets import ClusterSecrets
-from node.host.join_secrets import JoinSecrets
-from node.host.machine import Machine
-from node.host.machines import CloudMachines
-from node.host.restored import RestoredHosts
-from node.host.usage import Usages
-from node.host.usage_history import UsageHistory
-from node.host.volumes import Volumes
-from node.host.wheel_store import WheelStore
 from node.http.server.messages import Request, Response
 from node.model import AuditEntry, RefusedError
-from node.plan.host.balancer_status import BalancerStatus
-from node.plan.problems.problem import LocalView
 from node.ports import Offload, OrchestratorError, UsageCounters
 from protocol.ids import NodeId
 from protocol.seal import Keyring

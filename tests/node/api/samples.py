@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from node.auth import totp
-from node.backups.file import Recipient
+from node.capabilities.state_backups.file import Recipient
 from protocol.seal import public_of
 from tests.fakes.replica import START
 from tests.fakes.sealed import PRIVATE, certificate

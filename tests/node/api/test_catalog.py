@@ -7,13 +7,13 @@ import msgspec
 import pytest
 
 from node.api.catalog.answers import MAX_FILE_BYTES
-from node.catalog.reading import read_catalog
-from node.catalog.template import OpenCatalog
+from node.capabilities.catalog.templates.reading import read_catalog
+from node.capabilities.catalog.templates.template import OpenCatalog
 from node.ports import Unavailable
 from tests.fakes.replica import FakeReplica
 from tests.fakes.templates import COMPOSE, template_version
 from tests.node.api.client import BASE, Client
-from tests.node.catalog.launching import LIBRARY
+from tests.node.capabilities.catalog.templates.launching import LIBRARY
 
 TEMPLATES = "/v1-catalog/templates"
 README = "README.md"

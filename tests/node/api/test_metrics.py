@@ -11,15 +11,15 @@ import trio
 from node.api.metrics.answers import Metrics
 from node.api.metrics.exposition import MAX_SERIES, render_metrics
 from node.api.metrics.series import Scrape
+from node.capabilities.monitoring.plan.problems.problem import Problem, ProblemSubject
 from node.http.server.messages import Request
 from node.model import DEFAULT_ENVIRONMENT_ID, State
-from node.plan.problems.problem import Problem, ProblemSubject
 from node.ports import MemberView, UsageCounters
 from tests.fakes.replica import ME, FakeReplica
 from tests.fakes.states import only_host
 from tests.fakes.steps import LONGEST, StepClock
 from tests.node.api.client import context_of
-from tests.node.host.test_usage_history import history_of, with_containers
+from tests.node.capabilities.monitoring.test_usage_history import history_of, with_containers
 
 
 def scraped(state: State, number: int = 1, scope: int | None = None, **more: Any) -> list[str]:

@@ -10,7 +10,7 @@ from node.model import DeviceRequest, LaunchConfig, SecretMount, Ulimit, VolumeO
 from node.state.rules.privileges import host_privileges
 from tests.node.api.resources.test_methods import report
 from tests.node.api.world import Caller, World
-from tests.node.host.test_metadata import KEY_LABELS
+from tests.node.capabilities.metadata.test_server import KEY_LABELS
 
 PRIVILEGED: tuple[dict[str, Any], ...] = (
     {"privileged": True},

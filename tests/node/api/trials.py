@@ -10,7 +10,7 @@ from typing import Any
 from node.api.definitions import BY_ID
 from node.api.definitions.definition import Definition
 from node.api.resources.inputs import MAX_ITEMS, MAX_TEXT
-from node.clouds.cloud import DRIVERS
+from node.capabilities.clouds.cloud import DRIVERS
 from tests.node.api.client import Answer
 from tests.node.api.samples import BESIDE, Maker, Schema, unwrap
 from tests.node.api.world import FOREIGN, Caller, World

@@ -22,12 +22,12 @@ from node.api.sockets.socket_routes import SocketRoute
 from node.api.sockets.streaming import stream_routes
 from node.api.sockets.subscribe import subscribing
 from node.api.v1 import Api
+from node.capabilities.images.local_images import LocalImages
+from node.capabilities.images.manual_builds import ManualBuildFinder
+from node.capabilities.keys.cluster_secrets import ClusterSecrets
+from node.capabilities.volumes.inventory import Volumes
 from node.commands import AnyCommand, Batch, HealthVerdict, ReportHealth
 from node.engine.memory import MemoryEngine, _Held
-from node.host.cluster_secrets import ClusterSecrets
-from node.host.local_images import LocalImages
-from node.host.manual_builds import ManualBuildFinder
-from node.host.volumes import Volumes
 from node.http.server.listeners import open_tcp_listeners, open_unix_listener
 from node.http.server.server import serve
 from node.membership.api_certificate import Shown

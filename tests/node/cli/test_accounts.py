@@ -9,10 +9,10 @@ import pytest
 
 from node.commands import AdmitPerson, DraftProvider
 from node.model import ExternalIdentity
+from tests.node.capabilities.images.test_builds import V1
 from tests.node.cli.conftest import Typed
 from tests.node.cli.served import Served
 from tests.node.cli.test_upgrades import QUICK, registry_has
-from tests.node.host.test_builds import V1
 
 SECRET = "correct horse"
 

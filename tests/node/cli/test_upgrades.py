@@ -14,10 +14,10 @@ from node.cli.settings import Settings
 from node.commands import ReportPull
 from node.model import ImageBuild, VolumeOptions
 from tests.fakes.states import launch, resolved
+from tests.node.capabilities.images.test_builds import V1, V2
 from tests.node.cli.conftest import Typed
 from tests.node.cli.served import Served
 from tests.node.engine.given import VALUES
-from tests.node.host.test_builds import V1, V2
 
 QUICK = ("--steady", "0", "--interval", "0.1", "--wait-timeout", "10")
 

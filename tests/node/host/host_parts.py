@@ -10,10 +10,10 @@ from typing import cast
 import msgspec
 import trio
 
+from node.capabilities.monitoring.machine import Hardware, Machine
 from node.consensus.driver import Consensus
 from node.engine.memory import MemoryEngine
 from node.host.host_reporter import HostReporter
-from node.host.machine import Hardware, Machine
 from node.membership.address_tracker import AddressTracker
 from node.membership.admission import Admission, Renewal
 from node.membership.certificate_renewal import CertificateRenewal

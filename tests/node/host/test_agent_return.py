@@ -11,7 +11,7 @@ from node.consensus.driver import Consensus
 from node.engine.memory import MemoryEngine
 from node.host.agent import CATCH_UP_TIMEOUT, CATCH_UP_WITH_LEADER, Agent
 from tests.fakes.states import grown, node_id, resolved, with_service, with_stack
-from tests.node.host.test_image_puller import Replica
+from tests.node.capabilities.images.test_puller import Replica
 from tests.node.plan.leader.services.test_lifecycle import planned
 
 

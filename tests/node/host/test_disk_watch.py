@@ -17,8 +17,8 @@ from node.plan.host.disk import KEPT_FOR, KEPT_WHEN_FULL, find_unneeded, is_near
 from node.plan.leader.builder import finish
 from node.ports import DiskSpace, PulledImage
 from tests.fakes.states import done, grown, launch, node_id
-from tests.node.host import test_image_puller
-from tests.node.host.test_builds import LAUNCH, V1, V2, Shop
+from tests.node.capabilities.images import test_puller as test_image_puller
+from tests.node.capabilities.images.test_builds import LAUNCH, V1, V2, Shop
 from tests.node.plan.leader.services.test_lifecycle import planned, shop
 
 GIB = 2**30

@@ -14,8 +14,8 @@ from node.model import HealthCheck
 from node.network.dialing import dial_any
 from node.state.tables.health import container_health
 from tests.fakes.states import node_id
+from tests.node.capabilities.images.test_puller import Replica
 from tests.node.host.test_agent import until
-from tests.node.host.test_image_puller import Replica
 from tests.node.state.tables.test_health import checked, observers
 
 

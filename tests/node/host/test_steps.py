@@ -15,10 +15,10 @@ from msgspec.structs import replace
 from trio.testing import MockClock
 
 from node.api.audit.writer import MAX_REFUSED, MAX_STRANGERS, MAX_WAITING, REFUSED_EVERY, AuditWriter
+from node.capabilities.images.puller import ImagePuller
+from node.capabilities.monitoring.usage import USAGE, Usages
 from node.consensus.state_check import EVERY, LOOK_EVERY
 from node.engine.memory import MemoryEngine
-from node.host.image_puller import ImagePuller
-from node.host.usage import USAGE, Usages
 from node.membership.address_tracker import SEEDS_EVERY
 from node.model import AuditRow, HostPull, PullTask, State
 from node.state import DIGEST_FORMAT, state_digest

@@ -5,11 +5,11 @@ from pathlib import Path
 
 import pytest
 
+from node.capabilities.orchestrators.checks import check_for, check_swarm
+from node.capabilities.orchestrators.kubernetes import layout
+from node.capabilities.orchestrators.swarm import membership, model
 from node.commands import UpdateEnvironment
 from node.membership.admission import describe_choice
-from node.orchestrators.checks import check_for, check_swarm
-from node.orchestrators.kubernetes import layout
-from node.orchestrators.swarm import membership, model
 from node.plan.host import firewall_advice
 from tests.fakes.states import done, grown
 
@@ -26,7 +26,7 @@ async def test_host_without_kubelet_is_told_what_to_install(monkeypatch: pytest.
 
 
 async def test_docker_that_does_not_answer_is_a_finding(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
-    monkeypatch.setattr("node.orchestrators.checks.DEFAULT_URL", f"unix://{tmp_path}/none")
+    monkeypatch.setattr("node.capabilities.orchestrators.checks.DEFAULT_URL", f"unix://{tmp_path}/none")
     found = (await check_for("swarm", "10.42.0.0/16"))[0]
     assert (found.check, found.ok) == ("Swarm", False)
 

@@ -4,9 +4,9 @@ import pytest
 from msgspec.structs import replace
 
 from node.api.v1 import Api
+from node.capabilities.alerts.dispatcher import AlertPost
+from node.capabilities.keys.cluster_secrets import ClusterSecrets
 from node.commands import AddEnvironmentKey
-from node.host.alerts import AlertPost
-from node.host.cluster_secrets import ClusterSecrets
 from node.model import CLUSTER_WIDE
 from node.model.sealing import draw_key, seal_key_to
 from node.state.secrets import keys_of

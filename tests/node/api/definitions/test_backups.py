@@ -4,12 +4,12 @@ import msgspec
 import pytest
 
 from node.api.v1 import Api
-from node.backups.file import read_header
+from node.capabilities.state_backups.file import read_header
 from tests.fakes.states import node_id
 from tests.node.api.client import Client, context_of
 from tests.node.api.world import World
-from tests.node.backups.test_file import RECIPIENT
-from tests.node.host.test_backups import BackingUp
+from tests.node.capabilities.state_backups.test_file import RECIPIENT
+from tests.node.capabilities.state_backups.test_part import BackingUp
 
 CLUSTER = "/v1/clusters/cluster"
 BACKUP = f"{CLUSTER}?action=backup"

@@ -9,7 +9,7 @@ from trio.testing import MockClock
 from node.api.v1 import Api
 from tests.fakes.replica import FakeReplica
 from tests.node.api.client import Client, context_of
-from tests.node.host.test_orchestrator import KeptHost
+from tests.node.capabilities.orchestrators.test_part import KeptHost
 
 DEFAULT = "/v1/projects/1a5"
 

@@ -9,12 +9,12 @@ from msgspec.structs import replace
 from node import commands as c
 from node.api.v1 import Api
 from node.auth.keys import SALT_BYTES, hash_secret
-from node.host.wheel_store import WheelStore
+from node.capabilities.self_upgrade.wheel_store import WheelStore
 from node.model import HostFacts
 from tests.fakes.replica import ME, FakeReplica
 from tests.fakes.states import admit, node_id
 from tests.node.api.client import Client, context_of
-from tests.node.host.test_upgrader import NOBODY, at_once, small_wheel
+from tests.node.capabilities.self_upgrade.test_upgrader import NOBODY, at_once, small_wheel
 from tests.node.plan.leader.test_cluster_upgrades import START
 
 pytestmark = pytest.mark.tier(2)

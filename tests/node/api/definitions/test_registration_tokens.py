@@ -3,8 +3,8 @@
 import pytest
 from msgspec.structs import replace
 
+from node.capabilities.keys.join_secrets import JoinSecrets
 from node.commands import SetSetting
-from node.host.join_secrets import JoinSecrets
 from node.installation.wheels import digests
 from node.peers.rpc import LinkDownError
 from protocol.ids import NodeId

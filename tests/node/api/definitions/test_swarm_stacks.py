@@ -5,8 +5,8 @@ from dataclasses import dataclass, field
 import msgspec
 import pytest
 
+from node.capabilities.orchestrators.swarm.stack_messages import StackAnswer, StackRequest, SwarmStack
 from node.model import Host, OrchestratorStatus
-from node.orchestrators.swarm.stack_messages import StackAnswer, StackRequest, SwarmStack
 from tests.fakes.replica import FakeReplica
 from tests.fakes.states import admit
 from tests.node.api.client import Client

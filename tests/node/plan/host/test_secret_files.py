@@ -15,7 +15,7 @@ from node.plan.host.agent_steps import AgentMemory, Start
 from node.ports import EngineError, SecretFiles
 from tests.fakes.service_world import ServiceWorld
 from tests.fakes.states import done
-from tests.node.host.test_join_secrets import private_of
+from tests.node.capabilities.keys.test_join_secrets import private_of
 from tests.node.plan.leader.services.test_rotation import LAUNCH, sealed, with_secret
 
 

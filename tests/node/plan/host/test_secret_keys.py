@@ -11,6 +11,7 @@ from typing import TypeVar
 import msgspec
 import pytest
 
+from node.capabilities.keys.secret_keys import command_for
 from node.commands import (
     AddEnvironmentKey,
     AnyCommand,
@@ -22,7 +23,6 @@ from node.commands import (
     SetHostState,
     UpdateRegistryCredential,
 )
-from node.host.secret_keys import command_for
 from node.model import DEFAULT_ENVIRONMENT_ID, Done, Registry, SealedSecret, State
 from node.model.sealing import open_copy, open_secret, seal_secret
 from node.model.secret_purposes import password_purpose

@@ -5,7 +5,7 @@ from random import Random
 import pytest
 from msgspec.structs import replace
 
-from node.host.secret_keys import command_steps
+from node.capabilities.keys.secret_keys import command_steps
 from node.model import Environment, EnvironmentKey, RegistryCredential, SealedSecret, State
 from node.plan.host.secret_keys import MakeKey, Reseal, ShareKey, secrets_steps
 from protocol.seal import new_private_key, public_of

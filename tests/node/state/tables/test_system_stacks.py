@@ -8,7 +8,8 @@ import pytest
 from msgspec.structs import replace
 
 from node import commands as c
-from node.host.secret_keys import command_for
+from node.capabilities.keys.secret_keys import command_for
+from node.capabilities.orchestrators.kubernetes.components import launch_of
 from node.model import (
     DEFAULT_ENVIRONMENT_ID as DEV,
     Container,
@@ -21,7 +22,6 @@ from node.model import (
 from node.model.kubernetes_release import DEFAULT_RELEASE, release_of, wanted_release
 from node.model.sealing import copy_key, draw_key, open_bytes, seal_secret
 from node.model.secret_purposes import control_plane_purpose
-from node.orchestrators.kubernetes.components import launch_of
 from node.plan.authorization import authorize_command
 from node.plan.host.secret_keys import Reseal
 from node.plan.leader.rounds import ClusterView

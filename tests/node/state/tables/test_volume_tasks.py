@@ -9,12 +9,12 @@ import pytest
 from msgspec.structs import replace
 
 from node import commands as c
+from node.capabilities.monitoring.plan.problems.cluster import problems_of_volume_backups
+from node.capabilities.volumes.plan.backups import FIRST_MS, LATE_MS, RETRY_MS, next_backup, volumes_in
 from node.model import DEFAULT_ENVIRONMENT_ID, RefusedError, TaskVolume
 from node.model.sealing import copy_key, seal_secret
 from node.model.secret_purposes import repository_purpose
-from node.plan.host.volume_backups import FIRST_MS, LATE_MS, RETRY_MS, next_backup, volumes_in
 from node.plan.leader.builder import finish
-from node.plan.problems.cluster import problems_of_volume_backups
 from node.state.resources.volumes import data_on_host
 from node.state.rules.backups import read_schedule
 from node.state.secrets import keys_of

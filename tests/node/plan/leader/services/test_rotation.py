@@ -13,7 +13,7 @@ from node.plan.leader.placement.volume_homes import VOLUMES_LABEL
 from node.state.jobs import START_ONCE
 from tests.fakes.service_world import ServiceWorld
 from tests.fakes.states import done
-from tests.node.host.test_join_secrets import make_state
+from tests.node.capabilities.keys.test_join_secrets import make_state
 
 LAUNCH = LaunchConfig(image_uuid="docker:web", secrets=(SecretMount("db", "/run/secrets/db"),))
 

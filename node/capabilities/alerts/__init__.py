@@ -1,0 +1,1 @@
+"""Alerts: turns lasting problems into messages, and delivers them by webhook or mail."""

@@ -1,0 +1,179 @@
+"""Sends alerts: the leader all that node.capabilities.alerts.plan decides, and a survivor that there is no leader.
+
+A message is in the state before it is sent, and leaves it afterwards.  If the leader dies in between, the next one
+sends it again, with the same id.
+"""
+
+import logging
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from math import inf
+from pathlib import Path
+from typing import Any
+from weakref import WeakValueDictionary
+
+import msgspec
+import trio
+
+from node.capabilities.alerts.destination import DeliveryError, Destination, closed_networks
+from node.capabilities.alerts.outage import OUTAGE_NEWS, OutageAlerts
+from node.capabilities.alerts.plan import GIVE_UP_MS, Watch, delay_ms, is_due, plan_alerts, receivers_of
+from node.capabilities.keys.cluster_secrets import ClusterSecrets
+from node.capabilities.monitoring.plan.problems.problem import Problem
+from node.commands import RecordAlertDelivery
+from node.consensus.driver import Consensus
+from node.model import CLUSTER_WIDE, AlertItem, AlertMessage, AlertReceiver, RefusedError
+from node.parts import Part
+from node.peers.rpc import PeerClient
+from node.ports import Offload, Unavailable
+from node.runtime.wakeup import Wakeup
+from protocol.errors import AuthenticityError
+
+MAX_INTERVAL = 15.0
+"""Between two looks at the problems.  What is due at one look is one message."""
+THREADS = 8
+"""For the cluster's receivers; the other pools have half as many."""
+
+Pool = tuple[int, bool]
+"""Receivers that share threads: their scope, and whether an administrator has added them."""
+
+log = logging.getLogger("corral.alerts")
+
+
+@dataclass(slots=True)
+class AlertPost:
+    """Delivers messages, and tries receivers for the API.  No pool waits for another."""
+
+    secrets: ClusterSecrets
+    now_ms: Callable[[], int]
+    _threads: WeakValueDictionary[Pool, trio.CapacityLimiter] = field(default_factory=WeakValueDictionary)
+
+    async def _run(self, pool: Pool, work: Callable[..., Any], *args: Any) -> None:
+        scope, is_by_admin = pool
+        closed = None if is_by_admin else closed_networks(self.secrets.replica.state)
+        limiter = self._threads.setdefault(
+            pool, trio.CapacityLimiter(THREADS if scope == CLUSTER_WIDE else THREADS // 2)
+        )
+        await trio.to_thread.run_sync(lambda: work(*args, closed), limiter=limiter, abandon_on_cancel=True)
+
+    def _check_room(self, pool: Pool) -> None:
+        if (limiter := self._threads.get(pool)) and limiter.borrowed_tokens >= limiter.total_tokens / 2:
+            raise Unavailable("this host is busy with other receivers: try again shortly", 5.0)
+
+    async def send(self, row: AlertReceiver, message: AlertMessage) -> None:
+        """Return when the receiver has taken the message, or raise DeliveryError."""
+        if row.secret is None:
+            raise DeliveryError("its URL is lost with the cluster's key: remove the receiver, and add it again")
+        try:
+            to = msgspec.json.decode(self.secrets.open(row.secret, row.secret_purpose), type=Destination)
+        except (AuthenticityError, msgspec.DecodeError):
+            raise DeliveryError("this host cannot read its URL yet: try again shortly") from None
+        cluster = self.secrets.replica.state.cluster.id
+        await self._run((row.scope, row.is_by_admin), _deliver, to, row.format, message, cluster)
+
+    async def check(self, to: Destination, scope: int, *, is_by_admin: bool) -> None:
+        """Raise DeliveryError if nothing can ever be sent there."""
+        self._check_room((scope, is_by_admin))
+        await self._run((scope, is_by_admin), _check, to)
+
+    async def test(self, row: AlertReceiver) -> None:
+        """Send a message that is about no problem."""
+        self._check_room((row.scope, row.is_by_admin))
+        now, what = self.now_ms(), f"Alerts reach the receiver {row.name}"
+        item = AlertItem(key="test", kind="test", severity="warning", what=what, since=now)
+        await self.send(row, AlertMessage(id=f"{row.uuid[:8]}-{now}-test", status="test", at=now, items=(item,)))
+
+
+def _deliver(*args: Any) -> None:
+    from node.capabilities.alerts.sending import deliver
+
+    deliver(*args)
+
+
+def _check(to: Destination, closed: list[str] | None) -> None:
+    from node.capabilities.alerts.sending import check_destination
+
+    check_destination(to, closed)
+
+
+class Alerts:
+    """Does nothing while there is no receiver."""
+
+    def __init__(
+        self,
+        consensus: Consensus,
+        problems: Callable[[], Awaitable[Sequence[Problem]]],
+        send: Callable[[AlertReceiver, AlertMessage], Awaitable[None]],
+        link: PeerClient,
+        file: Path,
+        offload: Offload,
+        is_removed: Callable[[], bool],
+    ) -> None:
+        self._consensus, self._problems, self._send, self._is_removed = consensus, problems, send, is_removed
+        self._outage = OutageAlerts(consensus, send, link, file, offload)
+        self._wakeup = Wakeup()
+        self._watch: Watch | None = None
+        self._busy: set[int] = set()
+        self._taken: dict[int, str] = {}
+        """By receiver, a message whose delivery is not in the state yet."""
+
+    @property
+    def part(self) -> Part:
+        handlers = OUTAGE_NEWS.serve(self._outage.answer)
+        return Part("alerts", self.run, wakes_on=("alert_receivers",), wake=self._wakeup.set, handlers=handlers)
+
+    async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+        """Look at the problems, four times in each delay."""
+        task_status.started()
+        async with trio.open_nursery() as nursery:
+            while True:
+                if not receivers_of(self._consensus.state):
+                    self._watch = None
+                    await self._wakeup.wait(at_most=inf)
+                    continue
+                interval = min(delay_ms(self._consensus.state) / 4000, MAX_INTERVAL)
+                with suppress(Unavailable):
+                    await self._look(nursery, interval)
+                await trio.sleep(interval)
+
+    async def _look(self, nursery: trio.Nursery, interval: float) -> None:
+        if not self._is_removed():
+            await self._outage.look(nursery, self._problems, self._consensus.time_ms(), interval)
+        if not self._consensus.leads_currently:
+            self._watch = None
+            return
+        problems, now = await self._problems(), self._consensus.time_ms()
+        watch = self._watch = self._watch or Watch(now)
+        watch.note(problems, now, delay_ms(self._consensus.state))
+        for row in receivers_of(self._consensus.state):
+            await trio.lowlevel.checkpoint()
+            if command := plan_alerts(self._consensus.state, row, problems, watch, now):
+                with suppress(RefusedError):
+                    await self._consensus.submit(command)
+            if row.id not in self._busy and (command or row.outbox):
+                self._busy.add(row.id)
+                nursery.start_soon(self._empty_outbox, row.id)
+
+    async def _empty_outbox(self, number: int) -> None:
+        try:
+            with suppress(RefusedError, Unavailable):
+                while self._consensus.leads_currently and (row := self._consensus.state.alert_receivers.get(number)):
+                    if not is_due(row, self._consensus.time_ms()):
+                        break
+                    await self._consensus.submit(await self._attempt(row, row.outbox[0]))
+                    self._taken.pop(number, None)
+        finally:
+            self._busy.discard(number)
+
+    async def _attempt(self, row: AlertReceiver, message: AlertMessage) -> RecordAlertDelivery:
+        try:
+            if self._taken.get(row.id) != message.id:
+                await self._send(row, message)
+        except DeliveryError as error:
+            log.log(logging.DEBUG if row.failures else logging.WARNING, "receiver %s fails: %s", row.name, error)
+            # The last one stays: only a delivery shows that the receiver works again.
+            gives_up = len(row.outbox) > 1 and self._consensus.time_ms() - message.at > GIVE_UP_MS
+            return RecordAlertDelivery(id=row.id, message=message.id, error=str(error), gives_up=gives_up)
+        self._taken[row.id] = message.id
+        return RecordAlertDelivery(id=row.id, message=message.id)

@@ -1,0 +1,157 @@
+"""Tells the receivers that there is no leader, which no leader can do.
+
+The survivors take turns.  Each first says that it is about to send, and then asks the others: so of two that reach each
+other, at most one sends.  What was sent is kept in a file until there is a leader, who then sends the end.
+"""
+
+import logging
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
+from pathlib import Path
+
+import msgspec
+import trio
+
+from node.capabilities.alerts.destination import DeliveryError
+from node.capabilities.alerts.plan import delay_ms, outage_message, receivers_of
+from node.capabilities.monitoring.plan.problems.problem import Problem
+from node.commands import ReportOutageAlert
+from node.consensus.driver import Consensus
+from node.model import AlertItem, AlertMessage, AlertReceiver, RefusedError
+from node.peers.rpc import EMPTY, PeerCaller, PeerClient, Rpc, RpcError, json_codec
+from node.ports import Offload
+from protocol.ids import NodeId
+from protocol.messages import Kind
+
+MAX_SURVIVORS = 5
+"""That take turns."""
+TIMEOUT = 5.0
+
+log = logging.getLogger("corral.alerts")
+
+
+class OutageNews(msgspec.Struct, frozen=True):
+    """What a host tells the other survivors."""
+
+    is_in_charge: bool = False
+    """Whether it is about to send, or has a leader."""
+    sent: dict[str, AlertItem] = {}
+    """By `_name`."""
+    sending: frozenset[str] = frozenset()
+
+
+OUTAGE_NEWS = Rpc(Kind.OUTAGE_ALERTS, EMPTY, json_codec(OutageNews), timeout=TIMEOUT)
+
+
+def _name(row: AlertReceiver) -> str:
+    return f"{row.uuid}/{row.outages}"
+
+
+class OutageAlerts:
+    """One host's share."""
+
+    def __init__(
+        self,
+        replica: Consensus,
+        send: Callable[[AlertReceiver, AlertMessage], Awaitable[None]],
+        link: PeerClient,
+        file: Path,
+        offload: Offload,
+    ) -> None:
+        self._replica, self._send, self._link, self._file, self._offload = replica, send, link, file, offload
+        self._sent: dict[str, AlertItem] = {}
+        self._saved: dict[str, AlertItem] | None = None
+        self._lost_at: float | None = None
+        self._next_at = 0.0
+        self._is_asking = False
+        self._sending: set[str] = set()
+        self._saving = trio.Lock()
+
+    async def answer(self, caller: PeerCaller, _: None) -> OutageNews:
+        """Answer an OUTAGE_NEWS request."""
+        is_in_charge = self._is_asking or self._replica.stale_since is None
+        return OutageNews(is_in_charge, self._sent, frozenset(self._sending))
+
+    async def look(
+        self, nursery: trio.Nursery, problems: Callable[[], Awaitable[Sequence[Problem]]], now: int, turn: float
+    ) -> None:
+        """Begin what is due; each survivor waits for `turn` seconds longer than the one before it."""
+        if self._saved is None:
+            self._saved = self._sent = await self._offload(self._load)
+        if self._replica.stale_since is None:
+            self._lost_at = None
+            if self._replica.is_current:
+                await self._report()
+        else:
+            self._lost_at = self._lost_at or trio.current_time()
+            me = self._replica.consensus.node
+            alive = sorted({me, *(node for node, each in self._replica.members.items() if each.status == "alive")})
+            wait = delay_ms(self._replica.state) / 1000 + alive.index(me) * turn
+            if me in alive[:MAX_SURVIVORS] and trio.current_time() >= max(self._lost_at + wait, self._next_at):
+                for problem in [each for each in await problems() if each.kind == "no-leader"]:
+                    await self._tell(nursery, problem, [each for each in alive[: 2 * MAX_SURVIVORS] if each != me], now)
+                # Two that have made way for each other do not meet again; a receiver that fails gets some rest.
+                self._next_at = trio.current_time() + wait
+        await self._keep()
+
+    async def _keep(self) -> None:
+        async with self._saving:
+            if self._sent != self._saved:
+                self._saved = self._sent
+                await self._offload(self._save)
+
+    async def _tell(self, nursery: trio.Nursery, problem: Problem, others: Sequence[NodeId], now: int) -> None:
+        state, heard = self._replica.state, list[OutageNews]()
+        due = [(row, each) for row in receivers_of(state) if (each := outage_message(state, row, problem, now))]
+        if all(_name(row) in self._sent for row, _ in due):
+            return
+        self._is_asking = True
+        try:
+            async with trio.open_nursery() as asking:
+                for node in others:
+                    asking.start_soon(self._ask, node, heard)
+        finally:
+            self._is_asking = False
+        taken = self._sending.union(self._sent, *(each.sending for each in heard))
+        for row, message in due:
+            if _name(row) not in taken and not any(each.is_in_charge for each in heard):
+                self._sending.add(_name(row))
+                nursery.start_soon(self._send_one, row, message)
+
+    async def _ask(self, node: NodeId, heard: list[OutageNews]) -> None:
+        with suppress(RpcError):
+            news = await OUTAGE_NEWS.call(self._link, node, None)
+            names = {*map(_name, receivers_of(self._replica.state))}
+            self._sent = {name: item for name, item in news.sent.items() if name in names} | self._sent
+            heard.append(news)
+
+    async def _send_one(self, row: AlertReceiver, message: AlertMessage) -> None:
+        try:
+            await self._send(row, message)
+            self._sent = {**self._sent, _name(row): message.items[0]}
+        except DeliveryError as error:
+            log.warning("receiver %s is not told that there is no leader: %s", row.name, error)
+        finally:
+            self._sending.discard(_name(row))
+        await self._keep()
+
+    async def _report(self) -> None:
+        node, sent = self._replica.consensus.node, self._sent
+        for row in receivers_of(self._replica.state):
+            if item := sent.get(_name(row)):
+                with suppress(RefusedError):
+                    await self._replica.submit(ReportOutageAlert(node=node, id=row.id, outages=row.outages, item=item))
+        self._sent = {name: item for name, item in self._sent.items() if name not in sent}
+
+    def _load(self) -> dict[str, AlertItem]:
+        with suppress(OSError, msgspec.DecodeError):
+            return msgspec.json.decode(self._file.read_bytes(), type=dict[str, AlertItem])
+        return {}
+
+    def _save(self) -> None:
+        """A file that is lost costs one message too many, or too few."""
+        with suppress(OSError):
+            if self._sent:
+                self._file.write_bytes(msgspec.json.encode(self._sent))
+            else:
+                self._file.unlink()

@@ -1,0 +1,59 @@
+"""The counters of load balancers, requested from their hosts when a client asks.  Nothing of them is in the state."""
+
+from collections.abc import Awaitable, Callable, Collection
+from dataclasses import dataclass, field
+
+import trio
+
+from node.capabilities.balancers.plan.status import BalancerStatus, combined
+from node.model import Host
+from node.parts import Part
+from node.peers.rpc import PeerClient, Rpc, json_codec, msgpack_codec
+from node.ports import Offload
+from protocol.messages import Kind
+
+FRESH = 1.0
+"""How long an answer is used: clients cannot keep the hosts busy."""
+REPLY_TIMEOUT = 2.0
+MAX_ASKED = 100
+
+
+BALANCER_STATUS = Rpc(Kind.BALANCER_STATUS, json_codec(int), msgpack_codec(BalancerStatus), timeout=REPLY_TIMEOUT)
+"""Returns a host's counters of the load balancer with a service id."""
+
+
+@dataclass(slots=True, eq=False)
+class _LastStatus:
+    status: BalancerStatus = field(default_factory=BalancerStatus)
+    until: float = float("inf")
+    is_known: trio.Event = field(default_factory=trio.Event)
+
+
+@dataclass(slots=True, eq=False)
+class BalancerCounters:
+    """Answers for this host's balancers, and asks other hosts for theirs."""
+
+    own_status: Callable[[int], Awaitable[BalancerStatus]]
+    link: PeerClient
+    offload: Offload = trio.to_thread.run_sync
+    _last: dict[int, _LastStatus] = field(default_factory=dict)
+
+    @property
+    def part(self) -> Part:
+        return Part(
+            "balancer counters", handlers=BALANCER_STATUS.serve(lambda _, service_id: self.own_status(service_id))
+        )
+
+    async def status_of(self, service_id: int, hosts: Collection[Host]) -> BalancerStatus:
+        """Return what the hosts say that answer in time."""
+        self._last = {key: each for key, each in self._last.items() if each.until > trio.current_time()}
+        if (last := self._last.get(service_id)) is None:
+            last = self._last[service_id] = _LastStatus()
+            try:
+                replies = await BALANCER_STATUS.gather(self.link, list(hosts)[:MAX_ASKED], service_id)
+                last.status = await self.offload(combined, list(replies.values()))
+            finally:
+                last.until = trio.current_time() + FRESH
+                last.is_known.set()
+        await last.is_known.wait()
+        return last.status

@@ -1,0 +1,183 @@
+"""The part that runs the load balancers of this host: one task for each of their containers.
+
+A host without any looks at the services when they change, and loads nothing of HAProxy.
+"""
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import trio
+
+from node.capabilities.balancers.plan.status import BalancerStatus, TargetStatus, combined
+from node.engine.balancer_folder import BalancerFolder, drop_balancers
+from node.model import Container, Service, State, host_of_node
+from node.parts import Part
+from node.plan.host.spec import runs_haproxy
+from node.ports import EngineError, HasState, Offload, StreamingEngine
+from node.runtime.wakeup import Wakeup
+from protocol.ids import NodeId
+
+if TYPE_CHECKING:
+    from node.capabilities.balancers.haproxy import Haproxy
+    from node.capabilities.balancers.plan.layout import BalancerLayout
+    from node.capabilities.balancers.plan.targets import TargetFinder
+
+SETTLE = 0.01
+APART = 0.05
+AT_LEAST_EVERY = 60.0
+POLL = 0.25
+"""How often a host with balancers looks for lost hosts, and for changes of other tables."""
+
+
+@dataclass(slots=True, eq=False)
+class _OwnBalancer:
+    row: Container
+    haproxy: "Haproxy"
+    wakeup: Wakeup = field(default_factory=Wakeup)
+    task: trio.CancelScope | None = None
+
+
+@dataclass(slots=True, eq=False)
+class Balancers:
+    """Gives each balancer's container on this host its files, and keeps its HAProxy up to date."""
+
+    me: NodeId
+    replica: HasState
+    engine: StreamingEngine
+    root: Path | None
+    """Where their folders are; None if containers run nothing."""
+    is_current: Callable[[], bool]
+    lost: Callable[[], frozenset[NodeId]]
+    on_problem: Callable[[], None]
+    """Called when `problems` has changed."""
+    seal_private: bytes = field(default=b"", repr=False)
+    offload: Offload = trio.to_thread.run_sync
+    wakeup: Wakeup = field(default_factory=Wakeup)
+    _own: dict[str, _OwnBalancer] = field(default_factory=dict)
+    _finder: "TargetFinder | None" = None
+    _services: tuple[Mapping[int, Service], bool] = ({}, False)
+    """The last table that was searched, and whether it has a balancer."""
+    _kept: set[str] | None = None
+    _sweeping: trio.Lock = field(default_factory=trio.Lock)
+
+    @property
+    def part(self) -> Part:
+        return Part("load balancers", self.run, wakes_on=("containers", "services"), wake=self.wakeup.set)
+
+    def problems(self) -> Mapping[str, str]:
+        """Return what is wrong with balancers, by the uuid of their container."""
+        return {uuid: own.haproxy.problem for uuid, own in self._own.items() if own.haproxy.problem}
+
+    async def prepare(self, uuid: str) -> None:
+        """Write the files of a container that is about to start, or raise EngineError."""
+        if self.root is not None:
+            if (row := self._rows(self.replica.state).get(uuid)) is None:
+                raise EngineError("failed", "its load balancer was removed")
+            own = self._own_of(row, self.root)
+            async with self._sweeping:
+                pass  # A sweep that began earlier does not know this container, and would delete its folder.
+            await own.haproxy.prepare(*await self._plan(row))
+            own.wakeup.set()
+            self.wakeup.set()
+
+    async def status_of(self, service_id: int) -> BalancerStatus:
+        """Return the counters of a balancer's containers on this host."""
+        found = [await own.haproxy.status() for own in list(self._own.values()) if own.row.service_id == service_id]
+        status: BalancerStatus = await self.offload(combined, found)
+        return status
+
+    async def targets(self) -> list[TargetStatus]:
+        """Return the targets of all balancers on this host."""
+        return [each for own in list(self._own.values()) for each in (await own.haproxy.status()).targets]
+
+    async def remove_all(self) -> None:
+        """Delete all files, since this host leaves the cluster."""
+        root, self.root = self.root, None
+        self._forget(besides={})
+        if root is not None:
+            await self.offload(drop_balancers, root, ())
+
+    async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+        task_status.started()
+        seen_state, seen_facts = None, None
+        try:
+            async with trio.open_nursery() as nursery:
+                while True:
+                    state, facts = self.replica.state, (self.lost(), self.is_current(), len(self._own))
+                    if self.root is not None and (state is not seen_state or facts != seen_facts):
+                        seen_state, seen_facts = state, facts
+                        await self._look(state, self.root, nursery)
+                    polls = self.root is not None and (self._own or not self.is_current())
+                    await self.wakeup.wait(at_most=POLL if polls else AT_LEAST_EVERY, settle=SETTLE, apart=APART)
+        finally:
+            for own in self._own.values():
+                own.task = None
+
+    async def _look(self, state: State, root: Path, nursery: trio.Nursery) -> None:
+        rows = self._rows(state)
+        self._forget(besides=rows)
+        for uuid, row in rows.items():
+            # Until this node has caught up, the files of its last run may be newer than its state.
+            if self.is_current() or uuid in self._own:
+                own = self._own_of(row, root)
+                own.wakeup.set()
+                if own.task is None:
+                    own.task = trio.CancelScope()
+                    nursery.start_soon(self._follow, own, own.task)
+        if self.is_current() and self._kept != rows.keys():
+            self._kept = set(rows)
+            if root.exists():
+                async with self._sweeping:
+                    await self.offload(drop_balancers, root, {*rows, *self._own})
+
+    def _forget(self, besides: Mapping[str, Container]) -> None:
+        for uuid in self._own.keys() - besides.keys():
+            if (task := self._own.pop(uuid).task) is not None:
+                task.cancel()
+        if not self._own:
+            self._finder = None
+
+    def _rows(self, state: State) -> dict[str, Container]:
+        """Return the containers of balancers on this host, by uuid."""
+        if self._services[0] is not state.services:
+            self._services = state.services, any(row.kind == "loadBalancerService" for row in state.services.values())
+        if not self._services[1] or (host := host_of_node(state, self.me)) is None:
+            return {}
+        rows = (row for row in state.containers.values() if row.host_id == host.id and row.removed is None)
+        return {row.uuid: row for row in rows if runs_haproxy(row, state)}
+
+    def _own_of(self, row: Container, root: Path) -> _OwnBalancer:
+        from node.capabilities.balancers.files import HaproxyFiles
+        from node.capabilities.balancers.haproxy import Haproxy, check_in_container
+
+        if (own := self._own.get(row.uuid)) is None:
+            files = HaproxyFiles(BalancerFolder.of(root, row.uuid), self.seal_private)
+            haproxy = Haproxy(files, lambda: check_in_container(self.engine, new.row.seen.external_id), self.offload)
+            haproxy.has_run = row.seen.starts > 0
+            own = new = self._own[row.uuid] = _OwnBalancer(row, haproxy)
+        own.row = row
+        return own
+
+    async def _follow(self, own: _OwnBalancer, scope: trio.CancelScope) -> None:
+        with scope:
+            while True:
+                before, wait = own.haproxy.problem, AT_LEAST_EVERY
+                is_to_run = own.row.desired == "running" and own.haproxy.files.layout is not None
+                if is_to_run or own.row.seen.status == "running":
+                    wait = await own.haproxy.follow(*await self._plan(own.row))
+                if own.haproxy.problem != before:
+                    self.on_problem()
+                await own.wakeup.wait(at_most=wait)
+
+    async def _plan(self, row: Container) -> "tuple[BalancerLayout, TargetFinder]":
+        from node.capabilities.balancers.plan.layout import BalancerLayout, plan_layout
+        from node.capabilities.balancers.plan.targets import TargetFinder
+
+        state, lost, finder = self.replica.state, self.lost(), self._finder
+        if finder is None or finder.state is not state or finder.lost != lost:
+            finder = self._finder = TargetFinder(state, row.environment_id, lost)
+        if (service := state.services.get(row.service_id or 0)) is None:
+            return BalancerLayout(), finder
+        return await self.offload(plan_layout, state, service, finder), finder

@@ -1,0 +1,247 @@
+"""HAProxy's configuration for a layout and its targets, for versions from 2.6 on.
+
+A text of a user gets into a line only through `_word`, and into a map only if it is `_PLAIN`.  The custom sections are
+the exception: they are a privilege.  Files are named by their contents, so a new configuration never changes what the
+old one reads.  Pure.
+"""
+
+import re
+from collections.abc import Iterator, Sequence
+from itertools import groupby, takewhile
+
+import msgspec
+
+from dns.zone import is_address
+from node.capabilities.balancers.plan.layout import (
+    TO_HTTPS,
+    UNKNOWN_NAME,
+    Backend,
+    BalancerLayout,
+    Frontend,
+    HostRoute,
+    digest_of,
+)
+from node.capabilities.balancers.plan.targets import BalancerTargets, ContainerServer, ExternalServer
+from node.model import HealthCheck, Stickiness
+from node.state.rules.health_checks import read_request_line
+from node.state.traffic.certificates import ServedCertificate
+
+CONNECT_TIMEOUT = 2
+"""Seconds; then another target is tried."""
+_GLOBAL = """\
+global
+    default-path config
+    fd-hard-limit 100000
+    hard-stop-after 1h
+    mworker-max-reloads 50
+    log stdout format raw daemon
+    ssl-default-bind-options ssl-min-ver TLSv1.2"""
+_DEFAULTS = f"""\
+defaults
+    balance roundrobin
+    retries 3
+    option redispatch 1
+    timeout connect {CONNECT_TIMEOUT}s
+    timeout client 1m
+    timeout client-fin 30s
+    timeout server 5m
+    timeout tunnel 1h
+    timeout http-request 30s
+    timeout http-keep-alive 10s"""
+"""Only connections are tried again.  To repeat requests, HAProxy would copy each one, which costs a sixth more."""
+_BUILT_IN = f"""\
+backend {TO_HTTPS}
+    mode http
+    http-request redirect scheme https code 308
+backend {UNKNOWN_NAME}
+    mode http
+    http-request return status 404 content-type text/plain string "No service is published at this address.\\n\""""
+_HOST = "req.fhdr(host),field(1,:/),rtrim(.),lower"
+_PATH = """\
+    http-request set-var(txn.path) 'path,url_dec,lower,regsub("([/\\x5c]|;[^/]*)+",/,g)'
+    acl is_path var(txn.path) -m beg /
+    acl is_trick var(txn.path) -m sub /../ /./
+    acl is_trick var(txn.path) -m end /.. /.
+    acl is_trick path -m sub %00
+    http-request deny deny_status 400 if !is_path || is_trick"""
+"""Targets read paths in many ways.  So rules see a path as `comparable_path` has it, and dot segments are refused."""
+_EDGE = """\
+    http-request del-header '^(x.forwarded.|x.real.ip$|forwarded$)' -m reg
+    http-request set-header X-Forwarded-For %[src]"""
+"""Applications believe these headers, and some read `_` as `-`."""
+_CHALLENGE = (
+    '    http-request return status 200 content-type text/plain lf-string "%[path,field(4,/)].{}"'
+    " if METH_GET {{ path_reg '^/\\.well-known/acme-challenge/[A-Za-z0-9_-]+$' }}"
+)
+_PLAIN = re.compile(r"[A-Za-z0-9_./:~@+=-]*")
+_TOKEN = re.compile(r"[A-Za-z0-9_.-]+")
+DEFAULT_COOKIE = "corral_target"
+
+
+class HaproxyConfig(msgspec.Struct, frozen=True):
+    """The files of a configuration; `text` names the others."""
+
+    text: str
+    maps: dict[str, str]
+    certificates: dict[str, ServedCertificate]
+    digest: str
+    """Of all but the containers; a worker tells it as its description."""
+
+
+def render_config(layout: BalancerLayout, targets: BalancerTargets) -> HaproxyConfig:
+    maps: dict[str, str] = {}
+    certificates = {f"{digest_of(each)}.pem": each for each in layout.certificates}
+    served = [f"{file} {each.name}".strip() for file, each in certificates.items()]
+    head = [_GLOBAL, *_custom(layout.custom_global), _DEFAULTS, *_custom(layout.custom_defaults)]
+    head += [
+        "frontend health",
+        "    mode http",
+        f"    bind :{layout.health_port}",
+        "    http-request return status 200",
+    ]
+    for listener in layout.listeners:
+        head += _frontend(listener, layout, served, maps)
+    if layout.is_built_in:
+        head.append(_BUILT_IN)
+    if any(not is_address(server.address) for backend in layout.backends for server in backend.external):
+        head += ["resolvers names", "    parse-resolv-conf"]
+    backends = {backend.name: list(_backend(backend, layout)) for backend in layout.backends}
+    digest, lines = digest_of((head, backends)), head
+    for name, section in backends.items():
+        lines += section
+        lines += (f"    server {each.name} {server_arguments(each)}" for each in targets.servers.get(name, ()))
+    return HaproxyConfig("\n".join((*lines, "global", f"    description {digest}", "")), maps, certificates, digest)
+
+
+def server_arguments(server: ContainerServer) -> str:
+    """Return what follows the name of a server, in the file and at run time."""
+    return f"{server.name} send-proxy" if server.send_proxy else server.name
+
+
+def _word(text: str) -> str:
+    """Return a text as one word of a line, in which no character has a meaning."""
+    return "".join(each if _PLAIN.fullmatch(each) else f"\\x{ord(each) & 0xFF or 0x20:02x}" for each in text) or '""'
+
+
+def _custom(text: str) -> list[str]:
+    return [f"    {line.strip()}" for line in text.splitlines() if line.strip()]
+
+
+def _frontend(
+    listener: Frontend, layout: BalancerLayout, certificates: list[str], maps: dict[str, str]
+) -> Iterator[str]:
+    yield f"frontend port_{listener.port}"
+    yield f"    mode {'http' if listener.is_http else 'tcp'}"
+    yield f"    bind :{listener.port}{_tls(listener, layout, certificates, maps) if listener.ends_tls else ''}"
+    if listener.is_http:
+        # Otherwise a reload closes idle connections, on which a request may be on its way.
+        yield "    option idle-close-on-response"
+        if layout.is_built_in and not listener.ends_tls and _TOKEN.fullmatch(layout.thumbprint):
+            yield _CHALLENGE.format(layout.thumbprint)
+        yield _EDGE if layout.is_built_in else "    option forwardfor"
+        yield f"    http-request set-header X-Forwarded-Proto {'https' if listener.ends_tls else 'http'}"
+        yield f"    http-request set-header X-Forwarded-Port {listener.port}"
+    yield from _routing(listener.routes, maps)
+
+
+def _tls(listener: Frontend, layout: BalancerLayout, certificates: list[str], maps: dict[str, str]) -> str:
+    words = " ssl alpn h2,http/1.1" if listener.is_http else " ssl"
+    if certificates:
+        words += f" crt-list {_add_file(maps, certificates, 'list')}"
+    return words if certificates and layout.certificates[0].is_default else f"{words} strict-sni"
+
+
+def _add_file(maps: dict[str, str], lines: Sequence[str], kind: str) -> str:
+    name = f"{digest_of(lines)}.{kind}"
+    maps[name] = "".join(f"{line}\n" for line in lines)
+    return name
+
+
+def _routing(routes: Sequence[HostRoute], maps: dict[str, str]) -> Iterator[str]:
+    """Yield the lines that choose a backend; neighbours with whole host names cost one look into a map together."""
+    chosen = list(takewhile(lambda route: route.hostname or route.path, routes))
+    has_paths = any(route.path for route in chosen)
+    if has_paths:
+        yield _PATH
+    choices: list[str] = []
+    for is_mapped, run in groupby(chosen, _fits_map):
+        if not is_mapped:
+            choices += (f"    use_backend {route.backend} if {_condition(route)}" for route in run)
+            continue
+        file = _add_file(maps, [f"{each.hostname}{each.path or '/' * has_paths} {each.backend}" for each in run], "map")
+        found, lookup = f"txn.backend{len(choices)}", "concat(,txn.path),map_beg" if has_paths else "map_str"
+        yield f"    http-request set-var({found}) {_HOST},{lookup}({file})"
+        choices.append(f"    use_backend %[var({found})] if {{ var({found}) -m found }}")
+    yield from choices
+    if len(chosen) < len(routes):
+        yield f"    default_backend {routes[len(chosen)].backend}"
+
+
+def _fits_map(route: HostRoute) -> bool:
+    return route.priority <= 0 and bool(route.hostname) and _PLAIN.fullmatch(route.hostname + route.path) is not None
+
+
+def _condition(route: HostRoute) -> str:
+    name = route.hostname
+    method = "end" if name.startswith("*") else "beg" if name.endswith("*") else "str"
+    host = f"{{ {_HOST} -m {method} -- {_word(name.strip('*'))} }}" if name else ""
+    path = f"{{ var(txn.path) -m beg -- {_word(route.path)} }}" if route.path else ""
+    return f"{host} {path}".strip()
+
+
+def _backend(backend: Backend, layout: BalancerLayout) -> Iterator[str]:
+    yield f"backend {backend.name}"
+    yield f"    mode {'http' if backend.is_http else 'tcp'}"
+    if backend.is_http and layout.stickiness is not None:
+        yield f"    cookie {_cookie(layout.stickiness)} dynamic"
+        yield f"    dynamic-cookie-key {layout.cookie_key}"
+    yield from _http_check(backend.external)
+    yield from (_external(server) for server in backend.external if _is_reachable(server))
+
+
+def _cookie(policy: Stickiness) -> str:
+    name = policy.cookie if policy.cookie and _TOKEN.fullmatch(policy.cookie) else DEFAULT_COOKIE
+    # HAProxy refuses these options in other modes.
+    flags = {
+        "indirect": policy.indirect and policy.mode == "insert",
+        "nocache": policy.nocache and policy.mode == "insert",
+        "postonly": policy.postonly and policy.mode == "insert",
+        f"domain {policy.domain}": _TOKEN.fullmatch(policy.domain or "") is not None,
+    }
+    return " ".join((name, policy.mode, *(flag for flag, is_set in flags.items() if is_set)))
+
+
+def _is_reachable(server: ExternalServer) -> bool:
+    return is_address(server.address) or _TOKEN.fullmatch(server.address) is not None
+
+
+def _external(server: ExternalServer) -> str:
+    words = [f"    server {server.name} {server.address}:{server.port}"]
+    if not is_address(server.address):
+        # Not by libc at the start: a name server that is slow would hold up each check and reload.
+        words.append("resolvers names resolve-prefer ipv4 init-addr none")
+    if server.send_proxy:
+        words.append("send-proxy")
+    if (check := server.health_check) is not None:
+        words.append(f"check port {check.port} inter {round(check.every * 1000)}")
+        words.append(f"rise {check.healthy_threshold} fall {check.unhealthy_threshold}")
+    return " ".join(words)
+
+
+def _http_check(servers: Sequence[ExternalServer]) -> Iterator[str]:
+    """A backend has one request for all its checks: if they differ, it is enough that their ports accept."""
+    checks: list[HealthCheck] = [server.health_check for server in servers if server.health_check is not None]
+    if not checks:
+        return
+    yield f"    timeout check {round(max(check.answers_within for check in checks) * 1000)}"
+    lines = {check.request_line for check in checks}
+    if len(lines) > 1 or (request := read_request_line(lines.pop())) is None:
+        return
+    headers = {"host": servers[0].address} if request.version == "HTTP/1.1" or len(servers) == 1 else {}
+    headers |= {name.lower(): value.strip() for name, _, value in (each.partition(":") for each in request.headers)}
+    words = [f"meth {request.method} uri {_word(request.path)} ver {request.version}"]
+    # HAProxy reads the value as a log format.
+    pairs = ((name, value.replace("%", "%%")) for name, value in headers.items() if _TOKEN.fullmatch(name) and value)
+    words += [f"hdr {name} {_word(value)}" for name, value in pairs][:10]
+    yield "    option httpchk"
+    yield f"    http-check send {' '.join(words)}"

@@ -1,0 +1,167 @@
+"""The layout of a load balancer: its listeners, the order of their routes, and its backends.
+
+It has all that needs a reload when it changes; containers as targets are not in it.  Texts of users are checked here
+once more, whatever the state has let through: a rule with a name that is none is left out.  Pure.
+"""
+
+import hashlib
+import re
+from collections.abc import Iterable
+from urllib.parse import unquote_to_bytes
+
+import msgspec
+from msgspec.structs import replace
+
+from node.capabilities.balancers.plan.targets import (
+    BalancerTargets,
+    ExternalServer,
+    TargetFinder,
+    TargetSource,
+    share_servers,
+)
+from node.model import BalancerConfig, PortRule, Service, State, Stickiness
+from node.state.resources.ports import LAST_PORT
+from node.state.traffic.certificates import ServedCertificate, challenge_thumbprint, served_certificates
+from node.state.traffic.domains import HTTP_PORT, HTTPS_PORT
+from node.state.traffic.port_rules import port_rules
+
+HEALTH_PORT = 42
+TO_HTTPS, UNKNOWN_NAME = "to_https", "unknown_name"
+"""The backends with which the built-in balancer answers by itself."""
+_HOSTNAME = re.compile(r"(\*?[a-z0-9_.-]+|[a-z0-9_.-]+\*)?")
+_SEPARATORS = re.compile(r"([/\\]|;[^/]*)+")
+
+
+class HostRoute(msgspec.Struct, frozen=True):
+    """Which backend gets the requests for a host name and a path; empty means any."""
+
+    hostname: str
+    path: str
+    """As `comparable_path` returns it."""
+    backend: str
+    priority: int = 0
+
+
+class Frontend(msgspec.Struct, frozen=True):
+    """A port of the balancer."""
+
+    port: int
+    is_http: bool
+    ends_tls: bool
+    routes: tuple[HostRoute, ...]
+    """The first that matches counts."""
+
+
+class Backend(msgspec.Struct, frozen=True):
+    """Targets that share the requests of a route."""
+
+    name: str
+    is_http: bool
+    sources: tuple[TargetSource, ...]
+    external: tuple[ExternalServer, ...] = ()
+
+
+class BalancerLayout(msgspec.Struct, frozen=True, kw_only=True):
+    """All of a balancer's configuration but the containers that are its targets."""
+
+    listeners: tuple[Frontend, ...] = ()
+    backends: tuple[Backend, ...] = ()
+    certificates: tuple[ServedCertificate, ...] = ()
+    stickiness: Stickiness | None = None
+    cookie_key: str = ""
+    """The same on all hosts, so that a cookie means one target everywhere."""
+    custom_global: str = ""
+    custom_defaults: str = ""
+    is_built_in: bool = False
+    thumbprint: str = ""
+    health_port: int = HEALTH_PORT
+
+
+def plan_layout(state: State, service: Service, finder: TargetFinder) -> BalancerLayout:
+    """Return the layout of a balancer."""
+    config = service.balancer or BalancerConfig()
+    by_port: dict[int, list[PortRule]] = {}
+    for rule in filter(_is_usable, port_rules(state, service)):
+        by_port.setdefault(rule.source_port, []).append(rule)
+    backends: dict[str, Backend] = {}
+    listeners = {port: _listener(port, rules, backends) for port, rules in by_port.items()}
+    if config.is_built_in:
+        listeners |= _built_in(listeners[HTTPS_PORT].routes if HTTPS_PORT in listeners else ())
+    ordered = [backends[name] for name in sorted(backends)]
+    external = share_servers([finder.external_servers(each.sources) for each in ordered])
+    return BalancerLayout(
+        listeners=tuple(listeners[port] for port in sorted(listeners)),
+        backends=tuple(replace(each, external=found) for each, found in zip(ordered, external, strict=True)),
+        certificates=served_certificates(state, service),
+        stickiness=config.stickiness,
+        cookie_key=digest_of(service.uuid),
+        custom_global=config.custom_global,
+        custom_defaults=config.custom_defaults,
+        is_built_in=config.is_built_in,
+        thumbprint=challenge_thumbprint(state, service.environment_id) if config.is_built_in else "",
+    )
+
+
+def plan_targets(layout: BalancerLayout, finder: TargetFinder) -> BalancerTargets:
+    """Return the present targets of a layout, which may be of an earlier state."""
+    servers = share_servers([finder.container_servers(each.sources) for each in layout.backends])
+    return BalancerTargets(
+        {each.name: found for each, found in zip(layout.backends, servers, strict=True)},
+        frozenset(backend.name for backend in layout.backends if backend.is_http and layout.stickiness is not None),
+        finder.lost_addresses,
+    )
+
+
+def digest_of(value: object) -> str:
+    """Return a name for a value."""
+    return hashlib.sha256(msgspec.msgpack.encode(value)).hexdigest()[:24]
+
+
+def comparable_path(path: str) -> str:
+    """Return a path as HAProxy compares those of requests: decoded, in lower case, with single slashes and without
+    parameters.  Each character stands for a byte; `/` becomes empty, since all paths begin with it."""
+    plain = _SEPARATORS.sub("/", unquote_to_bytes(f"/{path}").lower().decode("latin-1"))
+    return "" if plain == "/" else plain
+
+
+def _is_usable(rule: PortRule) -> bool:
+    has_ports = all(1 <= port <= LAST_PORT for port in (rule.source_port, rule.target_port))
+    has_names = _HOSTNAME.fullmatch(rule.hostname.lower()) is not None and "\0" not in comparable_path(rule.path)
+    return has_ports and has_names and rule.source_port != HEALTH_PORT
+
+
+def _listener(port: int, rules: list[PortRule], backends: dict[str, Backend]) -> Frontend:
+    """Return a listener, and add its backends.  Rules that differ only in their targets share the requests."""
+    is_http = any(rule.protocol in ("http", "https") for rule in rules)
+    groups: dict[tuple[str, str, int], set[TargetSource]] = {}
+    for rule in rules:
+        key = (rule.hostname.lower().rstrip("."), comparable_path(rule.path), rule.priority) if is_http else ("", "", 0)
+        source = TargetSource(rule.service_id or 0, rule.selector, rule.target_port, rule.send_proxy)
+        groups.setdefault(key, set()).add(source)
+    routes = []
+    for (hostname, path, priority), found in groups.items():
+        sources = tuple(sorted(found))
+        name = f"{'http' if is_http else 'tcp'}_{digest_of(sources)}"
+        backends[name] = Backend(name, is_http, sources)
+        routes.append(HostRoute(hostname, path, name, priority))
+    ends_tls = any(rule.protocol in ("https", "tls") for rule in rules)
+    return Frontend(port, is_http, ends_tls, _in_order(routes))
+
+
+def _in_order(routes: Iterable[HostRoute]) -> tuple[HostRoute, ...]:
+    """Priorities first; then whole host names, those with a wildcard, and none; within each, longer paths first."""
+
+    def rank(route: HostRoute) -> tuple[bool | int | str, ...]:
+        name, path = route.hostname, route.path
+        return route.priority <= 0, max(route.priority, 0), not name, "*" in name, -len(path), -len(name), name, path
+
+    return tuple(sorted(routes, key=rank))
+
+
+def _built_in(routes: tuple[HostRoute, ...]) -> dict[int, Frontend]:
+    redirects = _in_order({HostRoute(route.hostname, "", TO_HTTPS) for route in routes})
+    rest = HostRoute("", "", UNKNOWN_NAME)
+    return {
+        HTTP_PORT: Frontend(HTTP_PORT, True, False, (*redirects, rest)),
+        HTTPS_PORT: Frontend(HTTPS_PORT, True, True, (*routes, rest)),
+    }

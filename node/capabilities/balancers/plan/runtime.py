@@ -1,0 +1,135 @@
+"""What HAProxy says of its servers, and the commands that make them the wanted ones without a reload.
+
+Its answers come from a container, so they may be anything.  Pure.
+"""
+
+import re
+from collections.abc import Iterator, Mapping
+
+import msgspec
+
+from node.capabilities.balancers.plan.config import CONNECT_TIMEOUT, server_arguments
+from node.capabilities.balancers.plan.layout import BalancerLayout
+from node.capabilities.balancers.plan.status import BalancerStatus, TargetState, TargetStatus, sums_of
+from node.capabilities.balancers.plan.targets import BalancerTargets
+
+MAX_COMPLAINT = 300
+_NAME = re.compile(r"[A-Za-z0-9_.:-]{1,400}")
+_ALERT = re.compile(r"^\[ALERT\][^:]*:(?: config :)?(?: parsing)?(?: \[[^\]]*\] ?:)? *(.*)", re.MULTILINE)
+
+
+class ProxyStats(msgspec.Struct, frozen=True):
+    """A line of `show stat`: a frontend, a backend or a server."""
+
+    status: str
+    connections: int = 0
+    """Those that are open."""
+    requests: int = 0
+    """Connections, in the mode TCP."""
+    errors: int = 0
+    """Answers with 5xx; of a server, also connections that have failed."""
+    status_age: int = 0
+    """Seconds."""
+
+
+ShownStats = Mapping[str, Mapping[str, ProxyStats]]
+"""By proxy, then by server; the proxy's own line is FRONTEND or BACKEND."""
+
+
+def parse_description(answer: str) -> str | None:
+    """Return the digest of a worker's configuration; None if this is no answer of a worker."""
+    found = re.search(r"^description: (\w{1,64})$", answer, re.MULTILINE)
+    return None if found is None else found[1]
+
+
+def parse_stats(answer: str) -> ShownStats:
+    head, *lines = answer.removeprefix("# ").split("\n")
+    columns = head.split(",")[:100]
+    found: dict[str, dict[str, ProxyStats]] = {}
+    for line in lines:
+        row = dict(zip(columns, line.split(",", len(columns)), strict=False))
+        proxy, server = row.get("pxname", ""), row.get("svname", "")
+        if _NAME.fullmatch(proxy) and _NAME.fullmatch(server):
+            found.setdefault(proxy, {})[server] = _stats_of(row)
+    return found
+
+
+def _stats_of(row: Mapping[str, str]) -> ProxyStats:
+    def count(*columns: str) -> int:
+        return sum(int(text) for each in columns if (text := row.get(each, "")[:15]).isdecimal())
+
+    is_server = row["svname"] not in ("FRONTEND", "BACKEND")
+    failed = count("econ", "wretr", "wredis") if is_server else 0
+    requests = count("req_tot") if row.get("mode") == "http" else max(count("stot") - failed, 0)
+    errors = count("hrsp_5xx", "eresp") + failed if is_server else count("hrsp_5xx")
+    return ProxyStats(row.get("status", "")[:20], count("scur"), requests, errors, count("lastchg"))
+
+
+def plan_commands(wanted: BalancerTargets, shown: ShownStats) -> list[str]:
+    """Return the commands that bring new servers in, and then drain the others; those on lost hosts are cut off.
+
+    HAProxy deletes a server only when its connections have ended, so there are commands until then.
+    """
+    adding, removing = list[str](), list[str]()
+    for backend, servers in wanted.servers.items():
+        have = shown.get(backend, {})
+        for server in servers:
+            if server.name not in have:
+                adding.append(f"add server {backend}/{server.name} {server_arguments(server)}")
+                adding += [f"enable dynamic-cookie backend {backend}"] * (backend in wanted.sticky)
+            if server.name not in have or have[server.name].status.startswith("MAINT"):
+                adding.append(f"set server {backend}/{server.name} state ready")
+        names = {"BACKEND", *(server.name for server in servers)}
+        for name, stats in have.items():
+            if name not in names and not name.startswith("external_"):
+                removing += _removal(f"{backend}/{name}", stats, is_lost=name.rpartition(":")[0] in wanted.lost)
+    return adding + removing
+
+
+def _removal(server: str, stats: ProxyStats, *, is_lost: bool) -> Iterator[str]:
+    is_out = stats.status.startswith("MAINT")
+    yield f"del server {server}" if is_out and not stats.connections else f"set server {server} state maint"
+    # Requests that are still connecting go to another server by themselves, but HAProxy 3 would end them too.
+    if is_lost and is_out and stats.connections and stats.status_age > CONNECT_TIMEOUT:
+        yield f"shutdown sessions server {server}"
+
+
+def lacks_servers(wanted: BalancerTargets, shown: ShownStats) -> bool:
+    return any(
+        each.name not in shown.get(backend, {}) for backend, servers in wanted.servers.items() for each in servers
+    )
+
+
+def read_status(shown: ShownStats, layout: BalancerLayout | None, targets: BalancerTargets) -> BalancerStatus:
+    """Return the status of one container; a target of several backends is there several times."""
+    if not shown or layout is None:
+        return BalancerStatus()
+    rows = []
+    for backend in layout.backends:
+        known = {
+            each.name: (each.name, each.service_id, each.container_id) for each in targets.servers.get(backend.name, ())
+        }
+        known |= {each.name: (f"{each.address}:{each.port}", each.service_id, 0) for each in backend.external}
+        for name, stats in shown.get(backend.name, {}).items():
+            if name != "BACKEND":
+                rows.append(_target_status(stats, *known.get(name, (name, 0, 0))))
+    ports = [shown.get(f"port_{each.port}", {}).get("FRONTEND", ProxyStats("")) for each in layout.listeners]
+    return BalancerStatus(containers=1, targets=tuple(rows), **sums_of(ports))
+
+
+def _target_status(stats: ProxyStats, target: str, service_id: int, container_id: int) -> TargetStatus:
+    state: TargetState = "down" if stats.status.startswith(("DOWN", "MAINT")) else "up"
+    return TargetStatus(
+        target=target,
+        state=state if service_id else "draining",
+        service_id=service_id or None,
+        container_id=container_id or None,
+        **sums_of([stats]),
+    )
+
+
+def complaint_in(output: str) -> str:
+    """Return the first error in what HAProxy has printed."""
+    found = _ALERT.search(output)
+    text = " ".join((output if found is None else found[1]).split())
+    return "".join(filter(str.isprintable, text[:MAX_COMPLAINT])) or "it gives no reason"

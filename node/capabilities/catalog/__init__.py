@@ -1,0 +1,1 @@
+"""The application catalog: fetches template repositories with git, copies them between hosts and reads them."""

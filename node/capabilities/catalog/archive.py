@@ -1,0 +1,62 @@
+"""A catalog as one zip file: the files that matter, and an index of their templates.  All of it blocks."""
+
+import zipfile
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+
+import msgspec
+
+from node.capabilities.catalog.templates.reading import is_wanted, read_catalog
+from node.capabilities.catalog.templates.template import Files, OpenCatalog, Template
+from node.config import VERSION
+
+INDEX = ".git/index.json"
+"""No repository has a file there."""
+LIBRARY = Path(__file__).with_name("library")
+
+
+class _ArchivedFiles(Mapping[str, bytes]):
+    """Reads a file when it is asked for, also after the archive was deleted."""
+
+    def __init__(self, archive: zipfile.ZipFile) -> None:
+        self._archive = archive
+        self._names = dict.fromkeys(name for name in archive.namelist() if name != INDEX)
+
+    def __getitem__(self, name: str) -> bytes:
+        return self._archive.read(name)
+
+    def __contains__(self, name: object) -> bool:
+        return name in self._names
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._names)
+
+    def __len__(self) -> int:
+        return len(self._names)
+
+
+def write_archive(path: Path, commit: str, files: Files) -> int:
+    """Read the templates, and return how many there are.  That takes seconds of the interpreter."""
+    templates = read_catalog(files)
+    with zipfile.ZipFile(path, "w") as archive:
+        archive.comment = commit.encode()
+        for name, content in (*files.items(), (INDEX, msgspec.json.encode(templates))):
+            archive.writestr(zipfile.ZipInfo(name), content, zipfile.ZIP_DEFLATED)
+    return len(templates)
+
+
+def open_archive(path: Path) -> OpenCatalog:
+    """Raise ValueError if the file is damaged."""
+    try:
+        archive = zipfile.ZipFile(path)
+        templates = msgspec.json.decode(archive.read(INDEX), type=tuple[Template, ...])
+    except Exception:  # Of zipfile, zlib, msgspec or the disk.
+        raise ValueError(f"{path} cannot be read") from None
+    return OpenCatalog(archive.comment.decode(errors="replace"), _ArchivedFiles(archive), templates)
+
+
+def open_library() -> OpenCatalog:
+    """Return the built-in library; the release stands for its commit."""
+    paths = {path.relative_to(LIBRARY).as_posix(): path for path in sorted(LIBRARY.rglob("*")) if path.is_file()}
+    files = {name: path.read_bytes() for name, path in paths.items() if is_wanted(name)}
+    return OpenCatalog(VERSION, files, tuple(read_catalog(files)))

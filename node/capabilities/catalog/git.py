@@ -1,0 +1,213 @@
+"""A process that fetches one catalog and writes its archive: a FetchJob on its input, a FetchResult on its output.
+
+Git is bare and shallow, has no rights and none of the host's configuration, and gets the login in its environment.
+All that it writes goes to files, whose size the kernel limits.
+"""
+
+import base64
+import os
+import re
+import resource
+import signal
+import subprocess
+import sys
+import tempfile
+from contextlib import suppress
+from pathlib import Path
+from typing import IO
+from urllib.parse import urlsplit
+
+import msgspec
+
+from node.capabilities.catalog.job import FetchJob, FetchResult
+from node.http.ssrf import is_link_local, resolve_checked
+
+USER = 65533
+"""Of no account, so that no other process can read git's environment."""
+MAX_MEMORY = 2 << 30
+LISTED_BYTES = 512
+"""Of one file in git's list, on average."""
+_INHERITED = ("PATH", "https_proxy", "http_proxy", "no_proxy", "HTTPS_PROXY", "NO_PROXY")
+_CONFIG = {
+    "http.followRedirects": "false",
+    "fetch.fsckObjects": "true",
+    "fetch.unpackLimit": "1",  # One pack, and not many files that are each below the limit.
+    "pack.threads": "1",
+    "gc.auto": "0",
+    "maintenance.auto": "false",
+}
+_ADVICE = (
+    (r"could not read Username|Authentication failed|error: 40[13]", "check the URL, the user name and the password"),
+    (r"error: 30\d", "the server redirects: give the URL that it leads to, which may end with .git"),
+    (r"not found|not exported|not valid: is this", "there is no repository: check the URL"),
+    (r"resolve host|look up", "check the name of the server"),
+    (r"connect", "the server is not reachable from this host"),
+    (r"certificate", "this host does not trust the server's certificate"),
+    (r"index-pack", "the repository is damaged, or too large"),
+)
+
+
+class GitError(Exception):
+    """The text is for people."""
+
+
+class Git:
+    """Runs git in an empty folder."""
+
+    def __init__(self, job: FetchJob, folder: Path) -> None:
+        self._job, self._folder = job, folder
+        self._config = _CONFIG | _pin_addresses(job.url)
+        self._user = USER if os.geteuid() == 0 else None
+        if self._user is not None:
+            os.chown(folder, USER, USER)
+
+    def run(self, *words: str, stdin: bytes = b"", most_bytes: int = 1 << 20, timeout: float | None = None) -> bytes:
+        """Return its output; raises GitError."""
+        with tempfile.TemporaryFile(dir=self._folder) as out, tempfile.TemporaryFile(dir=self._folder) as errors:
+            with self._start(words, out.fileno(), errors.fileno()) as process:
+                try:
+                    process.communicate(stdin, timeout)
+                except subprocess.TimeoutExpired:
+                    raise GitError(self._explain(errors, f"the server has not answered in {timeout:g} s")) from None
+                finally:
+                    with suppress(ProcessLookupError):
+                        os.killpg(process.pid, signal.SIGKILL)
+            if (size := out.seek(0, os.SEEK_END)) > most_bytes:
+                raise GitError("the repository has too many files or branches")
+            if process.returncode != 0:
+                raise GitError(self._explain(errors))
+            out.seek(0)
+            return out.read(size)
+
+    def _start(self, words: tuple[str, ...], out: int, errors: int) -> "subprocess.Popen[bytes]":
+        try:
+            return subprocess.Popen(
+                ["git", *words],
+                stdin=subprocess.PIPE,
+                stdout=out,
+                stderr=errors,
+                cwd=self._folder,
+                env=self._variables(),
+                user=self._user,
+                group=self._user,
+                extra_groups=None if self._user is None else (),
+                start_new_session=True,
+            )
+        except PermissionError:
+            raise GitError("git cannot be run as another user: renew the service with `node install --now`") from None
+
+    def _variables(self) -> dict[str, str]:
+        config = dict(self._config)
+        if self._job.login:
+            config["http.extraHeader"] = f"Authorization: Basic {base64.b64encode(self._job.login.encode()).decode()}"
+        variables = {name: os.environ[name] for name in _INHERITED if name in os.environ}
+        for number, (name, value) in enumerate(config.items()):
+            variables |= {f"GIT_CONFIG_KEY_{number}": name, f"GIT_CONFIG_VALUE_{number}": value}
+        return variables | {
+            "GIT_CONFIG_COUNT": str(len(config)),
+            "GIT_CONFIG_NOSYSTEM": "1",
+            "GIT_CONFIG_GLOBAL": os.devnull,
+            "GIT_ALLOW_PROTOCOL": "https:http:git",
+            "GIT_TERMINAL_PROMPT": "0",
+            "GIT_DIR": str(self._folder / "bare"),
+        }
+
+    def _explain(self, stderr: IO[bytes], advice: str = "") -> str:
+        """Return what to do, and git's own words.  They must be the same each time, or each refresh is news."""
+        stderr.seek(max(0, stderr.seek(0, os.SEEK_END) - 4096))
+        errors = stderr.read().decode(errors="replace")
+        lines = [each.removeprefix("fatal: ") for each in errors.splitlines() if each.strip()]
+        said = re.sub(r" after \d+ ms|unable to access '\S+': ", "", "; ".join(lines[-3:]))
+        said = re.sub(r"could not read Username.*", "the server wants a valid login", said)
+        if len(password := self._job.login.partition(":")[2]) >= 8:  # A server may quote it; words have shorter ones.
+            said = said.replace(password, "…")
+        said = "".join(filter(str.isprintable, said))[:240]
+        advice = advice or next((text for pattern, text in _ADVICE if re.search(pattern, errors)), "git has failed")
+        return f"{advice} (git: {said})" if said else advice
+
+
+def fetch(job: FetchJob, git: Git) -> FetchResult:
+    """Do the job; raises GitError."""
+    ref = f"refs/heads/{job.branch}" if job.branch else "HEAD"
+    git.run("init", "--quiet", "--bare", "--template=")
+    listed = git.run("ls-remote", "--", job.url, ref, timeout=job.limits.answer_timeout).decode(errors="replace")
+    latest = next((line.split()[0] for line in listed.splitlines() if line.endswith(f"\t{ref}")), None)
+    if latest is None:
+        raise GitError(f"the repository has no {f'branch {job.branch}' if job.branch else 'default branch: name one'}")
+    if latest == job.known:
+        return FetchResult()
+    # Most runs end above, and need not load the readers.
+    from node.capabilities.catalog.archive import write_archive
+    from node.peers.file_transfer import file_digest
+
+    git.run("fetch", "--quiet", "--depth=1", "--no-tags", "--no-recurse-submodules", "--", job.url, ref)
+    commit, path = git.run("rev-parse", "--verify", "FETCH_HEAD^{commit}").decode().strip(), Path(job.path)
+    templates = write_archive(path, commit, _read_files(job, git, commit))
+    return FetchResult(commit=commit, digest=file_digest(path), size=path.stat().st_size, templates=templates)
+
+
+def _pin_addresses(url: str) -> dict[str, str]:
+    """Check the server's addresses, and return the configuration that makes git connect to them.
+
+    Git before 2.37 and git:// resolve the name again, so one blocked address is enough to raise GitError.
+    """
+    try:
+        parts = urlsplit(url)
+        host = parts.hostname or ""
+        allowed, blocked = resolve_checked(host, is_link_local)
+        if blocked:
+            raise GitError(f"{blocked[0]} is a link-local address, from which no catalog is fetched")
+        port = parts.port or (443 if parts.scheme == "https" else 80)
+    except (OSError, ValueError):  # Git reports the error itself, or a proxy knows the name.
+        return {}
+    return {} if ":" in host else {"http.curloptResolve": f"{host}:{port}:{','.join(allowed)}"}
+
+
+def _read_files(job: FetchJob, git: Git, commit: str) -> dict[str, bytes]:
+    """Return the regular files that matter; links and submodules are left out."""
+    from node.capabilities.catalog.templates.reading import is_wanted
+
+    limits, wanted = job.limits, list[tuple[str, str, int]]()
+    listed = git.run("ls-tree", "-r", "-l", "-z", commit, most_bytes=limits.files * LISTED_BYTES)
+    if listed.count(b"\0") > limits.files:
+        raise GitError(f"the repository has more than {limits.files} files")
+    for blob, size, path in re.findall(r"(?:^|\0)100\d+ blob (\w+) +(\d+)\t([^\0]+)", listed.decode(errors="replace")):
+        if int(size) <= limits.file_bytes and is_wanted(path):
+            wanted.append((path, blob, int(size)))
+    if sum(size + 2 * len(path) for path, _, size in wanted) > limits.total_bytes:
+        raise GitError(f"the templates have more than {limits.total_bytes >> 20} MiB")
+    blobs = "".join(f"{blob}\n" for _, blob, _ in wanted).encode()
+    contents, files, end = git.run("cat-file", "--batch", stdin=blobs, most_bytes=limits.download_bytes), {}, 0
+    for path, _, size in wanted:
+        start = contents.index(b"\n", end) + 1
+        files[path], end = contents[start : start + size], start + size + 1
+    return files
+
+
+def _give_up(number: int, frame: object) -> None:
+    """Not an Exception, which the reader of a template would take for that template's problem."""
+    raise SystemExit("fetching and reading the repository takes too long")
+
+
+def main() -> None:
+    job = msgspec.json.decode(sys.stdin.buffer.read(), type=FetchJob)
+    for limit, most in ((resource.RLIMIT_FSIZE, job.limits.download_bytes), (resource.RLIMIT_AS, MAX_MEMORY)):
+        resource.setrlimit(limit, (most, most))
+    resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
+    os.nice(10)
+    with suppress(OSError):  # The daemon's own score would have the kernel end containers first.
+        Path("/proc/self/oom_score_adj").write_text("500")
+    for number in (signal.SIGALRM, signal.SIGTERM):
+        signal.signal(number, _give_up)
+    signal.setitimer(signal.ITIMER_REAL, job.limits.timeout)
+    try:
+        # Git's user cannot enter the data folder, and /tmp may be in memory.
+        with tempfile.TemporaryDirectory(prefix="corral-git-", dir="/var/tmp") as folder:
+            result = fetch(job, Git(job, Path(folder)))
+    except (GitError, OSError, SystemExit) as error:
+        result = FetchResult(error=str(error))
+    sys.stdout.buffer.write(msgspec.json.encode(result))
+
+
+if __name__ == "__main__":
+    main()

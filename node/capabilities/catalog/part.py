@@ -1,0 +1,225 @@
+"""Keeps this host's copy of each catalog, opens catalogs for the API, and has them fetched.
+
+The leader refreshes each source every five minutes.  The host that wants a fetch runs git itself, or asks others if it
+cannot.  A refresh that finds nothing new writes nothing to the log.
+"""
+
+import logging
+import shutil
+from contextlib import suppress
+from dataclasses import dataclass, field
+from math import inf
+from pathlib import Path
+from random import Random
+from typing import TYPE_CHECKING
+
+import msgspec
+import trio
+
+from node.capabilities.catalog.job import FetchJob, FetchLimits
+from node.capabilities.catalog.store import CATALOG_PART, GRACE, ArchiveStore
+from node.capabilities.keys.cluster_secrets import ClusterSecrets
+from node.commands import ReportCatalogRefresh
+from node.config import VERSION
+from node.model import CatalogCopy, CatalogSource, GitRemote, Host, RefusedError, host_of_node
+from node.model.secret_purposes import git_purpose
+from node.parts import Part
+from node.peers.rpc import PeerCaller, Rpc, RpcError, msgpack_codec
+from node.ports import Replica, Unavailable
+from node.runtime.wakeup import Wakeup
+from node.state.tables.catalog_sources import BUILTIN, MAX_TEXT, check_new_name, check_remote, sources_of
+from protocol.errors import AuthenticityError
+from protocol.ids import NodeId
+from protocol.messages import Kind
+
+if TYPE_CHECKING:
+    from node.capabilities.catalog.templates.template import OpenCatalog
+
+REFRESH_INTERVAL = 300.0
+RETRY = 30.0
+"""Seconds between attempts to get a copy that is missing."""
+FETCH_TIMEOUT = FetchLimits().timeout + 10
+FETCHES_AT_ONCE = 2
+MAX_ASKED = 8
+NO_GIT = "no host that answers has git: `apt-get install git` on one"
+
+log = logging.getLogger("corral.catalogs")
+
+
+class FetchRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """Asks a host to fetch a source, unless it is still at the commit `known`."""
+
+    name: str
+    remote: GitRemote
+    known: str = ""
+
+
+class FetchReply(msgspec.Struct, frozen=True):
+    """A new copy, an error, or neither if nothing has changed."""
+
+    copy: CatalogCopy | None = None
+    error: str = ""
+    is_unable: bool = False
+    """The error is this host's own, so another may do better."""
+
+
+FETCH_CATALOG = Rpc(
+    Kind.CATALOG_FETCH,
+    msgpack_codec(FetchRequest),
+    msgpack_codec(FetchReply),
+    timeout=FETCH_TIMEOUT,
+    errors=(RefusedError,),
+)
+
+
+@dataclass(slots=True, eq=False)
+class Catalogs:
+    """One for each node."""
+
+    me: NodeId
+    replica: Replica
+    store: ArchiveStore
+    secrets: ClusterSecrets
+    rng: Random
+    interval: float = REFRESH_INTERVAL
+    _wakeup: Wakeup = field(default_factory=Wakeup)
+    _opened: "dict[str, tuple[Path | None, OpenCatalog]]" = field(default_factory=dict)
+    _checked_at: dict[int, float] = field(default_factory=dict)
+    _copying: trio.Lock = field(default_factory=trio.Lock)
+    _fetching: trio.CapacityLimiter = field(default_factory=lambda: trio.CapacityLimiter(FETCHES_AT_ONCE))
+
+    @property
+    def part(self) -> Part:
+        handlers = CATALOG_PART.serve(self.store.answer) | FETCH_CATALOG.serve(self._handle_fetch)
+        return Part("catalogs", self.run, wakes_on=("catalog_sources",), wake=self._wakeup.set, handlers=handlers)
+
+    async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+        """Copy, refresh and tidy until cancelled."""
+        task_status.started()
+        while True:
+            sources, now = sources_of(self.replica.state), trio.current_time()
+            self._opened = {name: each for name, each in self._opened.items() if name in (*sources, BUILTIN)}
+            self._checked_at = {row.id: self._checked_at.get(row.id, now) for row in sources.values()}
+            for row in sources.values():
+                await self._copy(row)
+            for name in sources:
+                await self._refresh_if_due(name)
+            if is_used := self.store.folder.exists():
+                await self.store.offload(self.store.tidy, sources_of(self.replica.state))
+            await self._wakeup.wait(at_most=min(RETRY, self.interval) if sources else GRACE if is_used else inf)
+
+    async def _refresh_if_due(self, name: str) -> None:
+        row = sources_of(self.replica.state).get(name)
+        if row is None or self.replica.consensus.leader != self.me:
+            return
+        interval = self.interval if self.store.path_of(row).exists() else RETRY
+        if trio.current_time() >= self._checked_at.get(row.id, inf) + interval:
+            self._checked_at[row.id] = trio.current_time()
+            with suppress(RefusedError, Unavailable):  # It was removed, or the next leader does it.
+                await self.refresh(name)
+
+    async def open(self, source_name: str) -> "OpenCatalog":
+        """Return a catalog; RefusedError if there is no such source, Unavailable if no host has a copy.
+
+        While no host that answers has the present copy, this is the last one that this host has.
+        """
+        from node.capabilities.catalog.archive import open_archive, open_library
+
+        if source_name == BUILTIN:
+            if BUILTIN not in self._opened:
+                self._opened[BUILTIN] = None, await self.store.offload(open_library)
+            return self._opened[BUILTIN][1]
+        row, opened = self._source(source_name), self._opened.get(source_name)
+        if opened is not None and opened[0] == self.store.path_of(row):
+            return opened[1]
+        await self._copy(row)
+        if (path := await self.store.offload(self.store.best_of, row)) is None:
+            raise Unavailable(f"no host that answers has a copy of the catalog {row.name}: refresh it", RETRY)
+        if opened is None or opened[0] != path:
+            try:
+                opened = self._opened[source_name] = path, await self.store.offload(open_archive, path)
+            except ValueError:
+                log.warning("%s is damaged, and is fetched again", path)
+                path.unlink(missing_ok=True)
+                raise Unavailable(f"this host's copy of the catalog {row.name} was damaged: try again") from None
+        return opened[1]
+
+    async def refresh(self, source_name: str) -> None:
+        """Fetch a source now, and record the outcome in its row; raises the errors of `submit`."""
+        row = self._source(source_name)
+        report = await self.check(row)
+        if report.copy is not None or report.error != row.error:
+            await self.replica.submit(report)
+
+    async def check(self, row: CatalogSource) -> ReportCatalogRefresh:
+        """Fetch a source if it has changed, or if its copy is lost; return the command that records the outcome."""
+        await self._copy(row)
+        is_good = row.copy.release == VERSION and self.store.path_of(row).exists()
+        remote = GitRemote(url=row.url, branch=row.branch, username=row.username, secret=row.secret)
+        reply = await self._fetch(FetchRequest(row.name, remote, row.copy.commit if is_good else ""))
+        return ReportCatalogRefresh(id=row.id, after=row.fetched, copy=reply.copy, error=reply.error[:MAX_TEXT])
+
+    async def fetch(self, name: str, remote: GitRemote) -> CatalogCopy:
+        """Fetch a repository that is to become a source; RefusedError says why that fails."""
+        reply = await self._fetch(FetchRequest(name, remote))
+        if reply.copy is None:
+            raise RefusedError("InvalidReference", f"{remote.url} cannot be fetched: {reply.error}", "url")
+        return reply.copy
+
+    async def _handle_fetch(self, caller: PeerCaller, request: FetchRequest) -> FetchReply:
+        check_new_name(request.name, [])
+        check_remote(request.remote)
+        return await self._fetch_here(request)
+
+    def _source(self, name: str) -> CatalogSource:
+        if (row := sources_of(self.replica.state).get(name)) is None:
+            raise RefusedError("Not Found", f"there is no catalog {name[:63]}")
+        return row
+
+    def _others(self) -> list[Host]:
+        """Return the other hosts that are up, in a random order."""
+        hosts = [host for host in self.replica.state.hosts.values() if host.removed is None and host.node != self.me]
+        self.rng.shuffle(hosts)
+        return [host for host in hosts if host.up]
+
+    async def _copy(self, row: CatalogSource) -> None:
+        """Ask the host that has made the archive last, so that not all hosts get it from one."""
+        if not self.store.path_of(row).exists():
+            async with self._copying:
+                if not self.store.path_of(row).exists():
+                    hosts = self._others()
+                    asked = [host for host in hosts if host.id != row.copy.host_id][:MAX_ASKED]
+                    asked += [host for host in hosts if host.id == row.copy.host_id]
+                    await self.store.copy(row, [host.node for host in asked])
+
+    async def _fetch(self, request: FetchRequest) -> FetchReply:
+        own = await self._fetch_here(request)
+        makers = {row.copy.host_id for row in self.replica.state.catalog_sources.values()}
+        for host in sorted(self._others(), key=lambda host: host.id not in makers)[:MAX_ASKED] if own.is_unable else ():
+            with suppress(RpcError):
+                if not (reply := await FETCH_CATALOG.call(self.store.link, host.node, request)).is_unable:
+                    return reply
+                own = own if reply.error == NO_GIT else reply
+        return own
+
+    async def _fetch_here(self, request: FetchRequest) -> FetchReply:
+        remote, host, login = request.remote, host_of_node(self.replica.state, self.me), ""
+        if host is None or shutil.which("git") is None:
+            return FetchReply(error=NO_GIT, is_unable=True)
+        if remote.username:
+            if remote.secret is None:
+                return FetchReply(error="the password is lost with the last host that could read it: give it again")
+            try:
+                login = f"{remote.username}:{self.secrets.open(remote.secret, git_purpose(remote.url))}"
+            except AuthenticityError:
+                return FetchReply(error="no host that answers can read the password yet: try again", is_unable=True)
+        path = str(self.store.folder / f"{self.rng.getrandbits(64):016x}.part")
+        job = FetchJob(url=remote.url, branch=remote.branch, login=login, known=request.known, path=path)
+        with trio.move_on_after(FETCH_TIMEOUT):
+            async with self._fetching:
+                result = await self.store.run_git(request.name, job)
+            if not result.commit:
+                return FetchReply(error=result.error)
+            made = {name: getattr(result, name) for name in ("commit", "digest", "size", "templates")}
+            return FetchReply(CatalogCopy(**made, release=VERSION, host_id=host.id))
+        return FetchReply(error=f"{host.name} is busy with other fetches: try again")

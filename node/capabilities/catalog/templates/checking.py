@@ -1,0 +1,97 @@
+"""Tries the versions of a catalog without a cluster: each is read and planned as a new stack."""
+
+import posixpath
+import re
+from collections.abc import Iterable
+from dataclasses import dataclass
+from random import Random
+
+from node.capabilities.catalog.templates.generating import generated_defaults
+from node.capabilities.catalog.templates.rancher import DOCKER_FILES, RANCHER_FILES, find_file
+from node.capabilities.catalog.templates.reading import read_version
+from node.capabilities.catalog.templates.template import Files, Template, TemplateError, Version
+from node.compose.document import ComposeError
+from node.compose.plan import PlanError, PlanOptions, RunningStack, plan_project
+from node.compose.project import DOCKER_FILE, RANCHER_FILE
+from node.compose.questions import AnswerError, Question, defaults, read_questions
+from node.compose.read import ComposeFile, ComposeInput, read_project
+from node.compose.swarm import prepare_stack
+from node.state.rules.secret_references import reference_to
+
+_STACK = "check"
+_ANSWERS = {"boolean": "true", "float": "1", "service": "other/service", "domain": "app.example.com"}
+_BY_NAME = {
+    r"(?<![a-z])ports?$|port(?:_|$)": "",
+    r"path|dir|folder|mount": "/example",
+    r"label": "example=true",
+    r"(?<![a-z])ips?(?![a-z])": "192.0.2.1",
+}
+"""Most questions are strings, whatever they ask for."""
+
+
+@dataclass(frozen=True, slots=True)
+class VersionCheck:
+    """What a launch of one version would say."""
+
+    template: str
+    revision: str
+    problem: str = ""
+    """What stops it; empty if it gives a plan."""
+    warnings: tuple[str, ...] = ()
+
+
+def check_version(files: Files, template: Template, revision: str, now: float, rng: Random) -> VersionCheck:
+    """Read and plan a version; the places in its messages are paths in the catalog."""
+    folder = posixpath.join(template.path, revision)
+    paths = {
+        name: find_file(files, folder, names) or find_file(files, template.path, names) or f"{template.path}/{name}"
+        for name, names in ((DOCKER_FILE, DOCKER_FILES), (RANCHER_FILE, RANCHER_FILES))
+    }
+
+    def placed(message: str) -> str:
+        name, colon, rest = message.partition(":")
+        return paths.get(name, name) + colon + rest
+
+    try:
+        version = read_version(files, template, revision)
+        warnings = (*version.warnings, *_plan(template, version, now, rng))
+    except (TemplateError, ComposeError, AnswerError) as error:
+        return VersionCheck(template.folder, revision, placed(str(error)))
+    except PlanError as error:
+        return VersionCheck(
+            template.folder, revision, f"{paths[DOCKER_FILE]}: {error.name}: {error.why or error.reason}"
+        )
+    return VersionCheck(template.folder, revision, warnings=tuple(map(placed, warnings)))
+
+
+def _plan(template: Template, version: Version, now: float, rng: Random) -> tuple[str, ...]:
+    questions = read_questions(version.files)
+    answers = defaults(questions) | made_up_answers(questions) | generated_defaults(questions, _STACK, now, rng)
+    if template.base == "swarm":  # The rest only Docker can judge.
+        files = {DOCKER_FILE: version.files.docker, RANCHER_FILE: version.files.rancher}
+        return prepare_stack(_STACK, files, answers, "").warnings
+    sealed = (each.variable for each in questions if each.type == "password" and answers[each.variable])
+    given = ComposeInput(
+        files=[ComposeFile(DOCKER_FILE, version.files.docker.encode())],
+        rancher_file=ComposeFile(RANCHER_FILE, version.files.rancher.encode()),
+        name=_STACK,
+        variables=answers | dict.fromkeys(sealed, reference_to("password")),
+    )
+    project = read_project(given)
+    certificates = {name for each in project.services.values() for name in each.routes.all_certificates}
+    plan_project(project, RunningStack(certificates=certificates), PlanOptions(is_atomic=True))
+    return project.warnings
+
+
+def made_up_answers(questions: Iterable[Question]) -> dict[str, str]:
+    """Return answers that fit, for the questions that need one."""
+    needy = (each for each in questions if each.required and not each.default)
+    return {each.variable: _made_up(each, 8000 + number) for number, each in enumerate(needy)}
+
+
+def _made_up(question: Question, port: int) -> str:
+    name = question.variable.lower()
+    text = next((answer or str(port) for words, answer in _BY_NAME.items() if re.search(words, name)), "example")
+    if question.type == "int":
+        return str(question.min) if question.min is not None else text if text.isdigit() else "1"
+    return question.options[0] if question.options else _ANSWERS.get(question.type, text)

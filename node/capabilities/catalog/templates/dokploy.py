@@ -1,0 +1,337 @@
+"""Reads the templates of Dokploy into Rancher's format (docs/catalog.md).  Pure.
+
+A template is `blueprints/NAME/` with a compose file, and a `template.toml` that has variables, domains and files.
+"""
+
+import hashlib
+import posixpath
+import re
+import tomllib
+from collections.abc import Collection, Iterator, Mapping
+from contextlib import suppress
+from functools import lru_cache
+from typing import Any
+
+import msgspec
+
+from node.capabilities.catalog.templates.dokploy_variables import Variables, as_text, names_in
+from node.capabilities.catalog.templates.template import Files, Template, TemplateError, Version
+from node.compose.document import ComposeError, Reading, Source, Value, decode
+from node.compose.project import DOCKER_FILE, ComposeFiles
+from node.compose.syntax import parse_yaml, render_yaml
+from node.state.traffic.domains import parse_domain
+
+ROOT = "blueprints"
+TOML_FILE, META_FILE = "template.toml", "meta.json"
+MAX_VALUES = 20_000
+MAX_TOML_BYTES = 256 << 10
+MAX_MOUNTS = 200
+
+_LOGO = re.compile(r"[^/]+\.(?:svg|png|jpe?g|webp|gif)", re.IGNORECASE)
+_DEEP_KEY = re.compile(r"""(?:\.[ \t]*+(?:[\w-]++|"(?:[^"\\\n]|\\.)*+"|'[^'\n]*+')[ \t]*+){32}""")
+"""The memory that tomllib takes for a dotted key grows with the square of its parts."""
+_NETWORK = "dokploy-network"
+_DATABASE_PORTS = frozenset(map(str, (1433, 2379, 3306, 5432, 5984, 6379, 7687, 8123, 9042, 9200, 11211, 26257, 27017)))
+_JOB_NAME = re.compile(r"(?:^|[-_])(?:init|setup|bootstrap|seed|migrat[a-z]*|create[a-z]*|configurator)(?:$|[-_])")
+_OWN_URL = re.compile(r"""([=:,][ "'\\\[]{0,4})http://([\w.-]*+\$\{(\w+)(?::?[-?][^{}]*+)?\})(?::80\b|(?![:\w.]))""")
+"""An address as the value of a setting.  Elsewhere, as in the files of web servers, it says where to listen."""
+_SEALED_KEYS = frozenset({"environment", "command", "entrypoint", "healthcheck", "labels"})
+"""Where a password can be."""
+
+Json = dict[str, Any]
+
+
+class _Meta(msgspec.Struct):
+    id: str = ""
+    name: str = ""
+    version: str | float = ""
+    description: str = ""
+    logo: str = ""
+    links: dict[str, str | None] = {}
+    tags: list[str] = []
+
+
+def is_wanted(name: str) -> bool:
+    """Whether a file in the folder of a template matters."""
+    return name in (DOCKER_FILE, TOML_FILE, META_FILE) or _LOGO.fullmatch(name) is not None
+
+
+@lru_cache(maxsize=1)
+def _listed(content: bytes) -> dict[str, _Meta]:
+    """Return the entries of the meta.json at the top, which older repositories have for all their templates."""
+    found = {}
+    with suppress(ValueError, RecursionError):
+        for raw in msgspec.json.decode(content, type=list[msgspec.Raw]):
+            with suppress(ValueError):
+                meta = msgspec.json.decode(raw, type=_Meta)
+                found[meta.id] = meta
+    return found
+
+
+def read_template(files: Files, path: str, names: Collection[str]) -> Template:
+    """Return a template without converting it.  Raises TemplateError."""
+    folder = posixpath.basename(path)
+    if missing := {DOCKER_FILE, TOML_FILE} - {*names}:
+        raise TemplateError(f"{min(missing)} is missing")
+    try:
+        if META_FILE in names:
+            meta = msgspec.json.decode(files[f"{path}/{META_FILE}"], type=_Meta)
+        else:
+            meta = _listed(files.get(META_FILE, b"")).get(folder, _Meta())
+    except (ValueError, RecursionError) as error:
+        raise TemplateError(f"{META_FILE}: {error}") from None
+    # Dokploy keeps no history.  A digest of what is converted changes with the template, and not with our release.
+    digests = (hashlib.sha256(files[f"{path}/{name}"]).digest() for name in (DOCKER_FILE, TOML_FILE))
+    # The letter keeps it from being ordered as a number.
+    revision = "r" + hashlib.sha256(b"".join(digests)).hexdigest()[:10]
+    return Template(
+        folder=folder,
+        path=path,
+        name=meta.name or folder,
+        description=meta.description,
+        categories=tuple(meta.tags),
+        project_url=meta.links.get("website") or meta.links.get("github") or "",
+        icon=f"{path}/{meta.logo}" if meta.logo in names and _LOGO.fullmatch(meta.logo) else "",
+        versions=((revision, str(meta.version) or "latest"),),
+        default_revision=revision,
+    )
+
+
+def read_version(files: Files, template: Template, revision: str) -> Version:
+    """Return the one version of a template.  Raises TemplateError."""
+    name = dict(template.versions)[revision]
+    try:
+        said = _read_toml(files[f"{template.path}/{TOML_FILE}"])
+        conversion = _Conversion(said)
+        source = Source(DOCKER_FILE, "/", {}, Reading(None, MAX_VALUES))
+        docker = conversion.convert(parse_yaml(files[f"{template.path}/{DOCKER_FILE}"], source)[0])
+        catalog = {"name": template.name, "version": name, "questions": conversion.questions(docker)}
+        texts = ComposeFiles(docker, render_yaml({".catalog": catalog}))
+    except ComposeError as error:
+        raise TemplateError(str(error)) from None
+    except (ValueError, TypeError, AttributeError, LookupError, OverflowError, RecursionError) as error:
+        # Both files are a stranger's, and any value may have any type.
+        raise TemplateError(f"{TOML_FILE} or {DOCKER_FILE} has a value of an unexpected form: {error}") from None
+    return Version(revision, name, texts, template.description, warnings=tuple(conversion.warnings))
+
+
+def _read_toml(content: bytes) -> Json:
+    if len(content) > MAX_TOML_BYTES:
+        raise TemplateError(f"{TOML_FILE} has more than {MAX_TOML_BYTES >> 10} KiB")
+    text = decode(content, TOML_FILE)
+    if _DEEP_KEY.search(text):
+        raise TemplateError(f"{TOML_FILE}: expected at most 32 words that are joined by dots")
+    with suppress(tomllib.TOMLDecodeError):
+        return tomllib.loads(text)
+    try:
+        # Dokploy's parser lets `[[config.mounts]]` follow `mounts = []`.
+        return tomllib.loads(re.sub(r"(?m)^[ \t]*+(?:mounts|domains|env) *= *(?:\[ *\]|\{ *\})", "", text))
+    except tomllib.TOMLDecodeError as error:
+        raise TemplateError(f"{TOML_FILE}: {error}") from None
+
+
+class _Conversion:
+    """Changes the compose file of one template so that it needs nothing that Dokploy puts beside it."""
+
+    def __init__(self, said: Json) -> None:
+        config = said.get("config", {})
+        self.warnings: dict[str, None] = {}
+        self._variables = Variables(said.get("variables", {}))
+        self._domains = self._read_domains(config.get("domains", []))
+        self._variables.read_env(config.get("env", []))
+        self._files = dict(self._read_files(config.get("mounts", [])))
+        self._top: Json = {}
+
+    def _read_domains(self, entries: list[Json]) -> dict[str, list[str]]:
+        found: dict[str, list[str]] = {}
+        names: dict[str, str] = {}
+        routes: set[tuple[str, str]] = set()
+        for each in filter(lambda each: each.get("serviceName"), entries):
+            route = host, path = as_text(each.get("host", "")), as_text(each.get("path", "")).rstrip("/")
+            # Dokploy makes a new name for each `${domain}`, and for each entry without a host.
+            name = self._variables.domain("") if route in routes else names.get(host) or self._variables.domain(host)
+            names.setdefault(host, name)
+            routes.add(route)
+            port = self._variables.fill(as_text(each.get("port", 80)), "port")
+            domain = self._variables.for_compose(f"{name}:{port}{path}")
+            try:
+                parse_domain(self._variables.proposed(domain))
+                found.setdefault(each["serviceName"], []).append(domain)
+            except ValueError as error:
+                self._warn(f"the domain {host} of {each['serviceName']} is left out: {error}")
+        return found
+
+    def _read_files(self, mounts: list[Json]) -> Iterator[tuple[str, str]]:
+        if len(mounts) > MAX_MOUNTS:
+            raise TemplateError(f"{TOML_FILE}: expected at most {MAX_MOUNTS} mounts")
+        for each in mounts:
+            # Authors write an empty file where they want a folder, or a file for the application to fill.
+            if each.get("filePath") and each.get("content"):
+                path = self._variables.with_defaults(self._variables.fill(as_text(each["filePath"]), "path"))
+                content = self._variables.fill(as_text(each["content"]), posixpath.basename(path))
+                yield posixpath.normpath(f"/{path}").lstrip("/"), content
+
+    def _warn(self, message: str) -> None:
+        self.warnings[message[:300]] = None
+
+    def convert(self, document: Value) -> str:
+        """Return the new compose file."""
+        said = {key: each for key, each in document.entries().items() if not re.match("x-|version$|name$", key)}
+        top = self._top = {key: self._plain(each) for key, each in said.items()}
+        for section in ("volumes", "networks", "configs", "secrets"):
+            top[section] = top.get(section) or {}
+        top["networks"].pop(_NETWORK, None)
+        # With a name of its own, a volume would be shared by all stacks from this template.
+        for key, each in top["volumes"].items():
+            top["volumes"][key] = {name: one for name, one in (each or {}).items() if name not in ("name", "external")}
+        for each in (*top["configs"].values(), *top["secrets"].values()):
+            if (path := self._beside(each.get("file", ""))) in self._files:
+                each["content"] = self._variables.for_compose(self._files[path])
+                del each["file"]
+            elif "environment" in each:
+                each["content"] = self._variables.rewrite(f"${{{each.pop('environment')}}}")
+        for name, service in top["services"].items():
+            # A sidekick has no domains: they belong to the service whose network it shares.
+            if name in self._domains and (mode := service.get("network_mode") or "").startswith("service:"):
+                self._domains.setdefault(mode.removeprefix("service:"), []).extend(self._domains.pop(name))
+        for name, service in top["services"].items():
+            self._convert_service(name, service)
+        for name in sorted(self._domains.keys() - top["services"].keys()):
+            self._warn(f"the template has a domain for {name}, but no such service")
+        return _OWN_URL.sub(self._secured, render_yaml({key: each for key, each in top.items() if each}))
+
+    def _secured(self, url: re.Match[str]) -> str:
+        """The balancer redirects to HTTPS, and browsers refuse what a page then loads without it."""
+        is_domain = self._variables.questions.get(url[3], {}).get("type") == "domain"
+        return f"{url[1]}https://{url[2]}" if is_domain else url[0]
+
+    def _plain(self, value: Value) -> Any:
+        match value.content:
+            case dict() as entries:
+                return {key: self._plain(each) for key, each in entries.items()}
+            case list() as items:
+                return [self._plain(each) for each in items]
+            case str() as text if value.is_plain and re.fullmatch("0|[1-9][0-9]{0,15}", text):
+                return int(text)
+            case str() as text if value.is_plain and text in ("true", "True", "TRUE", "false", "False", "FALSE"):
+                return text.lower() == "true"
+            case str() as text:
+                return self._variables.rewrite(text)
+        return None
+
+    def _convert_service(self, name: str, service: Json) -> None:
+        service["environment"] = self._environment(service)
+        service["ports"] = [each for each in service.get("ports") or () if self._is_published(name, each)]
+        service["volumes"] = [new for each in service.get("volumes") or () for new in self._mount(service, each)]
+        service["networks"] = _pairs(service.get("networks"))
+        if _NETWORK in service["networks"]:
+            service["networks"].setdefault("default", service["networks"].pop(_NETWORK))
+        if name in self._domains:
+            service["x-corral"] = {"domains": self._domains[name]}
+            for holder in (service, service.get("deploy") or {}):
+                labels = _pairs(holder.get("labels"))
+                if any(key.startswith("traefik.") and ".middlewares" in key for key in labels):
+                    self._warn(f"{name} is published without its middlewares for Traefik: see whether it needs a login")
+                if labels:
+                    holder["labels"] = {key: each for key, each in labels.items() if not key.startswith("traefik.")}
+        elif _JOB_NAME.search(name) and not service.keys() & {"restart", "deploy", "healthcheck"}:
+            # Here a container that ends starts again unless it says otherwise.
+            service["restart"] = "on-failure"
+        for key in ("environment", "ports", "volumes", "networks", "labels"):
+            if not service.get(key):
+                service.pop(key, None)
+
+    def _environment(self, service: Json) -> Json:
+        """Return the variables of a service, with those of its `env_file`."""
+        found: Json = {}
+        env, listed = self._variables.env, service.pop("env_file", None) or []
+        for each in listed if isinstance(listed, list) else [listed]:
+            said = each["path"] if isinstance(each, dict) else each
+            if (path := self._beside(said)) in self._files and said.startswith("../"):
+                found |= self._variables.read_file(self._files[path])
+            elif posixpath.basename(said) == ".env":
+                found |= {key: self._variables.for_compose(env[key]) for key in self._variables.written}
+            else:
+                self._warn(f"the template lacks its env_file {said}")
+        for key, value in _pairs(service.get("environment")).items():
+            if value is not None or key in env:
+                found[key] = self._variables.for_compose(env[key]) if value is None else value
+        return found
+
+    def _is_published(self, service: str, port: object) -> bool:
+        """Whether a port stays.  One without a public side would be open to the world on a random port."""
+        text = f"{port.get('published', '')}:{port['target']}" if isinstance(port, dict) else str(port)
+        *_, public, private = "", *self._variables.proposed(text).partition("/")[0].split(":")
+        if public in ("80", "443"):
+            self._warn(f"{service} does not publish port {public}: the balancer for domains has it")
+        elif public and private in _DATABASE_PORTS:
+            self._warn(f"{service} does not publish port {public}: a database is only for other services")
+        else:
+            return public not in ("", "0")
+        return False
+
+    def _beside(self, source: str) -> str | None:
+        """Return a relative path as it is called among Dokploy's files; None for other paths and for volumes."""
+        path = self._variables.proposed(source)
+        if not path.startswith("."):
+            return None
+        return re.sub(r"\A(?:\.\./)*+(?:files(?:/|\Z))?|\A\.\Z", "", posixpath.normpath(path))
+
+    def _mount(self, service: Json, said: str | Json) -> Iterator[str | Json]:
+        """Yield what stands for an entry of `volumes`, and add the files in it to the service's configs."""
+        if isinstance(said, dict):
+            source, target, flags = said.get("source", ""), said["target"], "ro" if said.get("read_only") else ""
+        else:
+            source, target, flags, *_ = *re.findall(r"(?:\$\{(?:[^{}]|\{[^{}]*+\})*+\}|[^:])++", said), "", ""
+        if target == "/etc/resolv.conf":
+            self._warn("the mount at /etc/resolv.conf is left out: containers use the cluster's DNS")
+            return
+        path = self._beside(source)
+        if path is None or not target:
+            if target and re.fullmatch(r"[\w.-]+", name := self._variables.proposed(source)):
+                self._top["volumes"].setdefault(name, {})
+            yield said
+            return
+        inside = [each for each in self._files if f"{each}/".startswith(f"{path}/".lstrip("/"))]
+        for each in inside:
+            content = self._variables.for_compose(self._files[each])
+            config = {"source": self._declare("configs", each, {"content": content})}
+            config["target"] = posixpath.normpath(f"{target}/{posixpath.relpath(f'/{each}', f'/{path}')}")
+            config |= {"mode": "0555"} if self._files[each].startswith("#!") else {}
+            service.setdefault("configs", []).append(config)
+        if path not in self._files:
+            # As a folder of the host does, a volume under the template's files hides those of the image.
+            flags = "nocopy" if inside else "ro" if "ro" in flags.split(",") else ""
+            yield f"{self._declare('volumes', path, {})}:{target}:{flags}".removesuffix(":")
+
+    def _declare(self, section: str, path: str, said: Json) -> str:
+        """Return the key of the volume or config for a path.  It depends on no other, since data must stay its own."""
+        key = "-".join(["files", *re.findall("[A-Za-z0-9]+", path)])[:40]
+        if key != f"files-{path}":
+            key += f"-{hashlib.sha256(path.encode()).hexdigest()[:6]}"
+        self._top[section].setdefault(key, said)
+        return key
+
+    def questions(self, docker: str) -> list[Json]:
+        """Return the questions whose answers the new compose file uses: domains, then what else is made up."""
+        asked = self._variables.questions
+        used = {*names_in(docker), "COMPOSE_PROFILES"}
+        kinds = [asked[name].get("generate", "") for name in used & asked.keys()]
+        used |= {each.split(":")[1] for each in kinds if each.startswith("jwt:")}
+        services = self._top["services"].values()
+        unsealed = [each for one in services for key, each in one.items() if key not in _SEALED_KEYS]
+        for name in names_in(str([unsealed, self._top["volumes"]])) & asked.keys():
+            if asked[name]["type"] == "password":
+                asked[name]["type"] = "string"
+        found = [each for name, each in asked.items() if name in used]
+        for each in found:
+            if each["type"] == "password" and "default" in each:
+                self._warn(f"the default of {each['variable']} is no secret, since it is in the template: change it")
+        return sorted(found, key=lambda each: (each["type"] != "domain", "required" not in each))
+
+
+def _pairs(said: Mapping[str, Any] | list[Any] | None) -> Json:
+    """Return a mapping, or a list of `NAME[=VALUE]`, as a mapping."""
+    if not isinstance(said, list):
+        return dict(said or {})
+    return {name: value if equals else None for name, equals, value in (str(each).partition("=") for each in said)}

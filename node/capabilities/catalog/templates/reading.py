@@ -1,0 +1,69 @@
+"""Reads the templates of a catalog.  The folder at its top that a template is in says which format it has."""
+
+import re
+from collections.abc import Callable, Collection, Mapping
+from dataclasses import replace
+from typing import NamedTuple
+
+from node.capabilities.catalog.templates import dokploy, rancher
+from node.capabilities.catalog.templates.template import (
+    SWARM_PREFIX,
+    SWARM_ROOT,
+    Files,
+    Template,
+    TemplateError,
+    Version,
+)
+from node.compose.document import ComposeError
+
+_PATH = re.compile(r"([^/]+)/(\w[\w.+ -]{0,99})/((?:\w[\w.+-]{0,99}/)*[^/]+)", re.ASCII)
+"""The names of the folders become parts of ids."""
+
+
+class Layout(NamedTuple):
+    """A format; each of its templates has a folder `ROOT/NAME`."""
+
+    is_wanted: Callable[[str], bool]
+    """Takes a path below that folder."""
+    read_template: Callable[[Files, str, Collection[str]], Template]
+    """Takes the path of that folder, and the wanted paths below it.  Raises TemplateError and ComposeError."""
+    read_version: Callable[[Files, Template, str], Version]
+
+
+LAYOUTS: Mapping[str, Layout] = {
+    rancher.ROOT: Layout(rancher.is_wanted, rancher.read_template, rancher.read_version),
+    SWARM_ROOT: Layout(rancher.is_wanted, rancher.read_template, rancher.read_version),
+    dokploy.ROOT: Layout(dokploy.is_wanted, dokploy.read_template, dokploy.read_version),
+}
+"""By ROOT."""
+
+
+def is_wanted(path: str) -> bool:
+    """Whether a file of a repository matters."""
+    match = _PATH.fullmatch(path)
+    if match is None:
+        return path == dokploy.META_FILE
+    return match[1] in LAYOUTS and LAYOUTS[match[1]].is_wanted(match[3])
+
+
+def read_catalog(files: Files) -> list[Template]:
+    """Return the templates by their folders; one that cannot be read has a `problem`."""
+    folders: dict[tuple[str, str], list[str]] = {}
+    for path in (each for each in files if "/" in each and is_wanted(each)):
+        root, folder, name = path.split("/", 2)
+        folders.setdefault((root, folder), []).append(name)
+    found: dict[str, Template] = {}
+    for (root, folder), names in sorted(folders.items()):
+        key = SWARM_PREFIX + folder if root == SWARM_ROOT else folder
+        try:
+            found[key] = replace(LAYOUTS[root].read_template(files, f"{root}/{folder}", names), folder=key)
+        except (TemplateError, ComposeError) as error:
+            found.setdefault(key, Template(key, f"{root}/{folder}", folder, problem=str(error)))
+    return sorted(found.values(), key=lambda each: (each.folder.lower(), each.folder))
+
+
+def read_version(files: Files, template: Template, revision: str) -> Version:
+    """Return one version of a template.  Raises TemplateError."""
+    if revision not in dict(template.versions):
+        raise TemplateError(template.problem or f"{template.folder} has no version {revision[:60]}")
+    return LAYOUTS[template.path.partition("/")[0]].read_version(files, template, revision)

@@ -1,0 +1,136 @@
+"""What the drivers share: HTTP requests that are bounded in time and size, errors without keys, and names."""
+
+import functools
+import os
+import re
+import ssl
+from collections.abc import Callable, Iterator, Mapping
+from typing import Any, Concatenate, ParamSpec, Protocol, TypeVar
+from urllib.parse import quote, urlencode, urlsplit
+
+import certifi
+import msgspec
+
+from node.capabilities.clouds.cloud import REQUEST_TIMEOUT, CloudError, CloudSettings
+from node.http.client import FetchError, environment_proxy, fetch
+
+MAX_ANSWER_BYTES = 16 * 2**20
+MAX_PAGES = 50
+MAX_MESSAGE = 1000
+_TRY_AGAIN = {408, 409, 423, 429}
+_MISSING = {"not_found", "NotFound", "ResourceNotFound", "ResourceGroupNotFound", "DeploymentNotFound"}
+"""Other answers with 404, a proxy's or about the subscription, do not prove that anything is gone."""
+
+
+class CloudAnswerError(CloudError):
+    """The provider has answered with an error."""
+
+    def __init__(self, status: int, code: str, message: str) -> None:
+        text = f"{code or f'HTTP {status}'}: {message or 'no reason was given'}"
+        # EC2 says this of a token with which it has started an instance already.
+        is_unsure = status in _TRY_AGAIN or code == "IdempotentParameterMismatch"
+        super().__init__(text, is_refusal=400 <= status < 500 and not is_unsure)
+        self.status, self.code = status, code
+
+
+class _HasSettings(Protocol):
+    @property
+    def settings(self) -> CloudSettings: ...
+
+
+_D = TypeVar("_D", bound=_HasSettings)
+_P = ParamSpec("_P")
+_R = TypeVar("_R")
+
+
+def guarded(method: Callable[Concatenate[_D, _P], _R]) -> Callable[Concatenate[_D, _P], _R]:
+    """Let a driver's method raise only CloudError, short and without keys, which providers like to quote."""
+
+    @functools.wraps(method)
+    def call(driver: _D, /, *args: _P.args, **kwargs: _P.kwargs) -> _R:
+        try:
+            return method(driver, *args, **kwargs)
+        except CloudError as error:
+            text, is_refusal = str(error), error.is_refusal
+        except (LookupError, TypeError, ValueError, AttributeError, SyntaxError, RecursionError) as error:
+            text, is_refusal = f"the provider's answer is not what its API describes ({type(error).__name__})", False
+        fields = msgspec.to_builtins(driver.settings)
+        for key in sorted((fields[name] for name in driver.settings.KEYS), key=len, reverse=True):
+            text = text.replace(key, "(key)").replace(quote(key, safe=""), "(key)") if key else text
+        raise CloudError(" ".join(text.split())[:MAX_MESSAGE], is_refusal=is_refusal)
+
+    return call
+
+
+@functools.cache
+def _tls_context() -> ssl.SSLContext:
+    """Return a TLS context that trusts the CAs named in the environment, or else those of certifi."""
+    path = os.environ.get("REQUESTS_CA_BUNDLE") or os.environ.get("CURL_CA_BUNDLE") or certifi.where()
+    return ssl.create_default_context(capath=path) if os.path.isdir(path) else ssl.create_default_context(cafile=path)
+
+
+def send(
+    method: str, url: str, headers: Mapping[str, str], body: bytes | None = None, *, timeout: float = REQUEST_TIMEOUT
+) -> tuple[int, bytes]:
+    """Send a request to a provider, and return the status and the body of its response."""
+    if not all(value.isascii() and value.isprintable() for value in headers.values()):
+        raise CloudError("a key has a line break or another character that keys do not have", is_refusal=True)
+    try:
+        tls, proxy = _tls_context(), environment_proxy(url, use_all_proxy=True)
+        response = fetch(
+            method, url, headers=headers, body=body, timeout=timeout, max_bytes=MAX_ANSWER_BYTES, tls=tls, proxy=proxy
+        )
+    except (FetchError, OSError) as error:
+        raise CloudError(f"no answer from {urlsplit(url).hostname}: {error}") from None
+    return response.status, response.body
+
+
+def send_json(
+    method: str,
+    url: str,
+    explain: Callable[[Any], tuple[str, str]],
+    *,
+    headers: Mapping[str, str],
+    json: object = None,
+    content: bytes | None = None,
+    params: Mapping[str, object] | None = None,
+) -> Any:
+    """Return the answer's JSON; `explain` finds the code and the message in that of an error."""
+    if params:
+        url += ("&" if "?" in url else "?") + urlencode(params)
+    if json is not None:
+        headers, content = {**headers, "Content-Type": "application/json"}, msgspec.json.encode(json)
+    status, body = send(method, url, headers, content)
+    if status < 300:
+        return msgspec.json.decode(body or b"{}")
+    try:
+        code, message = explain(msgspec.json.decode(body))
+    except (LookupError, TypeError, ValueError):
+        code, message = "", ""
+    raise CloudAnswerError(status, code, message)
+
+
+def unless_missing(request: Callable[..., Any], *arguments: Any) -> Any:
+    """Make a request, and return None if there is no such thing."""
+    try:
+        return request(*arguments)
+    except CloudAnswerError as error:
+        if error.status == 404 and error.code in _MISSING:
+            return None
+        raise
+
+
+def page_numbers() -> Iterator[int]:
+    """Count from 1, and raise where a list does not end."""
+    yield from range(1, MAX_PAGES + 1)
+    raise CloudError(f"the provider's list has more than {MAX_PAGES} pages")
+
+
+def name_of_parts(uuid: str) -> str:
+    """Return the name of a machine's firewall, key or resource group."""
+    return f"corral-{uuid}"
+
+
+def unique_hostname(name: str, uuid: str) -> str:
+    """Return a name that every provider takes, and that no other machine has."""
+    return f"{re.sub('[^a-z0-9]+', '-', name.lower())[:50].strip('-') or 'corral'}-{uuid[-8:]}"

@@ -1,0 +1,202 @@
+"""What a cloud driver does, and its settings (docs/clouds.md).
+
+Every call blocks, within a timeout for each request, and runs in a thread.  A driver is made as `Driver(settings)` and
+keeps nothing between calls: all that it makes carries the machine's uuid, so that another host finds it again.
+"""
+
+import importlib
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import ClassVar, Literal, Protocol
+
+import msgspec
+
+TAG = "corral-machine"
+"""The key of the tag or label whose value is the machine's uuid."""
+REQUEST_TIMEOUT = 30.0
+_NO_SSH = "Corral does not log in to its machines: cloud-init installs it"
+
+
+class CloudError(Exception):
+    """A call has failed.  The text is the provider's own, and has no secret."""
+
+    def __init__(self, message: str, *, is_refusal: bool = False) -> None:
+        super().__init__(message)
+        self.is_refusal = is_refusal
+        """The provider has said no (a wrong key, size or image, a quota): the call has surely started no instance."""
+
+
+@dataclass(frozen=True, slots=True)
+class Instance:
+    """A machine as its provider sees it."""
+
+    id: str
+    state: Literal["pending", "running", "stopped", "ending"]
+    public_address: str = ""
+    private_address: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Offer:
+    """A region, a size or an image; `id` is what the settings take."""
+
+    id: str
+    description: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class Offers:
+    """Sizes and images are those of the settings' region."""
+
+    regions: Sequence[Offer]
+    sizes: Sequence[Offer]
+    images: Sequence[Offer]
+
+
+@dataclass(frozen=True, slots=True)
+class OpenPort:
+    """A port that the provider's firewall must let in, from everywhere."""
+
+    number: int
+    protocol: Literal["tcp", "udp"]
+
+
+class Cloud(Protocol):
+    """All methods may raise CloudError."""
+
+    def offers(self) -> Offers:
+        """Return what can be chosen; this also tries the keys."""
+
+    def find(self, uuid: str) -> Sequence[Instance]:
+        """Return the machine's instances that have not ended, the oldest first; there should be one at most."""
+
+    def create(self, uuid: str, name: str, user_data: str, ports: Sequence[OpenPort]) -> Instance:
+        """Start the instance, tagged in the same request, without waiting for it.
+
+        What an earlier call has made is used again.  Where the provider allows, it starts no second instance.
+        """
+
+    def destroy(self, uuid: str) -> bool:
+        """Begin to delete all that was made for the machine, without waiting; return whether nothing is left."""
+
+
+class CloudSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, rename="camel"):
+    """Fields are texts or booleans, with Rancher's names; one without a default is required."""
+
+    KEYS: ClassVar[tuple[str, ...]]
+    """The API's names of the fields that are sealed and never returned."""
+    REFUSED: ClassVar[Mapping[str, str]] = {}
+    """Rancher's fields that are refused, each with the reason."""
+
+    endpoint: str = ""
+    """The URL of the provider's API, if it is not the usual one."""
+
+    def __repr__(self) -> str:
+        return f"{type(self).__name__}(…)"
+
+
+class Ec2Settings(CloudSettings, frozen=True, kw_only=True):
+    """`amazonec2Config`."""
+
+    KEYS = ("accessKey", "secretKey", "sessionToken")
+    REFUSED = {
+        **dict.fromkeys(("sshKeypath", "sshUser"), _NO_SSH),
+        **dict.fromkeys(("requestSpotInstance", "spotPrice"), "spot instances are not supported"),
+        "usePrivateAddress": "set privateAddressOnly",
+    }
+
+    access_key: str
+    secret_key: str
+    session_token: str = ""
+    region: str = "us-east-1"
+    zone: str = ""
+    """A letter."""
+    instance_type: str = "t3.small"
+    ami: str = ""
+    """Empty: the region's newest Debian 13 for the instance type."""
+    root_size: str = "16"
+    """In GB."""
+    volume_type: str = "gp3"
+    device_name: str = ""
+    vpc_id: str = ""
+    subnet_id: str = ""
+    security_group: str = ""
+    """The name of a group that exists, which is used as it is; empty: one is made for the machine."""
+    iam_instance_profile: str = ""
+    keypair_name: str = ""
+    tags: str = ""
+    """`key1,value1,key2,value2`."""
+    private_address_only: bool = False
+    monitoring: bool = False
+    use_ebs_optimized_instance: bool = False
+
+
+class AzureSettings(CloudSettings, frozen=True, kw_only=True):
+    """`azureConfig`, with a service principal."""
+
+    KEYS = ("clientSecret",)
+    REFUSED = {
+        **dict.fromkeys(("sshPort", "username", "password"), _NO_SSH),
+        **dict.fromkeys(("dockerPort", "dockerSwarmMasterPort"), "Docker listens on no port"),
+        **dict.fromkeys(
+            ("publishSettingsFile", "subscriptionCert"),
+            "Azure has retired that API: give tenantId, clientId and clientSecret of a service principal",
+        ),
+    }
+
+    subscription_id: str
+    tenant_id: str
+    client_id: str
+    client_secret: str
+    location: str = "westeurope"
+    size: str = "Standard_B2s"
+    image: str = ""
+    """`publisher:offer:sku:version`; empty: Debian 13 for the size."""
+
+
+class DigitalOceanSettings(CloudSettings, frozen=True, kw_only=True):
+    """`digitaloceanConfig`."""
+
+    KEYS = ("accessToken",)
+    REFUSED = {
+        **dict.fromkeys(("sshPort", "sshUser"), _NO_SSH),
+        "privateNetworking": "every droplet is in a private network now",
+        "userdata": "the user data is Corral's own",
+    }
+
+    access_token: str
+    region: str = "nyc3"
+    size: str = "s-1vcpu-2gb"
+    image: str = "debian-13-x64"
+    ssh_key_fingerprint: str = ""
+    backups: bool = False
+    ipv6: bool = False
+
+
+class HetznerSettings(CloudSettings, frozen=True, kw_only=True):
+    """`hetznerConfig`."""
+
+    KEYS = ("apiToken",)
+
+    api_token: str
+    server_location: str = "nbg1"
+    server_type: str = "cx23"
+    image: str = "debian-13"
+    ssh_key: str = ""
+    """The name of a key in the project."""
+
+
+DRIVERS: Mapping[str, tuple[type[CloudSettings], str]] = {
+    "amazonec2": (Ec2Settings, "ec2:Ec2"),
+    "azure": (AzureSettings, "azure:Azure"),
+    "digitalocean": (DigitalOceanSettings, "digitalocean:DigitalOcean"),
+    "hetzner": (HetznerSettings, "hetzner:Hetzner"),
+}
+"""By Rancher's name: the settings, and the module in this folder with its class."""
+
+
+def connect(driver: str, settings: CloudSettings) -> Cloud:
+    """Load a driver, which may take a while."""
+    module, _, name = DRIVERS[driver][1].partition(":")
+    cloud: Cloud = getattr(importlib.import_module(f"node.capabilities.clouds.{module}"), name)(settings)
+    return cloud

@@ -1,0 +1,171 @@
+"""Calls cloud providers: on the leader for the machines in the state, on any host for the API.
+
+node.capabilities.clouds.plan decides.  Each machine has one call at a time, in a thread.
+"""
+
+import hashlib
+import logging
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass, field
+from math import inf
+from random import Random
+from typing import TypeVar
+
+import msgspec
+import trio
+
+from node.capabilities.clouds import plan as plan
+from node.capabilities.clouds.cloud import DRIVERS, Cloud, CloudError, CloudSettings, connect
+from node.capabilities.keys.cluster_secrets import ClusterSecrets
+from node.commands import ClaimMachine, ReportMachine
+from node.installation.wheels import digests
+from node.membership.join_script.user_data import render_user_data
+from node.model import CloudMachine, RefusedError
+from node.parts import Part
+from node.plan.tokens import Maker, new_token_uuid
+from node.ports import Offload, Replica, Unavailable
+from node.runtime.wakeup import Wakeup
+from node.state.tables.machines import live_machines
+from protocol.errors import AuthenticityError
+from protocol.ids import NodeId
+from protocol.tokens import new_join_token, render_token, token_secret_hash
+
+T = TypeVar("T")
+POLL = 5.0
+SLOW_POLL = 60.0
+"""Seconds between the calls for a machine that is in trouble."""
+CALLS_AT_ONCE = 4
+CLAIM_MS = 60_000
+"""A leader that was held up for longer after its claim does not call any more."""
+
+log = logging.getLogger("corral.machines")
+
+
+async def in_thread(work: Callable[[], T]) -> T:
+    """The daemon does not wait for a provider when it stops; the callers limit the threads."""
+    return await trio.to_thread.run_sync(work, abandon_on_cancel=True, limiter=trio.CapacityLimiter(1))
+
+
+@dataclass(slots=True, eq=False)
+class CloudMachines:
+    """One for each node."""
+
+    me: NodeId
+    replica: Replica
+    secrets: ClusterSecrets
+    now_ms: Callable[[], int]
+    rng: Random
+    connect: Callable[[str, CloudSettings], Cloud] = connect
+    offload: Offload = in_thread
+    digests: Callable[[], tuple[str, str]] = digests
+    _wakeup: Wakeup = field(default_factory=Wakeup)
+    _for_machines: trio.Semaphore = field(default_factory=lambda: trio.Semaphore(CALLS_AT_ONCE))
+    _for_api: trio.Semaphore = field(default_factory=lambda: trio.Semaphore(CALLS_AT_ONCE))
+
+    @property
+    def part(self) -> Part:
+        return Part("machines", self.run, wakes_on=("machines",), wake=self._wakeup.set)
+
+    async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+        """Look after all machines while this node leads."""
+        task_status.started()
+        due: dict[int, tuple[float, str]] = {}
+        """When each machine is looked at next, unless it leaves that state before."""
+
+        async def tend(row: CloudMachine) -> None:
+            with suppress(RefusedError, Unavailable):  # The row has changed, or the next leader does it.
+                async with self._for_machines:
+                    await self._tend(row.id)
+            due[row.id] = trio.current_time() + (SLOW_POLL if row.message else POLL), row.state
+
+        async with trio.open_nursery() as nursery:
+            while True:
+                rows = live_machines(self.replica.state)
+                for gone in due.keys() - {row.id for row in rows}:
+                    del due[gone]
+                for row in rows if self.replica.consensus.leader == self.me else ():
+                    at, state = due.get(row.id, (0.0, ""))
+                    if at < inf and (at <= trio.current_time() or state != row.state):
+                        due[row.id] = inf, row.state
+                        nursery.start_soon(tend, row)
+                await self._wakeup.wait(at_most=POLL / 2 if rows else inf)
+
+    def settings_of(self, row: CloudMachine) -> CloudSettings:
+        """Return a machine's settings with its keys, or raise CloudError."""
+        if row.secret is None:
+            raise CloudError(f"its keys are lost: give them again with `node host keys {row.name}`")
+        try:
+            keys = self.secrets.open(row.secret, row.secret_purpose)
+        except AuthenticityError:
+            raise CloudError("this host cannot read the keys yet") from None
+        return msgspec.convert(row.settings | msgspec.json.decode(keys), DRIVERS[row.driver][0])
+
+    async def ask(self, driver: str, settings: CloudSettings, question: Callable[[Cloud], T]) -> T:
+        """Call a provider for a client of the API; raises CloudError."""
+        async with self._for_api:
+            return await self._call(lambda: question(self.connect(driver, settings)))
+
+    async def _call(self, work: Callable[[], T]) -> T:
+        try:
+            answer: T = await self.offload(work)
+        except CloudError:
+            raise
+        except Exception as error:  # Its text may have a key, and it must not end the calls for other machines.
+            log.error("a cloud driver has failed with %s", type(error).__name__)
+            raise CloudError(f"the driver has failed with {type(error).__name__}") from None
+        return answer
+
+    async def _tend(self, machine_id: int) -> None:
+        state, now = self.replica.state, self.now_ms()
+        row = state.machines.get(machine_id)
+        if row is None or row.removed is not None:
+            return
+        report = plan.after_hosts(state, row, now)
+        if report is None and (call := plan.due_call(state, row, tuple(self.replica.consensus.voters))):
+            try:
+                report = await self._make(call, row, now)
+            except CloudError as error:
+                report = plan.after_error(self.replica.state.machines.get(row.id, row), error)
+        if report is not None:
+            await self.replica.submit(report)
+
+    async def _make(self, call: plan.CloudCall, row: CloudMachine, now: int) -> ReportMachine | None:
+        settings = self.settings_of(row)
+        cloud = await self._call(lambda: self.connect(row.driver, settings))
+        if call == "find":
+            return plan.after_find(row, await self._call(lambda: cloud.find(row.uuid)), now)
+        if call == "destroy":
+            return plan.after_destroy(row, await self._call(lambda: cloud.destroy(row.uuid)), now)
+        return await self._create(cloud, row)
+
+    async def _create(self, cloud: Cloud, row: CloudMachine) -> ReportMachine | None:
+        """All that can fail comes before the claim.  The token's secret is in no state."""
+        package, ca = (await self._call(self.digests))[0], self.replica.state.cluster.ca
+        token, now = new_join_token(f"1a{row.joins}", hashlib.sha256(ca).digest(), self.rng), self.now_ms()
+        user_data = render_user_data(
+            row.join_url, render_token(token), (package, row.dependencies), ca, name=row.name, labels=row.labels
+        )
+        claim = ClaimMachine(
+            id=row.id,
+            token_uuid=new_token_uuid(Maker(), self.rng),
+            token_id=token.token_id,
+            secret_hash=token_secret_hash(token.secret),
+            expires=now + plan.JOIN_MS,
+            quiet_ms=plan.QUIET_MS,
+        )
+        ports = plan.ports_of(self.replica.state, row)
+        await self.replica.submit(claim)
+
+        def create() -> None:
+            if self.now_ms() > now + CLAIM_MS:
+                raise CloudError("the leader was held up, and has not asked the provider", is_refusal=True)
+            cloud.create(row.uuid, row.name, user_data, ports)
+
+        try:
+            await self._call(create)
+        except CloudError as error:
+            if not error.is_refusal:
+                raise
+            return plan.after_refusal(self.replica.state.machines.get(row.id, row), str(error), self.now_ms())
+        return None

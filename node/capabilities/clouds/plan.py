@@ -1,0 +1,100 @@
+"""Decides which call a machine needs, and what the provider's answer means.
+
+`create` is called at most once for a machine, by the leader whose claim was committed.  Every other leader only looks
+for the tag.  So there are never two instances, also at providers whose calls are not idempotent.
+"""
+
+from collections.abc import Sequence
+from typing import Any, Literal
+
+from msgspec.structs import replace
+
+from node.capabilities.clouds.cloud import CloudError, Instance, OpenPort
+from node.commands import ReportMachine
+from node.config import OVERLAY_PORTS, PEER_PORT
+from node.model import CloudMachine, MachineInstance, State
+from node.plan.host.firewall_advice import SWARM_DATA_PORT, ports_for
+from node.state.tables.machines import host_on
+
+QUIET_MS = 10 * 60_000
+"""After a claim: longer than any call of `create`, and than the lag of any list."""
+LAG_MS = 30_000
+"""After an instance was first listed, another of the provider's servers may not know it yet."""
+JOIN_MS = 30 * 60_000
+"""How long the join token is valid."""
+_SAME_TROUBLE = 40
+"""Characters; the rest of a provider's message may have the id of the request."""
+
+CloudCall = Literal["create", "find", "destroy"]
+
+
+def due_call(state: State, row: CloudMachine, voters: Sequence[str]) -> CloudCall | None:
+    """Return what the provider is asked next.  Nothing is destroyed while a removed host still votes."""
+    if state.cluster.is_paused:
+        return None
+    if row.state == "removing":
+        return None if any(host.removed and host.node in voters for host in state.hosts.values()) else "destroy"
+    if row.asked is None:
+        return "create"
+    return "find" if row.state == "bootstrapping" or row.instance is None else None
+
+
+def ports_of(state: State, row: CloudMachine) -> list[OpenPort]:
+    """Return the ports that the provider's firewall lets in from anywhere; the API's is not among them."""
+    more = ports_for(state.environments[row.joins].orchestration)
+    tcp = {PEER_PORT, *row.open_ports, *(port for port, kind in more if kind == "tcp")}
+    udp = {PEER_PORT, OVERLAY_PORTS["wireguard"], *(port for port, kind in more if kind == "udp")} - {SWARM_DATA_PORT}
+    return [*(OpenPort(port, "tcp") for port in sorted(tcp)), *(OpenPort(port, "udp") for port in sorted(udp))]
+
+
+def _report(row: CloudMachine, **changes: Any) -> ReportMachine | None:
+    if (new := replace(row, **changes)) == row:
+        return None
+    fields = {name: getattr(new, name) for name in ("state", "message", "quiet_after", "instance")}
+    return ReportMachine(id=row.id, before=row.state, **fields)
+
+
+def after_hosts(state: State, row: CloudMachine, now: int) -> ReportMachine | None:
+    """Return what follows from the hosts and the time alone."""
+    if row.instance is None or row.asked is None or row.state == "removing":
+        return None
+    if (host := host_on(state, row)) is not None and host.start:
+        return _report(row, state="active", message="")
+    if row.state == "active" and host is None:
+        return _report(row, state="error", message=f"its host is gone, but instance {row.instance.id} is not destroyed")
+    if row.state == "bootstrapping" and now >= row.asked + JOIN_MS:
+        why = f"it must reach {row.join_url} and the peer ports; /var/log/cloud-init-output.log on it says more"
+        return _report(row, state="error", message=f"instance {row.instance.id} has not joined: {why}")
+    return None
+
+
+def after_find(row: CloudMachine, found: Sequence[Instance], now: int) -> ReportMachine | None:
+    """Adopt what is listed."""
+    if found:
+        first = found[0]
+        seen = MachineInstance(id=first.id, public_address=first.public_address, private_address=first.private_address)
+        quiet_after = row.quiet_after if row.instance else now + LAG_MS
+        return _report(row, state="bootstrapping", message="", instance=seen, quiet_after=quiet_after)
+    if now < row.quiet_after or row.state == "error":
+        return None
+    why = "the provider lists it no more" if row.instance else row.message or "the leader changed before its call"
+    return _report(row, state="error", message=f"there is no instance: {why}")
+
+
+def after_destroy(row: CloudMachine, is_gone: bool, now: int) -> ReportMachine | None:
+    """`now` is from before the call."""
+    if is_gone and now >= row.quiet_after:
+        return _report(row, state="removed")
+    return _report(row, message="")
+
+
+def after_refusal(row: CloudMachine, why: str, now: int) -> ReportMachine | None:
+    """The one call of `create` has certainly started no instance."""
+    return _report(row, state="removing" if row.state == "removing" else "error", message=why, quiet_after=now)
+
+
+def after_error(row: CloudMachine, error: CloudError) -> ReportMachine | None:
+    """Only say so: nothing is known."""
+    if row.state == "error" or row.message[:_SAME_TROUBLE] == str(error)[:_SAME_TROUBLE]:
+        return None
+    return _report(row, message=str(error))

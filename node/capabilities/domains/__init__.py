@@ -1,0 +1,1 @@
+"""TLS certificates for domains: ordered through ACME, signed by an own CA, or uploaded by users."""

@@ -1,0 +1,101 @@
+"""One order at an ACME server, as a program: reads an AcmeOrder, and writes an AcmeOutcome.
+
+It sets up no answer to the challenge: the built-in balancer on every host answers any token with the account's
+thumbprint.  It never sees the key of the certificate.
+"""
+
+import os
+import sys
+from contextlib import suppress
+from datetime import datetime, timedelta
+from typing import Any
+
+import msgspec
+from acme import challenges, client, errors, messages
+from josepy.jwa import ES256
+from josepy.jwk import JWKEC
+
+from node.capabilities.domains.acme.internet import ORDER_TIMEOUT, AcmeOrder, AcmeOutcome
+from node.capabilities.domains.acme.keys import load_key
+from node.config import VERSION
+
+REQUEST_TIMEOUT = 30
+
+
+class OrderRun:
+    """Remembers how far an order got, and how long the server has asked to wait."""
+
+    def __init__(self, order: AcmeOrder, ca_file: str | None) -> None:
+        self._order = order
+        self._key = JWKEC(key=load_key(order.account_key))
+        trust: Any = ca_file or True  # The library hands it on to `requests`, which also takes a file.
+        self._net = client.ClientNetwork(
+            self._key, alg=ES256, verify_ssl=trust, user_agent=f"corral/{VERSION}", timeout=REQUEST_TIMEOUT
+        )
+        self._net.session.hooks["response"].append(self._note_retry_after)
+        self._retry_after_ms = 0
+        self._may_be_issued = False
+
+    def run(self) -> AcmeOutcome:
+        try:
+            return AcmeOutcome(chain=self._fetch_chain())
+        except Exception as error:  # The library lets errors of several others through.
+            problem = ": ".join((self._order.directory, _reason(error)))
+            return AcmeOutcome(problem=problem, retry_after_ms=self._retry_after_ms, may_be_issued=self._may_be_issued)
+
+    def _fetch_chain(self) -> str:
+        deadline = datetime.now() + timedelta(seconds=ORDER_TIMEOUT - REQUEST_TIMEOUT)
+        server = client.ClientV2(client.ClientV2.get_directory(self._order.directory, self._net), self._net)
+        self._log_in(server)
+        order = server.new_order(self._order.request.encode())
+        for authorization in order.authorizations:
+            if authorization.body.status == messages.STATUS_PENDING:
+                offered = [each for each in authorization.body.challenges if isinstance(each.chall, challenges.HTTP01)]
+                if not offered:
+                    raise errors.Error("the server offers no http-01 challenge")
+                server.answer_challenge(offered[0], offered[0].chall.response(self._key))
+        order = server.poll_authorizations(order, deadline)
+        self._may_be_issued = True
+        return str(server.finalize_order(order, deadline).fullchain_pem)
+
+    def _log_in(self, server: client.ClientV2) -> None:
+        """The server finds an account by its key, so nothing of it has to be stored."""
+        wanted = messages.NewRegistration.from_data(email=self._order.email or None, terms_of_service_agreed=True)
+        try:
+            server.new_account(wanted)
+        except errors.ConflictError as known:
+            self._net.account = messages.RegistrationResource(uri=known.location, body=messages.Registration())
+            if wanted.contact:
+                with suppress(messages.Error):  # The address may have changed; the order does not depend on it.
+                    server.update_registration(self._net.account, messages.Registration(contact=wanted.contact))
+
+    def _note_retry_after(self, response: Any, **_: Any) -> None:
+        if not response.ok:
+            wait = client.ClientV2.retry_after(response, 0) - datetime.now()
+            self._retry_after_ms = max(0, round(wait.total_seconds()) * 1000)
+
+
+def _reason(error: BaseException) -> str:
+    """Return the server's own words if there are any, else those of the first cause.  Errors other than those of
+    the network and of ACME may quote a key, so they are only named."""
+    if isinstance(error, errors.ValidationError):
+        error = next(each.error for failed in error.failed_authzrs for each in failed.body.challenges if each.error)
+    if isinstance(error, errors.IssuanceError):
+        error = error.error
+    if isinstance(error, messages.Error):
+        return str(error.detail or error)
+    while (cause := error.__cause__ or error.__context__) is not None:
+        error = cause
+    return (str(error) if isinstance(error, OSError | errors.Error) else "") or type(error).__name__
+
+
+def main() -> None:
+    order = msgspec.json.decode(sys.stdin.buffer.read(), type=AcmeOrder)
+    trusted = os.memfd_create("acme.ca")  # The library wants a file, and the daemon may have no folder to write to.
+    os.write(trusted, order.ca.encode())
+    outcome = OrderRun(order, f"/proc/self/fd/{trusted}" if order.ca else None).run()
+    sys.stdout.buffer.write(msgspec.json.encode(outcome))
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,110 @@
+"""All that a host asks of the internet for a certificate: whether a name leads to its environment, and the order.
+
+The order runs in a process of its own (node.capabilities.domains.acme.client), so the daemon never loads the library,
+and a server that
+hangs holds no thread.
+"""
+
+import errno
+import socket
+import sys
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+
+import msgspec
+import trio
+
+from node.http.connection import ResponseReader
+from node.http.parser import InvalidMessage
+from node.http.rendering import render_request
+from node.model import ORDER_MS
+from node.runtime.processes import ProgramLimitError, run_program
+
+CHECK_TIMEOUT = 10.0
+MAX_ADDRESSES = 32
+MAX_ANSWER_BYTES = 16 * 1024
+ORDER_TIMEOUT = ORDER_MS / 1000 - 30
+
+
+class AcmeOrder(msgspec.Struct, frozen=True, kw_only=True):
+    """What the child process reads from its standard input."""
+
+    directory: str
+    ca: str = ""
+    """PEM of the authorities to trust for the directory; empty: the usual ones."""
+    email: str = ""
+    account_key: str
+    request: str
+
+
+class AcmeOutcome(msgspec.Struct, frozen=True, kw_only=True):
+    """A chain or a problem."""
+
+    chain: str = ""
+    problem: str = ""
+    retry_after_ms: int = 0
+    may_be_issued: bool = False
+    """Whether the server may have issued a certificate despite the problem."""
+
+
+async def resolve(name: str) -> Sequence[str]:
+    """Return the addresses of a name, by the host's resolver."""
+    with trio.move_on_after(CHECK_TIMEOUT), suppress(OSError, UnicodeError):
+        # With the last dot, the host's search domains are not tried.
+        found = await trio.socket.getaddrinfo(f"{name}.", None, type=socket.SOCK_STREAM)
+        return sorted({str(each[4][0]) for each in found})
+    return ()
+
+
+async def order_in_child(order: AcmeOrder) -> AcmeOutcome:
+    """Order a certificate and wait for it."""
+    argv = [sys.executable, "-P", "-m", "node.capabilities.domains.acme.client"]
+    try:
+        done = await run_program(argv, stdin=msgspec.json.encode(order), timeout=ORDER_TIMEOUT)
+        return msgspec.json.decode(done.stdout, type=AcmeOutcome)
+    except ProgramLimitError:
+        return AcmeOutcome(problem=f"{order.directory} has not finished the order in time", may_be_issued=True)
+    except OSError as error:
+        return AcmeOutcome(problem=f"the ACME client does not start: {error}")
+    except msgspec.DecodeError:
+        last = done.stderr.strip().rpartition("\n")[2]
+        return AcmeOutcome(problem=f"the ACME client has crashed: {last}", may_be_issued=True)
+
+
+@dataclass
+class Internet:
+    """The way out of a host; tests have another resolver and port."""
+
+    resolve: Callable[[str], Awaitable[Sequence[str]]] = resolve
+    order: Callable[[AcmeOrder], Awaitable[AcmeOutcome]] = order_in_child
+    port: int = 80
+
+    async def check(self, name: str, token: str, thumbprint: str) -> Mapping[str, bool]:
+        """Return for each address of a name whether it answers a made-up challenge as the environment's hosts do."""
+        answers = dict.fromkeys((await self.resolve(name))[:MAX_ADDRESSES], False)
+
+        async def ask(address: str) -> None:
+            try:
+                answers[address] = f"{token}.{thumbprint}".encode() in await self._fetch(address, name, token)
+            except (OSError, trio.BrokenResourceError, InvalidMessage) as error:
+                # A host without IPv6 cannot judge such an address.
+                answers[address] = ":" in address and getattr(error, "errno", None) in _NO_IPV6
+
+        with trio.move_on_after(CHECK_TIMEOUT):
+            async with trio.open_nursery() as nursery:
+                for address in answers:
+                    nursery.start_soon(ask, address)
+        return answers
+
+    async def _fetch(self, address: str, name: str, token: str) -> bytes:
+        with trio.socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET) as connection:
+            await connection.connect((address, self.port))
+            stream = trio.SocketStream(connection)
+            await stream.send_all(render_request("GET", f"/.well-known/acme-challenge/{token}", {"Host": name}))
+            response = ResponseReader("GET", stream.receive_some)
+            await response.read_head()
+            return await response.read_body(MAX_ANSWER_BYTES)
+
+
+_NO_IPV6 = (errno.EAFNOSUPPORT, errno.ENETUNREACH, errno.EADDRNOTAVAIL)

@@ -1,0 +1,225 @@
+"""Signs, orders and renews the certificates of the environment's domains; node.capabilities.domains.plan plans it.
+
+Runs on every host, and does nothing without domains.  Keys leave it only sealed, except that of the ACME account, which
+goes to a child process.
+"""
+
+import logging
+from collections.abc import Callable
+from random import Random
+
+import msgspec
+import trio
+
+from node.capabilities.domains import plan as plan
+from node.capabilities.domains.acme import keys
+from node.capabilities.domains.acme.internet import AcmeOrder, AcmeOutcome, Internet
+from node.capabilities.domains.certificates import BadCertificate, describe
+from node.capabilities.domains.plan import CertificateDuty
+from node.commands import AddDomainIssuer, ClaimDomainOrder, DropDomainCertificate, StoreDomainCertificate
+from node.model import DomainCertificate, DomainIssuer, RefusedError, SealedSecret, host_of_node
+from node.model.sealing import open_bytes, open_key, seal_secret
+from node.model.secret_purposes import domain_purpose, issuer_purpose
+from node.parts import Part
+from node.ports import Replica, Unavailable
+from node.runtime.wakeup import Wakeup
+from node.state.secrets import keys_of
+from node.state.traffic.certificates import CA_SETTING, EMAIL_SETTING, acme_directory, certificate_of, issuer_of
+from protocol.errors import AuthenticityError
+from protocol.ids import NodeId
+
+AT_LEAST_EVERY = 60.0
+RETRY = 2.0
+MAX_CHECKS = 16
+MAX_ORDERS = 2
+"""At a time; each is a process."""
+STORE_TIMEOUT = 600.0
+"""How long a new certificate waits for a leader; less than the shortest back-off, after which another host orders."""
+
+log = logging.getLogger("corral.domains")
+
+
+class DomainCertifier:
+    """Does this host's share for the certificates of domains; without an `internet` it only signs."""
+
+    def __init__(
+        self,
+        me: NodeId,
+        seal_private: bytes,
+        replica: Replica,
+        internet: Internet | None,
+        now_ms: Callable[[], int],
+        rng: Random,
+    ) -> None:
+        self._me, self._seal_private, self._replica, self._internet = me, seal_private, replica, internet
+        self._now_ms, self._rng = now_ms, rng
+        self._since: dict[CertificateDuty, float] = {}
+        """When each duty was first seen."""
+        self._busy: set[str] = set()
+        """The names that are being checked or ordered here."""
+        self._orders = trio.CapacityLimiter(MAX_ORDERS)
+        self.wakeup = Wakeup()
+
+    @property
+    def part(self) -> Part:
+        return Part(
+            "domain certificates",
+            self.run,
+            wakes_on=("services", "hosts", "environment_keys", "domain_issuers", "domain_certificates"),
+            wake=self.wakeup.set,
+        )
+
+    async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+        """Look after the certificates until cancelled."""
+        task_status.started()
+        async with trio.open_nursery() as nursery:
+            while True:
+                wait = await self._look(nursery) if self._replica.stale_since is None else RETRY
+                await self.wakeup.wait(at_most=wait, settle=0.02, apart=0.5)
+
+    async def _look(self, nursery: trio.Nursery) -> float:
+        """Begin the duties whose turn has come to this host; return how long to wait if nothing changes."""
+        now, now_ms = trio.current_time(), self._now_ms()
+        planned = plan.plan_certificates(self._replica.state, self._me, now_ms)
+        self._since = {duty: self._since.get(duty, now) for duty in planned.duties}
+        waits = [AT_LEAST_EVERY, (planned.wake_at - now_ms) / 1000]
+        for duty, since in self._since.items():
+            if (wait := since + duty.turn * plan.TURN_MS / 1000 - now) > 0:
+                waits.append(wait)
+            elif duty.step != "order":
+                waits.append(AT_LEAST_EVERY if await self._try(duty) else RETRY)
+            elif self._internet is not None and duty.name not in self._busy and len(self._busy) < MAX_CHECKS:
+                self._busy.add(duty.name)
+                nursery.start_soon(self._try_beside, duty)
+        return min(waits)
+
+    async def _try_beside(self, duty: CertificateDuty) -> None:
+        try:
+            if not await self._try(duty):
+                await trio.sleep(RETRY)
+        finally:
+            self._busy.discard(duty.name)
+            self.wakeup.set()
+
+    async def _try(self, duty: CertificateDuty) -> bool:
+        host = host_of_node(self._replica.state, self._me)
+        try:
+            if host is not None:
+                await self._do(duty, host.environment_id)
+        except (RefusedError, Unavailable, AuthenticityError) as error:
+            log.debug("certificate of %s, step %s: %s", duty.name or "the authority", duty.step, error)
+            return False
+        return True
+
+    async def _do(self, duty: CertificateDuty, environment_id: int) -> None:
+        if duty.step == "issuer":
+            await self._replica.submit(self._new_issuer(environment_id))
+        elif duty.step == "drop":
+            await self._replica.submit(
+                DropDomainCertificate(environment_id=environment_id, name=duty.name, revision=duty.revision)
+            )
+        elif duty.step == "sign":
+            (issuer, issuer_keys), key = self._open_issuer(environment_id), keys.new_key(self._rng)
+            chain = keys.sign_domain(duty.name, key, (issuer.cert, issuer_keys.authority), self._now_ms(), self._rng)
+            await self._replica.submit(self._storing(environment_id, duty, chain, key))
+        elif (row := certificate_of(self._replica.state, environment_id, duty.name)) and row.revision == duty.revision:
+            await self._check_and_order(row, duty)
+
+    async def _check_and_order(self, row: DomainCertificate, duty: CertificateDuty) -> None:
+        assert self._internet is not None
+        issuer, issuer_keys = self._open_issuer(row.environment_id)
+        answers = await self._internet.check(row.name, self._uuid(), issuer.thumbprint)
+        problem = plan.check_problem(self._replica.state, row, answers)
+        command = plan.after_check(row, problem, resolves=bool(answers), now=self._now_ms())
+        if not isinstance(command, ClaimDomainOrder):
+            await self._replica.submit(command)
+            log.log(logging.DEBUG if problem == row.problem else logging.INFO, "no certificate yet: %s", problem)
+            return
+        async with self._orders:
+            settings, key = self._replica.state.settings, keys.new_key(self._rng)
+            if not (directory := acme_directory(self._replica.state)):
+                return
+            await self._replica.submit(command)
+            outcome = await self._internet.order(
+                AcmeOrder(
+                    directory=directory,
+                    ca=settings.get(CA_SETTING, ""),
+                    email=settings.get(EMAIL_SETTING, ""),
+                    account_key=issuer_keys.account,
+                    request=keys.request_for(row.name, key),
+                )
+            )
+        if outcome.chain:
+            try:
+                await self._keep(row, duty, keys.accept_chain(outcome.chain, row.name, key), key, directory)
+                return
+            except (BadCertificate, RefusedError) as error:
+                outcome = AcmeOutcome(
+                    problem=f"the certificate from {directory} is no use: {error}", may_be_issued=True
+                )
+        await self._report(row, command, outcome, problem)
+
+    async def _keep(self, row: DomainCertificate, duty: CertificateDuty, chain: str, key: str, directory: str) -> None:
+        """Store a certificate from an ACME server, also if the leader or the environment's key changes meanwhile."""
+        ends_at = trio.current_time() + STORE_TIMEOUT
+        while True:
+            try:
+                await self._replica.submit(self._storing(row.environment_id, duty, chain, key, directory))
+                break
+            except (RefusedError, Unavailable) as error:
+                if trio.current_time() > ends_at or (isinstance(error, RefusedError) and error.code != "Conflict"):
+                    raise
+            await trio.sleep(RETRY)
+        log.info("%s has a new certificate from %s", row.name, directory)
+
+    async def _report(self, row: DomainCertificate, claim: ClaimDomainOrder, outcome: AcmeOutcome, check: str) -> None:
+        problem = f"{check}; {outcome.problem}" if check else outcome.problem
+        report = plan.after_failure(
+            row, claim, problem, retry_after_ms=outcome.retry_after_ms, may_be_issued=outcome.may_be_issued
+        )
+        log.warning("the order for %s has failed: %s", row.name, report.problem)
+        await self._replica.submit(report)
+
+    def _new_issuer(self, environment_id: int) -> AddDomainIssuer:
+        uuid, made = self._uuid(), keys.IssuerKeys(keys.new_key(self._rng), keys.new_key(self._rng))
+        return AddDomainIssuer(
+            uuid=uuid,
+            environment_id=environment_id,
+            cert=keys.make_authority(made.authority, uuid, self._now_ms(), self._rng),
+            thumbprint=keys.thumbprint_of(made.account),
+            secret=self._seal(environment_id, msgspec.json.encode(made), issuer_purpose(uuid)),
+        )
+
+    def _open_issuer(self, environment_id: int) -> tuple[DomainIssuer, keys.IssuerKeys]:
+        """Raise AuthenticityError as long as the keys are sealed to an old key that this host never had."""
+        state = self._replica.state
+        issuer = issuer_of(state, environment_id)
+        if issuer is None or issuer.secret is None:
+            raise AuthenticityError("the keys of the authority are lost")
+        private = open_key(self._seal_private, state.environment_keys[issuer.secret.key_id])
+        opened = open_bytes(private, issuer.secret, issuer.secret_purpose)
+        return issuer, msgspec.json.decode(opened, type=keys.IssuerKeys)
+
+    def _storing(
+        self, environment_id: int, duty: CertificateDuty, chain: str, key: str, directory: str = ""
+    ) -> StoreDomainCertificate:
+        described = describe(chain)
+        return StoreDomainCertificate(
+            uuid=self._uuid(),
+            environment_id=environment_id,
+            name=duty.name,
+            revision=duty.revision,
+            chain=chain,
+            secret=self._seal(environment_id, key, domain_purpose(duty.name)),
+            begins=int(described.begins.timestamp()) * 1000,
+            ends=int(described.ends.timestamp()) * 1000,
+            directory=directory,
+        )
+
+    def _seal(self, environment_id: int, text: str | bytes, purpose: str) -> SealedSecret:
+        if not (found := keys_of(self._replica.state, environment_id)):
+            raise RefusedError("Conflict", "the environment has no key")
+        return seal_secret(found[-1], text, purpose, self._rng)
+
+    def _uuid(self) -> str:
+        return f"{self._rng.getrandbits(128):032x}"

@@ -1,0 +1,137 @@
+"""Pulls images that users want on this host before a container needs them, and reports the results.
+
+Level-triggered.  An interrupted pull is started again after a restart.
+"""
+
+import logging
+from contextlib import suppress
+from typing import Protocol
+
+import trio
+from msgspec.structs import replace
+
+from node.capabilities.images.builds import Fetch, pull_image
+from node.commands import AnyCommand, ReportPull
+from node.model import Done, PullTask, RefusedError, State, host_of_node
+from node.parts import Part
+from node.plan.host.agent_steps import Pull
+from node.plan.host.logins import find_login
+from node.plan.leader.pull_tasks import LONGEST_MS, TOO_LONG, pulls_of_host
+from node.ports import Engine, EngineError, Unavailable
+from node.runtime.logs import name_error
+from node.runtime.wakeup import Wakeup
+from node.state.tables.pull_tasks import MAX_ERROR
+from protocol.ids import NodeId
+
+AT_ONCE = 2
+"""Fewer than the engine pulls in parallel, so that containers need not wait for these pulls."""
+AT_LEAST_EVERY = 30.0
+RETRY_AFTER = 1.0
+
+log = logging.getLogger("corral.images")
+
+
+class PullerReplica(Protocol):
+    """The part of node.consensus.driver.Consensus that the puller needs."""
+
+    @property
+    def state(self) -> State: ...
+
+    async def submit(self, command: AnyCommand, *, timeout: float = 10.0) -> Done: ...
+
+
+class ImagePuller:
+    """The pull loop of this host."""
+
+    def __init__(
+        self,
+        me: NodeId,
+        replica: PullerReplica,
+        engine: Engine,
+        *,
+        seal_private: bytes = b"",
+        fetch: Fetch | None = None,
+    ) -> None:
+        """`seal_private` opens the registry passwords for image pulls."""
+        self._me = me
+        self._replica = replica
+        self._engine = engine
+        self._seal_private = seal_private
+        self._fetch = fetch
+        self._busy: set[int] = set()
+        self._limit = trio.CapacityLimiter(AT_ONCE)
+        self.wakeup = Wakeup()
+
+    @property
+    def part(self) -> Part:
+        return Part("image puller", self.run, wakes_on=("pull_tasks",), wake=self.wakeup.set)
+
+    async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+        """Pull the images that the state wants on this host, until cancelled."""
+        self._busy.clear()  # Pulls of an earlier run have ended.
+        async with trio.open_nursery() as nursery:
+            task_status.started()
+            while True:
+                host = host_of_node(self._replica.state, self._me)
+                for task in () if host is None else pulls_of_host(self._replica.state, host.id):
+                    if task.id not in self._busy:
+                        self._busy.add(task.id)
+                        nursery.start_soon(self._do, task)
+                await self.wakeup.wait(at_most=AT_LEAST_EVERY)
+
+    async def _do(self, task: PullTask) -> None:
+        report = ReportPull(node=self._me, id=task.id, error=TOO_LONG)
+        async with self._limit:
+            # By then the leader has given up this pull; it must not delay others.
+            with trio.move_on_after(LONGEST_MS / 1000):
+                report = await self._try(task)
+                with suppress(EngineError):
+                    report = replace(report, build=await self._engine.find_image(task.image))
+        await self._report(report)
+        self._busy.discard(task.id)
+
+    async def _try(self, task: PullTask) -> ReportPull:
+        """Pull the image.  In mode `cached`, hosts without the image do nothing; in mode `all`, having it is enough."""
+        done = self._done(task)
+        try:
+            if task.mode == "all" or await self._engine.has_image(task.image):
+                why = f"{task.image} is pulled in advance"
+                log.info("pull: %s", why)
+                state = self._replica.state
+                host = host_of_node(state, self._me)
+                login = None if host is None else find_login(state, task.environment_id, task.image, host)
+                pull = Pull(key=task.uuid, image=task.image, why=why, login=login)
+                return self._done(task, await pull_image(self._engine, pull, self._seal_private, self._fetch))
+        except EngineError as error:
+            log.warning("the pull of %s failed: %s", task.image, error)
+            if task.mode == "all" and await self._has(task.image):
+                return self._done(task, str(error))
+            return replace(done, error=str(error))
+        except Exception as error:
+            # If raised, the error would end all other pulls, too.
+            log.exception("the pull of %s failed: please report this", task.image)
+            return replace(done, error=f"{name_error(error)}: see this host's log")
+        return done
+
+    def _done(self, task: PullTask, warning: str | None = None) -> ReportPull:
+        return ReportPull(node=self._me, id=task.id, warning=warning[:MAX_ERROR] if warning else None)
+
+    async def _has(self, image: str) -> bool:
+        try:
+            return await self._engine.has_image(image)
+        except EngineError:
+            return False
+
+    async def _report(self, report: ReportPull) -> None:
+        """Report the result, however long there is no leader; the leader may have given up this pull meanwhile."""
+        while True:
+            try:
+                await self._replica.submit(report)
+            except Unavailable as error:
+                log.debug("a report was not accepted: %s", error)
+                await trio.sleep(RETRY_AFTER)
+            except RefusedError as error:
+                log.debug("a report came too late: %s", error)
+                return
+            else:
+                return

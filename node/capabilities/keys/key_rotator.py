@@ -1,0 +1,172 @@
+"""This host's part in rotating the keys of gossip and sessions: it confirms each step, and the leader takes the next.
+
+A host that has missed a rotation gets it with the log.  But if addresses have changed too, the leader finds it only by
+gossip.  So a host without a leader compares rotations with silent hosts over the peer link; they are sealed as in the
+state.  node.capabilities.keys.plan has the leader's rules.
+"""
+
+import logging
+from collections.abc import Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from math import inf
+from random import Random
+
+import msgspec
+import trio
+
+from node.auth.ring import open_ring, ring_of
+from node.capabilities.keys.plan import awaited_hosts, plan_key_rotation
+from node.capabilities.keys.shared_keys import SharedKeys
+from node.commands import ConfirmKeyStep, EndKeyStep, InstallKeys
+from node.consensus.driver import Consensus
+from node.membership.claims import Asker
+from node.membership.local_identity import LocalIdentity
+from node.model import KeyRotation, RefusedError, State, host_of_node
+from node.parts import Part
+from node.peers.rpc import PeerCaller, RpcHandler
+from node.plan.leader.builder import Steps
+from node.ports import Unavailable
+from node.runtime.slices import in_slices
+from node.runtime.wakeup import Wakeup
+from node.store.files import write_checked
+from protocol.errors import DecodeError
+from protocol.ids import NodeId
+from protocol.messages import Kind
+
+BUSY_EVERY = 0.5
+ASK_EVERY = 3.0
+"""Seconds without a leader before other hosts are asked, between two rounds, and for their answers."""
+MAX_KNOWN, MAX_GUESSED = 2, 8
+"""Connections in one round: to hosts at their last addresses, and to seeds, at which any host may be."""
+
+log = logging.getLogger("corral.keys")
+
+
+@dataclass(slots=True, eq=False)
+class KeyRotator:
+    """Follows the rotation in the state."""
+
+    identity: LocalIdentity
+    keys: SharedKeys
+    consensus: Consensus
+    link: Asker
+    rng: Random
+    wakeup: Wakeup = field(default_factory=Wakeup)
+    _saved: tuple[bytes, str] | None = None
+    _seen: tuple[object, float] = (None, 0.0)
+    """The step of the rotation, and since when this leader sees it."""
+    _ask_at: float = inf
+
+    @property
+    def part(self) -> Part:
+        return Part(
+            "key rotation",
+            self.run,
+            wakes_on=("cluster", "group"),
+            wake=self.wakeup.set,
+            handlers={Kind.KEY_ROTATION: RpcHandler(self.answer)},
+            alarms=self._alarms,
+        )
+
+    async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+        """Take part in rotations until cancelled."""
+        task_status.started()
+        await self.consensus.wait_state()
+        while True:
+            await self._save()
+            if self.consensus.stale_since is not None:
+                await self._look_for_later()
+                await self.wakeup.wait(at_most=ASK_EVERY / 2)
+                continue
+            self._ask_at = inf
+            try:
+                await self._take_step()
+            except (RefusedError, Unavailable) as error:
+                log.debug("the rotation of keys has to wait: %s", error)
+            is_busy = self.keys.applied.due or self.keys.applied.step != "done"
+            await self.wakeup.wait(at_most=BUSY_EVERY if is_busy else 10 * ASK_EVERY, settle=0.05)
+
+    async def answer(self, caller: PeerCaller, payload: bytes) -> bytes:
+        """Take note of the caller's rotation, and show it this host's."""
+        self._note(payload)
+        return self._encode_for(caller.node)
+
+    def _alarms(self) -> Sequence[str]:
+        rotation = self.keys.applied
+        if not rotation.number or not self.consensus.is_current or open_ring(self.identity.current, rotation):
+            return ()
+        return ("this host cannot open the keys of gossip and sessions: `node cluster rotate gossip` makes new ones",)
+
+    async def _save(self) -> None:
+        latest, path = self.keys.latest, self.identity.folder.rotation_file
+        if (latest.box, latest.step) != self._saved and (latest.number or path.exists()):
+            content = self._encode_for(self.identity.current.node)
+            with suppress(OSError):  # Then the next start gossips only when it has read its log.
+                await self.identity.offload(write_checked, path, content)
+        self._saved = latest.box, latest.step
+
+    async def _take_step(self) -> None:
+        state, rotation, me = self.consensus.state, self.keys.applied, self.identity.current.node
+        if self.consensus.is_current and any(host.node == me for host in awaited_hosts(state)):
+            await self.consensus.submit(ConfirmKeyStep(node=me, number=rotation.number, step=rotation.step))
+            return
+        step, now = (rotation.number, rotation.step, bool(rotation.due), self.consensus.raft.term), trio.current_time()
+        self._seen = self._seen if self._seen[0] == step else (step, now)
+        move = plan_key_rotation(state, now - self._seen[1]) if self.consensus.leads_currently else "wait"
+        if move == "go on":
+            await self.consensus.submit(EndKeyStep(number=rotation.number, step=rotation.step))
+        elif move == "begin" and host_of_node(state, me) is not None:
+            await self.consensus.submit(await in_slices(self._draw(state, rotation)))
+            log.info("rotation %d of the shared keys has begun (%s)", rotation.number + 1, rotation.due)
+
+    def _draw(self, state: State, before: KeyRotation) -> Steps[InstallKeys]:
+        me, now, copies = self.identity.current, self.consensus.time_ms(), {}
+        ring = ring_of(me, before).rotate(self.rng, now, ends_sessions=before.due == "sessions")
+        for host in state.hosts.values():
+            if host.removed is None:
+                copies[host.node] = ring.seal_copy(host.seal_key, self.rng)
+                yield
+        box = ring.seal_box(self.rng)
+        return InstallKeys(node=me.node, number=before.number + 1, cause=before.due, copies=copies, box=box)
+
+    async def _look_for_later(self) -> None:
+        self._ask_at = min(self._ask_at, trio.current_time() + ASK_EVERY)
+        if trio.current_time() < self._ask_at:
+            return
+        self._ask_at = inf
+        with trio.move_on_after(ASK_EVERY):
+            async with trio.open_nursery() as nursery:
+                for node, where in self._choose_peers():
+                    nursery.start_soon(self._compare, node, where)
+
+    def _choose_peers(self) -> list[tuple[NodeId, tuple[str, int]]]:
+        """Hosts that gossip hears have the same key.  But a host that cannot follow the log asks before they change."""
+        me, members = self.identity.current, self.consensus.members.values()
+        heard = {each.node: (each.address, each.peer_port) for each in members if each.status == "alive"}
+        skipped = {me.node, *(() if self.consensus.problem else heard)}
+        hosts = (host for host in self.consensus.state.hosts.values() if host.removed is None)
+        known = {host.node: (host.address, host.peer_port) for host in hosts if host.node not in skipped}
+        chosen = self.rng.sample(list(known.items()), min(MAX_KNOWN, len(known)))
+        seeds = sorted({*me.seeds} - {*heard.values()})
+        pairs = self.rng.sample(range(count := len(seeds) * len(known)), min(MAX_GUESSED, count))
+        nodes = list(known)
+        guessed = [(nodes[each // len(seeds)], seeds[each % len(seeds)]) for each in pairs]
+        return list(dict.fromkeys(chosen + guessed))
+
+    async def _compare(self, node: NodeId, where: tuple[str, int]) -> None:
+        reply = await self.link.ask_apart(node, where, Kind.KEY_ROTATION, self._encode_for(node))
+        with suppress(DecodeError):
+            self._note(reply or b"")
+
+    def _note(self, payload: bytes) -> None:
+        try:
+            self.keys.offer(msgspec.msgpack.decode(payload, type=KeyRotation))
+        except (msgspec.MsgspecError, ValueError, RecursionError):
+            raise DecodeError("expected a rotation of keys") from None
+
+    def _encode_for(self, node: NodeId | None) -> bytes:
+        """Return the latest rotation with the copy of one host."""
+        latest = self.keys.latest
+        copies = {each: copy for each, copy in latest.copies.items() if each == node}
+        return msgspec.msgpack.encode(msgspec.structs.replace(latest, copies=copies, confirmed=()))

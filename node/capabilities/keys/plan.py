@@ -1,0 +1,33 @@
+"""When the leader begins a rotation of the keys of gossip and sessions, and when it goes on to the next step.
+
+Pure.  The steps are those of memberlist's keyring: install on all, use on all, retire.  Hosts that are one step apart
+understand each other.  Hosts that are down are not waited for: node.capabilities.keys.key_rotator brings them back.
+"""
+
+from typing import Literal
+
+from node.model import Host, State
+
+GATHER = 10.0
+"""Seconds from a removal to the rotation: more removals may follow, and a host that leaves still gossips that."""
+PATIENCE = 60.0
+"""Seconds for which a step waits for a host that is up, but does not follow the log."""
+
+
+def awaited_hosts(state: State) -> list[Host]:
+    """Return the hosts that have yet to take the present step.  Those that joined meanwhile began with the new key."""
+    rotation = state.cluster.key_rotation
+    if rotation is None or rotation.step == "done":
+        return []
+    missing = rotation.copies.keys() - rotation.confirmed
+    return [host for host in state.hosts.values() if host.removed is None and host.up and host.node in missing]
+
+
+def plan_key_rotation(state: State, waited: float) -> Literal["begin", "go on", "wait"]:
+    """Return what the leader does, which has seen the rotation at this step for `waited` seconds."""
+    rotation = state.cluster.key_rotation
+    if rotation is None:
+        return "wait"
+    if rotation.step != "done":
+        return "wait" if awaited_hosts(state) and waited < PATIENCE else "go on"
+    return "begin" if rotation.due and (rotation.due != "removal" or waited >= GATHER) else "wait"

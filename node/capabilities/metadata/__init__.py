@@ -1,0 +1,1 @@
+"""Rancher's metadata service, which tells a container about itself and its environment."""

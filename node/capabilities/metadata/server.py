@@ -1,0 +1,293 @@
+"""The server that containers reach at `http://rancher-metadata/`: metadata, and `/v1` for those with a key.
+
+It answers from the local state, which it reads only while someone asks or waits.  node.capabilities.metadata.plan has
+the tree,
+and node.network.overlay.address_guard makes the address of a request a proof of who asks.
+"""
+
+from collections.abc import Callable, Generator, Iterator, Sequence
+from contextlib import AsyncExitStack, suppress
+from dataclasses import dataclass, field
+from functools import cache, partial
+from math import inf
+from typing import Any, TypeVar
+from urllib.parse import parse_qsl, unquote_plus
+
+import msgspec
+import trio
+
+from dns.zone import NAMESERVER_ADDRESS
+from node.auth.container_keys import derive_secret
+from node.capabilities.keys.secret_values import expand_metadata
+from node.capabilities.metadata import plan as metadata
+from node.capabilities.metadata.plan import VERSIONS, Inventory, MetadataTree
+from node.http.server.errors import JSON, ApiError
+from node.http.server.messages import KIB, HttpLimits, Request, Response
+from node.http.server.routing import PathRoute, Routes
+from node.http.server.server import serve
+from node.http.server.websocket import SocketServer
+from node.model import Container, Service, State, host_of_node
+from node.network.overlay.address_guard import AddressGuard
+from node.parts import Part
+from node.plan.host.overlay_rules import METADATA_PORT
+from node.plan.host.waking import Topic
+from node.ports import EngineError, Replica
+from node.runtime.turns import Turns
+from node.runtime.wakeup import Wakeup
+from protocol.ids import NodeId
+
+MIB = 1024 * KIB
+LIMITS = HttpLimits(
+    head_bytes=8 * KIB,
+    buffered_bytes=8 * MIB,
+    answered_bytes=128 * MIB,
+    connections=16_384,
+    connections_per_network=16_384,
+    connections_per_client=64,
+    requests_at_a_time=4,
+    sockets_per_client=16,
+    write_timeout=10.0,
+)
+"""All containers of a host are one network, and 256 of them at their limit leave room for each other."""
+MAX_WAITING = 48
+"""Of one container.  One more ends the oldest wait, whose client may be gone."""
+USUAL_WAIT, LONGEST_WAIT = 60, 120
+LARGE_ANSWER = 128 * KIB
+"""Larger answers are written one at a time."""
+MAX_ANSWER = 32 * MIB
+REST, BYTES_A_SECOND = 0.002, 4 * MIB
+"""After an answer, the next one for the same container waits this long, and as long as its size takes at this rate."""
+SLICE = 0.002
+NEWS_APART = 0.2
+"""The shortest time between two looks at the state for those who wait."""
+LISTEN_AGAIN = 10.0
+TEXT = "text/plain; charset=utf-8"
+_STRANGER = "this is for the cluster's containers in the network mode managed, and {} is none on this host"
+_UNGUARDED = "this host cannot verify the addresses of containers now: see `node status` there"
+
+T = TypeVar("T")
+
+
+@dataclass(slots=True, eq=False)
+class _Share:
+    """What one container uses of the server."""
+
+    turn: trio.Lock = field(default_factory=trio.Lock)
+    rests_until: float = -inf
+    waits: list[trio.CancelScope] = field(default_factory=list)
+
+
+class MetadataServer:
+    """The part that serves containers; `api` makes the route for `/v1` when it is first needed."""
+
+    def __init__(
+        self,
+        me: NodeId,
+        replica: Replica,
+        guard: AddressGuard,
+        key: Callable[[], bytes],
+        api: Callable[[], PathRoute],
+        seal_private: bytes = b"",
+    ) -> None:
+        self._seal_private = seal_private
+        self._me, self._replica, self._guard, self._key = me, replica, guard, key
+        self._routes = cache(lambda: Routes(api()))
+        self.wakeup = Wakeup()
+        self._inventory: Inventory | None = None
+        self._version = ""
+        self._seen: State | None = None
+        """The newest state that has the same tree as the inventory's."""
+        self._news = trio.Event()
+        self._askers: dict[str, _Share] = {}
+        """By address, so there are no more than the host's subnet has."""
+        self._refreshing, self._large, self._turns = trio.Lock(), trio.Lock(), Turns(1)
+        self._alarms: tuple[str, ...] = ()
+
+    @property
+    def part(self) -> Part:
+        tables: tuple[Topic, ...] = ("environments", "hosts", "stacks", "services", "containers")
+        return Part("metadata", self.run, wakes_on=tables, wake=self._wake, alarms=lambda: self._alarms)
+
+    def _wake(self) -> None:
+        if self._inventory is not None:
+            self.wakeup.set()
+
+    async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+        """Serve until cancelled; a port that is taken is an alarm, and does not keep the node from starting."""
+        task_status.started()
+        listener = await self._listen()
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(partial(serve, self.handle, [listener], upgrader=self.upgrade, limits=LIMITS))
+            while True:
+                await self.wakeup.wait(at_most=inf, apart=NEWS_APART)
+                if any(asker.waits for asker in self._askers.values()):
+                    await self._refresh()
+
+    async def _listen(self) -> trio.abc.Listener[trio.abc.Stream]:
+        while True:
+            try:
+                listener, self._alarms = await self._guard.network.listen(), ()
+            except OSError as error:
+                advice = f"see who holds it with `ss -lntp 'sport = :{METADATA_PORT}'`"
+                self._alarms = (f"containers get no metadata here: TCP port {METADATA_PORT}: {error}; {advice}",)
+                await trio.sleep(LISTEN_AGAIN)
+            else:
+                return listener
+
+    async def upgrade(self, request: Request) -> Response | SocketServer:
+        """Check the handshake of a websocket of the API."""
+        return await self._refuse_for_api(request) or await self._routes().upgrade(request)
+
+    async def handle(self, request: Request) -> Response:
+        """Answer one request."""
+        path = [unquote_plus(step) for step in request.path.split("/") if step]
+        if path[:1] == ["v1"]:
+            return await self._refuse_for_api(request) or await self._routes().handle(request)
+        try:
+            return await self._answer(request, path)
+        except ApiError as error:
+            return _refusal(request, error)
+
+    async def _refuse_for_api(self, request: Request) -> Response | None:
+        """Refuse connections that another container could take over; those of the host's network pass no bridge."""
+        try:
+            if request.client != NAMESERVER_ADDRESS:
+                await self._admit(request.client)
+        except ApiError as error:
+            return error.response()
+        return None
+
+    async def _admit(self, address: str) -> None:
+        """Raise ApiError unless an address is that of a container, and no other can use it."""
+        await self._refresh()
+        self._find(address, ())
+        if not await self._guard.cover(address):
+            raise ApiError("ServiceUnavailable", _UNGUARDED)
+
+    async def _answer(self, request: Request, path: list[str]) -> Response:
+        if request.method not in ("GET", "HEAD"):
+            raise ApiError("Method not allowed", "metadata can only be read")
+        await self._admit(request.client)
+        asker = self._askers.setdefault(request.client, _Share())
+        query = dict(parse_qsl(request.query, keep_blank_values=True))
+        if query.get("wait") == "true" and "value" in query:
+            await self._wait(asker, partial(self._find, request.client, path), query["value"], _max_wait(query))
+        async with asker.turn:
+            await trio.sleep_until(asker.rests_until)
+            asker.rests_until = trio.current_time() + REST
+            await self._turns.take()
+            try:
+                value = self._find(request.client, path)
+            except LookupError:
+                raise ApiError("Not Found", "Not found") from None
+            is_json = _wants_json(request)
+            body = await self._join(metadata.write_json(value) if is_json else metadata.write_text(value))
+            asker.rests_until += len(body) / BYTES_A_SECOND
+        return Response(200, body, (("Content-Type", JSON if is_json else TEXT),))
+
+    def _find(self, address: str, path: Sequence[str]) -> Any:
+        """Return what a path leads to; LookupError if to nothing, ApiError for a stranger."""
+        row = None if self._inventory is None else self._inventory.askers.get(address)
+        if row is None or self._inventory is None:
+            raise ApiError("Forbidden", _STRANGER.format(address))
+        if not path:
+            return {version: f"/{version}" for version in VERSIONS}
+        if path[0] not in VERSIONS:
+            raise ApiError("Not Found", f"Invalid version: use one of {', '.join(VERSIONS)}")
+        if path[1:] == ["version"]:
+            return self._version
+        tree = MetadataTree(self._inventory, path[0], partial(self._metadata_for, row))
+        root = tree.root(row, self._version, lambda service: derive_secret(self._key(), "token", service.uuid))
+        return metadata.walk(root, path[1:])
+
+    def _metadata_for(self, asker: Container, service: Service) -> Any:
+        """Only the containers of its own stack get the values of the secrets in a service's metadata."""
+        state = self._replica.state
+        if not service.launch.secret_references or service.stack_id != asker.stack_id:
+            return service.metadata
+        try:
+            return expand_metadata(service, state, state.hosts[asker.host_id or 0], self._seal_private)
+        except EngineError as error:
+            raise ApiError("ServiceUnavailable", str(error)) from None
+
+    async def _wait(self, asker: _Share, find: Callable[[], Any], known: str, seconds: float) -> None:
+        """Wait until a value is there and is another than `known`."""
+        if len(asker.waits) >= MAX_WAITING:
+            asker.waits.pop(0).cancel()
+        with trio.move_on_after(seconds) as scope:
+            asker.waits.append(scope)
+            try:
+                await self._refresh()
+                while True:
+                    await self._turns.take()
+                    news = self._news
+                    with suppress(LookupError):
+                        if metadata.leaf_text(find()) != known:
+                            return
+                    await news.wait()
+            finally:
+                with suppress(ValueError):
+                    asker.waits.remove(scope)
+
+    async def _refresh(self) -> None:
+        """Catch up with the state; if the tree has changed, give it a new version and wake those who wait."""
+        if self._seen is self._replica.state:
+            return
+        async with self._refreshing:
+            state, index = self._replica.state, self._replica.applied_index
+            host = host_of_node(state, self._me)
+            if host is None:
+                self._inventory = self._seen = None
+                return
+            if self._seen is None or await self._finish(metadata.has_news(self._seen, state, host.environment_id)):
+                self._inventory, self._version = await self._finish(metadata.take_inventory(state, host)), str(index)
+                self._news.set()
+                self._news = trio.Event()
+            self._seen = state
+
+    async def _finish(self, steps: Generator[None, None, T]) -> T:
+        ends_at = trio.current_time() + SLICE
+        while True:
+            try:
+                next(steps)
+            except StopIteration as end:
+                result: T = end.value
+                return result
+            ends_at = await self._pause_after(ends_at)
+
+    async def _join(self, pieces: Iterator[bytes]) -> bytes:
+        body, ends_at = bytearray(), trio.current_time() + SLICE
+        async with AsyncExitStack() as held:
+            for piece in pieces:
+                if len(body) <= LARGE_ANSWER < len(body) + len(piece):
+                    await held.enter_async_context(self._large)
+                body += piece
+                if len(body) > MAX_ANSWER:
+                    raise ApiError("InvalidOption", f"the answer has over {MAX_ANSWER // MIB} MiB: ask for a part")
+                ends_at = await self._pause_after(ends_at)
+        return bytes(body)
+
+    async def _pause_after(self, ends_at: float) -> float:
+        """Let other tasks run if a slice has ended; return when the present one ends."""
+        if trio.current_time() < ends_at:
+            return ends_at
+        await self._turns.take()
+        return trio.current_time() + SLICE
+
+
+def _max_wait(query: dict[str, str]) -> int:
+    text = query.get("maxWait", "")
+    seconds = int(text) if text.isascii() and text.isdigit() and len(text) < 10 else 0
+    return min(seconds or USUAL_WAIT, LONGEST_WAIT)
+
+
+def _wants_json(request: Request) -> bool:
+    return "application/json" in (request.header("accept") or "").lower()
+
+
+def _refusal(request: Request, error: ApiError) -> Response:
+    status, message = error.status, error.detail
+    if not _wants_json(request):
+        return Response(status, f"{message}\n".encode(), (("Content-Type", TEXT),))
+    body = msgspec.json.encode({"code": status, "message": message, "type": "error"})
+    return Response(status, body, (("Content-Type", JSON),))

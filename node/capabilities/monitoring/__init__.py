@@ -1,0 +1,1 @@
+"""Monitoring: the list of problems, the doctor, usage figures and debug bundles."""

@@ -1,0 +1,155 @@
+"""Has all hosts examine themselves, and then those that have answered examine each other.
+
+Needs no leader.  Which pairs are examined, and how findings fold: node.capabilities.monitoring.plan.examination.
+"""
+
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Annotated, TypeVar
+
+import msgspec
+import trio
+
+from node.capabilities.monitoring.doctor import LINK, Doctor, Ways, list_findings
+from node.capabilities.monitoring.plan.examination import Located, Row, fold, locate, plan_pairs, row_of
+from node.model import Host
+from node.parts import Part
+from node.peers.rpc import RequestFailedError, Rpc, fan_out, msgpack_codec
+from node.runtime.logs import describe_error
+from protocol.ids import NodeId
+from protocol.join import Finding
+from protocol.messages import Kind
+
+HOSTS_AT_ONCE = 64
+MAX_PEERS = 50
+"""The most pairs of one host: each takes one of the keys for which it answers probes."""
+OWN_TIMEOUT = 20.0
+PAIRS_SECONDS = 45.0
+"""After this a host reports the pairs that it has finished."""
+ROUND_SECONDS = 55.0
+"""The most that asking all hosts once takes, however many are silent."""
+
+T = TypeVar("T")
+
+
+class ExamineRequest(msgspec.Struct, frozen=True):
+    """Ask a host to examine its paths to these nodes; without any, itself."""
+
+    peers: Annotated[tuple[NodeId, ...], msgspec.Meta(max_length=MAX_PEERS)] = ()
+
+
+class ExamineReply(msgspec.Struct, frozen=True):
+    """The findings of one host."""
+
+    own: tuple[Finding, ...] = ()
+    pairs: dict[NodeId, Ways] = {}
+    refusal: str = ""
+    """Why the host refused the request."""
+
+
+EXAMINE = Rpc(Kind.EXAMINE, msgpack_codec(ExamineRequest), msgpack_codec(ExamineReply))
+
+
+async def ask_all(hosts: Iterable[Host], ask: Callable[[Host], Awaitable[T]]) -> tuple[dict[int, T], dict[int, str]]:
+    """Return the answers of hosts by their ids, and why the others have given none."""
+    return await fan_out(hosts, ask, timeout=ROUND_SECONDS, concurrency=HOSTS_AT_ONCE)
+
+
+@dataclass(slots=True, eq=False)
+class ClusterDoctor:
+    """Examines the cluster from this host, and this host for others."""
+
+    doctor: Doctor
+    more: Callable[[], Sequence[Finding]] = tuple
+    """Returns the findings of other parts of this node."""
+    _turn: trio.Lock = field(default_factory=trio.Lock)
+
+    @property
+    def part(self) -> Part:
+        return Part("cluster doctor", handlers=EXAMINE.serve(lambda _, request: self._examine_here(request.peers)))
+
+    async def examine(self, only: Host | None = None) -> list[Row]:
+        """Return the folded findings of all hosts, or every finding of one."""
+        hosts = {each.id: each for each in self.doctor.consensus.state.hosts.values() if each.state != "removed"}
+        if only is not None:
+            return await self._examine_one(only, [each for each in hosts.values() if each.id != only.id])
+        async with self._turn:
+            return await self._examine_all(hosts)
+
+    async def _examine_one(self, host: Host, others: Sequence[Host]) -> list[Row]:
+        answers, silent = await ask_all([host], self._ask)
+        if silent:
+            return fold([self._explain_silence(host, silent[host.id])])
+        if refusal := answers[host.id].refusal:
+            return fold([Located(_explain_refusal(refusal), host.name)])
+        asked = others[:MAX_PEERS]
+        answered, _ = await ask_all([host] if asked else [], lambda host: self._ask(host, asked))
+        pairs = answered.get(host.id, ExamineReply()).pairs
+        left_out = _count_pairs(len(pairs), len(asked), len(others))
+        findings = [*answers[host.id].own, *list_findings(others, pairs), *left_out]
+        return [row_of(each, host.name, [host.name]) for each in findings]
+
+    async def _examine_all(self, hosts: Mapping[int, Host]) -> list[Row]:
+        answers, silent = await ask_all(hosts.values(), self._ask)
+        early = [hosts[number] for number, reply in answers.items() if reply.refusal]
+        names, lost = {each.name for each in hosts.values()}, {hosts[number].name for number in silent}
+        found = [self._explain_silence(hosts[number], why) for number, why in silent.items()]
+        for each in early:
+            found.append(Located(_explain_refusal(answers.pop(each.id).refusal), each.name))
+        for number, reply in answers.items():
+            found += locate(hosts[number].name, reply.own, names, lost)
+            await trio.lowlevel.checkpoint()
+        me = self.doctor.identity().node
+        peers = {
+            number: [*(hosts[each] for each in others), *(early if hosts[number].node == me else ())][:MAX_PEERS]
+            for number, others in plan_pairs(list(answers)).items()
+        }
+        examiners = [hosts[number] for number in peers if peers[number]]
+        replies, _ = await ask_all(examiners, lambda host: self._ask(host, peers[host.id]))
+        done = [(hosts[at], to, reply.pairs.get(to.node)) for at, reply in replies.items() for to in peers[at]]
+        for host, other, ways in done:
+            found += _locate_ways(host.name, other.name, ways) if ways else ()
+        count, planned = len(answers) + len(early), sum(map(len, peers.values()))
+        left_out = _count_pairs(sum(ways is not None for *_, ways in done), planned, count * (count - 1) // 2)
+        return [*fold(found), *(row_of(each, "cluster") for each in left_out)]
+
+    def _explain_silence(self, host: Host, why: str) -> Located:
+        """Blame the edge if gossip still hears the host, and else the host."""
+        member, me = self.doctor.consensus.members.get(host.node), self.doctor.identity().name
+        if member is not None and member.status == "alive":
+            detail = f"gossip has {host.name} alive, but it does not answer {me}, and is not examined: {why}"
+            advice = f"open TCP {host.peer_port} on {host.name} for {me}; run `node doctor` on {host.name}"
+            return Located(Finding(f"{LINK} TCP {host.peer_port}", "fail", detail, advice), me, host.name)
+        advice = f"see that the machine and its daemon run, and that TCP and UDP {host.peer_port} are open"
+        return Located(Finding("host", "fail", "does not answer, and is not examined", advice), host.name)
+
+    async def _ask(self, host: Host, peers: Sequence[Host] = ()) -> ExamineReply:
+        request, timeout = ExamineRequest(tuple(each.node for each in peers)), ROUND_SECONDS if peers else OWN_TIMEOUT
+        try:
+            return await EXAMINE.call(self.doctor.transport, host.node, request, timeout=timeout)
+        except RequestFailedError as error:
+            return ExamineReply(refusal=describe_error(error)[:500] or "it refuses")
+
+    async def _examine_here(self, peers: Sequence[NodeId]) -> ExamineReply:
+        if not peers:
+            return ExamineReply(own=(*await self.doctor.examine_self(), *self.more()))
+        hosts = [each for each in self.doctor.others() if each.node in peers]
+        return ExamineReply(pairs=await self.doctor.examine_pairs(hosts, PAIRS_SECONDS))
+
+
+def _explain_refusal(why: str) -> Finding:
+    return Finding("own checks", "warn", f"cannot be asked for them: {why}", "run `node doctor` there")
+
+
+def _locate_ways(host: str, other: str, ways: Ways) -> list[Located]:
+    if ways.down is not None:  # The probes fail with it, and say no more.
+        return [Located(ways.down, host, other)]
+    return [*(Located(each, host, other) for each in ways.there), *(Located(each, other, host) for each in ways.back)]
+
+
+def _count_pairs(done: int, planned: int, possible: int) -> list[Finding]:
+    if done == possible:
+        return []
+    advice = "`node doctor --host NAME` examines the pairs of one host"
+    detail = f"{done} of {possible} pairs of hosts are examined"
+    return [Finding("pairs", "ok" if done == planned else "warn", detail, advice)]

@@ -1,0 +1,63 @@
+"""All that is wrong now, as one list: docs/monitoring.md.  Pure.
+
+Rows tell when most problems began.  The others are *undated*: the leader notes their onsets in the cluster's record.
+"""
+
+from collections.abc import Generator, Iterator, Mapping
+from itertools import chain
+from typing import get_args
+
+from msgspec.structs import replace
+
+from node.capabilities.monitoring.plan.problems import cluster, hosts, services
+from node.capabilities.monitoring.plan.problems.problem import LocalView, Problem, ProblemKind, some_of
+from node.model import State
+
+_RANK = {kind: rank for rank, kind in enumerate(get_args(ProblemKind))}
+
+
+def undated_problems(state: State, view: LocalView, now: int) -> Iterator[Problem]:
+    """Yield the problems whose onsets have to be noted; this looks at no service and no container."""
+    for each in chain(hosts.undated_of_hosts(state, view, now), cluster.undated_of_cluster(state, view, now)):
+        yield replace(each, since=state.cluster.onsets.get(each.key) or view.onsets.get(each.key, now))
+
+
+def find_problems(state: State, view: LocalView, now: int) -> Generator[None, None, list[Problem]]:
+    """Return all problems, with pauses: the worst first, each followed by those that it causes."""
+    census = yield from services.take_census(state, view, now)
+    outages = {
+        host.id: replace(outage, affects=some_of(census.stranded.get(host.id, ())))
+        for host in state.hosts.values()
+        if (outage := hosts.outage_of(state, view, host, now))
+    }
+    found = {each.key: each for each in chain(outages.values(), undated_problems(state, view, now))}
+    for each in chain(
+        list(cluster.lacking_voter(state, view, found)),
+        cluster.problems_of_cluster(state, view, now),
+        hosts.problems_of_alarms(state, view),
+        services.problems_of_services(state, view, census, outages, now),
+        cluster.problems_of_certificates(state, view, now),
+        cluster.problems_of_receivers(state),
+        cluster.problems_of_volume_backups(state, now),
+    ):
+        if each is None:
+            yield
+        elif each.key not in found or each.since < found[each.key].since:
+            found[each.key] = each
+    yield
+    return _in_order(found)
+
+
+def _in_order(problems: Mapping[str, Problem]) -> list[Problem]:
+    """A group has the place of the worst in it."""
+    groups: dict[str, list[Problem]] = {}
+    for each in sorted(problems.values(), key=_rank):
+        if each.cause is not None and each.cause in problems:
+            groups.setdefault(each.cause, [problems[each.cause]]).append(each)
+        else:
+            groups.setdefault(each.key, [each if each.cause is None else replace(each, cause=None)])
+    return [each for group in groups.values() for each in group]
+
+
+def _rank(problem: Problem) -> tuple[bool, int, int, str]:
+    return problem.severity != "critical", _RANK[problem.kind], problem.since, problem.key

@@ -1,0 +1,162 @@
+"""The problems of the cluster as a whole, and of certificates, backups, machines and quotas.  Pure."""
+
+from collections.abc import Iterator, Mapping
+
+from msgspec.structs import replace
+
+from node.capabilities.monitoring.plan.problems.problem import (
+    LocalView,
+    Problem,
+    ProblemKind,
+    ProblemSubject,
+    key_of_text,
+)
+from node.capabilities.state_backups.plan import explain_state_backups
+from node.capabilities.volumes.plan.backups import failing_backups
+from node.model import State, host_of_node
+from node.plan.authority import describe_progress
+from node.plan.host.problems import read_only_nodes
+
+DAY_MS = 86_400_000
+EXPIRES_SOON_MS = 14 * DAY_MS
+CA_EXPIRES_SOON_MS = 180 * DAY_MS
+ROTATION_MS = 600_000
+"""No step of the CA's rotation takes longer."""
+_CLUSTER = ProblemSubject("cluster", None, "cluster")
+
+
+def _warning(
+    key: str,
+    kind: ProblemKind,
+    what: str,
+    advice: str,
+    since: int,
+    subject: ProblemSubject = _CLUSTER,
+    environment_id: int | None = None,
+) -> Problem:
+    return Problem(
+        key=key,
+        kind=kind,
+        severity="warning",
+        environment_id=environment_id,
+        subject=subject,
+        what=what,
+        since=since,
+        advice=advice,
+    )
+
+
+def _everyones(kind: ProblemKind, what: str, advice: str, since: int) -> Problem:
+    return replace(_warning(kind, kind, what, advice, since), severity="critical", is_public=True)
+
+
+def _explain_no_leader(state: State, view: LocalView) -> tuple[str, str]:
+    """A host cannot tell whether the others are down, or go on without it."""
+    heard = {view.node, *(node for node, member in view.members.items() if member.status in ("alive", "suspect"))}
+    host, count = host_of_node(state, view.node), len(heard.intersection(view.voters))
+    what = f"there is no leader for {host.name if host else 'this host'}"
+    effect = "containers go on, and changes wait"
+    if 2 * count > len(view.voters):
+        return f"{what}: {effect}", "wait a few seconds for the election; if none comes, see `node doctor`"
+    first = "this host's alarms may say why; if not, " if any(each.kind == "alarm" for each in view.alarms) else ""
+    return (
+        f"{what}, which hears {count} of {len(view.voters)} voters: the others are down, or it is cut off; {effect}",
+        f"{first}ask another host first: if that has a leader, mend the network. Otherwise bring most voters back; "
+        "if addresses have changed, `node cluster contact ADDRESS` names a new one; only if those hosts are lost for "
+        "good, run `node recover` on one that is left",
+    )
+
+
+def problems_of_cluster(state: State, view: LocalView, now: int) -> Iterator[Problem]:
+    cluster = state.cluster
+    if view.stale_since is not None:
+        yield _everyones("no-leader", *_explain_no_leader(state, view), view.stale_since)
+    if cluster.restore is not None and cluster.is_paused:
+        what = "THE CLUSTER IS PAUSED after a restore: no container is started, stopped or replaced"
+        yield _everyones("paused", what, "`node backup resume` ends that", cluster.restore.at)
+    if (upgrade := cluster.upgrade) is not None and upgrade.state == "failed":
+        what = f"the upgrade of Corral to {upgrade.wheel.version} has stopped: {upgrade.message}"
+        yield _warning("upgrade", "upgrade-stuck", what, "`node upgrade` shows how far it is", upgrade.since)
+    if (rotation := cluster.ca_rotation) and now - rotation.since > ROTATION_MS and (step := describe_progress(state)):
+        yield _warning("ca-rotation", "certificate", f"the CA's rotation is stuck at {step}", "", rotation.since)
+    if view.ca_ends is not None and now >= view.ca_ends - CA_EXPIRES_SOON_MS:
+        found = _warning("ca", "certificate", "the cluster's CA", "`node cluster rotate ca`", 0)
+        yield _expiring(found, view.ca_ends, CA_EXPIRES_SOON_MS, now)
+
+
+def lacking_voter(state: State, view: LocalView, failures: Mapping[str, Problem]) -> Iterator[Problem]:
+    """Only a tolerance that was lost is a problem: a cluster of one or two hosts has one voter by design."""
+    read_only = read_only_nodes(view.members)
+    voters = (host for host in state.hosts.values() if host.node in view.voters and host.removed is None)
+    keys = (f"host-{host.id}-{'fault' if host.up and host.node in read_only else 'down'}" for host in voters)
+    failed = [failures[key] for key in keys if key in failures]
+    if view.stale_since is None and len(failed) >= (len(view.voters) - 1) // 2 > 0:
+        last = max(failed, key=lambda each: each.since)
+        what = "no voter is spare: if one more fails, the cluster takes no changes"
+        advice = f"bring {last.subject.name} back, or add a host"
+        yield replace(_warning("no-spare-voter", "no-spare-voter", what, advice, last.since), cause=last.key)
+
+
+def _expiring(problem: Problem, ends: int, warning_ms: int, now: int) -> Problem:
+    what = f"{problem.what} {f'ends in {-((now - ends) // DAY_MS)} d' if now < ends else 'has ended'}"
+    severity = "warning" if now < ends else "critical"
+    return replace(problem, what=what, severity=severity, since=max(problem.since, ends - warning_ms))
+
+
+def problems_of_certificates(state: State, view: LocalView, now: int) -> Iterator[Problem | None]:
+    """None is a pause."""
+    for row in state.certificates.values():
+        if (ends := view.certificate_ends.get(row.id)) is not None and now >= ends - EXPIRES_SOON_MS:
+            subject, advice = ProblemSubject("certificate", row.id, row.name), "add a new one, and remove this one"
+            what, key = f"the certificate {row.name}", f"certificate-{row.id}"
+            found = _warning(key, "certificate", what, advice, row.created, subject, row.environment_id)
+            yield from (_expiring(found, ends, EXPIRES_SOON_MS, now), None)
+    for each in state.domain_certificates.values():
+        if each.problem and (not each.directory or now >= each.renew_at):
+            what = f"the certificate of {each.name} is not {'renewed' if each.directory else 'issued'}: {each.problem}"
+            advice = f"mend that, then `node domain renew {each.name}`"
+            subject = ProblemSubject("domain", None, each.name)
+            since = each.renew_at if each.directory else each.created
+            found = _warning(f"domain-{each.id}", "certificate", what, advice, since, subject, each.environment_id)
+            yield from (replace(found, severity="critical") if now >= each.ends else found, None)
+
+
+def problems_of_volume_backups(state: State, now: int) -> Iterator[Problem | None]:
+    """None is a pause."""
+    for failure in failing_backups(state, now):
+        yield None
+        if failure is not None:
+            row, why, since = failure
+            slot = f"{row.service_id}-{row.number or row.host_id}-{row.sidekick}"
+            key, subject = (
+                f"backup-{slot if row.service_id else row.id}",
+                ProblemSubject("container", row.id, row.title),
+            )
+            what = f"the backup of {row.title} on {state.hosts[row.host_id or 0].name}: {why}"
+            yield _warning(key, "backup", what, "see `node volume tasks`", since, subject, row.environment_id)
+
+
+def problems_of_receivers(state: State) -> Iterator[Problem]:
+    for row in state.alert_receivers.values():
+        if row.failing_since is not None and row.removed is None:
+            owner = state.environments.get(row.scope)
+            subject = _CLUSTER if owner is None else ProblemSubject("project", owner.id, owner.name)
+            what = f"alerts do not reach the receiver {row.name}: {row.error}"
+            advice = f"`node alert test {row.name}{f' --env 1a{row.scope}' if owner else ''}` tries it now"
+            yield _warning(row.problem_key, "receiver", what, advice, row.failing_since, subject, row.scope or None)
+
+
+def undated_of_cluster(state: State, view: LocalView, now: int) -> Iterator[Problem]:
+    if (said := explain_state_backups(state, now)) is not None:
+        yield _warning("backup", "backup", *said, now)
+    for row in state.machines.values():
+        if row.message and row.removed is None:
+            what = f"machine {row.name} at {row.driver} ({row.state}) may cost money: {row.message}"
+            advice = f"`node host rm {row.name} --env 1a{row.joins}` destroys it"
+            subject = ProblemSubject("machine", row.id, row.name)
+            yield _warning(f"machine-{row.id}", "machine", what, advice, now, subject)
+    for each in view.quotas:
+        found = _warning(f"quota-{each.share}-{key_of_text(each.detail)}", "quota", each.detail, each.advice, now)
+        if (owner := state.environments.get(each.share)) is not None:
+            found = replace(found, subject=ProblemSubject("project", owner.id, owner.name), environment_id=owner.id)
+        yield found

@@ -1,0 +1,136 @@
+"""The problems of hosts: what the leader has found, what their rows and gossip say, and their alarms.  Pure."""
+
+from collections.abc import Iterator
+
+from msgspec.structs import replace
+
+from node.capabilities.monitoring.plan.problems.problem import (
+    LocalView,
+    Problem,
+    ProblemKind,
+    ProblemSubject,
+    Severity,
+    key_of_text,
+)
+from node.model import Host, State
+from node.model.hosts import HostAlarm
+from node.plan.engine_health import FULL_DISK, WORDS, answers
+from node.plan.host.problems import host_problems, orchestrator_problem
+from node.plan.tunnel_health import explain_tunnel
+from protocol.ids import NodeId
+
+
+def _problem(host: Host, kind: ProblemKind, severity: Severity, what: str, advice: str, since: int) -> Problem:
+    return Problem(
+        key=f"host-{host.id}-{kind.removeprefix('host-')}",
+        kind=kind,
+        severity=severity,
+        environment_id=host.environment_id,
+        subject=ProblemSubject("host", host.id, host.name),
+        what=what,
+        since=since,
+        advice=advice,
+    )
+
+
+def outage_of(state: State, view: LocalView, host: Host, now: int) -> Problem | None:
+    """Return why nothing is known of a host's containers; the restart in an upgrade of Corral is planned."""
+    name, upgrade = host.name, state.cluster.upgrade
+    if host.removed is not None or (upgrade is not None and upgrade.is_moving and upgrade.turn == host.id):
+        return None
+    if host.is_placeholder:
+        advice = f"keep it off; restore its data: `node volume rescue {name} --to HOST`"
+        advice += f"; or give that up: `node host rm {name} --lose-data`"
+        return _problem(host, "host-down", "critical", f"{name} was given up", advice, host.since or host.created)
+    severity: Severity = "critical" if host.state == "active" else "warning"
+    if not host.up or host.node in view.silent:
+        since = (view.stale_since if host.up else host.since) or host.created
+        if host.node not in view.lost:
+            what = f"the daemon of {name} does not answer; its containers go on"
+            return _problem(host, "host-down", severity, what, "`node start` there starts it", since)
+        advice = "see whether it runs and has a network"
+        if not host.up:  # Otherwise only this node misses it, and may itself be the one that is cut off.
+            advice += f"; only if it is lost for good, `node host rm {name}`"
+        return _problem(host, "host-down", severity, f"{name} does not answer", advice, since)
+    if answers(host):
+        return None
+    what, advice = WORDS[host.engine_trouble]
+    return _problem(host, "docker-down", severity, f"{name}: {what}", advice, host.engine_silent_since or now)
+
+
+def is_in_maintenance(state: State, problem: Problem) -> bool:
+    """Whether it is only that a drained host, or its Docker, is switched off."""
+    host = state.hosts.get(problem.subject.id or 0) if problem.kind in ("host-down", "docker-down") else None
+    return host is not None and host.drain is not None
+
+
+def is_hidden(state: State, key: str) -> bool:
+    """Whether a problem may last without being listed, since a host that would tell of it does not answer."""
+    kind, *parts = key.split("-")
+    number = int(parts[0]) if parts and parts[0].isdecimal() else 0
+    if kind == "host":
+        hosts = map(state.hosts.get, (number, int(parts[2])) if parts[1:2] == ["unreachable"] else (number,))
+        return any(host is not None and host.removed is None and not host.up for host in hosts)
+    away = (host for host in state.hosts.values() if host.removed is None and not (host.up and answers(host)))
+    if kind == "container" and (row := state.containers.get(number)) and row.removed is None:
+        return any(host.id == row.host_id for host in away)
+    if kind == "service":
+        return any((each.kind, each.about) == ("targets-refuse", number) for host in away for each in host.alarms)
+    failed = (host for host in away if host.orchestrator is not None and host.orchestrator.phase == "problem")
+    return kind == "orchestrator" and any(host.environment_id == number for host in failed)
+
+
+def undated_of_hosts(state: State, view: LocalView, now: int) -> Iterator[Problem]:
+    for host in state.hosts.values():
+        if host.removed is not None or not host.up:
+            continue
+        said: dict[ProblemKind, tuple[str, str] | None] = {
+            "docker-down": WORDS.get(host.engine_trouble) if answers(host) else None,
+            "tunnel-down": explain_tunnel(host),
+            "disk-full": FULL_DISK if host.disk_is_full else None,
+        }
+        for kind, words in said.items():
+            if words is not None:
+                severity: Severity = "warning" if kind == "disk-full" else "critical"
+                yield _problem(host, kind, severity, f"{host.name}: {words[0]}", words[1], now)
+    yield from _of_orchestrators(state, now)
+    for each in host_problems(state, view.members, view.voters, NodeId("")):
+        yield _problem(each.host, "host-fault", "critical", f"{each.host.name} {each.detail}", each.advice, now)
+
+
+def _of_orchestrators(state: State, now: int) -> Iterator[Problem]:
+    """One group for each environment, led by a control host; a Docker that is silent has its own problem."""
+    hosts = (row for row in state.hosts.values() if orchestrator_problem(row) and row.removed is None and answers(row))
+    groups: set[str] = set()
+    for host in sorted(hosts, key=lambda each: not (each.orchestrator and each.orchestrator.is_control)):
+        found = _problem(host, "orchestrator", "critical", f"{host.name}: {orchestrator_problem(host)}", "", now)
+        key = f"orchestrator-{host.environment_id}"
+        yield replace(found, cause=key) if key in groups else replace(found, key=key)
+        groups.add(key)
+
+
+def alarms_of_hosts(state: State, view: LocalView) -> Iterator[tuple[Host, HostAlarm]]:
+    """Yield the alarms of hosts that are up; this node knows its own also when it cannot report them."""
+    for host in state.hosts.values():
+        if host.node == view.node:
+            yield from ((host, each) for each in view.alarms)
+        elif host.removed is None and host.up and host.node not in view.silent:
+            yield from ((host, each) for each in host.alarms)
+
+
+def problems_of_alarms(state: State, view: LocalView) -> Iterator[Problem]:
+    """Alarms are for administrators: their texts may name what other environments have."""
+    for host, alarm in alarms_of_hosts(state, view):
+        other = state.hosts.get(alarm.about)
+        if alarm.kind in ("alarm", "certificate"):
+            found = _problem(host, alarm.kind, "warning", f"{host.name}: {alarm.text}", "", alarm.since)
+            key = f"{found.key}-{key_of_text(alarm.text)}"
+            yield replace(found, key=key, environment_id=None, cause=f"host-{host.id}-fault")
+        elif alarm.kind == "unreachable" and other is not None and other.removed is None and other.up:
+            first, second = sorted((host, other), key=lambda each: each.id)
+            what = f"{first.name} and {second.name} cannot reach each other, although both run"
+            ports = " and ".join(map(str, sorted({first.peer_port, second.peer_port})))
+            advice = f"open TCP {ports} between them, in both directions; `node doctor` says more"
+            found = _problem(first, "unreachable", "warning", what, advice, alarm.since)
+            shared = first.environment_id if first.environment_id == second.environment_id else None
+            yield replace(found, key=f"{found.key}-{second.id}", environment_id=shared)

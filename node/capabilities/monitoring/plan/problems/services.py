@@ -1,0 +1,207 @@
+"""The problems of services and stand-alone containers, one for each at most.  What is planned is none.  Pure."""
+
+from collections.abc import Generator, Iterator, Mapping
+from dataclasses import dataclass, field
+
+from msgspec.structs import replace
+
+from node.capabilities.monitoring.plan.problems.hosts import alarms_of_hosts
+from node.capabilities.monitoring.plan.problems.problem import (
+    LocalView,
+    Problem,
+    ProblemKind,
+    ProblemSubject,
+    Severity,
+    some_of,
+)
+from node.model import Container, Service, State
+from node.plan.conditions import TROUBLES, Condition, as_reported, condition_of
+from node.state.jobs import ONE_OFF_LABEL, has_ended, is_job
+from node.state.rules.affinity import is_global
+from node.state.service_states import STAGES
+from node.state.tables.health import RELAPSE_MS, complaint
+
+AT_ONCE = 500
+"""Rows between two pauses."""
+SLOW_MS = 600_000
+"""A container that is not ready after this time is in trouble."""
+STOPPED_CODES = (137, 143)
+"""Of a program that SIGKILL or SIGTERM has ended."""
+
+
+@dataclass(slots=True)
+class ServiceTally:
+    """How the containers of one service are."""
+
+    units: set[str] = field(default_factory=set)
+    unready: set[str] = field(default_factory=set)
+    failing: Container | None = None
+    """The first that is in trouble by itself."""
+    unknown: Container | None = None
+    """The first whose host or Docker does not answer."""
+    restarted: Container | None = None
+    """One that runs, and has been started several times without being asked."""
+
+
+@dataclass(slots=True)
+class ContainerCensus:
+    """What one pass over all containers finds."""
+
+    of_services: dict[int, ServiceTally] = field(default_factory=dict)
+    stranded: dict[int, set[str]] = field(default_factory=dict)
+    """By host: the services and stand-alone containers there of which nothing is known."""
+    stand_alone: list[Problem] = field(default_factory=list)
+
+
+def _name_of(state: State, service: Service) -> str:
+    stack = state.stacks.get(service.stack_id)
+    return service.name if stack is None else f"{stack.name}/{service.name}"
+
+
+def take_census(state: State, view: LocalView, now: int) -> Generator[None, None, ContainerCensus]:
+    census, silent = ContainerCensus(), view.silent
+    for place, row in enumerate(state.containers.values(), 1):
+        if place % AT_ONCE == 0:
+            yield
+        if row.desired != "running" or row.removed is not None:
+            continue
+        condition, service = condition_of(state, row, silent), state.services.get(row.service_id or 0)
+        if condition == "unknown":
+            name = row.title if service is None else _name_of(state, service)
+            census.stranded.setdefault(row.host_id or 0, set()).add(name)
+        if service is None:
+            census.stand_alone += _of_stand_alone(row, condition)
+            continue
+        tally = census.of_services.get(service.id) or census.of_services.setdefault(service.id, ServiceTally())
+        tally.units.add(row.deployment_unit)
+        if condition not in ("ok", "completed"):
+            tally.unready.add(row.deployment_unit)
+        if condition == "unknown":
+            tally.unknown = tally.unknown or row
+        elif condition in TROUBLES or (condition == "changing" and now - (row.since or now) > SLOW_MS):
+            tally.failing = tally.failing or row
+        elif condition == "ok" and row.seen.starts > row.restarts_wanted + 2:
+            tally.restarted = row
+    return census
+
+
+def _of_stand_alone(row: Container, condition: Condition) -> Iterator[Problem]:
+    """Not what `node run` has shown to its user, nor what `docker stop` has ended."""
+    seen = row.seen
+    is_stopped = seen.exit_code in STOPPED_CODES and not seen.out_of_memory
+    # One that Docker is about to start again counts as running.
+    is_looping = seen.status == "running" and (seen.finished or 0) > (seen.started or 0) and condition != "unknown"
+    is_failing = is_looping or (condition in ("failed", "unhealthy") and not is_stopped)
+    if is_failing and row.service_id is None and ONE_OFF_LABEL not in row.launch.labels:
+        why = "it keeps ending" if is_looping else _describe(row).removeprefix(f"{row.title}: ")
+        yield Problem(
+            key=f"container-{row.id}",
+            kind="container-failed",
+            severity="warning",
+            environment_id=row.environment_id,
+            subject=ProblemSubject("container", row.id, row.title),
+            what=f"{row.title} has failed: {why}",
+            since=row.since or row.created,
+            advice=f"see `node logs 1i{row.id}`; then start it again, or remove it",
+        )
+
+
+def problems_of_services(
+    state: State, view: LocalView, census: ContainerCensus, outages: Mapping[int, Problem], now: int
+) -> Iterator[Problem | None]:
+    """None is a pause."""
+    for found in census.stand_alone:
+        yield from (found, None)
+    refusing: dict[int, tuple[int, int]] = {}
+    for host, alarm in alarms_of_hosts(state, view):
+        row = state.services.get(alarm.about)
+        if alarm.kind == "targets-refuse" and row is not None and row.environment_id == host.environment_id:
+            refusing[row.id] = min((alarm.since, alarm.port), refusing.get(row.id, (alarm.since, alarm.port)))
+    for place, service in enumerate(state.services.values(), 1):
+        if place % (AT_ONCE // 5) == 0:
+            yield None
+        if STAGES[service.state].runs:
+            tally = census.of_services.get(service.id) or ServiceTally()
+            if problem := _problem_of(state, service, tally, outages, now):
+                yield problem
+            elif service.id in refusing:
+                yield _refused(state, service, *refusing[service.id])
+
+
+def _problem(
+    state: State, service: Service, kind: ProblemKind, severity: Severity, what: str, advice: str, *, since: int
+) -> Problem:
+    name = _name_of(state, service)
+    return Problem(
+        key=f"service-{service.id}",
+        kind=kind,
+        severity=severity,
+        environment_id=service.environment_id,
+        subject=ProblemSubject("service", service.id, name),
+        what=f"{name} {what}",
+        since=since,
+        advice=advice,
+        affects=some_of({f"{each.name}{each.path}" for each in (*service.domains, *service.label_domains)}),
+    )
+
+
+def _refused(state: State, service: Service, since: int, port: int) -> Problem:
+    what = f"refuses connections to port {port}, where a load balancer sends them"
+    advice = f"see on which port it listens, and not only at 127.0.0.1: `node logs {_name_of(state, service)}`"
+    return _problem(state, service, "targets-refuse", "critical", what, advice, since=since)
+
+
+def _problem_of(
+    state: State, service: Service, tally: ServiceTally, outages: Mapping[int, Problem], now: int
+) -> Problem | None:
+    """A failure also lasts while a new container gets ready, and between two crashes, when all looks well."""
+    is_unmended = service.failing_since is not None and service.mended_at is None
+    is_fresh = service.mended_at is not None and now - service.mended_at < RELAPSE_MS
+    row = tally.failing or (tally.restarted if is_fresh else None)
+    outage = None if tally.unknown is None else outages.get(tally.unknown.host_id or 0)
+    ready = len(tally.units) - len(tally.unready)
+    wanted = len(tally.units) if is_global(service.launch.labels) else service.scale
+    if row is None and outage is None and not service.is_stuck and not (is_unmended and ready < wanted):
+        return None
+    times = (
+        service.failing_since if is_unmended or is_fresh else None,
+        tally.failing.since if tally.failing else None,
+        outage.since if outage else None,
+    )
+    since = min(filter(None, times), default=service.since or service.created)
+    kind, what, advice = _explain(_name_of(state, service), service, row, ready, wanted)
+    found = _problem(state, service, kind, "warning" if ready else "critical", what, advice, since=since)
+    if row is None and outage is not None:
+        what = f"{found.subject.name} has {ready} of {wanted} containers ready"
+        kind = "service-degraded" if ready else "service-down"
+        return replace(found, kind=kind, what=what, advice=service.message or "", cause=outage.key)
+    return replace(found, severity="warning") if kind == "job-failed" else found
+
+
+def _explain(
+    name: str, service: Service, row: Container | None, ready: int, wanted: int
+) -> tuple[ProblemKind, str, str]:
+    """Return the kind, what is wrong and what to try; `row` is a container that fails."""
+    why = _describe(row) if row is not None else service.message or "it waits"
+    advice = f"`node service explain {name}` says more" if row is None else f"see `node logs {name}`"
+    if row is not None and not row.seen.starts:  # It has no log.
+        advice = f"`node history {name}` says more"
+    is_old = row is not None and service.upgrade is not None and not service.upgrade.made(row.create_index)
+    if service.state in ("upgrading", "upgraded") and (service.is_stuck or (row is not None and not is_old)):
+        return "upgrade-stuck", f"is stuck in its upgrade: {why}", f"{advice}, or `node service rollback {name}`"
+    if service.state == "rolling-back" and service.is_stuck:
+        return "upgrade-stuck", f"is stuck in its rollback: {service.message}", advice
+    if row is not None and is_job(row) and has_ended(row):
+        return "job-failed", f"has failed: {why}", f"{advice}; `node service restart {name}` runs it again"
+    count = f"has {ready} of {wanted} containers ready" if ready < wanted else "is not steady"
+    return "service-degraded" if ready else "service-down", f"{count}: {why}", advice
+
+
+def _describe(row: Container) -> str:
+    seen = row.seen
+    if as_reported(row) == "ok":
+        return f"{row.title} keeps ending, and has only just started again"
+    if seen.status == "running":
+        return f"{row.title} is {'paused' if seen.paused else f'not healthy: {complaint(row)}'}"
+    told = f"exited with code {seen.exit_code}" if seen.status == "exited" else row.message
+    return f"{row.title}: {seen.message or told or 'it is not ready after a long time'}"

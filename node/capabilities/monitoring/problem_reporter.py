@@ -1,0 +1,170 @@
+"""Tells the cluster what only this host sees to be wrong, and as the leader notes when undated problems began.
+
+It writes only when that changes, and within a budget, so that an alarm that comes and goes cannot fill the log.
+"""
+
+import logging
+from collections import deque
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from dataclasses import dataclass, field
+from itertools import islice
+from math import inf
+
+import trio
+from msgspec.structs import replace
+
+from node.capabilities.balancers.plan.status import TargetStatus
+from node.capabilities.monitoring.plan.problems import undated_problems
+from node.capabilities.monitoring.plan.problems.cluster import EXPIRES_SOON_MS
+from node.capabilities.monitoring.plan.problems.problem import LocalView, key_of_text
+from node.commands import NoteOnsets, ReportAlarms
+from node.consensus.driver import Consensus
+from node.model import HealthCheck, Host, RefusedError, host_of_node
+from node.model.cluster import MAX_ONSETS
+from node.model.hosts import MAX_ALARM_TEXT, MAX_HOST_ALARMS, HostAlarm
+from node.parts import Part
+from node.plan.host.problems import READ_ONLY
+from node.ports import Unavailable
+from protocol.ids import NodeId
+from protocol.pki import Certificate
+
+LOOK_EVERY = 5.0
+LASTING_MS = 9000
+"""Connections that fail for less are no alarm: hosts restart, and programs take a moment to listen."""
+MAX_WRITES, WRITES_SPAN = 30, 600.0
+"""Writes of one host in so many seconds.  Figures that change in a text are written once in that time."""
+MAX_PROBED_PORTS, MAX_PROBED_TARGETS = 8, 3
+"""In one look, and for one port."""
+
+log = logging.getLogger(__name__)
+
+ServicePort = tuple[int, int]
+
+
+@dataclass(slots=True, eq=False)
+class TargetProbes:
+    """Finds the ports of services at which this host's balancers get no connection.
+
+    HAProxy does not check containers.  A port is tried when it is new, after errors, and for as long as it refuses.
+    """
+
+    targets: Callable[[], Awaitable[Sequence[TargetStatus]]]
+    check: Callable[[str, HealthCheck], Awaitable[str | None]]
+    _tried: dict[ServicePort, tuple[object, bool]] = field(default_factory=dict)
+    """What its targets were like then, and whether all refused; the one that was tried last is at the end."""
+
+    async def refusing(self) -> list[ServicePort]:
+        ports: dict[ServicePort, list[TargetStatus]] = {}
+        for each in await self.targets():
+            if each.service_id:
+                ports.setdefault((each.service_id, int(each.target.rpartition(":")[2])), []).append(each)
+        tried = self._tried = {port: result for port, result in self._tried.items() if port in ports}
+        looks = {port: {(each.target, each.state, each.errors) for each in rows} for port, rows in ports.items()}
+        again = (port for port in tried if tried[port] != (looks[port], False))
+        async with trio.open_nursery() as nursery:
+            for port in [*(ports.keys() - tried.keys()), *again][:MAX_PROBED_PORTS]:
+                nursery.start_soon(self._try, port, ports[port], looks[port])
+        return sorted(port for port, (_, refuses) in tried.items() if refuses)
+
+    async def _try(self, port: ServicePort, targets: Sequence[TargetStatus], look: object) -> None:
+        refuses = True
+        for each in sorted(targets, key=lambda each: -each.requests)[:MAX_PROBED_TARGETS]:
+            if not each.container_id:  # Outside the cluster: only HAProxy connects there.
+                refuses &= each.state == "down" or (each.errors > 0 and not each.requests)
+            elif refuses:
+                refuses = await self.check(each.target.rpartition(":")[0], HealthCheck(port=port[1])) is not None
+        self._tried.pop(port, None)
+        self._tried[port] = look, refuses
+
+
+def _identity(alarm: HostAlarm) -> tuple[object, ...]:
+    return alarm.kind, alarm.about, alarm.port, key_of_text(alarm.text)
+
+
+@dataclass(slots=True, eq=False)
+class ProblemReporter:
+    """Keeps this host's `alarms` true, and while it leads, the cluster's `onsets`."""
+
+    me: NodeId
+    consensus: Consensus
+    now_ms: Callable[[], int]
+    part_alarms: Callable[[], Sequence[str]]
+    unconnected: Callable[[], Iterable[NodeId]] = tuple
+    """The nodes to which this one wants a connection and has none."""
+    certificates: Callable[[], dict[str, Certificate | None]] = dict
+    """This host's, by what people call them."""
+    probes: TargetProbes | None = None
+    _began: dict[tuple[object, ...], int] = field(default_factory=dict)
+    _connections: Sequence[HostAlarm] | None = None
+    """None before the first look."""
+    _onsets: dict[str, int] = field(default_factory=dict)
+    _writes: deque[float] = field(default_factory=lambda: deque([-inf] * MAX_WRITES, MAX_WRITES))
+
+    @property
+    def part(self) -> Part:
+        return Part("problem reporter", self.run)
+
+    def view(self) -> LocalView:
+        """Return what this node knows of problems besides the state."""
+        return replace(
+            LocalView.of(self.consensus),
+            alarms=self._alarms(),
+            onsets=self._onsets,
+            quotas=tuple(self.consensus.quotas.alarms),
+        )
+
+    def _alarms(self) -> tuple[HostAlarm, ...]:
+        """What was reported before a restart keeps its time."""
+        host, now = host_of_node(self.consensus.state, self.me), self.now_ms()
+        stored = {_identity(each): each for each in host.alarms} if host else {}
+        found = [HostAlarm(kind="alarm", text=text[:MAX_ALARM_TEXT]) for text in self.part_alarms()]
+        for name, own in self.certificates().items():
+            if own is not None and now >= (ends := int(own.not_valid_after_utc.timestamp() * 1000)) - EXPIRES_SOON_MS:
+                text = f"{name} is valid only until {own.not_valid_after_utc:%Y-%m-%d}: see `node doctor`"
+                found.append(HostAlarm(kind="certificate", text=text, since=ends - EXPIRES_SOON_MS))
+        found += [each for each in stored.values() if each.about] if self._connections is None else self._connections
+        keyed = {_identity(each): each for each in found}
+        self._began = {key: stored.get(key, each).since or self._began.get(key, now) for key, each in keyed.items()}
+        lasting = (
+            replace(each, since=self._began[key])
+            for key, each in keyed.items()
+            if not each.about or key in stored or now - self._began[key] >= LASTING_MS
+        )
+        return tuple(islice(lasting, MAX_HOST_ALARMS))
+
+    async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+        task_status.started()
+        while True:
+            await trio.sleep(LOOK_EVERY)
+            self._connections = await self._find_failing_connections()
+            state, view = self.consensus.state, self.view()
+            undated = undated_problems(state, view, self.now_ms())
+            self._onsets = {each.key: each.since for each in islice(undated, MAX_ONSETS)}
+            if self.consensus.leads_currently and self._onsets.keys() != state.cluster.onsets.keys():
+                await self._write(NoteOnsets(onsets=self._onsets))
+            if (host := host_of_node(state, self.me)) is not None and self._is_news(host, view.alarms):
+                await self._write(ReportAlarms(node=self.me, alarms=view.alarms))
+
+    async def _find_failing_connections(self) -> list[HostAlarm]:
+        refusing = await self.probes.refusing() if self.probes else ()
+        members = self.consensus.members
+        cut = {node for node in self.unconnected() if node in members and members[node].status == "alive"}
+        hosts = [host for host in self.consensus.state.hosts.values() if host.node in cut and host.removed is None]
+        return [
+            *(HostAlarm(kind="unreachable", about=host.id) for host in hosts),
+            *(HostAlarm(kind="targets-refuse", about=service, port=port) for service, port in refusing),
+        ]
+
+    def _is_news(self, host: Host, alarms: Sequence[HostAlarm]) -> bool:
+        if {*map(_identity, alarms)} != {*map(_identity, host.alarms)}:
+            return True
+        return {*alarms} != {*host.alarms} and trio.current_time() >= self._writes[-1] + WRITES_SPAN
+
+    async def _write(self, command: NoteOnsets | ReportAlarms) -> None:
+        is_able = self.consensus.stale_since is None and self.consensus.problem not in READ_ONLY
+        if is_able and trio.current_time() >= self._writes[0] + WRITES_SPAN:
+            self._writes.append(trio.current_time())
+            try:
+                await self.consensus.submit(command)
+            except (RefusedError, Unavailable) as error:
+                log.debug("problems are not reported yet: %s", error)

@@ -1,0 +1,43 @@
+"""A ring of samples on disk: one file for each step of a period, which is overwritten a period later.
+
+Each call blocks.  Nothing is synced: a file that a crash has torn is a gap in the charts.
+"""
+
+import struct
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+
+import msgspec
+
+from node.capabilities.monitoring.plan.usage_history import LENGTHS, STEPS, Period, UsageSample, unpack_sample
+
+_STEP = msgspec.msgpack.Decoder(tuple[int, dict[str, bytes]])
+
+
+@dataclass(frozen=True, slots=True)
+class UsageRing:
+    """Times are in seconds since the epoch."""
+
+    folder: Path
+    period: Period
+
+    def write(self, time: int, samples: Mapping[str, bytes]) -> None:
+        """Keep the packed samples of all subjects, for a time that is a multiple of the step; raises OSError."""
+        self.folder.mkdir(mode=0o700, exist_ok=True)
+        self._file(time).write_bytes(msgspec.msgpack.encode((time, samples)))
+
+    def read(self, subject: str, now: int) -> list[UsageSample]:
+        """Return a subject's samples of the last period, the oldest first."""
+        step, found = STEPS[self.period], []
+        for ago in reversed(range(LENGTHS[self.period])):
+            time = (now // step - ago) * step
+            with suppress(OSError, ValueError, msgspec.MsgspecError, struct.error):
+                written, samples = _STEP.decode(self._file(time).read_bytes())
+                if written == time and subject in samples:
+                    found.append(unpack_sample(time, samples[subject]))
+        return found
+
+    def _file(self, time: int) -> Path:
+        return self.folder / f"{self.period}-{time // STEPS[self.period] % LENGTHS[self.period]}"

@@ -1,0 +1,35 @@
+"""Opens the authorities of this host's environment; the first host that misses them makes them."""
+
+from node.capabilities.orchestrators.keeper import KeeperOutside
+from node.capabilities.orchestrators.kubernetes.pki import KubeAuthorities, make_authorities, read_authorities
+from node.commands import AddControlPlane
+from node.model import Host, State, control_plane_of
+from node.model.sealing import open_bytes, open_key, seal_secret
+from node.model.secret_purposes import control_plane_purpose
+from node.ports import OrchestratorError
+from node.state.secrets import keys_of
+
+START_ANEW = "choose cattle for the environment and then kubernetes, which starts an empty one"
+
+
+async def open_authorities(outside: KeeperOutside, state: State, host: Host) -> KubeAuthorities | None:
+    """Return None while this host waits for them; raises OrchestratorError if they are lost."""
+    plane = control_plane_of(state, host.environment_id)
+    if plane is None:
+        await _make(outside, state, host)
+        return None
+    if plane.secret is None:
+        raise OrchestratorError(f"the authorities of this Kubernetes have left with its last host: {START_ANEW}")
+    key = state.environment_keys[plane.secret.key_id]
+    if host.seal_name not in key.copies:
+        return None
+    private = open_key(outside.seal_private, key)
+    return read_authorities(open_bytes(private, plane.secret, plane.secret_purpose))
+
+
+async def _make(outside: KeeperOutside, state: State, host: Host) -> None:
+    keys = keys_of(state, host.environment_id)
+    if keys and host.seal_name in keys[-1].copies and not state.cluster.is_paused:
+        uuid = f"{outside.rng.getrandbits(128):032x}"
+        secret = seal_secret(keys[-1], make_authorities(outside.now_ms()), control_plane_purpose(uuid), outside.rng)
+        await outside.replica.submit(AddControlPlane(uuid=uuid, environment_id=host.environment_id, secret=secret))

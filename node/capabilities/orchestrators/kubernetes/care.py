@@ -1,0 +1,216 @@
+"""Looks after Kubernetes through its API.
+
+Each host waits for its own Node, and evicts its own pods in a drain.  One control host applies the add-ons, opens
+namespaces to restricted members, and makes all Nodes follow their hosts.  Nothing changes from a stale or paused state.
+"""
+
+import logging
+from collections.abc import Callable
+from contextlib import AbstractAsyncContextManager
+from functools import partial
+from math import inf
+from urllib.parse import urlencode
+
+import msgspec
+import trio
+from msgspec.structs import replace
+
+from node.capabilities.orchestrators.keeper import KeeperOutside
+from node.capabilities.orchestrators.kubernetes import addons, care_plan
+from node.capabilities.orchestrators.kubernetes.care_plan import LeaseWatch
+from node.capabilities.orchestrators.kubernetes.client import AS_CORRAL, JsonClient, StatusError
+from node.capabilities.orchestrators.kubernetes.layout import node_name
+from node.capabilities.orchestrators.kubernetes.objects import KubeList, KubeObject
+from node.model import MAX_LEFT_PODS, Host, LeftPod, State
+from node.model.kubernetes_release import release_of
+from node.ports import Connection, EngineError, OrchestratorError
+
+APPLY_EVERY = 300.0
+"""Seconds after which add-ons that a person has changed are put right."""
+HURRY_FOR = 120.0
+"""Seconds of a kubelet's silence after which Kubernetes is as fast at forgetting its pods as Corral."""
+MAX_NAMED = 5
+"""Of each kind, in `contents`."""
+
+_MERGE = "application/merge-patch+json"
+_RACES = (404, 409)
+_ONLY_METADATA = {"Accept": "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"}
+_SYSTEM = ("kube-system", "kube-public", "kube-node-lease")
+_USERS_THINGS = (
+    ("namespace", "/api/v1/namespaces", [f"metadata.name!={name}" for name in ("default", *_SYSTEM)]),
+    *((kind, f"/apis/apps/v1/{kind}s", []) for kind in ("deployment", "statefulset", "daemonset")),
+    *((kind, f"/apis/batch/v1/{kind}s", []) for kind in ("cronjob", "job")),
+    *((kind, f"/api/v1/{kind}s", []) for kind in ("persistentvolumeclaim", "persistentvolume", "secret", "pod")),
+    ("service", "/api/v1/services", ["metadata.name!=kubernetes"]),
+    ("configmap", "/api/v1/configmaps", ["metadata.namespace=default", "metadata.name!=kube-root-ca.crt"]),
+    ("customresourcedefinition", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", []),
+)
+
+log = logging.getLogger("corral.kubernetes")
+
+
+class Care:
+    """`connect` leads to any apiserver, as its front proxy."""
+
+    def __init__(self, outside: KeeperOutside, connect: Callable[[], AbstractAsyncContextManager[Connection]]) -> None:
+        self.left_pods: tuple[LeftPod, ...] | None = None
+        """For this host's status."""
+        self._outside = outside
+        self._api = JsonClient("the apiserver", connect, AS_CORRAL)
+        self._has_started = False
+        self._applied = ("", -inf)
+        """With which prefix of images, and when."""
+        self._watches: dict[int, LeaseWatch] = {}
+
+    async def step(self, state: State, host: Host) -> str:
+        """Return what it waits for, or ""."""
+        may_act = self._outside.is_current() and self._outside.replica.stale_since is None
+        may_act = may_act and not state.cluster.is_paused
+        before, self.left_pods = self.left_pods, None
+        # Silence counts only from step to step: an apiserver that is away is so for the kubelets too.
+        watches, self._watches = self._watches, {}
+        try:
+            is_carer = may_act and care_plan.is_carer(state, host)
+            refusal = await self._keep_all(state, host, watches) if is_carer else ""
+            node = await self._find(f"/api/v1/nodes/{node_name(host)}")
+            if host.drain is not None:
+                self.left_pods = await self._drain(state, host, node) if may_act else before
+            return refusal or await self._lacks(host, node)
+        except (OrchestratorError, EngineError) as error:
+            return f"waits for Kubernetes: {error}"
+
+    async def contents(self) -> list[str]:
+        """Name some of what users have made."""
+        found = []
+        for kind, path, fields in _USERS_THINGS:
+            query = {"labelSelector": f"{addons.OWN_LABEL}!=corral", "fieldSelector": ",".join(fields)}
+            found += [f"{kind} {each.title}" for each in await self._names(path, **query, limit=str(MAX_NAMED))]
+        return found
+
+    async def _keep_all(self, state: State, host: Host, watches: dict[int, LeaseWatch]) -> str:
+        """Return what the apiserver has refused, if anything; that keeps no other duty from being done."""
+        refusal, prefix = "", release_of(state, host.environment_id).image_prefix
+        keep_nodes = partial(self._keep_nodes, state, host, watches)
+        for duty in (keep_nodes, partial(self._apply_addons, prefix), self._keep_namespaces):
+            try:
+                await duty()
+            except StatusError as error:
+                refusal = refusal or f"waits for Kubernetes: {error}"
+        return refusal
+
+    async def _lacks(self, host: Host, node: KubeObject | None) -> str:
+        if node is None or not node.is_ready:
+            self._has_started = False
+            return "waits for its Node to be Ready" if node else "waits for the kubelet to register its Node"
+        if not self._has_started:
+            if await self._find("/api/v1/namespaces/default/serviceaccounts/default") is None:
+                return "waits for the default service account"
+            here = {"labelSelector": addons.DNS_PODS, "fieldSelector": f"spec.nodeName={node_name(host)}"}
+            if not any(pod.is_ready for pod in await self._list("/api/v1/namespaces/kube-system/pods", **here)):
+                return "waits for CoreDNS: see `kubectl -n kube-system describe pods`"
+            self._has_started = True
+        return ""
+
+    async def _apply_addons(self, prefix: str) -> None:
+        if self._applied[0] != prefix or trio.current_time() - self._applied[1] > APPLY_EVERY:
+            for path, text in addons.render_addons(prefix).items():
+                await self._apply(path, text)
+            self._applied = (prefix, trio.current_time())
+
+    async def _keep_namespaces(self) -> None:
+        """Give restricted members the namespaces that have the label, each only once it refuses privileged pods."""
+        chosen = await self._names("/api/v1/namespaces", labelSelector=f"{addons.OPEN_LABEL}=edit")
+        ours = {"labelSelector": f"{addons.OWN_LABEL}=corral", "fieldSelector": f"metadata.name={addons.BINDING}"}
+        bound = {each.metadata.namespace for each in await self._names(f"/apis/{addons.RBAC}/rolebindings", **ours)}
+        spaces = {
+            each.metadata.name: each.metadata.labels
+            for each in chosen
+            if each.metadata.name not in _SYSTEM and not each.metadata.deletion_timestamp
+        }
+        for name in sorted(bound - spaces.keys()):
+            await self._api.attempt("DELETE", addons.render_binding(name)[0], None, unless=_RACES)
+        for name, labels in spaces.items():
+            if labels.get(addons.ENFORCE_LABEL) not in ("baseline", "restricted"):
+                patch = {"metadata": {"labels": {addons.ENFORCE_LABEL: "baseline"}}}
+                await self._api.attempt("PATCH", f"/api/v1/namespaces/{name}", patch, unless=(), kind=_MERGE)
+            if name not in bound:
+                await self._apply(*addons.render_binding(name))
+
+    async def _keep_nodes(self, state: State, me: Host, watches: dict[int, LeaseWatch]) -> None:
+        hosts = {node_name(host): host for host in care_plan.hosts_beside(state, me)}
+        for node in await self._list("/api/v1/nodes"):
+            path = f"/api/v1/nodes/{node.metadata.name}"
+            if (host := hosts.get(node.metadata.name)) is None:
+                if care_plan.is_orphan(state, node):
+                    await self._api.attempt("DELETE", path, None, unless=_RACES)
+                continue
+            is_out = not host.up and await self._is_dead(state, host, node, watches.get(host.id))
+            patch = care_plan.plan_node(host, node, is_out=is_out)
+            is_patched = patch and await self._api.attempt("PATCH", path, patch, unless=_RACES, kind=_MERGE)
+            if patch and is_patched and "taints" in patch["spec"]:
+                log.info("host %s is %s", host.name, "dead: its pods move" if is_out else "back: it takes pods again")
+            if is_out and trio.current_time() - self._watches[host.id].since < HURRY_FOR:
+                await self._forget_pods(host)
+
+    async def _forget_pods(self, host: Host) -> None:
+        """Drop the pods that a dead kubelet is to stop, since a StatefulSet waits for that."""
+        for pod in await self._names("/api/v1/pods", fieldSelector=f"spec.nodeName={node_name(host)}"):
+            if pod.metadata.deletion_timestamp:
+                options = {"gracePeriodSeconds": 0, "preconditions": {"uid": pod.metadata.uid}}
+                await self._api.attempt("DELETE", _path_of(pod), options, unless=_RACES)
+
+    async def _is_dead(self, state: State, host: Host, node: KubeObject, before: LeaseWatch | None) -> bool:
+        lease = await self._find(f"/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/{node_name(host)}")
+        now = trio.current_time()
+        self._watches[host.id] = care_plan.follow_lease(before, lease.spec.renew_time if lease else None, now)
+        return care_plan.is_dead(state, node, self._watches[host.id], now)
+
+    async def _drain(self, state: State, host: Host, node: KubeObject | None) -> tuple[LeftPod, ...] | None:
+        """Return the pods that are left, those that have yet to go first; None until no new ones can come."""
+        if node is not None and not node.spec.unschedulable:
+            return None
+        running = f"spec.nodeName={node_name(host)},status.phase!=Succeeded,status.phase!=Failed"
+        left = []
+        for pod in await self._list("/api/v1/pods", fieldSelector=running):
+            if (fate := care_plan.plan_pod(state, host, pod)) is not None:
+                left.append(fate if fate.why else await self._evict(host, pod, fate))
+        return tuple(sorted(left, key=lambda each: each.progress == "staying")[:MAX_LEFT_PODS])
+
+    async def _evict(self, host: Host, pod: KubeObject, fate: LeftPod) -> LeftPod:
+        # A StatefulSet's next pod has the same name.
+        name, options = pod.metadata.name, {"preconditions": {"uid": pod.metadata.uid}}
+        path = _path_of(pod)
+        eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name}, "deleteOptions": options}
+        try:
+            if host.drain is not None and host.drain.is_over:
+                await self._api.attempt("DELETE", path, options, unless=_RACES)
+            else:
+                await self._api.attempt("POST", f"{path}/eviction", eviction, unless=_RACES)
+        except StatusError as error:
+            why = "its disruption budget allows no eviction now" if error.status == 429 else error.reason
+            return replace(fate, progress="waiting", why=why)
+        return replace(fate, why="it stops")
+
+    async def _apply(self, path: str, text: str) -> None:
+        target = f"{path}?fieldManager=corral&force=true"
+        await self._api.attempt("PATCH", target, msgspec.Raw(text), unless=(), kind="application/apply-patch+yaml")
+
+    async def _find(self, path: str) -> KubeObject | None:
+        try:
+            return await self._api.call("GET", path, into=KubeObject)
+        except StatusError as error:
+            if error.status != 404:
+                raise
+            return None
+
+    async def _list(self, path: str, **query: str) -> tuple[KubeObject, ...]:
+        return (await self._api.call("GET", f"{path}?{urlencode(query)}", into=KubeList)).items or ()
+
+    async def _names(self, path: str, **query: str) -> tuple[KubeObject, ...]:
+        """Return objects without their contents, which may be large or secret."""
+        found = await self._api.call("GET", f"{path}?{urlencode(query)}", into=KubeList, headers=_ONLY_METADATA)
+        return found.items or ()
+
+
+def _path_of(pod: KubeObject) -> str:
+    return f"/api/v1/namespaces/{pod.metadata.namespace}/pods/{pod.metadata.name}"

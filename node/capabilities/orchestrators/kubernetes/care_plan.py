@@ -1,0 +1,143 @@
+"""Decides how Nodes follow their hosts, when a host counts as dead, and which pods leave a drained one.  Pure.
+
+Corral marks what it has done to a Node, and takes back nothing else.
+"""
+
+import re
+from dataclasses import dataclass
+from typing import Any
+
+from node.capabilities.orchestrators.kubernetes.objects import KubeObject
+from node.model import NAME_LABEL, Host, LeftPod, State
+from node.plan.leader.move_delay import move_delay
+
+OUT_OF_SERVICE = {"key": "node.kubernetes.io/out-of-service", "value": "corral", "effect": "NoExecute"}
+ZONE_LABEL = "topology.kubernetes.io/zone"
+MIRRORED = "corral.labels"
+"""The annotation with the names of the labels that Corral has set."""
+CORDONED = "corral.cordoned"
+"""The annotation of a Node that Corral has cordoned."""
+MIN_SILENCE = 25.0
+"""Seconds without a new lease; a kubelet renews it every ten."""
+NOTICED_AFTER = 5.0
+"""Seconds of the setting for moves that have passed when Corral begins to watch a lease."""
+
+_WORD = re.compile(r"[A-Za-z0-9](?:[A-Za-z0-9._-]{0,61}[A-Za-z0-9])?")
+_DNS_WORD = re.compile(r"[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?")
+_NODE_NAME = re.compile(r"host-1h([0-9]{1,18})")
+_KUBELETS_PREFIXES = ("kubernetes.io", "beta.kubernetes.io")
+
+
+@dataclass(frozen=True, slots=True)
+class LeaseWatch:
+    """What has been seen of a kubelet's lease since its host is down, without a gap.  No two clocks are compared."""
+
+    renewed: str | None
+    since: float
+    has_changed: bool = False
+
+
+def hosts_beside(state: State, host: Host) -> list[Host]:
+    """Return the hosts of a host's environment, itself included."""
+    return [row for row in state.hosts.values() if row.environment_id == host.environment_id and row.removed is None]
+
+
+def is_carer(state: State, host: Host) -> bool:
+    """Tell whether this is the control host that looks after all Nodes; for a moment two may, which does no harm."""
+    able = [
+        (status.phase == "problem", row.id)
+        for row in hosts_beside(state, host)
+        if row.up and (status := row.orchestrator) and status.is_control and status.serves_api
+    ]
+    return bool(able) and min(able)[1] == host.id
+
+
+def follow_lease(before: LeaseWatch | None, renewed: str | None, now: float) -> LeaseWatch:
+    """Return the watch after another look at the lease."""
+    if before is None:
+        return LeaseWatch(renewed, now)
+    return before if before.renewed == renewed else LeaseWatch(renewed, now, has_changed=True)
+
+
+def is_dead(state: State, node: KubeObject, watch: LeaseWatch, now: float) -> bool:
+    """Tell whether the kubelet of a host that is down is silent too.  A verdict stands until the lease is renewed."""
+    stands = not watch.has_changed and any(map(_is_ours, node.spec.taints))
+    return stands or now - watch.since >= max(MIN_SILENCE, move_delay(state) - NOTICED_AFTER)
+
+
+def is_orphan(state: State, node: KubeObject) -> bool:
+    """Tell whether a Node without a host is that of a removed one; people may have added others."""
+    if (name := _NODE_NAME.fullmatch(node.metadata.name)) is None:
+        return False
+    # This replica may have yet to hear of a host whose kubelet runs.
+    return int(name[1]) in state.hosts or not node.is_ready
+
+
+def plan_node(host: Host, node: KubeObject, *, is_out: bool) -> dict[str, Any] | None:
+    """Return the merge patch that makes a Node follow its host; it fails if the Node has changed since."""
+    has, wanted = node.metadata, _labels_of(host)
+    gone = [name for name in has.annotations.get(MIRRORED, "").split() if name not in wanted]
+    labels = _changes(has.labels, {**dict.fromkeys(gone), **wanted})
+    notes: dict[str, str | None] = {MIRRORED: " ".join(sorted(wanted))}
+    spec: dict[str, Any] = {}
+    if host.state != "active" and not node.spec.unschedulable:
+        spec["unschedulable"], notes[CORDONED] = True, "true"
+    elif host.state == "active" and CORDONED in has.annotations:
+        spec["unschedulable"], notes[CORDONED] = None, None
+    taints = node.spec.taints
+    if is_out and all(each.get("key") != OUT_OF_SERVICE["key"] for each in taints):
+        spec["taints"] = [*taints, OUT_OF_SERVICE]
+    elif not is_out and any(map(_is_ours, taints)):
+        spec["taints"] = [each for each in taints if not _is_ours(each)]
+    notes = _changes(has.annotations, notes)
+    if not (labels or notes or spec):
+        return None
+    return {"metadata": {"resourceVersion": has.resource_version, "labels": labels, "annotations": notes}, "spec": spec}
+
+
+def plan_pod(state: State, host: Host, pod: KubeObject) -> LeftPod | None:
+    """Return what becomes of a pod on a drained host; None if it belongs there.  One without `why` is to be evicted."""
+    owner = next((each.kind for each in pod.metadata.owner_references if each.controller), None)
+    if owner in ("DaemonSet", "Node"):
+        return None
+    if pod.metadata.deletion_timestamp:
+        return LeftPod(name=pod.title, progress="moving", why="it stops")
+    kinds = {kind for volume in pod.spec.volumes for kind in volume}
+    is_over = host.drain is not None and host.drain.is_over
+    has_room = any(row.up and row.state == "active" and _is_ready(row) for row in hosts_beside(state, host))
+    by_hand = "`kubectl delete pod` ends it"
+    # A deadline stops containers and keeps their data; a pod cannot be stopped, only deleted.
+    reasons = (
+        (owner is None, f"nothing would start it again; {by_hand}"),
+        (bool(kinds & {"emptyDir", "hostPath", "ephemeral"}), f"it has data on this host; {by_hand}"),
+        (not is_over and owner == "Job", "it is a job"),
+        (not is_over and "persistentVolumeClaim" in kinds, "its volume may be on this host"),
+    )
+    if why := next((why for applies, why in reasons if applies), ""):
+        return LeftPod(name=pod.title, progress="staying", why=why)
+    if not (is_over or has_room):
+        return LeftPod(name=pod.title, progress="waiting", why="no other host takes pods")
+    return LeftPod(name=pod.title, progress="moving")
+
+
+def _is_ready(host: Host) -> bool:
+    return host.orchestrator is not None and host.orchestrator.phase == "ready"
+
+
+def _is_ours(taint: dict[str, Any]) -> bool:
+    return OUT_OF_SERVICE.items() <= taint.items()
+
+
+def _changes(has: dict[str, str], wanted: dict[str, str | None]) -> dict[str, str | None]:
+    return {name: value for name, value in wanted.items() if has.get(name) != value}
+
+
+def _labels_of(host: Host) -> dict[str, str]:
+    labels = {**host.all_labels, NAME_LABEL: host.name, **({ZONE_LABEL: host.zone} if host.zone else {})}
+    return {name: value for name, value in labels.items() if _is_key(name) and (not value or _WORD.fullmatch(value))}
+
+
+def _is_key(name: str) -> bool:
+    prefix, slash, word = name.rpartition("/")
+    is_domain = len(prefix) <= 253 and all(map(_DNS_WORD.fullmatch, prefix.split(".")))
+    return bool(_WORD.fullmatch(word)) and (not slash or is_domain) and prefix not in _KUBELETS_PREFIXES

@@ -1,0 +1,109 @@
+"""Finds a living apiserver by asking, so also while Corral has no leader, and connects to it as the front proxy."""
+
+import ssl
+from collections.abc import AsyncIterator, Sequence
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+
+import trio
+
+from node.capabilities.orchestrators.kubernetes import layout
+from node.capabilities.orchestrators.kubernetes.client import AS_CORRAL, JsonClient
+from node.ports import Connection, EngineError, OrchestratorError
+
+PROBE_TIMEOUT = 3.0
+CONNECT_TIMEOUT = 10.0
+_BROKEN = (trio.BrokenResourceError, trio.ClosedResourceError)
+
+
+@dataclass(frozen=True, slots=True)
+class TlsConnection:
+    """A Connection over TLS."""
+
+    stream: trio.SSLStream[trio.SocketStream]
+
+    async def send(self, data: bytes) -> None:
+        try:
+            await self.stream.send_all(data)
+        except _BROKEN:
+            raise EngineError("failed", "the connection to Kubernetes has broken") from None
+
+    async def end_input(self) -> None:
+        """Do nothing: Go's servers take the end of the input for the end of the client."""
+
+    async def receive(self) -> bytes:
+        try:
+            return bytes(await self.stream.receive_some(65536))
+        except _BROKEN:
+            raise EngineError("failed", "the connection to Kubernetes has broken") from None
+
+
+class TlsDialer:
+    """Connects with one of the daemon's certificates to servers that have `server_name` in theirs."""
+
+    def __init__(self, folder: Path, ca: str, own: str, server_name: str, *, title: str) -> None:
+        self._ca, self._own = (layout.component_folder(folder, "corral") / name for name in (ca, own))
+        self._server_name, self._title = server_name, title
+        self._context: tuple[int, ssl.SSLContext] | None = None
+
+    @asynccontextmanager
+    async def connect(self, address: str, port: int) -> AsyncIterator[Connection]:
+        """Raises OrchestratorError."""
+        with trio.socket.socket() as sock:
+            try:
+                with trio.fail_after(CONNECT_TIMEOUT):
+                    await sock.connect((address, port))
+                    plain = trio.SocketStream(sock)
+                    stream = trio.SSLStream(
+                        plain, self._tls(), server_hostname=self._server_name, https_compatible=True
+                    )
+                    await stream.do_handshake()
+            except (OSError, trio.TooSlowError, *_BROKEN) as error:
+                why = str(error.__cause__ or error) or "it does not answer"
+                raise OrchestratorError(f"{self._title} at {address}:{port}: {why}") from None
+            yield TlsConnection(stream)
+
+    def _tls(self) -> ssl.SSLContext:
+        written = self._own.stat().st_mtime_ns
+        if self._context is None or self._context[0] != written:
+            context = ssl.create_default_context(cafile=self._ca)
+            context.load_cert_chain(self._own)
+            self._context = written, context
+        return self._context[1]
+
+
+class ApiFinder:
+    """Keeps to one apiserver for as long as it is ready, or no other is."""
+
+    def __init__(self, folder: Path) -> None:
+        self.target = ""
+        """Its address."""
+        self.is_ready = False
+        dialer = TlsDialer(folder, layout.CA, layout.FRONT_PROXY_CLIENT, layout.API_ADDRESS, title="the apiserver")
+        self._connect = partial(dialer.connect, port=layout.API_PORT)
+
+    async def look(self, addresses: Sequence[str]) -> None:
+        """Ask the target, and if it is not ready the others in their order."""
+        for address in dict.fromkeys(filter(None, (self.target, *addresses))):
+            if await self.is_ready_at(address):
+                self.target, self.is_ready = address, True
+                return
+        self.is_ready = False
+
+    def connect(self) -> AbstractAsyncContextManager[Connection]:
+        """Connect to the target; raises OrchestratorError."""
+        if not self.target:
+            raise OrchestratorError("no apiserver is ready yet: see `node kubernetes status`")
+        return self._connect(self.target)
+
+    async def is_ready_at(self, address: str) -> bool:
+        """Whether the apiserver of a host is ready."""
+        with trio.move_on_after(PROBE_TIMEOUT):
+            try:
+                async with JsonClient("", partial(self._connect, address), AS_CORRAL).open("GET", "/readyz"):
+                    return True
+            except (OrchestratorError, EngineError):
+                pass
+        return False

@@ -1,0 +1,82 @@
+"""The three authorities of an environment's Kubernetes, and the certificates that each host signs for itself.
+
+Does no I/O and reads no clock.  Every host of the environment can open the authorities, so no key of a leaf travels.
+"""
+
+from datetime import datetime, timedelta
+
+import msgspec
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
+
+from node.capabilities.orchestrators.kubernetes import layout
+from node.capabilities.orchestrators.kubernetes.layout import Leaf
+from protocol import pki
+from protocol.errors import DecodeError
+
+LEAF_VALID_FOR = timedelta(days=365)
+
+
+class KubeAuthorities(msgspec.Struct, frozen=True):
+    """What `make_authorities` returns, as JSON; all texts are PEM."""
+
+    certificates: dict[str, str]
+    keys: dict[str, str]
+    """Both by signer."""
+    accounts_key: str
+
+
+def make_authorities(now_ms: int) -> str:
+    """Return new authorities and a key for service accounts, as one secret text of about 3.5 kB."""
+    certificates, keys = dict[str, str](), dict[str, str]()
+    for signer in layout.CA_FILES:
+        key = pki.new_key()
+        certificate = pki.new_ca(f"kubernetes-{signer}", key, pki.utc(now_ms / 1000))
+        certificates[signer] = pki.certificate_to_pem(certificate).decode()
+        keys[signer] = pki.key_to_pem(key).decode()
+    return msgspec.json.encode(KubeAuthorities(certificates, keys, pki.key_to_pem(pki.new_key()).decode())).decode()
+
+
+def read_authorities(text: str | bytes) -> KubeAuthorities:
+    """Read what `make_authorities` has made."""
+    return msgspec.json.decode(text, type=KubeAuthorities)
+
+
+def public_half(key_pem: str) -> bytes:
+    """Return a key's public half: the apiserver takes no private key of this kind to check tokens with."""
+    form = serialization.Encoding.PEM, serialization.PublicFormat.SubjectPublicKeyInfo
+    return pki.key_from_pem(key_pem.encode()).public_key().public_bytes(*form)
+
+
+def keep_leaf(pem: bytes, leaf: Leaf, authorities: KubeAuthorities, now: datetime) -> bytes:
+    """Return a certificate with its key: `pem` while it says what `leaf` does and is not due, or else a new one."""
+    ca = pki.certificate_from_pem(authorities.certificates[leaf.signer].encode())
+    try:
+        old = pki.certificate_from_pem(pem)
+    except DecodeError:
+        pass
+    else:
+        is_same = old.subject == _subject(leaf) and pki.names_of(old) == leaf.names
+        if is_same and pki.is_issued_by(old, ca, now) and now.timestamp() < pki.renew_at(old):
+            return pem
+    return _sign(leaf, ca, pki.key_from_pem(authorities.keys[leaf.signer].encode()), now)
+
+
+def _sign(leaf: Leaf, ca: pki.Certificate, ca_key: pki.PrivateKey, now: datetime) -> bytes:
+    key, times = pki.new_key(), (now - pki.BACKDATED, now + LEAF_VALID_FOR)
+    usages = [ExtendedKeyUsageOID.CLIENT_AUTH, *([ExtendedKeyUsageOID.SERVER_AUTH] if leaf.names else [])]
+    builder = (
+        x509.CertificateBuilder(ca.subject, _subject(leaf), key.public_key(), x509.random_serial_number(), *times)
+        .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
+        .add_extension(x509.ExtendedKeyUsage(usages), critical=False)
+        .add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(ca_key.public_key()), critical=False)
+    )
+    if leaf.names:
+        builder = builder.add_extension(x509.SubjectAlternativeName(map(pki.general_name, leaf.names)), critical=False)
+    return pki.certificate_to_pem(builder.sign(ca_key, hashes.SHA256())) + pki.key_to_pem(key)
+
+
+def _subject(leaf: Leaf) -> x509.Name:
+    parts = ((NameOID.ORGANIZATION_NAME, leaf.group), (NameOID.COMMON_NAME, leaf.user))
+    return x509.Name(x509.NameAttribute(oid, text) for oid, text in parts if text)

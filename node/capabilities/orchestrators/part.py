@@ -1,0 +1,252 @@
+"""Runs the keeper of the orchestrator that this host's environment has chosen, and reports how it stands.
+
+Level-triggered.  A file says for which choice the host was set up; after another choice that is taken away first.
+"""
+
+import importlib
+import logging
+import shutil
+import time
+from collections.abc import Callable, Iterator
+from contextlib import AbstractAsyncContextManager, contextmanager, suppress
+from dataclasses import dataclass, field
+from functools import partial
+from math import inf
+from pathlib import Path
+from random import Random, SystemRandom
+from typing import cast
+
+import msgspec
+import trio
+from msgspec.structs import replace
+
+from node.capabilities.orchestrators.keeper import ABOUT_SNAPSHOTS, Keeper, KeeperOutside
+from node.commands import ReportOrchestrator
+from node.consensus.driver import Consensus
+from node.model import MAX_STATUS_MESSAGE, Host, OrchestratorStatus, RefusedError, State, host_of_node
+from node.parts import Part
+from node.peers.link import Link
+from node.peers.rpc import BYTES, PeerCaller, Rpc, RpcError
+from node.ports import Connection, EngineError, Offload, OrchestratorError, StreamingEngine, Unavailable
+from node.runtime.error_groups import first_error
+from node.runtime.wakeup import Wakeup
+from node.store.files import write_private
+from protocol.ids import NodeId
+from protocol.messages import Kind
+
+EVERY = {"starting": 0.5, "ready": 3.0, "problem": 3.0}
+"""Seconds between steps, by phase."""
+SOONEST, SHARE_OF_CALM = 0.1, 0.25
+"""One change brings the next: after a new status, steps are apart by this share of the time since."""
+IDLE = 600.0
+STEP_TIMEOUT = 600.0
+REMOVE_TIMEOUT = 120.0
+FOLDER = "orchestrator"
+"""In the data folder."""
+ASK_TIMEOUT = 60.0
+CONTENTS = b"contents"
+"""A question that is not for `Keeper.answer`."""
+CONTENTS_TIMEOUT = 20.0
+MAX_CONTENTS = 20
+
+log = logging.getLogger("corral.orchestrator")
+
+
+ASK_KEEPER = Rpc(Kind.ORCHESTRATOR, BYTES, BYTES, timeout=ASK_TIMEOUT, errors=(OrchestratorError, EngineError))
+"""Carries the messages of a keeper, which has its own formats and is loaded only when it is used."""
+
+
+def _import_keeper(name: str, outside: KeeperOutside) -> Keeper:
+    keeper: Keeper = importlib.import_module(f"node.capabilities.orchestrators.{name}.keeper").make_keeper(outside)
+    return keeper
+
+
+@dataclass(slots=True, eq=False)
+class Orchestrator:
+    """Kubernetes or Swarm on this host, if its environment has chosen one."""
+
+    me: NodeId
+    consensus: Consensus
+    engine: StreamingEngine
+    link: Link
+    folder: Path
+    seal_private: bytes = field(repr=False)
+    now_ms: Callable[[], int]
+    rng: Random
+    offload: Offload
+    make_keeper: Callable[[str, KeeperOutside], Keeper] = _import_keeper
+    _keeper: Keeper | None = None
+    _choice: str | None = None
+    """What this host is set up for; None until the file is read."""
+    _has_left: bool = False
+    _stepping: trio.CancelScope = field(default_factory=trio.CancelScope)
+    _lock: trio.Lock = field(default_factory=trio.Lock)
+    _wakeup: Wakeup = field(default_factory=Wakeup)
+
+    @property
+    def part(self) -> Part:
+        return Part(
+            "orchestrator",
+            self.run,
+            wakes_on=("environments", "hosts", "control_planes"),
+            wake=self._wakeup.set,
+            handlers=ASK_KEEPER.serve(self._handle_request),
+        )
+
+    async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+        """Keep until cancelled."""
+        task_status.started()
+        changed_at = -inf
+        while True:
+            async with self._lock:
+                state = self.consensus.state
+                host = None if self._has_left else host_of_node(state, self.me)
+                status, self._stepping = None, trio.CancelScope()
+                with self._stepping:
+                    status = None if host is None else await self._step(state, host)
+            wait = IDLE if status is None else EVERY[status.phase]
+            if host is not None and not self._has_left and status != host.orchestrator:
+                wait = min(wait, EVERY["problem"])
+                with suppress(RefusedError, Unavailable):
+                    await self.consensus.submit(ReportOrchestrator(node=self.me, status=status), timeout=3.0)
+                    changed_at = trio.current_time()
+            if status is not None and status.phase != "problem":
+                wait = min(wait, max(SOONEST, SHARE_OF_CALM * (trio.current_time() - changed_at)))
+            await self._wakeup.wait(at_most=wait, apart=0.1)
+
+    async def remove_all(self) -> None:
+        """Take the orchestrator off this host, which leaves the cluster; raises EngineError."""
+        self._has_left = True
+        self._stepping.cancel()
+        async with self._lock:
+            try:
+                await self._remove()
+            except* (OrchestratorError, EngineError, OSError) as errors:
+                raise EngineError("failed", str(first_error(errors))) from None
+
+    async def ask(self, host: Host, payload: bytes) -> bytes:
+        """Return the answer of a host's keeper; raises OrchestratorError."""
+        try:
+            return await ASK_KEEPER.call(self.link, host.node, payload)
+        except RpcError as error:
+            raise OrchestratorError(f"host {host.name}: {error}") from None
+
+    async def contents(self, environment_id: int) -> list[str]:
+        """Name some of what users have in an environment's orchestrator; raises OrchestratorError if nobody knows."""
+        hosts = [each for each in self.consensus.state.hosts.values() if each.environment_id == environment_id]
+        statuses = [(each, each.orchestrator) for each in hosts if each.removed is None and each.orchestrator]
+        if not any(status.is_control for _, status in statuses):
+            return []
+        why = "no host serves its API"
+        with trio.move_on_after(CONTENTS_TIMEOUT):
+            for host in (each for each, status in statuses if each.up and status.serves_api):
+                try:
+                    why = f"host {host.name} does not answer"
+                    return msgspec.json.decode(await self.ask(host, CONTENTS), type=list[str])
+                except (OrchestratorError, msgspec.DecodeError) as error:
+                    why = str(error)
+        raise OrchestratorError(why)
+
+    def connect(self, name: str) -> AbstractAsyncContextManager[Connection]:
+        """Connect to the orchestrator's API; raises OrchestratorError or EngineError."""
+        # A request that was judged for one API must never reach the other.
+        if (self._choice or "").partition(" ")[0] != name:
+            raise OrchestratorError(f"{name[:20]} is not set up on this host yet")
+        return self._running().connect()
+
+    async def _handle_request(self, caller: PeerCaller, payload: bytes) -> bytes:
+        if payload == CONTENTS:
+            return msgspec.json.encode((await self._running().contents())[:MAX_CONTENTS])
+        if payload.startswith(ABOUT_SNAPSHOTS):
+            from node.capabilities.orchestrators.kubernetes.snapshots import answer_from_disk
+
+            return cast(bytes, await self.offload(answer_from_disk, self.folder, payload))
+        return await self._running().answer(caller.host(self.consensus.state), payload)
+
+    def _running(self) -> Keeper:
+        if self._keeper is None:
+            raise OrchestratorError("neither Kubernetes nor Swarm is set up on this host yet")
+        return self._keeper
+
+    async def _step(self, state: State, host: Host) -> OrchestratorStatus | None:
+        before = host.orchestrator or OrchestratorStatus(phase="starting")
+        status: OrchestratorStatus | None = before
+        try:
+            with _limited(STEP_TIMEOUT, "a step"):
+                status = await self._follow(state, host)
+        except* (OrchestratorError, EngineError, OSError) as errors:
+            message = str(first_error(errors))[:MAX_STATUS_MESSAGE]
+            if message != before.message:
+                log.warning("%s", message)
+            status = replace(before, phase="problem", message=message)
+        except* (RefusedError, Unavailable) as errors:
+            log.debug("the step is repeated: %s", first_error(errors))
+        return status
+
+    async def _follow(self, state: State, host: Host) -> OrchestratorStatus | None:
+        environment = state.environments[host.environment_id]
+        wanted = "" if environment.orchestration == "cattle" else f"{environment.orchestration} {environment.chosen_at}"
+        if self._read_choice() != wanted:
+            # An old state, or that of a backup, may not know the choice that runs here.
+            if not self.consensus.is_current or state.cluster.is_paused:
+                return OrchestratorStatus(phase="starting", message="waits for the cluster's current state")
+            name, _, chosen_at = self._read_choice().partition(" ")
+            if int(chosen_at or 0) > environment.chosen_at:  # As after the restore of a backup.
+                try_ = "restore a later backup, or give it up with `node leave --lose-data`"
+                message = f"this host has a {name} that is newer than the cluster's state: {try_}"
+                return OrchestratorStatus(phase="problem", message=message, is_control=True)  # It may have all data.
+            await self._remove()
+            if wanted:
+                await self.offload(partial(_write_choice, self.folder, wanted))
+                self._choice = wanted
+        return await self._load(wanted).step(state, host) if wanted else None
+
+    def _read_choice(self) -> str:
+        if self._choice is None:
+            file = self.folder / "choice"
+            self._choice = file.read_text() if file.exists() else ""
+        return self._choice
+
+    async def _remove(self) -> None:
+        if choice := self._read_choice():
+            with _limited(REMOVE_TIMEOUT, f"removing {choice.partition(' ')[0]}"):
+                await self._load(choice).remove()
+            self._keeper = None
+            await self.offload(partial(shutil.rmtree, self.folder))
+            self._choice = ""
+
+    def _load(self, choice: str) -> Keeper:
+        if self._keeper is None:
+            outside = KeeperOutside(
+                replica=self.consensus,
+                engine=self.engine,
+                folder=self.folder,
+                ask=self.ask,
+                seal_private=self.seal_private,
+                now_ms=self.now_ms,
+                rng=self.rng,
+                offload=self.offload,
+                is_current=lambda: self.consensus.is_current,
+            )
+            self._keeper = self.make_keeper(choice.partition(" ")[0], outside)
+        return self._keeper
+
+
+async def remove_stopped(data: Path, engine: StreamingEngine) -> None:
+    """Take the orchestrator off a host whose daemon does not run; raises EngineError."""
+    outside = (data / FOLDER, b"", lambda: time.time_ns() // 1_000_000, SystemRandom(), trio.to_thread.run_sync)
+    await Orchestrator(NodeId(""), cast(Consensus, None), engine, cast(Link, None), *outside).remove_all()
+
+
+@contextmanager
+def _limited(seconds: float, what: str) -> Iterator[None]:
+    with trio.move_on_after(seconds):
+        yield
+        return
+    raise OrchestratorError(f"{what} has not ended within {seconds:.0f} s: see this host's log")
+
+
+def _write_choice(folder: Path, choice: str) -> None:
+    shutil.rmtree(folder, ignore_errors=True)  # A removal may have been cut off after the file was gone.
+    folder.mkdir(mode=0o700, exist_ok=True)
+    write_private(folder / "choice", choice.encode())

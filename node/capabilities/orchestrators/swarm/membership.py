@@ -1,0 +1,100 @@
+"""Decides what one host does to be in its environment's swarm: found it, join it, or leave what is left of another.
+
+Never touches a swarm that Corral has not made, and never gives up a manager's data before a recovery has succeeded.
+"""
+
+from collections.abc import Sequence
+from ipaddress import ip_address, ip_network
+from itertools import count
+from typing import Literal
+
+from msgspec.structs import replace
+
+from node.capabilities.orchestrators.swarm.model import LocalSwarm, Note
+from node.model import Host, OrchestratorStatus, State, SwarmRecord
+
+FIRST_DATA_PORT = 4790
+"""Swarm's own default, 4789, is that of Corral's VXLAN."""
+POOLS = tuple(f"10.{second}.0.0/16" for second in range(200, 250))
+LAST_POOL = "172.30.0.0/16"
+"""For an overlay that takes all of 10.0.0.0/8."""
+
+Move = Literal["claim", "found", "force", "record", "join", "follow", "leave", "wait", "stay", "foreign"]
+
+
+def hosts_of(state: State, environment_id: int) -> list[Host]:
+    """Return the hosts of an environment, oldest first."""
+    found = (each for each in state.hosts.values() if each.environment_id == environment_id and each.removed is None)
+    return sorted(found, key=lambda each: each.id)
+
+
+def status_of(host: Host) -> OrchestratorStatus:
+    return host.orchestrator or OrchestratorStatus(phase="starting")
+
+
+def recognise(
+    local: LocalSwarm, note: Note | None, choice: str, record: SwarmRecord | None, hosts: Sequence[Host]
+) -> Note | None:
+    """Return the note for the swarm that Docker is in; None if it is in none, or in one that Corral has not made."""
+    if local.state == "inactive":
+        return None
+    if note is None or not _is_noted(local, note):
+        # The data folder may be new, and Docker's the old one.
+        known = {status_of(each).swarm_node for each in hosts} - {""}
+        if record is None or not record.id or not (local.swarm_id == record.id or known & {*local.managers.values()}):
+            return None
+        note = Note(choice=choice, epoch=record.epoch, swarm_id=record.id)
+    is_manager = local.is_manager or (note.is_manager and local.state != "active")
+    swarm_id = note.swarm_id or local.swarm_id
+    return replace(note, node_id=local.node_id or note.node_id, swarm_id=swarm_id, is_manager=is_manager)
+
+
+def _is_noted(local: LocalSwarm, note: Note) -> bool:
+    if note.node_id:
+        return local.node_id in ("", note.node_id)  # A node that is locked, or cannot start, has no id.
+    return note.via in local.managers or local.mark == note.mark
+
+
+def next_move(
+    local: LocalSwarm, note: Note | None, record: SwarmRecord | None, me: Host, hosts: Sequence[Host]
+) -> Move:
+    """Return what this host does next; `note` is from `recognise`."""
+    if note is None and local.state != "inactive":
+        return "foreign"
+    if record is None:
+        return "claim" if note is None else "foreign"
+    if not record.is_formed:
+        return _while_founding(note, record, me, hosts)
+    if note is None:
+        return "join"
+    if note.epoch >= record.epoch and note.swarm_id != record.id:
+        return "foreign"  # The state is that of a backup.
+    if note.epoch < record.epoch and (note.swarm_id != record.id or (note.is_manager and record.founder != me.node)):
+        return "leave"
+    return "stay" if note.epoch == record.epoch else "follow"
+
+
+def _while_founding(note: Note | None, record: SwarmRecord, me: Host, hosts: Sequence[Host]) -> Move:
+    if record.founder != me.node:
+        is_there = any(each.node == record.founder and each.up and not each.engine_trouble for each in hosts)
+        return "wait" if is_there or record.id or note is not None else "claim"
+    if record.id:
+        return "force" if note is not None and note.swarm_id == record.id else "wait"
+    if note is None:
+        return "found"
+    if note.epoch < record.epoch:
+        return "leave"
+    return "record" if note.swarm_id else "wait"
+
+
+def choose_data_port(hosts: Sequence[Host]) -> int:
+    """Return the UDP port for Swarm's overlay networks."""
+    taken = {port for each in hosts for port in (each.overlay_port, each.peer_port)}
+    return next(port for port in count(FIRST_DATA_PORT) if port not in taken)
+
+
+def choose_pool(overlay_network: str, hosts: Sequence[Host]) -> str:
+    """Return the addresses for Swarm's networks: apart from Corral's overlay, and from all that hosts have."""
+    used = {ip_address(address) for each in hosts for address in (each.address, *each.facts.addresses) if address}
+    pools = (pool for pool in map(ip_network, POOLS) if not pool.overlaps(ip_network(overlay_network)))
+    return str(next((pool for pool in pools if not any(address in pool for address in used)), LAST_POOL))

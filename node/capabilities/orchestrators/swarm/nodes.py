@@ -1,0 +1,139 @@
+"""Decides what a manager changes in the list of nodes: who manages, labels, availability, and who is removed.
+
+Roles change one at a time, and only if the managers that are reachable now are a majority afterwards, too; so a dead
+manager is demoted before another is promoted.  Nodes that Corral does not know count, and are never changed.
+"""
+
+import json
+from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+
+import msgspec
+from msgspec.structs import replace
+
+from node.capabilities.orchestrators.swarm.membership import status_of
+from node.capabilities.orchestrators.swarm.model import HOST_LABEL, MIRRORED_LABEL, Availability, SwarmNode, with_port
+from node.model import Host
+
+GRACE_MS = 60_000
+"""For a manager to restart, or to take up its role; and for the node of a removed host to leave by itself."""
+
+
+@dataclass(frozen=True, slots=True)
+class Roster:
+    """The nodes of a swarm, and the hosts of its environment."""
+
+    nodes: Sequence[SwarmNode]
+    hosts: Mapping[str, Host]
+    """By the id of their node."""
+    gone: frozenset[str]
+    """Nodes that Corral has made, and that no host is any more."""
+    epoch: int
+    spared: Collection[int] = ()
+    """Hosts that have not taken up the role of manager lately: another try would restart their tasks again."""
+
+    @property
+    def ailing(self) -> set[str]:
+        """The nodes for which the grace period runs."""
+        return {each.id for each in self.nodes if each.role == "manager" and not each.is_reachable} | self.gone
+
+
+def make_roster(nodes: Sequence[SwarmNode], hosts: Sequence[Host], epoch: int, spared: Collection[int]) -> Roster:
+    """Match nodes and hosts: by what a host reports, or by the node's label while its host reports none."""
+    reported = {status_of(each).swarm_node: each for each in hosts}
+    silent = {each.uuid: each for each in hosts if not status_of(each).swarm_node}
+    found = {each.id: reported.get(each.id) or silent.get(each.labels.get(HOST_LABEL, "")) for each in nodes}
+    gone = frozenset(each.id for each in nodes if found[each.id] is None and HOST_LABEL in each.labels)
+    return Roster(nodes, {node: host for node, host in found.items() if host is not None}, gone, epoch, spared)
+
+
+def is_in_charge(roster: Roster, node_id: str) -> bool:
+    """Whether this node's keeper makes the changes: the leader's, or another manager's if that has no daemon."""
+    able = [each for each in roster.nodes if each.is_reachable and each.id in roster.hosts and roster.hosts[each.id].up]
+    return bool(able) and min(able, key=lambda each: (not each.is_leader, each.id)).id == node_id
+
+
+def availability_of(host: Host) -> Availability:
+    return "drain" if host.drain is not None else "active" if host.state == "active" else "pause"
+
+
+def mirror(roster: Roster) -> list[SwarmNode]:
+    """Return the nodes whose labels or availability must change, as they should be."""
+    wanted = []
+    for node in roster.nodes:
+        if (host := roster.hosts.get(node.id)) is not None:
+            wanted.append(replace(node, availability=availability_of(host), labels=_labels(node, host)))
+        else:
+            wanted.append(replace(node, availability="drain") if node.id in roster.gone else node)
+    return [new for old, new in zip(roster.nodes, wanted, strict=True) if new != old]
+
+
+def _labels(node: SwarmNode, host: Host) -> dict[str, str]:
+    before: list[str] = []
+    with suppress(msgspec.DecodeError):
+        before = msgspec.json.decode(node.labels.get(MIRRORED_LABEL, "[]"), type=list[str])
+    kept = {name: value for name, value in node.labels.items() if name not in before}
+    return {**kept, **host.labels, HOST_LABEL: host.uuid, MIRRORED_LABEL: json.dumps(sorted(host.labels))}
+
+
+def to_remove(roster: Roster, overdue: Collection[str]) -> list[SwarmNode]:
+    """Return the nodes to take off the list; `overdue` are those that have been ailing for GRACE_MS."""
+    # Docker does not demote a manager that is no voter, as after a recovery or a promotion that has failed.
+    ours = (each for each in roster.nodes if not each.is_voter and (each.id in roster.hosts or each.id in roster.gone))
+    return [each for each in ours if each.id in overdue or (each.id in roster.gone and not each.is_ready)]
+
+
+def next_role(roster: Roster, overdue: Collection[str]) -> SwarmNode | None:
+    """Return the one node whose role changes next, as it should be."""
+    ours = (each for each in roster.nodes if each.id in roster.hosts or each.id in roster.gone)
+    if any((each.role == "manager") != each.is_voter for each in ours):
+        return None
+    voters = [each for each in roster.nodes if each.is_voter]
+    dead = {each.id for each in voters if not each.is_reachable and each.id in overdue}
+    wanted = _choose(roster, dead, besides=())
+    if wanted != {each.id for each in voters}:
+        wanted = _choose(roster, dead, besides=dead)  # Any change is safer without them.
+    extra = sorted((each for each in voters if each.id not in wanted), key=lambda n: (n.is_reachable, n.is_leader))
+    missing = [each for each in roster.nodes if each.id in wanted and not each.is_voter]
+    reachable = sum(each.is_reachable for each in voters)
+    if not wanted:
+        return None
+    if extra and not extra[0].is_reachable:
+        return replace(extra[0], role="worker")
+    if missing:  # No way leads from one manager to more without a moment in which both are needed.
+        is_safe = len(voters) == 1 or 2 * reachable > len(voters) + 1
+        return replace(missing[0], role="manager") if is_safe else None
+    return replace(extra[0], role="worker") if extra and 2 * (reachable - 1) > len(voters) - 1 else None
+
+
+def _choose(roster: Roster, dead: Collection[str], besides: Collection[str]) -> set[str]:
+    """Return who should manage: 1, from three hosts 3, from seven 5; fewer if not enough can.
+
+    An inactive host does not take the role, and keeps it unless an active one does: it is mostly back after a reboot.
+    """
+    chosen = {each.id for each in roster.nodes if each.is_voter} - roster.hosts.keys() - roster.gone
+    size = len(roster.hosts) + len(chosen)
+    able = [each for each in roster.nodes if each.id not in besides and _can_manage(roster, each)]
+    target = min(1 if size < 3 else 3 if size < 7 else 5, (len(chosen) + len(able) - 1) | 1)
+    zones: set[str] = set()
+
+    def rank(node: SwarmNode) -> tuple[object, ...]:
+        host = roster.hosts[node.id]
+        place = (node.id in dead, host.state != "active", host.zone in zones)
+        return (*place, not node.is_voter, not node.is_reachable, not node.is_leader, host.id)
+
+    while able and len(chosen) < target:
+        able.remove(best := min(able, key=rank))
+        chosen.add(best.id)
+        zones |= {roster.hosts[best.id].zone} - {""}
+    return chosen
+
+
+def _can_manage(roster: Roster, node: SwarmNode) -> bool:
+    if (host := roster.hosts.get(node.id)) is None:
+        return False
+    status = status_of(host)
+    is_fit = node.is_ready and host.up and status.phase == "ready" and status.swarm_epoch == roster.epoch
+    is_free = host.state == "active" and host.id not in roster.spared
+    return node.address == with_port(host.address) if node.is_voter else is_fit and is_free

@@ -1,0 +1,1 @@
+"""Redeploys: pulls the tags of a stack again, and upgrades the services whose images have changed."""

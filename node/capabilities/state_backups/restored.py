@@ -1,0 +1,118 @@
+"""Tells hosts that cannot hear gossip where their leader is; after a restore, also asks them what they run.
+
+A host that has missed a rotation of the gossip key, or is taken back by a restore, may not know who leads or campaigns.
+Without that one's address it could not answer, and so never get the log with the new key.
+"""
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from ipaddress import ip_address
+from typing import Annotated, NamedTuple
+
+import msgspec
+import trio
+
+from node.capabilities.state_backups.plan import describe_resuming
+from node.model import Host, host_of_node
+from node.parts import Part
+from node.peers.rpc import EMPTY, PeerCaller, PeerClient, Rpc, Senders, json_codec
+from node.plan.host.agent import pick_own
+from node.ports import Engine, EngineError, Offload, Replica
+from node.runtime.wakeup import Wakeup
+from protocol.errors import DecodeError
+from protocol.ids import NodeId
+from protocol.messages import Kind
+
+REPLY_TIMEOUT = 3.0
+CALL_EVERY, CHECK_EVERY = 1.0, 60.0
+"""While there are hosts to call, and at other times."""
+MAX_INTRODUCED = 16
+
+
+class PeerAddress(NamedTuple):
+    """Where a node listens for peers."""
+
+    ip: str
+    port: Annotated[int, msgspec.Meta(gt=0, lt=65536)]
+
+
+INTRODUCE = Rpc(
+    Kind.INTRODUCE, json_codec(PeerAddress), EMPTY, timeout=REPLY_TIMEOUT, senders=Senders.CERTIFICATE_HOLDERS
+)
+"""Tells a host the caller's address.  A wrong address does no harm: TLS checks who answers there."""
+UNKNOWN_CONTAINERS = Rpc(
+    Kind.UNKNOWN_CONTAINERS, EMPTY, json_codec(list[str]), timeout=REPLY_TIMEOUT, errors=(EngineError,)
+)
+"""Returns the names of a host's running containers that the restored state does not know."""
+
+
+@dataclass(slots=True, eq=False)
+class RestoredHosts:
+    """Both sides of these requests."""
+
+    me: NodeId
+    replica: Replica
+    engine: Engine
+    link: PeerClient
+    offload: Offload
+    join_gossip: Callable[[Sequence[tuple[str, int]]], None] = lambda addresses: None
+    introduced: dict[NodeId, tuple[str, int]] = field(default_factory=dict)
+    """The last nodes that have told their addresses."""
+    wakeup: Wakeup = field(default_factory=Wakeup)
+
+    @property
+    def part(self) -> Part:
+        handlers = INTRODUCE.serve(self._handle_introduction) | UNKNOWN_CONTAINERS.serve(
+            lambda *_: self._list_unknown()
+        )
+        return Part(
+            "restored hosts", self.run, wakes_on=("cluster", "hosts", "group"), wake=self.wakeup.set, handlers=handlers
+        )
+
+    async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+        """Call the hosts that may be unable to find this one, until cancelled."""
+        task_status.started()
+        while True:
+            hosts = self._unheard()
+            if hosts and (own := self.replica.members.get(self.me) or host_of_node(self.replica.state, self.me)):
+                await INTRODUCE.gather(self.link, hosts, PeerAddress(own.address, own.peer_port))
+            await self.wakeup.wait(at_most=CALL_EVERY if hosts else CHECK_EVERY, apart=CALL_EVERY)
+
+    def _unheard(self) -> list[Host]:
+        """Return the hosts that gossip does not hear: all for the leader, and the voters for one that may campaign."""
+        state, view = self.replica.state, self.replica.consensus
+        if state.cluster.restore is None and state.cluster.key_rotation is None:
+            return []
+        if view.leader != self.me and (view.leader is not None or self.me not in view.voters):
+            return []
+        heard = {self.me, *(node for node, member in self.replica.members.items() if member.status == "alive")}
+        hosts = (host for host in state.hosts.values() if host.removed is None and host.address)
+        return [host for host in hosts if host.node not in heard and (view.leader or host.node in view.voters)]
+
+    async def _handle_introduction(self, caller: PeerCaller, address: PeerAddress) -> None:
+        await trio.lowlevel.checkpoint()
+        try:
+            where = (str(ip_address(address.ip)), address.port)
+        except ValueError:
+            raise DecodeError("expected an address and a port") from None
+        if caller.node is not None:
+            others = [each for each in self.introduced.items() if each[0] != caller.node]
+            self.introduced = dict([*others, (caller.node, where)][-MAX_INTRODUCED:])
+            self.join_gossip([where])  # All hosts that this one knows may be gone.
+
+    async def effects_of_resuming(self) -> list[str]:
+        """Ask all hosts what they run, and return what the end of the pause will do."""
+        state = self.replica.state
+        hosts = [host for host in state.hosts.values() if host.removed is None]
+        unknown = await UNKNOWN_CONTAINERS.gather(self.link, hosts, None)
+        effects: list[str] = await self.offload(describe_resuming, state, unknown)
+        return effects
+
+    async def _list_unknown(self) -> list[str]:
+        have = await self.engine.list_containers()
+        state = self.replica.state
+        if not state.cluster.is_paused:
+            raise DecodeError("this host does not have the restored state")
+        known = {row.uuid for row in state.containers.values()}
+        running = (one for one in pick_own(state, have) if one.status == "running")
+        return sorted(one.given_name or one.name for one in running if one.uuid not in known)

@@ -1,0 +1,1 @@
+"""Volumes: lists them, moves them between hosts, and backs them up with restic."""

@@ -1,0 +1,135 @@
+"""Pauses or stops the containers of some volumes for a while.
+
+Each container is noted in a file first.  So a daemon that was killed lets it go on at its next start.
+"""
+
+import logging
+from collections.abc import AsyncIterator, Callable, Collection
+from contextlib import asynccontextmanager, suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+
+import msgspec
+import trio
+
+from node.capabilities.volumes.plan.backups import uses_any
+from node.model import BackupMode, Container, State
+from node.plan.host.agent_steps import time_to_stop
+from node.ports import Engine, EngineContainer, EngineError, Offload, VolumeFiles
+from node.store.files import write_private
+
+RELEASE_TIMEOUT = 10.0
+"""For a task that is cancelled, as when the daemon stops; the file has the rest."""
+
+log = logging.getLogger("corral.backups")
+
+
+class _Quiesced(msgspec.Struct):
+    """The file: containers by the engine's ids."""
+
+    paused: list[str] = []
+    stopped: dict[str, int | None] = {}
+    """Each with the start of the run that was to end."""
+
+
+@dataclass(slots=True, eq=False)
+class Quiescer:
+    """Holds the containers of one task at a time; the agent leaves them alone meanwhile."""
+
+    state: Callable[[], State]
+    engine: Engine
+    files: VolumeFiles
+    file: Path
+    offload: Offload
+    on_release: Callable[[], None] = lambda: None
+    _names: Collection[str] = ()
+    _noted: _Quiesced = field(default_factory=_Quiesced)
+
+    def __post_init__(self) -> None:
+        with suppress(OSError, msgspec.DecodeError):
+            self._noted = msgspec.json.decode(self.file.read_bytes(), type=_Quiesced)
+
+    @property
+    def has_some(self) -> bool:
+        """Whether containers wait for `release`."""
+        return bool(self._noted.paused or self._noted.stopped)
+
+    def held(self) -> Collection[str]:
+        """Return the uuids of the containers that the agent must not touch now, also of new ones."""
+        rows = self.state().containers.values() if self._names else ()
+        return {row.uuid for row in rows if row.seen.external_id in self._ids() or uses_any(row, self._names)}
+
+    def _ids(self) -> Collection[str]:
+        return (*self._noted.paused, *self._noted.stopped)
+
+    @asynccontextmanager
+    async def holding(self, names: Collection[str], mode: BackupMode, *, readers: bool = False) -> AsyncIterator[None]:
+        """In the block no container writes to these volumes, nor has them at all if `readers` count too."""
+        if mode == "live":
+            yield
+            return
+        self._names = names
+        try:
+            await self.quiesce(mode, readers=readers)
+            await self.quiesce(mode, readers=readers)  # The agent may have been starting one.
+            yield
+        finally:
+            try:
+                with trio.move_on_after(RELEASE_TIMEOUT, shield=True), suppress(EngineError, OSError):
+                    await self.release(may_start=True)
+            finally:
+                self._names = ()
+                self.on_release()
+
+    async def quiesce(self, mode: BackupMode, *, readers: bool) -> None:
+        """Pause or stop the containers that run with the held volumes; raises EngineError."""
+        found = [each for each in await self.offload(self.files.containers_with, self._names) if readers or each.writes]
+        ours = {each.external_id: each for each in await self.engine.list_containers()}
+        if others := [each.name for each in found if each.external_id not in ours]:
+            raise EngineError("invalid", f"{others[0]} has the data, and is no container of the cluster: stop it first")
+        for each in found:
+            there = ours[each.external_id]
+            if mode == "stopped":
+                self._noted.stopped[there.external_id] = there.started
+                await self._save()
+                await self.engine.stop(there.external_id, time_to_stop(there))
+            elif not each.is_paused:
+                self._noted.paused.append(there.external_id)
+                await self._save()
+                await self.offload(self.files.pause, there.external_id)
+
+    async def release(self, *, may_start: bool) -> None:
+        """Let the noted containers go on; EngineError if Docker does not answer."""
+        for external_id in self._noted.paused:
+            await self.offload(self.files.unpause, external_id)
+        self._noted.paused = []
+        if may_start and self._noted.stopped:
+            rows = {row.uuid: row for row in self.state().containers.values()}
+            for there in await self.engine.list_containers():
+                if there.external_id in self._noted.stopped and _is_to_run(rows.get(there.uuid), there):
+                    await self._start(there)
+            self._noted.stopped = {}
+        await self._save()
+
+    async def _start(self, there: EngineContainer) -> None:
+        try:
+            if there.status == "running" and there.started == self._noted.stopped[there.external_id]:
+                await self.engine.stop(there.external_id, time_to_stop(there))  # Docker may still be stopping it.
+            await self.engine.start(there.external_id)
+        except EngineError as error:
+            if error.code == "unavailable":
+                raise
+            log.warning("%s does not start again: %s", there.name, error)
+
+    async def _save(self) -> None:
+        if self.has_some:
+            await self.offload(write_private, self.file, msgspec.json.encode(self._noted))
+        else:
+            self.file.unlink(missing_ok=True)
+
+
+def _is_to_run(row: Container | None, there: EngineContainer) -> bool:
+    """One whose secrets were lost in a reboot is left to the agent."""
+    if row is None or row.removed is not None:
+        return False
+    return row.desired == "running" and (not row.launch.secrets or there.secrets_version > 0)

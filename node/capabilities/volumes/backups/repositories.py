@@ -1,0 +1,137 @@
+"""Looks into a repository for the API: on this host if that can open its password, else on one that can."""
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from datetime import datetime
+from pathlib import Path
+
+import msgspec
+import trio
+
+from node.capabilities.volumes.backups.restic import CHECK_TIMEOUT, Restic, ResticError, open_sealed_repository
+from node.capabilities.volumes.plan.snapshots import TAG, VolumeSnapshot, newest_first, read_tags, tag_of
+from node.model import RefusedError, SealedSecret, State, host_of_node
+from node.parts import Part
+from node.peers.rpc import PeerCaller, PeerClient, Rpc, msgpack_codec
+from node.plan.host.secret_keys import hosts_to_ask
+from node.ports import Offload, Unavailable
+from node.state.tables.backup_repositories import check_location
+from protocol.ids import NodeId
+from protocol.messages import Kind
+
+MAX_ASKED = 3
+AT_ONCE = 2
+"""Runs of restic for questions: each takes a core and 100 MB for a moment."""
+TIMEOUT = 2 * CHECK_TIMEOUT
+
+
+class RepositoryQuestion(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """Has the sealed keys itself: a repository is tried before the state gets it."""
+
+    location: str
+    secret: SealedSecret | None
+    may_create: bool = False
+    volume: str = ""
+    """Empty: the snapshots of all volumes."""
+
+
+class RepositoryAnswer(msgspec.Struct, frozen=True):
+    """Snapshots or a problem."""
+
+    snapshots: Sequence[VolumeSnapshot] = ()
+    problem: str = ""
+
+
+QUERY_REPOSITORY = Rpc(
+    Kind.SNAPSHOTS,
+    msgpack_codec(RepositoryQuestion),
+    msgpack_codec(RepositoryAnswer),
+    timeout=TIMEOUT + 2,
+    errors=(RefusedError,),
+)
+
+
+class _ListedSnapshot(msgspec.Struct, frozen=True):
+    """As restic prints it."""
+
+    id: str
+    time: str
+    hostname: str = ""
+    tags: tuple[str, ...] = ()
+
+
+@dataclass(slots=True, eq=False)
+class Repositories:
+    """Asks for this node's API, and answers other hosts."""
+
+    me: NodeId
+    seal_private: bytes = field(repr=False)
+    state: Callable[[], State]
+    link: PeerClient
+    cache: Path
+    offload: Offload
+    _limit: trio.CapacityLimiter = field(default_factory=lambda: trio.CapacityLimiter(AT_ONCE))
+
+    @property
+    def part(self) -> Part:
+        return Part("repositories", handlers=QUERY_REPOSITORY.serve(self._handle_question))
+
+    async def look(
+        self, location: str, secret: SealedSecret | None, *, may_create: bool = False, volume: str = ""
+    ) -> Sequence[VolumeSnapshot]:
+        """Return the snapshots; RefusedError if restic fails, Unavailable if no host can be asked."""
+        question, state = RepositoryQuestion(location, secret, may_create, volume), self.state()
+        key, host = state.environment_keys.get(secret.key_id if secret else 0), host_of_node(state, self.me)
+        is_here = key is None or (host is not None and host.seal_name in key.copies)
+        answer = await (self._look_here(question) if is_here else self._ask_others(question))
+        if answer.problem:
+            raise RefusedError("Conflict", answer.problem)
+        return answer.snapshots
+
+    async def _handle_question(self, caller: PeerCaller, question: RepositoryQuestion) -> RepositoryAnswer:
+        check_location(question.location)
+        return await self._look_here(question)
+
+    async def _ask_others(self, question: RepositoryQuestion) -> RepositoryAnswer:
+        hosts = hosts_to_ask(self.state(), question.secret, self.me)[:MAX_ASKED]
+        if (answer := await QUERY_REPOSITORY.first(self.link, hosts, question)) is None:
+            raise Unavailable("no host of the environment answers: see `node host ls`", 2.0)
+        return answer
+
+    async def _look_here(self, question: RepositoryQuestion) -> RepositoryAnswer:
+        state, problem = self.state(), "restic is busy: try again"
+        with trio.move_on_after(TIMEOUT):
+            try:
+                restic = open_sealed_repository(
+                    state, question.location, question.secret, self.seal_private, self.cache
+                )
+                async with self._limit:
+                    if question.may_create:
+                        await restic.check(may_create=True)
+                        return RepositoryAnswer()
+                    return RepositoryAnswer(await list_snapshots(restic, question.volume, self.offload))
+            except ResticError as error:
+                problem = str(error)
+        host = host_of_node(state, self.me)
+        return RepositoryAnswer(problem=f"{host.name}: {problem}" if host else problem)
+
+
+async def list_snapshots(restic: Restic, volume: str, offload: Offload) -> Sequence[VolumeSnapshot]:
+    """Return the snapshots of a volume (empty: of all), the newest first; raises ResticError."""
+    tags = f"{TAG},{tag_of('volume', volume)}" if volume else TAG
+    printed = await restic.run("--no-lock", "snapshots", "--json", "--tag", tags, timeout=CHECK_TIMEOUT)
+    try:
+        found: Sequence[VolumeSnapshot] = await offload(_read_snapshots, printed)
+    except ValueError as error:
+        raise ResticError(f"restic's list of snapshots cannot be read: {error}") from None
+    return found
+
+
+def _read_snapshots(printed: bytes) -> Sequence[VolumeSnapshot]:
+    found = []
+    for each in msgspec.json.decode(printed, type=list[_ListedSnapshot] | None) or ():
+        tags = read_tags(each.tags)
+        named = {name: tags.get(name, "")[:2048] for name in ("volume", "environment", "mode")}
+        at = round(datetime.fromisoformat(each.time).timestamp() * 1000)
+        found.append(VolumeSnapshot(id=each.id, time=at, host=each.hostname[:255], **named))
+    return newest_first(found)

@@ -1,0 +1,272 @@
+"""Carries out the moves of volumes from this host, one after the other, and receives those to it.
+
+A move is made by one run of the source's daemon.  Whatever goes wrong, that reports it as failed; so does a daemon that
+finds one that it has not begun.  Only the source says `done`, so until it has, it may let its containers run again
+without asking anyone.  The steps are in node.state.tables.volume_moves.
+"""
+
+import logging
+from collections.abc import Callable
+from contextlib import AbstractAsyncContextManager, nullcontext, suppress
+from dataclasses import dataclass, field
+from functools import partial
+from math import inf
+from typing import Any, Protocol
+
+import trio
+
+from node.capabilities.images.builds import Fetch, name_of, pull_image
+from node.capabilities.images.puller import PullerReplica
+from node.commands import ReleaseVolumes, ReportVolumeMove
+from node.model import UNRESOLVED, Hold, Host, RefusedError, VolumeMove, host_of_node
+from node.parts import Part
+from node.peers.stream_ends import StreamClosed, StreamEnd
+from node.peers.stream_messages import Ended, ExecOutput, Input, ReceiveVolumes, StreamRequest
+from node.peers.streams import StreamFailed
+from node.plan.host.agent_steps import Pull
+from node.plan.host.logins import pull_login
+from node.plan.leader.placement.arrival import check_arrival, find_cargoes
+from node.ports import OUT, CopyPass, Engine, EngineError, Unavailable, VolumeCopier
+from node.runtime.error_groups import first_error
+from node.runtime.slices import in_slices
+from node.runtime.wakeup import Wakeup
+from node.state.resources.cargo import Cargo, replaced_units
+from node.state.tables.volume_moves import MAX_ERROR, open_moves
+from protocol.ids import NodeId
+
+MAX_PASSES = 5
+"""While the containers run."""
+SHORT_PASS = 5.0
+"""Seconds; after such a pass, little is left for the last one."""
+PROGRESS_EVERY = 5.0
+RETRY_AFTER = 1.0
+LOOK_EVERY = 0.05
+
+log = logging.getLogger("corral.volumes")
+
+
+class KeepsHolds(Protocol):
+    """The part of the agent that a move needs."""
+
+    at_rest: frozenset[str]
+    given_up: set[str]
+    wakeup: Wakeup
+
+
+@dataclass(slots=True, eq=False)
+class VolumeMover:
+    """The loop of this host."""
+
+    me: NodeId
+    replica: PullerReplica
+    engine: Engine
+    agent: KeepsHolds
+    open_stream: Callable[[int, StreamRequest], AbstractAsyncContextManager[StreamEnd]]
+    seal_private: bytes = b""
+    fetch: Fetch | None = None
+    _wakeup: Wakeup = field(default_factory=Wakeup)
+    _working: dict[str, trio.CancelScope] = field(default_factory=dict)
+    """What this host sends or receives now, by the uuid of the move."""
+    _sent: int = 0
+
+    @property
+    def part(self) -> Part:
+        return Part("volume mover", self.run, wakes_on=("hosts",), wake=self._wakeup.set)
+
+    @property
+    def _copier(self) -> VolumeCopier:
+        return self.engine.copier()
+
+    async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
+        """Follow the state until cancelled."""
+        async with trio.open_nursery() as nursery:
+            task_status.started()
+            while True:
+                wait = inf
+                try:
+                    await self._look(nursery)
+                except (EngineError, Unavailable, RefusedError) as error:
+                    log.debug("what a move has left is not deleted yet: %s", error)
+                    wait = RETRY_AFTER
+                await self._wakeup.wait(at_most=wait)
+
+    async def _look(self, nursery: trio.Nursery) -> None:
+        host = host_of_node(self.replica.state, self.me)
+        targets = (move.target_id for each in self.replica.state.hosts.values() for move in each.volume_moves)
+        if host is None or not (host.volume_moves or host.holds or host.id in targets):
+            return
+        moves = open_moves(self.replica.state.hosts)
+        self.agent.given_up &= moves.keys()
+        for uuid in self._working.keys() - moves.keys():
+            self._working[uuid].cancel()
+        own = [each for each in host.volume_moves if each.is_open]
+        if own and self._working.keys().isdisjoint(each.uuid for each in host.volume_moves):
+            self._working[own[0].uuid] = trio.CancelScope()
+            nursery.start_soon(self._move, host, own[0])
+        for hold in host.holds:
+            if hold.owner not in moves and hold.owner not in self._working:
+                await self._discard(hold)
+        hosts = self.replica.state.hosts
+        await self._copier.tidy([*open_moves(hosts), *self._working, *(each.owner for each in hosts[host.id].holds)])
+
+    async def _discard(self, hold: Hold) -> None:
+        await self._copier.discard(hold.owner, hold.volumes)
+        await self.replica.submit(ReleaseVolumes(node=self.me, uuid=hold.owner))
+
+    async def _move(self, host: Host, move: VolumeMove) -> None:
+        """Return once the move is over."""
+        try:
+            with self._working[move.uuid]:
+                error = "the daemon of its host has restarted"
+                if move.step == "waiting" and move.uuid not in self.agent.given_up:
+                    error = await self._try(host, move)
+                if error:
+                    log.warning("the move of %s has failed: %s", ", ".join(move.volumes), error)
+                    with suppress(RefusedError):
+                        await self._insist(move, "failed", error[:MAX_ERROR])
+                await trio.sleep_forever()
+        finally:
+            del self._working[move.uuid]
+            self._wakeup.set()
+
+    async def _try(self, host: Host, move: VolumeMove) -> str:
+        """Return why the move has failed, or "" if it is done."""
+        self._sent, why, may_give_up = 0, "", False
+        try:
+            await self._insist(move, "copying")
+            may_give_up = True
+            await self._copy(host, move)
+            may_give_up = False
+            await self._insist(move, "done")
+        except* (EngineError, OSError) as errors:
+            why = f"{host.name}: {first_error(errors)}"
+        except* (RefusedError, StreamFailed, Unavailable) as errors:
+            why = str(first_error(errors))
+        except* StreamClosed:
+            why = "the connection to the target has broken"
+        finally:
+            if may_give_up:
+                self.agent.given_up.add(move.uuid)
+                self.agent.wakeup.set()
+        return why
+
+    async def _copy(self, host: Host, move: VolumeMove) -> None:
+        """Return once the containers are stopped, and the target has all their data on its disk."""
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._tell_progress, move)
+            await self._check(host.id, move)
+            before = inf
+            for _ in range(MAX_PASSES):
+                began = trio.current_time()
+                await self._send(move, is_last=False)
+                if not SHORT_PASS < (took := trio.current_time() - began) < 0.8 * before:
+                    break
+                before = took
+            await self._check(host.id, move)
+            await self._report(move, "stopping")
+            while move.uuid not in self.agent.at_rest:
+                await trio.sleep(LOOK_EVERY)
+            await self._send(move, is_last=True)
+            nursery.cancel_scope.cancel()
+        # With this entry the disk learns that the hold is committed: after a power loss, it starts nothing.
+        await self._report(move, "progress")
+        await self._check(host.id, move)
+
+    def _cargo(self, source: Host, move: VolumeMove) -> Cargo:
+        found = (each for each in find_cargoes(self.replica.state, source) if each.volumes == move.volumes)
+        if (cargo := next(found, None)) is None:
+            raise RefusedError("Conflict", "its containers have other volumes by now: ask for the move again")
+        return cargo
+
+    async def _check(self, host_id: int, move: VolumeMove) -> None:
+        state = self.replica.state
+        source, target = state.hosts[host_id], state.hosts.get(move.target_id)
+        if target is None:
+            raise RefusedError("Conflict", "the target was removed")
+        await in_slices(check_arrival(state, source, target, self._cargo(source, move)))
+
+    async def _report(self, move: VolumeMove, step: Any, error: str = "") -> None:
+        await self.replica.submit(
+            ReportVolumeMove(node=self.me, uuid=move.uuid, step=step, sent_bytes=self._sent, error=error)
+        )
+
+    async def _insist(self, move: VolumeMove, step: str, error: str = "") -> None:
+        """Report until there is an answer; RefusedError also if an earlier attempt has arrived after all."""
+        while True:
+            with suppress(Unavailable):
+                return await self._report(move, step, error)
+            await trio.sleep(RETRY_AFTER)
+
+    async def _tell_progress(self, move: VolumeMove) -> None:
+        """Raises Unavailable if the leader is away for long while containers are stopped."""
+        while True:
+            await trio.sleep(PROGRESS_EVERY)
+            with nullcontext() if move.uuid in self.agent.at_rest else suppress(Unavailable):
+                await self._report(move, "progress")
+
+    async def _send(self, move: VolumeMove, *, is_last: bool) -> None:
+        """Make one pass; after the last one both ends must have the same digest of their files' names and modes."""
+        name, theirs = self.replica.state.hosts[move.target_id].name, b""
+
+        async def receive() -> bytes:
+            nonlocal theirs
+            while isinstance(message := await stream.receive(), ExecOutput):
+                theirs = message.data
+            if isinstance(message, Input):
+                return message.data
+            if not isinstance(message, Ended):
+                raise StreamClosed
+            if message.error:
+                raise StreamFailed(f"{name}: {message.error}")
+            return b""
+
+        async def send(data: bytes) -> None:
+            self._sent += len(data)
+            await stream.send(Input(data))
+
+        async with self.open_stream(move.target_id, ReceiveVolumes(move.uuid, is_last)) as stream:
+            ours = await self._copier.copy(CopyPass(move.uuid, move.volumes, True, is_last), receive, send)
+        if is_last and ours != theirs:
+            raise StreamFailed(f"the copy on {name} has other files, owners or modes than the original")
+
+    async def receive(self, request: ReceiveVolumes, stream: StreamEnd) -> Ended:
+        """Serve one pass of a move to this host."""
+        with trio.move_on_after(PROGRESS_EVERY):
+            while request.move not in open_moves(self.replica.state.hosts) or request.move in self._working:
+                await trio.sleep(LOOK_EVERY)
+        host, found = host_of_node(self.replica.state, self.me), open_moves(self.replica.state.hosts).get(request.move)
+        if host is None or found is None or found[1].target_id != host.id or request.move in self._working:
+            raise StreamFailed("it expects no such volumes")
+        source, move = found
+        try:
+            with self._working.setdefault(move.uuid, trio.CancelScope()):
+                await self._get_images(host, self._cargo(source, move))
+                await self._copier.make_room(move.uuid, move.volumes, overwrites=move.overwrites)
+                job = CopyPass(move.uuid, move.volumes, False, request.is_last)
+                digest = await self._copier.copy(
+                    job, partial(_next_input, stream), lambda data: stream.send(Input(data))
+                )
+                await stream.send(ExecOutput(OUT, digest))
+                return Ended()
+        except* (RefusedError, OSError) as errors:
+            raise StreamFailed(str(first_error(errors))) from None
+        finally:
+            del self._working[move.uuid]
+            self._wakeup.set()
+        raise StreamFailed("the move is over")
+
+    async def _get_images(self, host: Host, cargo: Cargo) -> None:
+        """A pull must not add to the downtime, or fail when there is no way back."""
+        rows = (row for unit in replaced_units(cargo) for row in unit)
+        for (image, build), row in {(row.launch.image, row.build or UNRESOLVED): row for row in rows}.items():
+            name = image if build == UNRESOLVED else await name_of(self.engine, image, build, self.fetch)
+            if not await self.engine.has_image(name):
+                login, platform = pull_login(self.replica.state, row, host), row.launch.platform
+                step = Pull(key=row.uuid, image=name, platform=platform, login=login, build=build, why="it moves here")
+                await pull_image(self.engine, step, self.seal_private, self.fetch)
+
+
+async def _next_input(stream: StreamEnd) -> bytes:
+    if isinstance(message := await stream.receive(), Input):
+        return message.data
+    raise StreamClosed

@@ -1,1 +1,0 @@
-"""Fetches the catalogs with git, and keeps a copy of each on every host."""

@@ -1,0 +1,122 @@
+"""The process that fetches a catalog, against real git servers."""
+
+import os
+import socket
+import tempfile
+from contextlib import suppress
+from pathlib import Path
+from random import Random
+from typing import Any, cast
+
+import pytest
+import trio
+
+from node.capabilities.catalog.archive import open_archive
+from node.capabilities.catalog.git import USER as GIT_USER, Git, GitError
+from node.capabilities.catalog.job import FetchJob, FetchLimits, FetchResult
+from node.capabilities.catalog.store import ArchiveStore
+from tests.fakes.catalogs import PASSWORD, USER, GitRepository, template_files
+
+pytestmark = pytest.mark.tier(2)
+LOGIN = f"{USER}:{PASSWORD}"
+
+
+@pytest.fixture
+def repository(tmp_path: Path) -> GitRepository:
+    made = GitRepository(tmp_path / "git")
+    made.commit({**template_files("blog"), "src/main.go": "package main"})
+    return made
+
+
+async def fetch(folder: Path, url: str, **fields: Any) -> FetchResult:
+    store = ArchiveStore(folder / "catalogs", cast("Any", None), trio.to_thread.run_sync)
+    result = await store.run_git("shop", FetchJob(url=url, path=str(store.folder / "new.part"), **fields))
+    assert not list(store.folder.glob("*.part"))
+    return result
+
+
+async def test_archive_has_the_wanted_files_but_no_links_and_nothing_large(
+    tmp_path: Path, repository: GitRepository
+) -> None:
+    (repository.root / "shop/templates/blog/catalogIcon-link.png").symlink_to("/etc/passwd")
+    commit = repository.commit({"templates/blog/catalogIcon-blog.png": "x" * 1001})
+    with repository.daemon() as url:
+        result = await fetch(tmp_path, url, limits=FetchLimits(file_bytes=1000))
+        assert await fetch(tmp_path, url, known=commit) == FetchResult()
+    opened = open_archive(tmp_path / f"catalogs/shop@{result.digest}.zip")
+    assert (result.commit, opened.commit, result.templates) == (commit, commit, 1)
+    assert {name: content.decode() for name, content in opened.files.items()} == template_files("blog")
+    assert [template.name for template in opened.templates] == ["blog"]
+
+
+async def test_mistakes_are_told_in_plain_words(tmp_path: Path, repository: GitRepository) -> None:
+    with repository.http() as url:
+        assert (await fetch(tmp_path, url, login=LOGIN, branch="main")).templates == 1
+        assert (await fetch(tmp_path, url.replace("127.0.0.1", "localhost"), login=LOGIN)).templates == 1
+        for words, asked, fields in (
+            ("the user name and the password", url, {"login": "ada:hunter2"}),
+            ("there is no repository", f"{url}s", {"login": LOGIN}),
+            ("no branch mian", url, {"login": LOGIN, "branch": "mian"}),
+            ("redirects", url.replace("shop", "moved"), {"login": LOGIN}),
+            ("not reachable", "http://127.0.0.1:1/shop", {}),
+            ("link-local", "http://169.254.169.254/shop", {}),
+            ("link-local", "git://[::ffff:a9fe:a9fe]/shop", {}),
+            ("not allowed", f"file://{repository.root}/shop", {}),
+        ):
+            assert words in (await fetch(tmp_path, asked, **fields)).error
+
+
+@pytest.mark.parametrize(
+    ("limits", "words"),
+    [
+        (FetchLimits(download_bytes=100_000), "too large"),
+        (FetchLimits(files=4), "more than 4 files"),
+        (FetchLimits(total_bytes=100_000), "the templates have more"),
+    ],
+)
+async def test_repository_beyond_a_limit_is_refused(
+    tmp_path: Path, repository: GitRepository, limits: FetchLimits, words: str
+) -> None:
+    repository.commit({"templates/blog/catalogIcon-blog.png": Random(1).randbytes(200_000)})
+    with repository.daemon() as url:
+        assert words in (await fetch(tmp_path, url, limits=limits)).error
+
+
+@pytest.mark.parametrize(
+    ("limits", "words"), [(FetchLimits(answer_timeout=0.2), "not answered"), (FetchLimits(timeout=0.5), "too long")]
+)
+async def test_silent_server_is_given_up(tmp_path: Path, limits: FetchLimits, words: str) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        assert words in (await fetch(tmp_path, f"git://127.0.0.1:{server.getsockname()[1]}/x", limits=limits)).error
+
+
+def test_timeout_quotes_the_last_output_of_git() -> None:
+    with tempfile.TemporaryDirectory(dir="/var/tmp") as folder:
+        git = Git(FetchJob(url="git://127.0.0.1/x", path=""), Path(folder))
+        with pytest.raises(GitError, match=r"not answered in 1 s \(git: retrying\)"):
+            git.run("-c", "alias.hang=!echo retrying >&2; sleep 600", "hang", timeout=1)
+
+
+async def test_git_has_no_rights_no_login_in_its_arguments_and_ends_with_the_fetch(tmp_path: Path) -> None:
+    def processes() -> dict[Path, bytes]:
+        found = {}
+        for folder in Path("/proc").glob("[0-9]*"):
+            with suppress(OSError):
+                found[folder] = (folder / "cmdline").read_bytes()
+        return {folder: words for folder, words in found.items() if url.encode() in words}
+
+    (listener,) = await trio.open_tcp_listeners(0, host="127.0.0.1")
+    url = f"http://127.0.0.1:{listener.socket.getsockname()[1]}/shop"
+    async with listener, trio.open_nursery() as nursery:
+        nursery.start_soon(lambda: fetch(tmp_path, url, login=LOGIN))
+        connection = await listener.accept()
+        running = processes()
+        assert {folder.stat().st_uid for folder in running} == {os.geteuid() or GIT_USER}
+        assert not any(PASSWORD.encode() in words or b"Basic" in words for words in running.values())
+        work = next(iter(running)).joinpath("cwd").resolve()
+        nursery.cancel_scope.cancel()
+    async with connection:
+        with trio.fail_after(10):
+            async for _ in connection:
+                pass
+    assert not work.exists()

@@ -1,0 +1,232 @@
+"""A host backs up and restores with real restic; its containers are those of the engine in memory."""
+
+import fcntl
+import os
+import shutil
+import signal
+import sqlite3
+import subprocess
+from collections.abc import AsyncIterator, Callable, Collection
+from contextlib import asynccontextmanager, closing
+from dataclasses import dataclass, field
+from pathlib import Path
+from random import Random
+from typing import Any
+
+import pytest
+import trio
+from msgspec.structs import replace
+
+from node.capabilities.volumes.backups.part import VolumeBackups
+from node.capabilities.volumes.backups.quiescing import Quiescer
+from node.capabilities.volumes.backups.repositories import list_snapshots
+from node.capabilities.volumes.backups.restic import RepositoryKeys, Restic
+from node.capabilities.volumes.backups.swapping import make_staging, swap_all
+from node.engine.memory import MemoryEngine
+from node.model import VolumeTask
+from node.plan.host.spec import render_spec
+from node.ports import MountingContainer
+from tests.fakes.replica import FakeReplica
+from tests.fakes.states import node_id
+from tests.node.capabilities.volumes.backups.test_restic import empty as empty
+from tests.node.state.tables.test_volume_tasks import DB, PASSWORD, SEAL_PRIVATE, report, task, with_database
+
+pytestmark = pytest.mark.tier(2)
+
+
+@dataclass
+class FolderFiles:
+    """Volumes in a folder, which one container has."""
+
+    root: Path
+    external_id: str
+    paused: list[str] = field(default_factory=list)
+
+    def locate(self, name: str, *, create: bool = False) -> Path:
+        (self.root / name / "_data").mkdir(parents=True, exist_ok=True)
+        return self.root / name / "_data"
+
+    def containers_with(self, names: Collection[str]) -> list[MountingContainer]:
+        return [MountingContainer(self.external_id, "db", True, bool(self.paused))]
+
+    def pause(self, external_id: str) -> None:
+        self.paused.append(external_id)
+
+    def unpause(self, external_id: str) -> None:
+        self.paused.clear()
+
+
+@dataclass
+class Site:
+    """The host h1 with its database."""
+
+    replica: FakeReplica
+    engine: MemoryEngine
+    files: FolderFiles
+    restic: Restic
+
+    def quiescer(self) -> Quiescer:
+        file = self.files.root / "quiesced"
+        return Quiescer(lambda: self.replica.state, self.engine, self.files, file, trio.to_thread.run_sync)
+
+    @asynccontextmanager
+    async def daemon(self) -> AsyncIterator[None]:
+        replica, cache, offload = self.replica, self.files.root / "cache", trio.to_thread.run_sync
+        backups = VolumeBackups(
+            node_id(1), replica, self.engine, self.quiescer(), SEAL_PRIVATE, cache, lambda: True, replica.now_ms,
+            Random(1), offload,
+        )  # fmt: skip
+        replica.listeners.append(lambda state, changes: backups.wakeup.set())
+        async with trio.open_nursery() as nursery:
+            await nursery.start(backups.run)
+            yield
+            nursery.cancel_scope.cancel()
+
+    async def ends(self, task_id: int) -> VolumeTask:
+        await until(lambda: self.replica.state.volume_tasks[task_id].finished is not None)
+        return self.replica.state.volume_tasks[task_id]
+
+    async def does(self, **fields: Any) -> VolumeTask:
+        return await self.ends(self.replica.apply(task(**fields)).id)
+
+    async def runs(self) -> bool:
+        return [each.status for each in await self.engine.list_containers()] == ["running"] and not self.files.paused
+
+    def rows(self, volume: str = "db", *, more: int = 0) -> int:
+        with closing(sqlite3.connect(self.files.locate(volume) / "db.sqlite")) as database, database:
+            database.execute("create table if not exists orders (number)")
+            database.executemany("insert into orders values (?)", [(each,) for each in range(more)])
+            return int(database.execute("select count(*) from orders").fetchone()[0])
+
+
+async def until(is_so: Callable[[], bool]) -> None:
+    with trio.fail_after(120):
+        while not is_so():
+            await trio.sleep(0.02)
+
+
+@pytest.fixture
+async def site(empty: Path, tmp_path: Path) -> Site:
+    location = str(shutil.copytree(empty, tmp_path / "repository"))
+    replica = with_database(location)
+    engine, spec = MemoryEngine(replica.now_ms), render_spec(replica.state.containers[1], replica.state)
+    await engine.pull(spec.launch.image)
+    await engine.start(made := await engine.create(replace(spec, network="none", address=None)))
+    return Site(replica, engine, FolderFiles(tmp_path, made), Restic(location, RepositoryKeys(password=PASSWORD)))
+
+
+async def test_a_restore_brings_the_rows_back_and_keeps_what_it_replaces(site: Site) -> None:
+    live = site.files.locate("db")
+    site.rows(more=100)
+    (live / "link").symlink_to("/etc/passwd")
+    live.chmod(0o2750)
+    async with site.daemon():
+        assert not (await site.does(mode="paused")).has_failed
+        (snapshot,) = await list_snapshots(site.restic, "db", trio.to_thread.run_sync)
+        assert (snapshot.volume, snapshot.host, snapshot.mode) == ("db", "h1", "paused")
+        site.rows(more=5)
+        live.chmod(0o777)
+        restored = await site.does(operation="restore", volumes=(replace(DB, snapshot=snapshot.id),))
+    assert "what it had is in db.before-01234567" in restored.message
+    assert (site.rows(), site.rows("db.before-01234567")) == (100, 105)
+    assert (live.stat().st_mode & 0o7777, os.readlink(live / "link")) == (0o2750, "/etc/passwd")
+    assert list(live.parent.iterdir()) == [live]
+    assert await site.runs()
+
+
+async def test_a_damaged_snapshot_leaves_the_old_data_in_use(site: Site) -> None:
+    site.rows(more=100)
+    async with site.daemon():
+        await site.does()
+        (snapshot,) = await list_snapshots(site.restic, "", trio.to_thread.run_sync)
+        for pack in Path(site.restic.location).glob("data/*/*"):
+            pack.chmod(0o600)
+            pack.write_bytes(bytes(pack.stat().st_size))
+        site.rows(more=5)
+        assert (await site.does(operation="restore", volumes=(replace(DB, snapshot=snapshot.id),))).has_failed
+    assert site.rows() == 105
+    assert [each.name for each in site.files.locate("db").parent.iterdir()] == ["_data"]
+    assert await site.runs()
+
+
+@pytest.mark.tier(4)
+async def test_retention_removes_only_scheduled_snapshots_of_its_volume(site: Site) -> None:
+    other = (replace(DB, title="db,2", name="db2"),)
+    async with site.daemon():
+        for fields in ({}, {"keep": {"last": 1}, "volumes": other}, {"keep": {"last": 1}}, {"keep": {"last": 1}}):
+            assert not (await site.does(**fields)).has_failed
+    left = await list_snapshots(site.restic, "", trio.to_thread.run_sync)
+    assert [each.volume for each in left] == ["db", "db,2", "db"]
+
+
+@pytest.mark.parametrize("mode", ["paused", "stopped"])
+async def test_the_next_daemon_lets_go_what_a_killed_one_has_held(site: Site, mode: Any) -> None:
+    task_id = site.replica.apply(task(mode=mode)).id
+    report(site.replica, "running")
+    await site.quiescer().quiesce(mode, readers=False)
+    assert not await site.runs()
+    async with site.daemon():
+        assert "interrupted" in (await site.ends(task_id)).message
+    assert await site.runs()
+
+
+async def test_the_agent_is_kept_from_the_containers_of_held_data_only(site: Site) -> None:
+    quiescer = site.quiescer()
+    async with quiescer.holding(["db"], "stopped"):
+        assert quiescer.held() == {site.replica.state.containers[1].uuid}
+    assert not quiescer.held()
+
+
+def test_volumes_of_one_restore_are_replaced_all_or_none(tmp_path: Path) -> None:
+    for name in ("new1", "live1", "new2", "live2", "kept2"):
+        (tmp_path / name / name).mkdir(parents=True)
+    with pytest.raises(OSError, match="not empty"):
+        swap_all([(tmp_path / f"new{n}", tmp_path / f"live{n}", tmp_path / f"kept{n}") for n in (1, 2)])
+    assert all((tmp_path / name / name).exists() for name in ("live1", "live2", "kept2"))
+
+
+async def _backs_up_while_swapped(site: Site, outside: Path, **fields: Any) -> VolumeTask:
+    """A folder becomes a link once restic has listed it: a lease on its first file makes restic wait there."""
+    folder = site.files.locate("db") / "folder"
+    for each in (folder, outside):
+        each.mkdir()
+        (each / "identity").write_text(f"of {each.name}")
+    (folder / "first").touch()
+    with (folder / "first").open("rb") as first:
+        fcntl.fcntl(first, fcntl.F_SETSIG, signal.SIGURG)
+        fcntl.fcntl(first, fcntl.F_SETLEASE, fcntl.F_WRLCK)
+        task_id = site.replica.apply(task(mode="live", **fields)).id
+        await until(lambda: fcntl.fcntl(first, fcntl.F_GETLEASE) != fcntl.F_WRLCK)
+        folder.rename(outside.with_name("away"))
+        folder.symlink_to(outside)
+    return await site.ends(task_id)
+
+
+async def test_a_link_that_replaces_a_folder_during_a_live_backup_leads_nowhere(site: Site, tmp_path: Path) -> None:
+    async with site.daemon():
+        ended = await _backs_up_while_swapped(site, tmp_path / "outside")
+    assert b"of outside" not in await site.restic.run("dump", "latest", "/", timeout=60)
+    assert "without files that went away" in ended.message
+
+
+@pytest.mark.tier(4)
+async def test_a_snapshot_that_lacks_files_pushes_out_no_complete_one(site: Site, tmp_path: Path) -> None:
+    async with site.daemon():
+        await site.does(keep={"last": 1})
+        (complete,) = await list_snapshots(site.restic, "", trio.to_thread.run_sync)
+        await _backs_up_while_swapped(site, tmp_path / "outside", keep={"last": 1})
+        lacking, kept = await list_snapshots(site.restic, "", trio.to_thread.run_sync)
+    assert kept == complete
+    assert lacking.id.encode() in await site.restic.run("snapshots", "--json", "--tag", "incomplete", timeout=60)
+
+
+def test_no_restore_takes_a_mounted_disk_away_with_the_old_data(tmp_path: Path) -> None:
+    """Who then removes the old data would empty that disk."""
+    (disk := tmp_path / "my site" / "a" / "disk").mkdir(parents=True)
+    subprocess.run(["mount", "-t", "tmpfs", "tmpfs", disk], check=True)
+    try:
+        with pytest.raises(OSError, match="mount point"):
+            make_staging(tmp_path / "my site", "a.0", 0)
+        make_staging(tmp_path / "my", "a.0", 0)
+    finally:
+        subprocess.run(["umount", disk], check=True)
