@@ -14,10 +14,9 @@ from node.commands.accounts import *
 from node.commands.alerts import *
 from node.commands.audit import *
 from node.commands.authority import *
-from node.commands.backups import *
-from node.commands.catalogs import *
+from node.commands.catalog import *
+from node.commands.clouds import *
 from node.commands.cluster import *
-from node.commands.cluster_upgrades import *
 from node.commands.command import Command as Command
 from node.commands.containers import *
 from node.commands.control_plane import *
@@ -26,12 +25,13 @@ from node.commands.environments import *
 from node.commands.hosts import *
 from node.commands.key_rotations import *
 from node.commands.login_providers import *
-from node.commands.machines import *
 from node.commands.pull_tasks import *
 from node.commands.redeploys import *
 from node.commands.second_factors import *
 from node.commands.secrets import *
+from node.commands.self_upgrade import *
 from node.commands.services import *
+from node.commands.state_backups import *
 from node.commands.swarm import *
 from node.commands.upgrades import *
 from node.commands.volume_backups import *

@@ -18,12 +18,12 @@ from node.model import RefusedError, State, host_of_node
 from node.parts import Part
 from node.plan.host.problems import nodes_with_problems, read_only_nodes
 from node.plan.leader.builder import Failure
-from node.plan.leader.cluster_upgrades import plan_cluster_upgrade
 from node.plan.leader.features import plan_feature_level
 from node.plan.leader.hosts import next_down_in
 from node.plan.leader.members import drained_nodes, plan_members
 from node.plan.leader.quotas.limits import fitting
 from node.plan.leader.rounds import ClusterView, Planner, Round
+from node.plan.leader.self_upgrade import plan_cluster_upgrade
 from node.ports import Unavailable
 from node.runtime.slices import in_slices
 from node.runtime.wakeup import Wakeup

@@ -4,11 +4,10 @@ from node.model.accounts import *
 from node.model.alerts import *
 from node.model.audit import *
 from node.model.authority import *
-from node.model.backups import *
 from node.model.builds import *
-from node.model.catalogs import *
+from node.model.catalog import *
+from node.model.clouds import *
 from node.model.cluster import *
-from node.model.cluster_upgrades import *
 from node.model.containers import *
 from node.model.control_plane import *
 from node.model.domain_certificates import *
@@ -20,7 +19,6 @@ from node.model.hosts import *
 from node.model.key_rotations import *
 from node.model.launch import *
 from node.model.login_providers import *
-from node.model.machines import *
 from node.model.orchestration import *
 from node.model.pull_tasks import *
 from node.model.redeploys import *
@@ -28,8 +26,10 @@ from node.model.results import *
 from node.model.row import *
 from node.model.second_factors import *
 from node.model.secrets import *
+from node.model.self_upgrade import *
 from node.model.services import *
 from node.model.state import *
+from node.model.state_backups import *
 from node.model.traffic import *
 from node.model.upgrades import *
 from node.model.volume_backups import *

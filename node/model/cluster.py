@@ -5,9 +5,9 @@ from typing import Literal
 import msgspec
 
 from node.model.authority import CaRotation
-from node.model.backups import Restore, StateBackup
-from node.model.cluster_upgrades import ClusterUpgrade
 from node.model.key_rotations import KeyRotation
+from node.model.self_upgrade import ClusterUpgrade
+from node.model.state_backups import Restore, StateBackup
 from protocol.ids import NodeId
 
 OverlayMode = Literal["wireguard", "vxlan"]

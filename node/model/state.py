@@ -13,7 +13,8 @@ import msgspec
 from node.model.accounts import Account, EndedSession, Password
 from node.model.alerts import AlertReceiver, AlertSilence
 from node.model.audit import AuditRow
-from node.model.catalogs import CatalogSource
+from node.model.catalog import CatalogSource
+from node.model.clouds import CloudMachine
 from node.model.cluster import Cluster
 from node.model.containers import Container
 from node.model.control_plane import ControlPlane
@@ -22,7 +23,6 @@ from node.model.environments import ApiKey, Environment, JoinToken, ProjectMembe
 from node.model.history import History
 from node.model.hosts import Host
 from node.model.login_providers import ExternalAccount, LoginProvider
-from node.model.machines import CloudMachine
 from node.model.pull_tasks import PullTask
 from node.model.results import Result
 from node.model.row import Row

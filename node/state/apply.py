@@ -23,17 +23,16 @@ from node.state.indexes import Indexes, is_only_counted
 from node.state.plans import apply_plan
 from node.state.protection import Protection, newly_confined
 from node.state.rules.bounds import check_bounds
-from node.state.tables import (  # Each registers its handlers.
+from node.state.tables import (
     accounts as accounts,
     alerts as alerts,
     audit as audit,
     authority as authority,
     backup_repositories as backup_repositories,
-    backups as backups,
-    catalog_sources as catalog_sources,
-    cluster_upgrades as cluster_upgrades,
+    catalog as catalog,
+    clouds as clouds,
     containers as containers,
-    control_planes as control_planes,
+    control_plane as control_plane,
     domain_certificates as domain_certificates,
     domains as domains,
     drains as drains,
@@ -44,7 +43,6 @@ from node.state.tables import (  # Each registers its handlers.
     key_rotations as key_rotations,
     keys as keys,
     login_providers as login_providers,
-    machines as machines,
     members as members,
     pull_tasks as pull_tasks,
     purge as purge,
@@ -52,14 +50,16 @@ from node.state.tables import (  # Each registers its handlers.
     registries as registries,
     second_factors as second_factors,
     secret_files as secret_files,
+    self_upgrade as self_upgrade,
     service_links as service_links,
     services as services,
     stacks as stacks,
+    state_backups as state_backups,
     swarm as swarm,
     system_stacks as system_stacks,
     upgrades as upgrades,
+    volume_backups as volume_backups,
     volume_moves as volume_moves,
-    volume_tasks as volume_tasks,
 )
 from node.state.traffic.selected_links import follow_selectors
 from node.state.traffic.vips import settle_vips

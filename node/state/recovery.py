@@ -16,10 +16,10 @@ from node.state.clock import next_time
 from node.state.codec import encode_state
 from node.state.host_removal import describe_host_data
 from node.state.secrets import drop_lost
+from node.state.tables.clouds import suspend_machines
 from node.state.tables.hosts import KEY_BYTES, REMEMBER_REMOVED_MS
 from node.state.tables.key_rotations import make_keys_due
 from node.state.tables.keys import note_former_holder
-from node.state.tables.machines import suspend_machines
 from node.state.txn import Txn
 from protocol.ids import Index, NodeId, Term, new_node_id
 from protocol.raft.messages import SnapshotMeta, make_config

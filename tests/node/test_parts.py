@@ -130,8 +130,8 @@ from tests.node.network.overlay.test_tunnel_health import Tunnel
 from tests.node.peers.certificates import NOW
 from tests.node.peers.test_gossip import A, B, knows, make_speaker
 from tests.node.plan.host.test_overlay import bare_host
-from tests.node.plan.leader.test_cluster_upgrades import START as UPGRADE
-from tests.node.state.tables import test_health, test_volume_moves, test_volume_tasks
+from tests.node.plan.leader.test_self_upgrade import START as UPGRADE
+from tests.node.state.tables import test_health, test_volume_backups as test_volume_tasks, test_volume_moves
 from tests.node.state.tables.test_pull_tasks import ask as ask_pull
 from tests.node.test_assembly import new_node
 

@@ -15,8 +15,8 @@ from node import commands as c
 from node.capabilities.self_upgrade.plan import plan_own_upgrade
 from node.config import FEATURE_LEVEL
 from node.model import ClusterUpgrade, Done, Wheel
-from node.plan.leader.cluster_upgrades import plan_cluster_upgrade
 from node.plan.leader.features import plan_feature_level
+from node.plan.leader.self_upgrade import plan_cluster_upgrade
 from node.ports import MemberView
 from node.state import apply, state_digest
 from protocol.ids import NodeId

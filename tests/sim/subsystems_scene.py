@@ -12,9 +12,9 @@ from msgspec.structs import replace
 
 from node import commands as c
 from node.model import CLUSTER_WIDE, DEFAULT_ENVIRONMENT_ID, Host, SealedSecret, State, WantedLink
-from node.model.backups import Restore
-from node.model.catalogs import CatalogCopy
+from node.model.catalog import CatalogCopy
 from node.model.login_providers import ExternalIdentity
+from node.model.state_backups import Restore
 from node.model.volume_backups import TaskVolume
 from node.state.secrets import keys_of
 from node.state.tables.redeploys import next_number

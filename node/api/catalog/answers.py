@@ -20,7 +20,7 @@ from node.compose.project import ComposeFiles
 from node.http.server.errors import JSON, ApiError
 from node.http.server.messages import Handler, Request, Response
 from node.ports import Unavailable
-from node.state.tables.catalog_sources import BUILTIN, sources_of
+from node.state.tables.catalog import BUILTIN, sources_of
 
 MAX_FILE_BYTES = 1024 * 1024
 """Of an icon or a README."""

@@ -8,12 +8,12 @@ from node.api.definitions.alerts import ALERTS
 from node.api.definitions.audit import AUDIT_LOG
 from node.api.definitions.authority import AUTHORITY
 from node.api.definitions.backup_repositories import BACKUP_REPOSITORIES
-from node.api.definitions.backups import STATE_BACKUPS
 from node.api.definitions.balancers import LOAD_BALANCER_SERVICE, PORT_RULE
 from node.api.definitions.balances import BALANCE
-from node.api.definitions.catalog_sources import CATALOG_SOURCES
+from node.api.definitions.catalog import CATALOG_SOURCES
 from node.api.definitions.certificates import CERTIFICATE
 from node.api.definitions.client_configs import CLIENT_CONFIG
+from node.api.definitions.clouds import MACHINES
 from node.api.definitions.cluster import (
     CLUSTER,
     CLUSTER_MEMBER,
@@ -23,7 +23,6 @@ from node.api.definitions.cluster import (
     LEAVE_INPUT,
     TRANSFER_LEADER_INPUT,
 )
-from node.api.definitions.cluster_upgrades import CLUSTER_UPGRADES
 from node.api.definitions.composing import COMPOSE_CONFIG, COMPOSE_CONFIG_INPUT
 from node.api.definitions.containers import CONTAINER, INSTANCE, INSTANCE_STOP
 from node.api.definitions.definition import Definition, define
@@ -51,7 +50,6 @@ from node.api.definitions.login_approvals import LOGIN_APPROVAL
 from node.api.definitions.login_providers import LOGIN_PROVIDERS
 from node.api.definitions.logs import CONTAINER_LOGS
 from node.api.definitions.lookups import DNS_LOOKUP, DNS_LOOKUP_INPUT
-from node.api.definitions.machines import MACHINES
 from node.api.definitions.members import CHANGE_MEMBER_INPUT, PROJECT_MEMBER, SET_PROJECT_MEMBERS_INPUT
 from node.api.definitions.networking import NETWORKING
 from node.api.definitions.payloads import PAYLOADS
@@ -65,10 +63,12 @@ from node.api.definitions.recovery import RECOVER_INPUT, RECOVERY_PLAN
 from node.api.definitions.registries import REGISTRY, REGISTRY_CREDENTIAL
 from node.api.definitions.second_factors import SECOND_FACTORS
 from node.api.definitions.secrets import SECRETS
+from node.api.definitions.self_upgrade import CLUSTER_UPGRADES
 from node.api.definitions.services import DNS_SERVICE, SERVICE
 from node.api.definitions.settings import ACTIVE_SETTING, SETTING
 from node.api.definitions.stack_plans import STACK_PLAN
 from node.api.definitions.stacks import STACK
+from node.api.definitions.state_backups import STATE_BACKUPS
 from node.api.definitions.storage import STORAGE
 from node.api.definitions.streams import (
     CONTAINER_COPY,
@@ -83,8 +83,8 @@ from node.api.definitions.swarm_recovery import SWARM_RECOVERY
 from node.api.definitions.swarm_stacks import COMPOSE_PROJECT
 from node.api.definitions.unsupported import UNSUPPORTED
 from node.api.definitions.upgrades import LAUNCH_VERSION, UPGRADE_PACE
+from node.api.definitions.volume_backups import VOLUME_TASK
 from node.api.definitions.volume_moves import VOLUME_MOVES
-from node.api.definitions.volume_tasks import VOLUME_TASK
 from node.api.definitions.webhooks import REDEPLOY, REDEPLOY_STEP, WEBHOOK
 from node.model import Environment, ServiceKind
 

@@ -7,12 +7,12 @@ from typing import Any
 from node.api.calls.call import Call
 from node.api.calls.ids import format_id
 from node.api.definitions.authority import AUTHORITY_ACTIONS, authority_values
-from node.api.definitions.backups import BACKUP_ACTIONS, backup_values
-from node.api.definitions.cluster_upgrades import UPGRADE_ACTIONS, upgrade_values
 from node.api.definitions.definition import Action, Definition, Input, Values, define
 from node.api.definitions.key_rotations import KEY_ROTATION_ACTIONS, key_rotation_values
 from node.api.definitions.problems import may_see_problem
 from node.api.definitions.recovery import RECOVER_ACTION
+from node.api.definitions.self_upgrade import UPGRADE_ACTIONS, upgrade_values
+from node.api.definitions.state_backups import BACKUP_ACTIONS, backup_values
 from node.api.derived.reach import describe_isolation, isolated_since, spare_voters
 from node.api.operations import NodeOperations
 from node.capabilities.monitoring.plan.problems import undated_problems

@@ -38,7 +38,7 @@ from node.plan.host.problems import orchestrator_problem, problem_text
 from node.plan.tunnel_health import describe_tunnel
 from node.state.host_removal import describe_host_data, host_removal, is_only_control
 from node.state.resources.reservations import amounts_of, reserved_on
-from node.state.tables.machines import machine_under
+from node.state.tables.clouds import machine_under
 
 MAX_LISTED = 100
 COMPUTE_TOTAL = 1_000_000

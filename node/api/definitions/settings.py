@@ -6,9 +6,9 @@ from dataclasses import replace
 import msgspec
 
 from node.api.calls.call import Call
-from node.api.definitions.backups import check_backup_setting
-from node.api.definitions.catalog_sources import URL_SETTING, read_url_setting, write_url_setting
+from node.api.definitions.catalog import URL_SETTING, read_url_setting, write_url_setting
 from node.api.definitions.definition import Creation, Deferred, Definition, Input, Values, define
+from node.api.definitions.state_backups import check_backup_setting
 from node.auth import password_rule
 from node.capabilities.alerts import plan as alerts
 from node.capabilities.domains.certificates import BadCertificate, describe

@@ -2,7 +2,7 @@
 
 import msgspec
 
-from node.state.tables.catalog_sources import MAX_ARCHIVE_BYTES
+from node.state.tables.catalog import MAX_ARCHIVE_BYTES
 
 
 class FetchLimits(msgspec.Struct, frozen=True, kw_only=True):

@@ -27,7 +27,7 @@ from node.parts import Part
 from node.peers.rpc import PeerCaller, Rpc, RpcError, msgpack_codec
 from node.ports import Replica, Unavailable
 from node.runtime.wakeup import Wakeup
-from node.state.tables.catalog_sources import BUILTIN, MAX_TEXT, check_new_name, check_remote, sources_of
+from node.state.tables.catalog import BUILTIN, MAX_TEXT, check_new_name, check_remote, sources_of
 from protocol.errors import AuthenticityError
 from protocol.ids import NodeId
 from protocol.messages import Kind

@@ -21,7 +21,7 @@ from node.peers.file_transfer import PART_REQUEST, PartRequest, answer_part, fil
 from node.peers.rpc import BYTES, PeerCaller, PeerClient, Rpc, RpcError
 from node.ports import Offload
 from node.runtime.processes import ProgramLimitError, run_program
-from node.state.tables.catalog_sources import SOURCE_NAME
+from node.state.tables.catalog import SOURCE_NAME
 from protocol.ids import NodeId
 from protocol.messages import Kind
 

@@ -26,7 +26,7 @@ from node.parts import Part
 from node.plan.tokens import Maker, new_token_uuid
 from node.ports import Offload, Replica, Unavailable
 from node.runtime.wakeup import Wakeup
-from node.state.tables.machines import live_machines
+from node.state.tables.clouds import live_machines
 from protocol.errors import AuthenticityError
 from protocol.ids import NodeId
 from protocol.tokens import new_join_token, render_token, token_secret_hash

@@ -14,7 +14,7 @@ from node.commands import ReportMachine
 from node.config import OVERLAY_PORTS, PEER_PORT
 from node.model import CloudMachine, MachineInstance, State
 from node.plan.host.firewall_advice import SWARM_DATA_PORT, ports_for
-from node.state.tables.machines import host_on
+from node.state.tables.clouds import host_on
 
 QUIET_MS = 10 * 60_000
 """After a claim: longer than any call of `create`, and than the lag of any list."""

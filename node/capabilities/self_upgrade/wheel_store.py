@@ -14,7 +14,7 @@ from node.model import RefusedError, Wheel
 from node.peers.file_transfer import PART_REQUEST, PartRequest, answer_part, file_digest, request_parts
 from node.peers.rpc import BYTES, PeerCaller, PeerClient, Rpc
 from node.ports import Offload
-from node.state.tables.cluster_upgrades import DIGEST, MAX_WHEEL_BYTES
+from node.state.tables.self_upgrade import DIGEST, MAX_WHEEL_BYTES
 from protocol.ids import NodeId
 from protocol.messages import Kind
 

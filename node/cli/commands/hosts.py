@@ -7,8 +7,8 @@ from typing import Any
 import click
 
 from node.cli.commands.authority import readmit
+from node.cli.commands.clouds import create, fate_of, keys, offers, remove_machine, wait_for_machines
 from node.cli.commands.drains import drain
-from node.cli.commands.machines import create, fate_of, keys, offers, remove_machine, wait_for_machines
 from node.cli.completing import complete_names
 from node.cli.confirming import lose_data_option, name_lost_data
 from node.cli.errors import CliError

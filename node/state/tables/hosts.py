@@ -30,9 +30,9 @@ from node.state.resources.addresses import lowest_free_subnet, subnet_count
 from node.state.resources.volumes import data_on_host, without_volumes
 from node.state.rules.configs import check_host_name
 from node.state.secrets import drop_lost
+from node.state.tables.clouds import machine_under, remove_machine
 from node.state.tables.environments import live_environment
 from node.state.tables.key_rotations import make_keys_due
-from node.state.tables.machines import machine_under, remove_machine
 from node.state.tables.system_stacks import end_system_services
 from node.state.txn import Txn
 from protocol.admission import NEW_TOKEN

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
 from node.api.definitions import DEFINITIONS
-from node.api.definitions.catalog_sources import CATALOG_SOURCE
+from node.api.definitions.catalog import CATALOG_SOURCE
 from node.api.definitions.definition import Definition
 from node.auth.sessions import issue_session
 from node.commands import CreateAccount, CreateEnvironment, Member, RecordAudit, SetMembers

@@ -5,7 +5,7 @@ from msgspec.structs import replace
 from node import commands as c
 from tests.node.cli.conftest import Typed
 from tests.node.cli.served import Served
-from tests.node.plan.leader.test_cluster_upgrades import START
+from tests.node.plan.leader.test_self_upgrade import START
 
 
 def begin(served: Served, report: c.ReportHostUpgrade) -> None:

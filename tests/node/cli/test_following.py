@@ -21,7 +21,7 @@ from tests.node.cli.conftest import Typed
 from tests.node.cli.served import Served
 from tests.node.cli.test_client import Time
 from tests.node.cli.test_help import COMMANDS
-from tests.node.state.tables.test_volume_tasks import with_database
+from tests.node.state.tables.test_volume_backups import with_database
 
 ALWAYS_WAIT = ("compose", "leave")
 """These commands take further steps after a wait, so they have no --no-wait."""

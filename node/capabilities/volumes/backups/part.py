@@ -26,7 +26,7 @@ from node.parts import Part
 from node.ports import EngineError, Offload, Replica, StreamingEngine, Unavailable
 from node.runtime.wakeup import Wakeup
 from node.state.tables.backup_repositories import repository_of
-from node.state.tables.volume_tasks import MAX_TOLD
+from node.state.tables.volume_backups import MAX_TOLD
 from protocol.ids import NodeId
 
 LOOK_EVERY = 60.0

@@ -12,7 +12,7 @@ from node.state.resources.slot_volumes import slot_number
 from node.state.resources.volumes import anonymous_data, local_data, overlap, sources_of
 from node.state.rules.backups import BACKUP_LABEL, BackupSchedule, read_schedule
 from node.state.tables.backup_repositories import NO_REPOSITORY, repository_of
-from node.state.tables.volume_tasks import Subject, subject_of
+from node.state.tables.volume_backups import Subject, subject_of
 
 FIRST_MS = 3_600_000
 """A new container is backed up after at most this long.  Not at once: its empty volume may still get a restore, and

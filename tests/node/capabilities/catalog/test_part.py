@@ -18,7 +18,7 @@ from node.model import GitRemote, RefusedError
 from node.peers.file_transfer import PART_REQUEST
 from node.peers.rpc import LinkDownError, RequestFailedError
 from node.ports import ConsensusView, Unavailable
-from node.state.tables.catalog_sources import sources_of
+from node.state.tables.catalog import sources_of
 from protocol.errors import DecodeError
 from protocol.ids import NodeId
 from protocol.messages import Kind

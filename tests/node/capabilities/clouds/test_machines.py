@@ -26,7 +26,7 @@ from node.model import CloudMachine, Done, RefusedError, Restore
 from node.model.secret_purposes import cloud_purpose
 from node.plan.tokens import refuse_token
 from node.state.recovery import recovered_state
-from node.state.tables.machines import MAX_MACHINES
+from node.state.tables.clouds import MAX_MACHINES
 from protocol.admission import proof_of
 from protocol.ids import Index
 from protocol.tokens import parse_token

@@ -19,14 +19,14 @@ from node.installation.layout import INSTALLED_BY, InstallDir
 from node.installation.offered_wheel import MAX_FILES, MAX_UNPACKED_BYTES, describe_wheel
 from node.model import RefusedError
 from node.peers.file_transfer import PART_BYTES, PART_REQUEST
-from node.state.tables.cluster_upgrades import MAX_WHEEL_BYTES
+from node.state.tables.self_upgrade import MAX_WHEEL_BYTES
 from protocol.errors import DecodeError
 from protocol.ids import NodeId
 from protocol.messages import Kind
 from tests.fakes.replica import FakeReplica
 from tests.fakes.states import grown, node_id
 from tests.node.host.test_agent import until
-from tests.node.plan.leader.test_cluster_upgrades import START, WHEEL, upgrade_of
+from tests.node.plan.leader.test_self_upgrade import START, WHEEL, upgrade_of
 
 pytestmark = pytest.mark.tier(2)
 

@@ -27,7 +27,7 @@ from node.plan.host.secret_keys import Reseal
 from node.plan.leader.rounds import ClusterView
 from node.state.apply import apply
 from node.state.protection import ProtectionWatch
-from node.state.tables.control_planes import MAX_CONTROL_HOSTS
+from node.state.tables.control_plane import MAX_CONTROL_HOSTS
 from node.state.tables.drains import as_its_host_runs_it
 from node.state.tables.system_stacks import MAX_OF_HOST
 from protocol.seal import public_of

@@ -14,7 +14,7 @@ from node.state.resources.cargo import MAX_CARGO
 from node.state.tables.volume_moves import MAX_MOVES
 from tests.fakes.service_world import ServiceWorld
 from tests.fakes.states import admit, done, grown, launch, node_id, with_service, with_stack
-from tests.node.state.tables.test_volume_tasks import rescue, task, with_database
+from tests.node.state.tables.test_volume_backups import rescue, task, with_database
 
 UUID = "move"
 MOVE = c.MoveVolume(uuid=UUID, host_id=1, target_id=2, volumes=("db",))

@@ -29,7 +29,7 @@ from node.ports import MountingContainer
 from tests.fakes.replica import FakeReplica
 from tests.fakes.states import node_id
 from tests.node.capabilities.volumes.backups.test_restic import empty as empty
-from tests.node.state.tables.test_volume_tasks import DB, PASSWORD, SEAL_PRIVATE, report, task, with_database
+from tests.node.state.tables.test_volume_backups import DB, PASSWORD, SEAL_PRIVATE, report, task, with_database
 
 pytestmark = pytest.mark.tier(2)
 

@@ -9,7 +9,7 @@ from node import commands as c
 from node.config import FEATURE_LEVEL
 from node.model import ClusterUpgrade, Refused, State, Wheel
 from node.plan.authorization import authorize_command
-from node.plan.leader.cluster_upgrades import PATIENCE_MS, WELL_WITHIN_MS, Step, plan_cluster_upgrade
+from node.plan.leader.self_upgrade import PATIENCE_MS, WELL_WITHIN_MS, Step, plan_cluster_upgrade
 from node.ports import MemberView
 from node.state import apply, decode_state, encode_state, state_digest
 from tests.fakes.states import admit, done, group_of, grown, node_id

@@ -35,7 +35,7 @@ from node.installation.wheels import digests
 from node.membership.join_script.user_data import labels_text
 from node.model import CloudMachine, SealedSecret
 from node.model.secret_purposes import cloud_purpose
-from node.state.tables.machines import host_on
+from node.state.tables.clouds import host_on
 from protocol.join import JoinLabels
 
 T = TypeVar("T")

@@ -8,7 +8,7 @@ from node.commands import AddCatalogSource, RemoveCatalogSource, ReportCatalogRe
 from node.model import CLUSTER_WIDE, CatalogCopy, CatalogSource, Done, GitRemote, RefusedError, State
 from node.state.handlers import handles
 from node.state.secrets import check_secret, drop_unused_keys
-from node.state.tables.cluster_upgrades import DIGEST
+from node.state.tables.self_upgrade import DIGEST
 from node.state.txn import Txn
 
 BUILTIN = "builtin"

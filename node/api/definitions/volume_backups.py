@@ -17,7 +17,7 @@ from node.commands import AnyCommand, CancelVolumeTask, CreateVolumeTask
 from node.http.server.errors import ApiError
 from node.model import BackupMode, TaskVolume, VolumeTask
 from node.state.rules.backups import MAX_COMMAND, backup_labels, read_schedule
-from node.state.tables.volume_tasks import MAX_TASK_VOLUMES
+from node.state.tables.volume_backups import MAX_TASK_VOLUMES
 
 
 def _values(call: Call, row: VolumeTask) -> Values:

@@ -15,7 +15,7 @@ from node.commands import FinishClusterUpgrade, RollBackClusterUpgrade, UpgradeC
 from node.config import is_loopback
 from node.http.server.errors import ApiError
 from node.model import Cluster, ClusterUpgrade, ClusterUpgradeState, Host, HostUpgradeStatus
-from node.plan.leader.cluster_upgrades import has_trouble
+from node.plan.leader.self_upgrade import has_trouble
 
 MAX_PART_CHARS = 768 * 1024
 BY_HAND: Mapping[str, str] = {

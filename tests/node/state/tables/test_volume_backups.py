@@ -18,7 +18,7 @@ from node.plan.leader.builder import finish
 from node.state.resources.volumes import data_on_host
 from node.state.rules.backups import read_schedule
 from node.state.secrets import keys_of
-from node.state.tables.volume_tasks import MAX_OPEN
+from node.state.tables.volume_backups import MAX_OPEN
 from protocol.seal import new_private_key, public_of
 from tests.fakes.replica import FakeReplica
 from tests.fakes.sealed import PRIVATE

@@ -21,7 +21,7 @@ from node.commands import (
 from node.http.server.errors import ApiError
 from node.model import CatalogSource, GitRemote, SealedSecret, State
 from node.model.secret_purposes import git_purpose
-from node.state.tables.catalog_sources import MAX_TEXT, check_new_name, check_remote, sources_of
+from node.state.tables.catalog import MAX_TEXT, check_new_name, check_remote, sources_of
 
 URL_SETTING = "catalog.url"
 READ_TIMEOUT = 5.0

@@ -15,7 +15,7 @@ from tests.fakes.replica import ME, FakeReplica
 from tests.fakes.states import admit, node_id
 from tests.node.api.client import Client, context_of
 from tests.node.capabilities.self_upgrade.test_upgrader import NOBODY, at_once, small_wheel
-from tests.node.plan.leader.test_cluster_upgrades import START
+from tests.node.plan.leader.test_self_upgrade import START
 
 pytestmark = pytest.mark.tier(2)
 

@@ -5,7 +5,7 @@ import trio
 from trio.testing import MockClock
 
 from node.commands import ReportCatalogRefresh
-from node.state.tables.catalog_sources import MAX_SOURCES, sources_of
+from node.state.tables.catalog import MAX_SOURCES, sources_of
 from tests.fakes.sites import Site
 from tests.node.api.client import Client
 
