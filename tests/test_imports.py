@@ -1,44 +1,26 @@
-"""Who may import whom: pure code stays pure, each outside library has one home."""
+"""Each outside library has one home, and no modules import each other.  Layers and purity: see pyproject.toml."""
 
 import ast
 from functools import cache
+from graphlib import TopologicalSorter
 from pathlib import Path
 
+import grimp
 import pytest
 
 ROOT = Path(__file__).resolve().parent.parent
-IMPURE = {"trio", "socket", "ssl", "threading", "subprocess", "time", "logging", "os", "asyncio", "select", "signal"}
-OUTSIDE = {
-    "acme",
-    "prometheus_client",
-    "josepy",
-    "ldap3",
-    "docker",
-    "libcloud",
-    "pyroute2",
-    "h11",
-    "wsproto",
-    "argon2",
-    "jwt",
-    "httpx",
-    "click",
-    "rich",
-    "sqlite3",
-    "dnslib",
-    "yaml",
-}
 
 
 @cache
-def imported_roots(path: Path) -> set[str]:
-    """Return the first parts of all that a file imports at run time."""
-    roots: set[str] = set()
+def imported_modules(path: Path) -> set[str]:
+    """Return the modules that a file imports, and their top-level packages."""
+    modules: set[str] = set()
     for node in ast.walk(ast.parse(path.read_text())):
         if isinstance(node, ast.Import):
-            roots |= {alias.name.partition(".")[0] for alias in node.names}
+            modules |= {alias.name for alias in node.names}
         elif isinstance(node, ast.ImportFrom) and node.level == 0:
-            roots.add((node.module or "").partition(".")[0])
-    return roots
+            modules |= {node.module or "", *(f"{node.module}.{alias.name}" for alias in node.names)}
+    return modules | {name.partition(".")[0] for name in modules}
 
 
 def sources(*places: str) -> list[Path]:
@@ -50,52 +32,9 @@ def sources(*places: str) -> list[Path]:
     return files
 
 
-PURE_NODE = (
-    "node/model",
-    "node/ports.py",
-    "node/model/sealing.py",
-    "node/commands",
-    "node/config.py",
-    "node/compose",
-    "node/capabilities/catalog/templates",
-    "node/state",
-    "node/plan",
-    "node/capabilities/orchestrators/swarm/model.py",
-    "node/capabilities/orchestrators/swarm/membership.py",
-    "node/capabilities/orchestrators/swarm/nodes.py",
-    "node/capabilities/orchestrators/swarm/recovery.py",
-    "node/capabilities/orchestrators/kubernetes/files.py",
-    "node/capabilities/orchestrators/kubernetes/addons.py",
-    "node/capabilities/orchestrators/kubernetes/care_plan.py",
-    "node/capabilities/orchestrators/kubernetes/components.py",
-    "node/capabilities/orchestrators/kubernetes/control_plan.py",
-    "node/capabilities/orchestrators/kubernetes/layout.py",
-    "node/capabilities/orchestrators/kubernetes/recovery_plan.py",
-    "node/model/kubernetes_release.py",
-    "node/capabilities/orchestrators/kubernetes/objects.py",
-)
-PURE_DNS = ("dns/zone.py", "dns/answer.py", "dns/search.py", "dns/messages.py", "dns/wire.py")
-
-RULES = [
-    (("protocol",), {"node", "dns"}, "the cores know nothing of the daemon"),
-    (("dns",), {"node", "protocol"}, "the resolver is handed a zone"),
-    (("protocol",), IMPURE | OUTSIDE, "the cores do no I/O and own no clock"),
-    (PURE_NODE, IMPURE | OUTSIDE - {"yaml"} | {"cryptography"}, "decisions are pure"),
-    (PURE_DNS, IMPURE | OUTSIDE - {"dnslib"}, "answers are pure"),
-]
-
-
-@pytest.mark.parametrize(("places", "banned", "why"), RULES)
-def test_place_keeps_its_import_rule(places: tuple[str, ...], banned: set[str], why: str) -> None:
-    broken = {
-        str(path.relative_to(ROOT)): sorted(found)
-        for path in sources(*places)
-        if (found := imported_roots(path) & banned)
-    }
-    assert not broken, f"{why}: {broken}"
-
-
 HOMES = {
+    "urllib.request": ("node/http/client.py",),
+    "rich": ("node/cli/progress.py",),
     "docker": ("node/engine/",),
     "libcloud": ("node/capabilities/clouds/ec2.py",),
     "pyroute2": ("node/network/overlay/",),
@@ -136,9 +75,15 @@ def test_library_has_one_home(library: str) -> None:
     outside = [
         name
         for path in sources("protocol", "dns", "node")
-        if library in imported_roots(path) and not (name := str(path.relative_to(ROOT))).startswith(HOMES[library])
+        if library in imported_modules(path) and not (name := str(path.relative_to(ROOT))).startswith(HOMES[library])
     ]
     assert not outside
+
+
+def test_modules_have_no_import_cycle() -> None:
+    """Imports within functions count, too."""
+    graph = grimp.build_graph("node", "protocol", "dns", cache_dir=None)
+    TopologicalSorter({module: graph.find_modules_directly_imported_by(module) for module in graph.modules}).prepare()
 
 
 def test_certificates_are_never_left_unchecked() -> None:

@@ -260,7 +260,7 @@ class LightCluster:
         within: Sequence[str] = (),
     ) -> None:
         """Start a node's program with these words, `within` another one; its output goes to the host's folder."""
-        log = node.folder / f"log{len(node.runtime.logs)}"
+        log = node.folder / f"log{len(node.logs)}"
         node.logs.append(log)
         program = Program(
             words, node.release, {**os.environ, **(variables or {})}, Path(os.devnull), node.folder / "out", log

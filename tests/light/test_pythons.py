@@ -44,7 +44,7 @@ def program(request: pytest.FixtureRequest, tmp_path: Path) -> Path:
 
 
 def launch(light: LightCluster, node: LightNode, *argv: str | Path) -> None:
-    node.logs.append(node.folder / f"log{len(node.runtime.logs)}")
+    node.logs.append(node.folder / f"log{len(node.logs)}")
     with node.logs[-1].open("wb") as log:
         node.process = subprocess.Popen(argv, cwd=node.folder, stdout=log, stderr=log, env=STRICT)
     light.wait_active(node)

@@ -66,7 +66,11 @@ def test_fields_above_a_level_are_left_out_at_any_depth() -> None:
 
 def test_planners_and_hosts_do_not_ask_for_the_feature_level() -> None:
     root = Path(node.__file__).parent
-    sources = [path for folder in ("plan", "host") for path in (root / folder).rglob("*.py")]
+    sources = [
+        path
+        for folder in ("plan", "host", "capabilities", "network", "membership")
+        for path in (root / folder).rglob("*.py")
+    ]
     asking = {path.relative_to(root).as_posix() for path in sources if "feature_level" in path.read_text()}
     # Backups and recoveries write states that do not pass through the log, where the marks are checked.
     allowed = {"plan/facts.py", "plan/leader/features.py", "host/backups.py", "host/recovery.py"}
