@@ -3,6 +3,7 @@
 Pure: bytes, zone and client in, a decision out; `dns.ready` orders the addresses of a reply.  Rules: RFC 1035 and 2308
 (negative answers carry the SOA).  A name without any record gets NXDOMAIN; one with records of other types gets an
 empty NOERROR.  musl goes on with its search list only after the first.
+Names are given to dnslib as bytes, because it applies backslash escapes and IDNA to strings.
 """
 
 from collections.abc import Sequence
@@ -112,7 +113,7 @@ class _Answer:
         aliases: list[RR] = []
         owner = self.query.qname
         while isinstance(record := self.zone.resolve(record), Alias):
-            alias = CNAME(record.target)
+            alias = CNAME(record.target.encode())
             aliases.append(RR(owner, wire.CNAME, ttl=TTL, rdata=alias))
             if self.query.qtype == wire.CNAME or len(aliases) == MAX_ALIASES:
                 return self._fixed(aliases)
@@ -150,16 +151,20 @@ class _Answer:
         return self._fixed([RR(self.query.qname, self.query.qtype, ttl=TTL, rdata=rdata)])
 
     def _empty(self, rcode: int) -> Reply:
-        return self._fixed((), [RR(self.zone.domain, wire.SOA, ttl=TTL, rdata=self._soa())], rcode)
+        return self._fixed((), [RR(self.zone.domain.encode(), wire.SOA, ttl=TTL, rdata=self._soa())], rcode)
 
     def _soa(self) -> SOA:
-        return SOA(self.zone.nameserver, f"hostmaster.{self.zone.domain}", (self.zone.serial & 0xFFFFFFFF, *SOA_TIMES))
+        return SOA(
+            self.zone.nameserver.encode(),
+            f"hostmaster.{self.zone.domain}".encode(),
+            (self.zone.serial & 0xFFFFFFFF, *SOA_TIMES),
+        )
 
     def _apex(self) -> Reply:
         if self.query.qtype == wire.SOA:
             return self._single(self._soa())
         if self.query.qtype == wire.NS:
-            return self._single(NS(self.zone.nameserver))
+            return self._single(NS(self.zone.nameserver.encode()))
         return self._empty(NOERROR)
 
     def _reverse(self, address: str, networks: tuple[Network, ...]) -> Decision:
@@ -173,7 +178,7 @@ class _Answer:
             return self._empty(NXDOMAIN) if networks else Forward(self.query)
         if self.query.qtype != wire.PTR:
             return self._empty(NOERROR)
-        return self._single(PTR(name))
+        return self._single(PTR(name.encode()))
 
 
 def _pack_address(address: str) -> bytes:

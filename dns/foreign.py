@@ -21,7 +21,8 @@ MAX_COMPRESSED_BYTES = 0x3FFF
 
 def encode_question(query: Query, ident: int, target: str | None = None) -> bytes:
     """Return the query to send outside for `query`; `target` replaces the name that the client asked for."""
-    header, question = DNSHeader(ident, query.flags & PASSED_FLAGS), DNSQuestion(target or query.qname, query.qtype)
+    header = DNSHeader(ident, query.flags & PASSED_FLAGS)
+    question = DNSQuestion(target.encode() if target else query.qname, query.qtype)
     return bytes(DNSRecord(header, [question], ar=wire.edns_records(query, payload=query.payload)).pack())
 
 

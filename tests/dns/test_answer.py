@@ -3,11 +3,12 @@
 from random import Random
 
 import pytest
+from hypothesis import example, given, strategies as st
 
-from dns import wire
+from dns import foreign, wire
 from dns.answer import Chase, Decision, Forward, Reply, answer_query, parse_reverse
 from dns.ready import make_ready
-from dns.zone import Alias, Aname, Record, Zone, make_zone, parse_networks
+from dns.zone import Alias, Aname, Record, Zone, is_name, make_zone, parse_networks
 from tests.dns.questions import DB_1, SHOP, WEB_1, WEB_2, addresses_in, ask, make_shop, read
 
 
@@ -214,3 +215,21 @@ def test_name_for_others_follows_a_cname_among_them_only_if_none_has_an_address(
     assert isinstance(chase, Chase)
     assert chase.target == "db.example.com"
     assert addresses_in(reply_to(ask("mixed"), zone)) == [DB_1]
+
+
+LABELS = st.text(st.characters(max_codepoint=127, exclude_characters="."), min_size=1, max_size=63)
+
+
+@given(st.lists(LABELS, min_size=1, max_size=8).map(lambda labels: ".".join(labels).lower()).filter(is_name))
+@example(r"a\046\046b")
+@example(r"\228.xn--")
+@example(".".join(["a" * 63] * 4)[:253])
+@example(".".join("a" * 127))
+def test_every_name_that_the_zone_accepts_is_encoded_unchanged(name: str) -> None:
+    labels = tuple(name.encode().split(b"."))
+    pointer = reply_to(ask("1.0.42.10.in-addr.arpa", "PTR"), make_zone(1, {name: ("10.42.0.1",)}))
+    assert read(pointer).rr[0].rdata.label.label == labels
+    chase = decide(ask("db"), make_zone(1, {"db.rancher.internal": Alias(name)}), ())
+    if isinstance(chase, Chase):  # Otherwise the target is inside our domain.
+        assert read(foreign.answer_chase(chase, None, 512)).rr[0].rdata.label.label == labels
+        assert read(foreign.encode_question(chase.query, 1, chase.target)).q.qname.label == labels
