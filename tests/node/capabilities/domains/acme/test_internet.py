@@ -98,10 +98,13 @@ async def test_retry_after_of_a_refusal_is_passed_on() -> None:
     assert outcome.retry_after_ms // 60_000 in (119, 120)
 
 
-async def test_check_tells_hosts_from_other_servers_and_from_none() -> None:
+@pytest.mark.parametrize(
+    "other", ["200 OK\r\n\r\nt.theirs", "404 No\r\n\r\n" + "x" * 20_000, "?"], ids=["key", "long", "invalid"]
+)
+async def test_check_tells_hosts_from_other_servers_and_from_none(other: str) -> None:
     async with (
         serving("127.0.0.1", 0, lambda token: f"200 OK\r\n\r\n{token}.ours") as port,
-        serving("127.0.0.2", port, lambda token: f"200 OK\r\n\r\n{token}.theirs"),
+        serving("127.0.0.2", port, lambda token: other),
     ):
         internet = Internet(partial(resolve_to, ["127.0.0.1", "127.0.0.2", "127.0.0.3"]), port=port)
         assert await internet.check(SHOP, "t", "ours") == {"127.0.0.1": True, "127.0.0.2": False, "127.0.0.3": False}
