@@ -10,7 +10,7 @@ class AllowedImports(Contract):
     modules = fields.SetField(subfield=fields.StringField())
     allowed = fields.SetField(subfield=fields.StringField())
 
-    def check(self, graph: ImportGraph, verbose: bool) -> ContractCheck:
+    def check(self, graph: ImportGraph, verbose: bool, **kwargs: object) -> ContractCheck:
         modules = _expand(graph, self.contract_options["modules"])
         allowed = modules | _expand(graph, self.contract_options["allowed"])
         violations = [

@@ -11,7 +11,7 @@ from tests.fakes.overlay_host import OverlayHost
 
 
 class OverlayInMemory:
-    """Keeps the contract of `node.network.overlay.overlay.Overlay`; a test may change `host.facts` and call `wake_watchers`."""
+    """Keeps the contract of the real `Overlay`; a test may change `host.facts` and call `wake_watchers`."""
 
     def __init__(self, facts: Facts, *, now: float = 0.0) -> None:
         self.host = OverlayHost(facts)

@@ -78,7 +78,8 @@ def test_hosts_are_described_as_they_are_outside_the_container(story: Story) -> 
     assert (second["labels"]["zone"], second["labels"]["owner"]) == ("b", "R&D")
     story.sh("h2", "echo 'nameserver 192.0.2.53' >/run/resolv.conf; ln -sf /run/resolv.conf /etc/resolv.conf")
     look = (
-        "from node.membership.claims import find_place; from node.network.names.resolvers import HostResolvers; import pathlib; "
+        "from node.membership.claims import find_place; "
+        "from node.network.names.resolvers import HostResolvers; import pathlib; "
         "from node.capabilities.monitoring.machine import Machine; "
         "print(find_place(pathlib.Path('/var/lib/corral')), HostResolvers().current(), Machine()._spaces().keys())"
     )

@@ -1439,8 +1439,8 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "key dropped while a catalog's password needs it",
         "node.state.secrets",
-        "        *tables.table(CatalogSource).values(),\n",
-        "",
+        "for kind in SECRET_ROW_TYPES)",
+        "for kind in SECRET_ROW_TYPES if kind.__name__ != 'CatalogSource')",
         ("subsystems",),
     ),
     Bug(

@@ -73,7 +73,9 @@ def test_planners_and_hosts_do_not_ask_for_the_feature_level() -> None:
     ]
     asking = {path.relative_to(root).as_posix() for path in sources if "feature_level" in path.read_text()}
     # Backups and recoveries write states that do not pass through the log, where the marks are checked.
-    allowed = {"plan/facts.py", "plan/leader/features.py", "host/backups.py", "host/recovery.py"}
+    allowed = {"plan/facts.py", "plan/leader/features.py", "membership/recovery.py"}
+    allowed |= {f"capabilities/state_backups/{name}.py" for name in ("file", "part", "restore")}
+    allowed |= {"membership/admission.py", "membership/bootstrap.py"}  # They record the level of a new host.
     assert asking == allowed, "mark what is new where it is declared"
 
 

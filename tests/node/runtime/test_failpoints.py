@@ -8,7 +8,7 @@ import pytest
 
 from node.runtime.failpoints import SITES, VARIABLE, Failpoint
 
-SOURCES = Path(__file__).resolve().parent.parent.parent / "node"
+SOURCES = Path(__file__).resolve().parents[3] / "node"
 
 
 def test_site_is_the_end_when_it_is_passed_as_often_as_was_said() -> None:

@@ -163,7 +163,7 @@ def test_secret_in_an_error_that_nobody_caught_is_not_logged(
     assert SECRET not in logged
 
 
-ROOT = Path(__file__).resolve().parents[2] / "node"
+ROOT = Path(__file__).resolve().parents[3] / "node"
 BROAD = {"Exception", "BaseException", "MsgspecError", "ValidationError", "UNREADABLE", "_UNREADABLE"}
 """Exceptions that may come from any library."""
 SAFE = {"describe_error", "name_error", "trace_error", "type"}
@@ -195,4 +195,5 @@ def test_shell_makes_texts_of_foreign_errors_only_as_the_log_does() -> None:
         if BROAD & {getattr(each, "id", getattr(each, "attr", "")) for each in ast.walk(handler.type)}
         for line in texts_in(handler)
     ]
+    assert (ROOT / "daemon.py").exists()
     assert not found

@@ -11,6 +11,9 @@ PREFIXES = {"container": "1i", "service": "1s", "stack": "1e", "host": "1h", "en
 _ID = re.compile(r"\b(" + "|".join(PREFIXES) + r") (1[a-z]+)?\{(?:[a-z_.]*\b(?:id|[a-z]+_id)|holder)\}")
 FOLDERS = [Path(node.state.__file__).parent, Path(node.state.__file__).parent.parent / "plan"]
 FILES = sorted(path for folder in FOLDERS for path in folder.rglob("*.py"))
+FILES += sorted(
+    path for pattern in ("plan.py", "plan/**/*.py") for path in FOLDERS[0].parent.glob(f"capabilities/*/{pattern}")
+)
 
 
 @pytest.mark.parametrize("path", FILES, ids=lambda path: path.name)

@@ -11,8 +11,18 @@ from node.plan.leader.quotas.log_limit import FIRST_RETRY, GOES_ON, LAST_RETRY, 
 
 KINDS: tuple[type[c.Command], ...] = get_args(c.SingleCommand)
 NODE = Path(__file__).resolve().parents[5] / "node"
-MADE_BY_HOSTS = ("plan/**/*.py", "host/*.py", "joining/admission.py", "operations.py", "state/host_removal.py")
-"""Where hosts and planners make commands; node/api makes those of people."""
+MADE_BY_HOSTS = (
+    "plan/**/*.py",
+    "host/*.py",
+    "capabilities/**/*.py",
+    "network/**/*.py",
+    "membership/[!b]*.py",
+    "auth/providers/confirmations.py",
+    "api/audit/writer.py",
+    "api/operations.py",
+    "state/host_removal.py",
+)
+"""Where hosts and planners make commands; node/api makes those of people, and bootstrap those of a new cluster."""
 
 
 def make(kind: type[c.Command]) -> c.SingleCommand:
@@ -41,8 +51,13 @@ def test_full_log_takes_only_what_hosts_and_the_leader_need_and_what_removes(kin
 def test_all_that_hosts_and_planners_make_goes_on_when_the_log_is_full() -> None:
     files = {file for each in MADE_BY_HOSTS for file in NODE.glob(each)}
     # A redeploy acts for a person, one command at a time, and tells them of a refusal.
-    made = set[str]().union(*map(commands_made_in, files - {NODE / "plan/leader/redeploys.py"}))
-    made |= commands_made_in(NODE / "plan/leader/redeploys.py") - {"CreatePullTask", "UpgradeService", "FinishUpgrade"}
+    made = set[str]().union(*map(commands_made_in, files - {NODE / "capabilities/redeploys/plan.py"}))
+    made |= commands_made_in(NODE / "capabilities/redeploys/plan.py") - {
+        "CreatePullTask",
+        "UpgradeService",
+        "FinishUpgrade",
+    }
+    made -= {"ReportCatalogRefresh"}  # People send it, too; a refused one leaves the last copy in use.
     assert {"SetContainerDesired", "ReportContainers", "SealCaKey", "RemoveHost"} <= made
     assert [kind.__name__ for kind in KINDS if kind.__name__ in made and is_refused(kind)] == []
 
