@@ -30,6 +30,7 @@ from node.api.definitions.domains import DOMAIN
 from node.api.definitions.endpoints import PUBLIC_ENDPOINT
 from node.api.definitions.expose_maps import SERVICE_EXPOSE_MAP
 from node.api.definitions.external_services import EXTERNAL_SERVICE
+from node.api.definitions.field_flags import CREATE
 from node.api.definitions.history import HISTORY_EVENT
 from node.api.definitions.hosts import HOST, HOST_DATA
 from node.api.definitions.identities import IDENTITY
@@ -92,15 +93,15 @@ SCHEMA = Definition(
     id="schema",
     plural="schemas",
     fields={
-        "collectionActions": define("map[json]", "c"),
-        "collectionFields": define("map[json]", "c"),
-        "collectionFilters": define("map[json]", "c"),
-        "collectionMethods": define("array[string]", "c"),
-        "includeableLinks": define("array[string]", "c"),
-        "pluralName": define("string", "c", is_filter=False),
-        "resourceActions": define("map[json]", "c"),
-        "resourceFields": define("map[json]", "c"),
-        "resourceMethods": define("array[string]", "c"),
+        "collectionActions": define("map[json]", CREATE),
+        "collectionFields": define("map[json]", CREATE),
+        "collectionFilters": define("map[json]", CREATE),
+        "collectionMethods": define("array[string]", CREATE),
+        "includeableLinks": define("array[string]", CREATE),
+        "pluralName": define("string", CREATE, is_filter=False),
+        "resourceActions": define("map[json]", CREATE),
+        "resourceFields": define("map[json]", CREATE),
+        "resourceMethods": define("array[string]", CREATE),
     },
     acl={"admin": "r", "project": "r"},
 )

@@ -18,6 +18,7 @@ from node.api.definitions.common import (
     text_or_keep,
 )
 from node.api.definitions.definition import Action, Creation, Definition, Input, Relationship, Values, define
+from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED, UPDATE
 from node.api.definitions.projects import PROJECT
 from node.commands import (
     AnyCommand,
@@ -121,10 +122,10 @@ ACCOUNT = Definition(
     plural="accounts",
     fields={
         **{name: field for name, field in common_fields(DEFAULT_STATES).items() if name != "accountId"},
-        "externalId": define("string", "cN", max_length=255, admin_only=True),
-        "externalIdType": define("string", "cN", max_length=128, admin_only=True),
+        "externalId": define("string", CREATE | NULLABLE, max_length=255, admin_only=True),
+        "externalIdType": define("string", CREATE | NULLABLE, max_length=128, admin_only=True),
         "identity": define("reference[identity]", admin_only=True),
-        "kind": define("string", "cuN", max_length=255, default="user"),
+        "kind": define("string", CREATE | UPDATE | NULLABLE, max_length=255, default="user"),
     },
     links=(
         Relationship(
@@ -229,9 +230,9 @@ CHANGE_SECRET_INPUT = Definition(
     id="changeSecretInput",
     plural="changeSecretInputs",
     fields={
-        "newSecret": define("string", "cR"),
-        "oldSecret": define("string", "cR"),
-        "secondFactor": define("password", "cN"),
+        "newSecret": define("string", CREATE | REQUIRED),
+        "oldSecret": define("string", CREATE | REQUIRED),
+        "secondFactor": define("password", CREATE | NULLABLE),
     },
     acl={"admin": "c", "project": "c", "user": "c"},
 )
@@ -241,9 +242,9 @@ PASSWORD = Definition(
     plural="passwords",
     fields={
         **common_fields(CREDENTIAL_STATES),
-        "accountId": define("reference[account]", "cN", max_length=255),
-        "publicValue": define("string", "cN", max_length=4096),
-        "secretValue": define("password", "cN", max_length=4096, is_once=True),
+        "accountId": define("reference[account]", CREATE | NULLABLE, max_length=255),
+        "publicValue": define("string", CREATE | NULLABLE, max_length=4096),
+        "secretValue": define("password", CREATE | NULLABLE, max_length=4096, is_once=True),
     },
     links=(Relationship("account", "account", lambda call, row: find_account(call.state, row.account_id)),),
     actions=(
@@ -311,11 +312,11 @@ LOCAL_AUTH_CONFIG = Definition(
     id="localAuthConfig",
     plural="localAuthConfigs",
     fields={
-        "accessMode": define("string", "cN", default="unrestricted", is_filter=False),
-        "enabled": define("boolean", "cN", is_filter=False),
-        "name": define("string", "cN", default="admin", is_filter=False, max_length=255),
-        "password": define("password", "cN", is_once=True, is_filter=False),
-        "username": define("string", "cN", is_filter=False),
+        "accessMode": define("string", CREATE | NULLABLE, default="unrestricted", is_filter=False),
+        "enabled": define("boolean", CREATE | NULLABLE, is_filter=False),
+        "name": define("string", CREATE | NULLABLE, default="admin", is_filter=False, max_length=255),
+        "password": define("password", CREATE | NULLABLE, is_once=True, is_filter=False),
+        "username": define("string", CREATE | NULLABLE, is_filter=False),
     },
     acl={"admin": "cr"},
     rows=lambda call: [LocalAuth()],

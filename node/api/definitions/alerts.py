@@ -12,6 +12,7 @@ from node.api.calls.call import Call
 from node.api.calls.ids import format_id
 from node.api.definitions.common import common_fields, common_values, find_in, rows_of
 from node.api.definitions.definition import Action, Creation, Definition, Input, Values, define
+from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED, UNIQUE, FieldFlag
 from node.capabilities.alerts.destination import DeliveryError, Destination
 from node.commands import AddAlertReceiver, AddAlertSilence, AnyCommand, RemoveAlertReceiver, RemoveAlertSilence
 from node.http.server.errors import ApiError
@@ -104,20 +105,30 @@ ALERT_RECEIVER = Definition(
     prefix="1ar",
     plural="alertReceivers",
     fields={
-        **common_fields(("active", "removed"), writable=""),
-        "name": define("string", "cRU", max_length=63),
-        "format": define("enum", "c", options=get_args(AlertFormat), default="json"),
-        "url": define("password", "cNR", max_length=2048, is_filter=False, description="of the webhook or mail server"),
-        "username": define("password", "cN", max_length=255, is_filter=False),
-        "password": define("password", "cN", max_length=2048, is_filter=False, description="alone: a bearer token"),
-        "from": define("string", "cN", max_length=255, is_filter=False),
-        "to": define("array[string]", "cN", max_items=10),
-        "authority": define("string", "cN", max_length=16384, is_filter=False, description="of the server, in PEM"),
-        "criticalOnly": define("boolean", "c", default=False),
+        **common_fields(("active", "removed"), writable=FieldFlag.READ_ONLY),
+        "name": define("string", CREATE | REQUIRED | UNIQUE, max_length=63),
+        "format": define("enum", CREATE, options=get_args(AlertFormat), default="json"),
+        "url": define(
+            "password",
+            CREATE | NULLABLE | REQUIRED,
+            max_length=2048,
+            is_filter=False,
+            description="of the webhook or mail server",
+        ),
+        "username": define("password", CREATE | NULLABLE, max_length=255, is_filter=False),
+        "password": define(
+            "password", CREATE | NULLABLE, max_length=2048, is_filter=False, description="alone: a bearer token"
+        ),
+        "from": define("string", CREATE | NULLABLE, max_length=255, is_filter=False),
+        "to": define("array[string]", CREATE | NULLABLE, max_items=10),
+        "authority": define(
+            "string", CREATE | NULLABLE, max_length=16384, is_filter=False, description="of the server, in PEM"
+        ),
+        "criticalOnly": define("boolean", CREATE, default=False),
         "target": define("string", description="the server's name, or the addresses of the mail"),
-        "delivered": define("date", "N", description="when it last took a message"),
+        "delivered": define("date", NULLABLE, description="when it last took a message"),
         "waiting": define("int", description="messages that it has not taken yet"),
-        "error": define("string", "N", is_filter=False, description="why the latest attempt has failed"),
+        "error": define("string", NULLABLE, is_filter=False, description="why the latest attempt has failed"),
     },
     actions=(Action("test", _ACTIVE, output="alertReceiver", answer=_test),),
     acl={"admin": "crd", "owner": "crd", "project": "r"},
@@ -136,10 +147,10 @@ ALERT_SILENCE = Definition(
     prefix="1as",
     plural="alertSilences",
     fields={
-        **common_fields(("active", "expired", "removed"), writable=""),
-        "description": define("string", "cN", max_length=MAX_TEXT),
-        "problem": define("string", "cN", max_length=MAX_TEXT, description="its id; without it, all"),
-        "seconds": define("int", "cR", min=1, max=MAX_SILENCE_SECONDS),
+        **common_fields(("active", "expired", "removed"), writable=FieldFlag.READ_ONLY),
+        "description": define("string", CREATE | NULLABLE, max_length=MAX_TEXT),
+        "problem": define("string", CREATE | NULLABLE, max_length=MAX_TEXT, description="its id; without it, all"),
+        "seconds": define("int", CREATE | REQUIRED, min=1, max=MAX_SILENCE_SECONDS),
         "until": define("date"),
         "byAdmin": define("boolean", description="only then does it hold for the cluster's receivers too"),
     },

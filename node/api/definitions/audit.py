@@ -4,6 +4,7 @@ from node.api.calls.call import Call
 from node.api.calls.ids import ADMIN_ACCOUNT, format_id
 from node.api.definitions.common import account_of, find_in
 from node.api.definitions.definition import Definition, Relationship, Values, define
+from node.api.definitions.field_flags import NULLABLE, REQUIRED
 from node.model import AuditRow
 from node.state.tables.audit import LOGIN
 from node.state.tables.members import ACCOUNT_TYPE, find_account
@@ -47,28 +48,28 @@ AUDIT_LOG = Definition(
     prefix="1al",
     plural="auditLogs",
     fields={
-        "accountId": define("reference[account]", "N", max_length=255),
+        "accountId": define("reference[account]", NULLABLE, max_length=255),
         "authType": define(
             "enum",
-            "NR",
+            NULLABLE | REQUIRED,
             max_length=255,
             options=("AdminAuth", "BasicAuth", "RegistrationToken", "TokenAccount", "TokenAuth"),
         ),
-        "authenticatedAsAccountId": define("reference[account]", "N", max_length=255),
-        "authenticatedAsIdentityId": define("reference[identity]", "N", max_length=255),
-        "clientIp": define("string", "N", max_length=255),
-        "created": define("date", "N", max_length=255),
-        "description": define("string", "N", max_length=1024),
-        "eventType": define("string", "N", max_length=255),
-        "hostId": define("reference[host]", "N", description="The host that answered the request."),
-        "id": define("int", "N"),
-        "kind": define("string", "N", max_length=255),
+        "authenticatedAsAccountId": define("reference[account]", NULLABLE, max_length=255),
+        "authenticatedAsIdentityId": define("reference[identity]", NULLABLE, max_length=255),
+        "clientIp": define("string", NULLABLE, max_length=255),
+        "created": define("date", NULLABLE, max_length=255),
+        "description": define("string", NULLABLE, max_length=1024),
+        "eventType": define("string", NULLABLE, max_length=255),
+        "hostId": define("reference[host]", NULLABLE, description="The host that answered the request."),
+        "id": define("int", NULLABLE),
+        "kind": define("string", NULLABLE, max_length=255),
         "previousObject": define(
             "string", is_filter=False, description="Earlier values of the state and of changed fields."
         ),
         "requestObject": define("string", is_filter=False),
-        "resourceId": define("int", "N", max_length=255),
-        "resourceType": define("string", "N", max_length=255),
+        "resourceId": define("int", NULLABLE, max_length=255),
+        "resourceType": define("string", NULLABLE, max_length=255),
         "responseCode": define("string"),
         "responseObject": define("string", is_filter=False),
     },

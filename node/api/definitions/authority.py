@@ -6,6 +6,7 @@ from typing import get_args
 from node.api.calls.call import Call
 from node.api.calls.ids import format_id
 from node.api.definitions.definition import Action, Definition, Input, Values, define
+from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED
 from node.api.definitions.keys import url_for_hosts
 from node.commands import ReadmitHost, RotateCa
 from node.http.server.errors import ApiError
@@ -60,12 +61,19 @@ AUTHORITY_ACTIONS = (
 )
 _INPUTS = {
     "rotateCaInput": {
-        "without": define("array[reference[host]]", "Nc", max_items=MAX_HOSTS, description="hosts not to wait for")
+        "without": define(
+            "array[reference[host]]", CREATE | NULLABLE, max_items=MAX_HOSTS, description="hosts not to wait for"
+        )
     },
-    "readmitInput": {"hostId": define("reference[host]", "cR", description="it may get a certificate for an hour")},
+    "readmitInput": {
+        "hostId": define("reference[host]", CREATE | REQUIRED, description="it may get a certificate for an hour")
+    },
     "rejoinInput": {
         "joinInfo": define(
-            "string", "Nc", max_length=MAX_JOIN_INFO, description="a member's `GET /v1/join`, whose CA is believed"
+            "string",
+            CREATE | NULLABLE,
+            max_length=MAX_JOIN_INFO,
+            description="a member's `GET /v1/join`, whose CA is believed",
         )
     },
 }
@@ -82,7 +90,7 @@ AUTHORITY = (
             "certificate": define("string", description="of the CA that signs, in PEM"),
             "memberUrl": define("string", description="where a host that returns finds the cluster"),
             "phase": define("enum", options=get_args(CaPhase), description="of the latest rotation"),
-            "progress": define("string", "N", description="while a rotation is under way"),
+            "progress": define("string", NULLABLE, description="while a rotation is under way"),
             "without": define("array[reference[host]]", description="hosts that were left out, and are not back"),
         },
         acl={"admin": "", "project": ""},

@@ -9,6 +9,7 @@ from node.api.calls.call import Call
 from node.api.calls.ids import format_id
 from node.api.definitions.common import account_of, common_fields, common_values, find_in, may_see_owned, rows_of
 from node.api.definitions.definition import Action, Creation, Definition, Input, Relationship, Values, define
+from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED, FieldFlag
 from node.api.definitions.stacks import environment_for_new
 from node.capabilities.volumes.plan.backups import HostVolume, volumes_in
 from node.capabilities.volumes.plan.snapshots import MAX_SNAPSHOTS, VolumeSnapshot
@@ -100,10 +101,12 @@ BACKUP_REPOSITORY = Definition(
     prefix="1br",
     plural="backupRepositories",
     fields={
-        **common_fields(("active", "removed"), writable=""),
-        "location": define("string", "cR", max_length=MAX_LOCATION, description="`s3:…`, `sftp://…` or a folder"),
-        **{name: define("password", "cN", max_length=8192, is_filter=False) for name in _KEYS},
-        "password": define("password", "cNR", min_length=1, max_length=1024, is_filter=False),
+        **common_fields(("active", "removed"), writable=FieldFlag.READ_ONLY),
+        "location": define(
+            "string", CREATE | REQUIRED, max_length=MAX_LOCATION, description="`s3:…`, `sftp://…` or a folder"
+        ),
+        **{name: define("password", CREATE | NULLABLE, max_length=8192, is_filter=False) for name in _KEYS},
+        "password": define("password", CREATE | NULLABLE | REQUIRED, min_length=1, max_length=1024, is_filter=False),
     },
     links=(Relationship("account", "project", account_of),),
     actions=(
@@ -122,7 +125,9 @@ BACKUP_REPOSITORY = Definition(
 SNAPSHOT_LIST_INPUT = Definition(
     id="snapshotListInput",
     plural="snapshotListInputs",
-    fields={"volume": define("string", "cN", max_length=2048, description="without it, those of all volumes")},
+    fields={
+        "volume": define("string", CREATE | NULLABLE, max_length=2048, description="without it, those of all volumes")
+    },
     acl={"admin": "c", "project": "c"},
 )
 _SNAPSHOTS = f"up to {MAX_SNAPSHOTS}, the newest first: `id`, `time`, `volume`, `host`, `environment`, `mode`"

@@ -10,6 +10,7 @@ from node.api.calls.ids import format_id
 from node.api.definitions.balancer_status import BALANCER_STATUS
 from node.api.definitions.common import RowsOf, api_name
 from node.api.definitions.definition import Action, Creation, Definition, Input, Values, define
+from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED, UPDATE
 from node.api.definitions.services import SERVICE, find_of_kind
 from node.api.definitions.upgrades import upgrade_command
 from node.commands import AnyCommand, CreateService, UpdateService, UpgradeService
@@ -25,15 +26,25 @@ PORT_RULE = Definition(
     id="portRule",
     plural="portRules",
     fields={
-        "hostname": define("string", "cN", max_length=MAX_HOST_NAME, description="also *.example.com or example.*"),
-        "path": define("string", "cN", max_length=MAX_PATH, description="a prefix"),
-        "priority": define("int", "cN", min=0, max=LAST_PORT, description="1 comes first; null: the most specific"),
-        "protocol": define("enum", "c", default="http", options=get_args(ListenerProtocol)),
-        "selector": define("string", "cN", max_length=MAX_SELECTOR, description="labels of services, for serviceId"),
-        "sendProxy": define("boolean", "c", default=False, description="whether the target takes the PROXY protocol"),
-        "serviceId": define("reference[service]", "cN"),
-        "sourcePort": define("int", "cR", min=1, max=LAST_PORT, description="public if launchConfig.ports has it"),
-        "targetPort": define("int", "cR", min=1, max=LAST_PORT),
+        "hostname": define(
+            "string", CREATE | NULLABLE, max_length=MAX_HOST_NAME, description="also *.example.com or example.*"
+        ),
+        "path": define("string", CREATE | NULLABLE, max_length=MAX_PATH, description="a prefix"),
+        "priority": define(
+            "int", CREATE | NULLABLE, min=0, max=LAST_PORT, description="1 comes first; null: the most specific"
+        ),
+        "protocol": define("enum", CREATE, default="http", options=get_args(ListenerProtocol)),
+        "selector": define(
+            "string", CREATE | NULLABLE, max_length=MAX_SELECTOR, description="labels of services, for serviceId"
+        ),
+        "sendProxy": define(
+            "boolean", CREATE, default=False, description="whether the target takes the PROXY protocol"
+        ),
+        "serviceId": define("reference[service]", CREATE | NULLABLE),
+        "sourcePort": define(
+            "int", CREATE | REQUIRED, min=1, max=LAST_PORT, description="public if launchConfig.ports has it"
+        ),
+        "targetPort": define("int", CREATE | REQUIRED, min=1, max=LAST_PORT),
     },
     acl={"admin": "c", "project": "c"},
 )
@@ -146,10 +157,14 @@ LOAD_BALANCER_SERVICE = replace(
     fields={
         **{name: spec for name, spec in SERVICE.fields.items() if name not in _LACKING},
         "builtIn": define("boolean", description="whether it serves the environment's domains", is_filter=False),
-        "certificateIds": define("array[reference[certificate]]", "cuN", max_items=MAX_SERVED_CERTIFICATES),
-        "defaultCertificateId": define("reference[certificate]", "cuN", is_filter=False),
-        "loadBalancerConfig": define("loadBalancerConfig", "cuN"),
-        "portRules": define("array[portRule]", "cuN", max_items=MAX_PORT_RULES, description="beside those of links"),
+        "certificateIds": define(
+            "array[reference[certificate]]", CREATE | UPDATE | NULLABLE, max_items=MAX_SERVED_CERTIFICATES
+        ),
+        "defaultCertificateId": define("reference[certificate]", CREATE | UPDATE | NULLABLE, is_filter=False),
+        "loadBalancerConfig": define("loadBalancerConfig", CREATE | UPDATE | NULLABLE),
+        "portRules": define(
+            "array[portRule]", CREATE | UPDATE | NULLABLE, max_items=MAX_PORT_RULES, description="beside those of links"
+        ),
     },
     files=(*SERVICE.files, BALANCER_STATUS),
     actions=tuple(map(_own, SERVICE.actions)),

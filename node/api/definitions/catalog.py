@@ -9,6 +9,7 @@ from node.api.calls.access import Access
 from node.api.calls.call import Call
 from node.api.definitions.common import common_fields, common_values, find_in, rows_of, text_or_keep
 from node.api.definitions.definition import Action, Creation, Deferred, Definition, Input, Values, define
+from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED, UNIQUE, UPDATE, FieldFlag
 from node.commands import (
     AddCatalogSource,
     AnyCommand,
@@ -140,16 +141,32 @@ CATALOG_SOURCE = Definition(
     prefix="1cs",
     plural="catalogSources",
     fields={
-        **common_fields(("active", "removed"), writable=""),
-        "name": define("string", "cRU", max_length=63, description="begins the ids of its templates"),
-        "url": define("string", "cuR", max_length=MAX_TEXT, description="`https://…`, `http://…` or `git://…`"),
-        "branch": define("string", "cuN", max_length=MAX_TEXT, description="without it, the repository's default"),
-        "username": define("string", "cuN", max_length=MAX_TEXT, description="an empty one removes the login"),
-        "password": define("password", "cuN", max_length=4096, is_filter=False, description="or an access token"),
+        **common_fields(("active", "removed"), writable=FieldFlag.READ_ONLY),
+        "name": define(
+            "string", CREATE | REQUIRED | UNIQUE, max_length=63, description="begins the ids of its templates"
+        ),
+        "url": define(
+            "string",
+            CREATE | UPDATE | REQUIRED,
+            max_length=MAX_TEXT,
+            description="`https://…`, `http://…` or `git://…`",
+        ),
+        "branch": define(
+            "string",
+            CREATE | UPDATE | NULLABLE,
+            max_length=MAX_TEXT,
+            description="without it, the repository's default",
+        ),
+        "username": define(
+            "string", CREATE | UPDATE | NULLABLE, max_length=MAX_TEXT, description="an empty one removes the login"
+        ),
+        "password": define(
+            "password", CREATE | UPDATE | NULLABLE, max_length=4096, is_filter=False, description="or an access token"
+        ),
         "commit": define("string", description="that all hosts answer with"),
         "templateCount": define("int"),
         "fetched": define("date", description="when that commit was fetched"),
-        "error": define("string", "N", is_filter=False, description="why the latest refresh has failed"),
+        "error": define("string", NULLABLE, is_filter=False, description="why the latest refresh has failed"),
     },
     actions=(
         Action("refresh", _ACTIVE, output="catalogSource", command=_refresh, status=200),

@@ -18,6 +18,7 @@ from node.api.definitions.common import (
     text_or_keep,
 )
 from node.api.definitions.definition import Action, Creation, Deferred, Definition, Input, Relationship, Values, define
+from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED, UNIQUE, UPDATE
 from node.api.definitions.stacks import environment_for_new
 from node.api.derived.processes import start_states
 from node.capabilities.domains.certificates import (
@@ -151,12 +152,12 @@ CERTIFICATE = Definition(
                 "CN", "algorithm", "certFingerprint", "expiresAt", "issuedAt", "issuer", "serialNumber", "version",
             )
         },
-        "accountId": define("reference[account]", "cN", max_length=255, admin_create=True),
-        "cert": define("string", "cuR", max_length=65535, is_private=True),
-        "certChain": define("string", "cuN", max_length=65535, is_private=True),
-        "key": define("string", "cuR", max_length=65535, is_private=True),
+        "accountId": define("reference[account]", CREATE | NULLABLE, max_length=255, admin_create=True),
+        "cert": define("string", CREATE | UPDATE | REQUIRED, max_length=65535, is_private=True),
+        "certChain": define("string", CREATE | UPDATE | NULLABLE, max_length=65535, is_private=True),
+        "key": define("string", CREATE | UPDATE | REQUIRED, max_length=65535, is_private=True),
         "keySize": define("int", is_filter=False),
-        "name": define("string", "cuNRU", max_length=255),
+        "name": define("string", CREATE | UPDATE | NULLABLE | REQUIRED | UNIQUE, max_length=255),
         "subjectAlternativeNames": define("array[string]"),
     },
     links=(Relationship("account", "project", account_of),),

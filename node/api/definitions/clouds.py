@@ -25,6 +25,7 @@ from node.api.definitions.definition import (
     Values,
     define,
 )
+from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED, UPDATE
 from node.api.definitions.keys import url_for_hosts
 from node.api.definitions.stacks import environment_for_new
 from node.capabilities.clouds.cloud import DRIVERS, Cloud, CloudError, CloudSettings, Offers
@@ -198,8 +199,10 @@ def _config(driver: str) -> Definition:
         type_ = "password" if each.encode_name in kind.KEYS else "boolean" if each.type is bool else "string"
         default, needed = (None, "needed, unless `keysFrom` is given") if each.required else (each.default, None)
         longest = {"password": 4096, "string": 1024}.get(type_)
-        fields[each.encode_name] = define(type_, "cN", default=default or None, max_length=longest, description=needed)
-    fields |= {name: define("string", "cN", later=why) for name, why in kind.REFUSED.items()}
+        fields[each.encode_name] = define(
+            type_, CREATE | NULLABLE, default=default or None, max_length=longest, description=needed
+        )
+    fields |= {name: define("string", CREATE | NULLABLE, later=why) for name, why in kind.REFUSED.items()}
     return Definition(id=f"{driver}Config", plural=f"{driver}Configs", fields=fields, acl={"admin": ""}, is_admins=True)
 
 
@@ -213,17 +216,19 @@ def _hosts(call: Call, row: CloudMachine) -> list[Any]:
     return list(filter(None, [host_on(call.state, row)]))
 
 
-_KEYS_FROM = define("reference[machine]", "cN", is_filter=False, description="a machine whose keys are used again")
+_KEYS_FROM = define(
+    "reference[machine]", CREATE | NULLABLE, is_filter=False, description="a machine whose keys are used again"
+)
 MACHINE = Definition(
     id="machine",
     prefix="1mc",
     plural="machines",
     fields={
-        **common_fields(MACHINE_STATES, writable="c"),
-        "name": define("string", "cR", min_length=1, max_length=63, valid_chars="a-zA-Z0-9-"),
-        **{name: define(name, "cuN", is_filter=False) for name in _CONFIGS},
+        **common_fields(MACHINE_STATES, writable=CREATE),
+        "name": define("string", CREATE | REQUIRED, min_length=1, max_length=63, valid_chars="a-zA-Z0-9-"),
+        **{name: define(name, CREATE | UPDATE | NULLABLE, is_filter=False) for name in _CONFIGS},
         **{
-            name: define("string", "cN", is_filter=False, later=_ENGINE)
+            name: define("string", CREATE | NULLABLE, is_filter=False, later=_ENGINE)
             for name in (
                 "authCertificateAuthority",
                 "authKey",
@@ -232,18 +237,23 @@ MACHINE = Definition(
                 "engineStorageDriver",
             )
         },
-        **{name: define("map[string]", "cN", later=_ENGINE) for name in ("engineEnv", "engineLabel", "engineOpt")},
-        "engineInsecureRegistry": define("array[string]", "cN", later=_ENGINE),
-        "engineRegistryMirror": define("array[string]", "cN", later=_ENGINE),
-        "driver": define("string", "N", max_length=128),
-        "externalId": define("string", "N", max_length=128, description="the provider's id of the instance"),
-        "hostId": define("reference[host]", "N"),
+        **{
+            name: define("map[string]", CREATE | NULLABLE, later=_ENGINE)
+            for name in ("engineEnv", "engineLabel", "engineOpt")
+        },
+        "engineInsecureRegistry": define("array[string]", CREATE | NULLABLE, later=_ENGINE),
+        "engineRegistryMirror": define("array[string]", CREATE | NULLABLE, later=_ENGINE),
+        "driver": define("string", NULLABLE, max_length=128),
+        "externalId": define("string", NULLABLE, max_length=128, description="the provider's id of the instance"),
+        "hostId": define("reference[host]", NULLABLE),
         "joinUrl": define("string", description="through which it joins"),
         "keysFrom": _KEYS_FROM,
-        "labels": define("map[string]", "cN", description="of its host"),
-        "openPorts": define("array[int]", "cN", min=1, max=65535, max_items=32, description="TCP, besides Corral's"),
-        "privateAddress": define("string", "N"),
-        "publicAddress": define("string", "N"),
+        "labels": define("map[string]", CREATE | NULLABLE, description="of its host"),
+        "openPorts": define(
+            "array[int]", CREATE | NULLABLE, min=1, max=65535, max_items=32, description="TCP, besides Corral's"
+        ),
+        "privateAddress": define("string", NULLABLE),
+        "publicAddress": define("string", NULLABLE),
     },
     links=(
         Relationship("account", "project", lambda call, row: call.state.environments.get(row.joins)),
@@ -291,7 +301,7 @@ MACHINES = (
     Definition(
         id="cloudOffersInput",
         plural="cloudOffersInputs",
-        fields={**{name: define(name, "cN") for name in _CONFIGS}, "keysFrom": _KEYS_FROM},
+        fields={**{name: define(name, CREATE | NULLABLE) for name in _CONFIGS}, "keysFrom": _KEYS_FROM},
         acl={"admin": ""},
         is_admins=True,
     ),

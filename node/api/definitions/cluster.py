@@ -8,6 +8,7 @@ from node.api.calls.call import Call
 from node.api.calls.ids import format_id
 from node.api.definitions.authority import AUTHORITY_ACTIONS, authority_values
 from node.api.definitions.definition import Action, Definition, Input, Values, define
+from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED
 from node.api.definitions.key_rotations import KEY_ROTATION_ACTIONS, key_rotation_values
 from node.api.definitions.problems import may_see_problem
 from node.api.definitions.recovery import RECOVER_ACTION
@@ -151,17 +152,21 @@ _CLUSTER_FIELDS: dict[str, Any] = {
     "accessControl": define("enum", options=("open", "closed"), description="open: all callers are administrators"),
     "alarms": define("array[string]", description="some of `problems`, as texts"),
     "appliedIndex": define("int", description="the last log entry that the answering node has applied"),
-    "authority": define("clusterAuthority", "N", description="the CA and its rotation; for administrators"),
-    "backups": define("array[stateBackup]", "N", description="the latest backups of the state; for administrators"),
+    "authority": define("clusterAuthority", NULLABLE, description="the CA and its rotation; for administrators"),
+    "backups": define(
+        "array[stateBackup]", NULLABLE, description="the latest backups of the state; for administrators"
+    ),
     "caDigest": define("string", description="digest of the cluster's CA, to verify the https of all nodes"),
     "commitIndex": define("int"),
-    "created": define("date", "N"),
+    "created": define("date", NULLABLE),
     "featureLevel": define("int", description="the feature level that all hosts support"),
     "id": define("string"),
-    "isolatedSince": define("date", "N", description="since when the answering node hears too few voters for a leader"),
-    "keyRotation": define("keyRotation", "N", description="of gossip and sessions; for administrators"),
-    "kind": define("string", "N"),
-    "leader": define("string", "N", description="the leader's node id, as the answering node knows it"),
+    "isolatedSince": define(
+        "date", NULLABLE, description="since when the answering node hears too few voters for a leader"
+    ),
+    "keyRotation": define("keyRotation", NULLABLE, description="of gossip and sessions; for administrators"),
+    "kind": define("string", NULLABLE),
+    "leader": define("string", NULLABLE, description="the leader's node id, as the answering node knows it"),
     "learners": define(_NODES),
     "members": define("array[clusterMember]"),
     "nodeId": define("string", description="the answering node"),
@@ -173,16 +178,18 @@ _CLUSTER_FIELDS: dict[str, Any] = {
     "refused": define("map[int]", description="how often the answering node refused invalid input, by kind"),
     "role": define("string", description="leader, candidate, follower or learner"),
     "spareVoters": define("int", description="how many more voters may fail; negative if the majority is lost"),
-    "staleSince": define("date", "N", description="since when the answering node knows no leader"),
+    "staleSince": define("date", NULLABLE, description="since when the answering node knows no leader"),
     "snapshotIndex": define("int", description="the last log entry in the answering node's latest snapshot"),
-    "snapshotted": define("date", "N", description="when that snapshot was made, if since the start of the node"),
+    "snapshotted": define("date", NULLABLE, description="when that snapshot was made, if since the start of the node"),
     "state": define("enum", options=("active",)),
     "term": define("int"),
     "transitioning": define("enum", options=("yes", "no", "error"), is_filter=False),
-    "transitioningMessage": define("string", "N", is_filter=False),
-    "transitioningProgress": define("int", "N", is_filter=False),
-    "upgrade": define("clusterUpgrade", "N", description="the latest upgrade of Corral itself; for administrators"),
-    "uuid": define("string", "N"),
+    "transitioningMessage": define("string", NULLABLE, is_filter=False),
+    "transitioningProgress": define("int", NULLABLE, is_filter=False),
+    "upgrade": define(
+        "clusterUpgrade", NULLABLE, description="the latest upgrade of Corral itself; for administrators"
+    ),
+    "uuid": define("string", NULLABLE),
     "voters": define(_NODES),
 }
 
@@ -213,24 +220,28 @@ CLUSTER_MEMBER = Definition(
     id="clusterMember",
     plural="clusterMembers",
     fields={
-        "address": define("string", "N"),
-        "featureLevel": define("int", "N", description="the feature level of its release"),
-        "hostId": define("reference[host]", "N"),
-        "heardAgo": define("int", "N", description="milliseconds since its last message; only on the leader"),
-        "hostName": define("string", "N"),
-        "lag": define("int", "N", description="log entries that it may still lack; only on the leader"),
+        "address": define("string", NULLABLE),
+        "featureLevel": define("int", NULLABLE, description="the feature level of its release"),
+        "hostId": define("reference[host]", NULLABLE),
+        "heardAgo": define("int", NULLABLE, description="milliseconds since its last message; only on the leader"),
+        "hostName": define("string", NULLABLE),
+        "lag": define("int", NULLABLE, description="log entries that it may still lack; only on the leader"),
         "nodeId": define("string"),
-        "replication": define("enum", "N", options=("probe", "replicate", "snapshot")),
-        "role": define("enum", "N", options=("voter", "learner")),
-        "status": define("enum", "N", options=("alive", "suspect", "dead", "left")),
-        "version": define("string", "N"),
+        "replication": define("enum", NULLABLE, options=("probe", "replicate", "snapshot")),
+        "role": define("enum", NULLABLE, options=("voter", "learner")),
+        "status": define("enum", NULLABLE, options=("alive", "suspect", "dead", "left")),
+        "version": define("string", NULLABLE),
     },
     acl={"admin": "", "project": ""},
 )
 CONTACT_INPUT = Definition(
     id="contactInput",
     plural="contactInputs",
-    fields={"addresses": define("array[string]", "cR", description="of other hosts, each with its peer port or none")},
+    fields={
+        "addresses": define(
+            "array[string]", CREATE | REQUIRED, description="of other hosts, each with its peer port or none"
+        )
+    },
     acl={"admin": "c"},
     is_admins=True,
 )
@@ -238,8 +249,8 @@ LEAVE_INPUT = Definition(
     id="leaveInput",
     plural="leaveInputs",
     fields={
-        "force": define("boolean", "c", default=False),
-        "loseData": define("boolean", "c", default=False, description="needed if the host holds data"),
+        "force": define("boolean", CREATE, default=False),
+        "loseData": define("boolean", CREATE, default=False, description="needed if the host holds data"),
     },
     acl={"admin": "c"},
     is_admins=True,
@@ -247,14 +258,18 @@ LEAVE_INPUT = Definition(
 TRANSFER_LEADER_INPUT = Definition(
     id="transferLeaderInput",
     plural="transferLeaderInputs",
-    fields={"hostId": define("reference[host]", "Nc", description="the new leader; without it, any other voter")},
+    fields={
+        "hostId": define(
+            "reference[host]", CREATE | NULLABLE, description="the new leader; without it, any other voter"
+        )
+    },
     acl={"admin": "c"},
     is_admins=True,
 )
 DOCTOR_INPUT = Definition(
     id="doctorInput",
     plural="doctorInputs",
-    fields={"hostId": define("reference[host]", "Nc", description="the host to examine; without it, all")},
+    fields={"hostId": define("reference[host]", CREATE | NULLABLE, description="the host to examine; without it, all")},
     acl={"admin": "c"},
     is_admins=True,
 )

@@ -11,6 +11,7 @@ import msgspec
 from node.api.calls.call import Call
 from node.api.calls.ids import ADMIN_ACCOUNT, format_id, parse_id
 from node.api.definitions.definition import Action, Field, Values, define
+from node.api.definitions.field_flags import CREATE, NULLABLE, UPDATE, FieldFlag
 from node.model import Table
 
 DEFAULT_STATES = (
@@ -47,25 +48,25 @@ LEAVING = frozenset({"removing", "removed", "purging", "purged"})
 
 TRANSITION_FIELDS = {
     "transitioning": define("enum", options=("yes", "no", "error"), is_filter=False),
-    "transitioningMessage": define("string", "N", is_filter=False),
-    "transitioningProgress": define("int", "N", is_filter=False),
+    "transitioningMessage": define("string", NULLABLE, is_filter=False),
+    "transitioningProgress": define("int", NULLABLE, is_filter=False),
 }
 """Clients wait until `transitioning` is not `yes`; some read it from every answer."""
 
 
-def common_fields(states: tuple[str, ...], *, writable: str = "cu") -> dict[str, Field]:
+def common_fields(states: tuple[str, ...], *, writable: FieldFlag = CREATE | UPDATE) -> dict[str, Field]:
     """Return the common fields; `writable` says when name and description can be set."""
     return {
-        "accountId": define("reference[account]", "N", max_length=255),
-        "created": define("date", "N", max_length=255),
-        "description": define("string", f"{writable}N", max_length=1024),
-        "id": define("int", "N"),
-        "kind": define("string", "N", max_length=255),
-        "name": define("string", f"{writable}N", max_length=255),
-        "removed": define("date", "N", max_length=255),
+        "accountId": define("reference[account]", NULLABLE, max_length=255),
+        "created": define("date", NULLABLE, max_length=255),
+        "description": define("string", writable | NULLABLE, max_length=1024),
+        "id": define("int", NULLABLE),
+        "kind": define("string", NULLABLE, max_length=255),
+        "name": define("string", writable | NULLABLE, max_length=255),
+        "removed": define("date", NULLABLE, max_length=255),
         "state": define("enum", max_length=128, options=states),
         **TRANSITION_FIELDS,
-        "uuid": define("string", "N", max_length=128),
+        "uuid": define("string", NULLABLE, max_length=128),
     }
 
 

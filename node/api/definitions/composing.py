@@ -12,6 +12,7 @@ from node.api.calls.call import Call
 from node.api.calls.ids import format_id
 from node.api.definitions.common import LEAVING, STACK_STATES
 from node.api.definitions.definition import Action, Definition, File, Input, Values, define
+from node.api.definitions.field_flags import CREATE, NULLABLE
 from node.compose.project import DOCKER_FILE, RANCHER_FILE, ComposeFiles, described
 from node.http.server.errors import ApiError
 from node.model import Service, Stack
@@ -33,7 +34,7 @@ COMPOSE_CONFIG = Definition(
 COMPOSE_CONFIG_INPUT = Definition(
     id="composeConfigInput",
     plural="composeConfigInputs",
-    fields={"serviceIds": define("array[reference[service]]", "cN")},
+    fields={"serviceIds": define("array[reference[service]]", CREATE | NULLABLE)},
     acl={"admin": "c", "project": "c"},
 )
 

@@ -22,6 +22,7 @@ from node.api.definitions.common import (
 )
 from node.api.definitions.definition import Action, Creation, Definition, Input, Relationship, Values, define
 from node.api.definitions.expose_maps import maps_of_container
+from node.api.definitions.field_flags import CREATE, NULLABLE
 from node.api.definitions.launch import CONFIG_FIELDS, launch_of, launch_values, version_of
 from node.api.definitions.logs import CONTAINER_LOG_ACTION, LOG_FILE
 from node.api.definitions.lookups import LOOKUP
@@ -177,10 +178,10 @@ _HEALTH = "the hosts that check a container set its health"
 
 _COMMON = {
     **common_fields(CONTAINER_STATES),
-    "environmentId": define("reference[environment]", "N", description="the stack"),
-    "externalId": define("string", "N", max_length=128),
-    "hostId": define("reference[host]", "N"),
-    "serviceId": define("reference[service]", "N"),
+    "environmentId": define("reference[environment]", NULLABLE, description="the stack"),
+    "externalId": define("string", NULLABLE, max_length=128),
+    "hostId": define("reference[host]", NULLABLE),
+    "serviceId": define("reference[service]", NULLABLE),
 }
 _LINKS = (
     Relationship("account", "project", account_of),
@@ -237,29 +238,29 @@ CONTAINER = Definition(
         **CONFIG_FIELDS,
         "completions": define("int", is_filter=False, description="how often it has ended with 0 within ten minutes"),
         "condition": CONDITION,
-        "createIndex": define("int", "N", max_length=255),
-        "deploymentUnitUuid": define("string", "N", max_length=128),
-        "exitCause": define("enum", "N", options=EXIT_CAUSES, description="null if it runs or was stopped"),
-        "exitCode": define("int", "N", description="of its last process, unless it runs again"),
-        "exitReason": define("string", "N", description="why it does not run, such as `exit code 3`"),
-        "finishedAt": define("date", "N", description="when it last ended"),
-        "firstRunning": define("date", "N", max_length=255),
+        "createIndex": define("int", NULLABLE, max_length=255),
+        "deploymentUnitUuid": define("string", NULLABLE, max_length=128),
+        "exitCause": define("enum", NULLABLE, options=EXIT_CAUSES, description="null if it runs or was stopped"),
+        "exitCode": define("int", NULLABLE, description="of its last process, unless it runs again"),
+        "exitReason": define("string", NULLABLE, description="why it does not run, such as `exit code 3`"),
+        "finishedAt": define("date", NULLABLE, description="when it last ended"),
+        "firstRunning": define("date", NULLABLE, max_length=255),
         "healthState": define(
             "enum",
-            "N",
+            NULLABLE,
             max_length=128,
             options=("healthy", "unhealthy", "updating-healthy", "updating-unhealthy", "initializing"),
         ),
         "hostPrivileges": define(
             "array[string]", description="what gives it privileges on its host, such as `pidMode host`"
         ),
-        "imageDigest": define("string", "N", description="or image id; only in services", is_filter=False),
-        "movesToHostId": define("reference[host]", "N"),
+        "imageDigest": define("string", NULLABLE, description="or image id; only in services", is_filter=False),
+        "movesToHostId": define("reference[host]", NULLABLE),
         "nativeContainer": define("boolean", max_length=255),
         "primaryIpAddress": define("string"),
-        "startCount": define("int", "N", max_length=255),
-        "startedAt": define("date", "N", description="when it last started"),
-        "systemContainer": define("enum", "N", max_length=128, options=("NetworkAgent", "LoadBalancerAgent")),
+        "startCount": define("int", NULLABLE, max_length=255),
+        "startedAt": define("date", NULLABLE, description="when it last started"),
+        "systemContainer": define("enum", NULLABLE, max_length=128, options=("NetworkAgent", "LoadBalancerAgent")),
     },
     links=_LINKS,
     files=(LOG_FILE, USAGE_FILE),
@@ -294,8 +295,8 @@ INSTANCE_STOP = Definition(
     id="instanceStop",
     plural="instanceStops",
     fields={
-        "remove": define("boolean", "c"),
-        "timeout": define("int", "c", later="a container gets its stopTimeout to stop, or 10 seconds"),
+        "remove": define("boolean", CREATE),
+        "timeout": define("int", CREATE, later="a container gets its stopTimeout to stop, or 10 seconds"),
     },
     acl={"admin": "c", "project": "c"},
 )

@@ -12,6 +12,7 @@ import msgspec
 
 from node.api.calls.call import Call
 from node.api.calls.ids import PREFIXES
+from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED, UNIQUE, UPDATE, FieldFlag
 from node.api.operations import NodeOperations
 from node.commands import AnyCommand
 from node.http.server.messages import Response
@@ -59,15 +60,15 @@ class Field(msgspec.Struct, frozen=True):
     """Why only the default is accepted: the feature that Corral lacks."""
 
 
-def define(type_: str, flags: str = "", **more: Any) -> Field:
-    """Define a field; flags: c create, u update, N nullable, R required, U unique."""
+def define(type_: str, flags: FieldFlag = FieldFlag.READ_ONLY, **more: Any) -> Field:
+    """Return the schema of a field with an API type such as `string`; `more` sets other attributes of Field."""
     return Field(
         type_,
-        create="c" in flags,
-        update="u" in flags,
-        nullable="N" in flags,
-        required="R" in flags,
-        unique="U" in flags,
+        create=CREATE in flags,
+        update=UPDATE in flags,
+        nullable=NULLABLE in flags,
+        required=REQUIRED in flags,
+        unique=UNIQUE in flags,
         **more,
     )
 

@@ -6,6 +6,7 @@ from node.api.calls.call import Call
 from node.api.calls.ids import format_id
 from node.api.definitions.common import TRANSITION_FIELDS
 from node.api.definitions.definition import Action, Definition, File, Input, Relationship, Values, define
+from node.api.definitions.field_flags import NULLABLE
 from node.api.derived.domains import DomainRow, DomainState, describe_domain, domain_rows
 from node.capabilities.domains.plan import name_free_at
 from node.commands import RenewDomainCertificate
@@ -63,10 +64,10 @@ DOMAIN = Definition(
     plural="domains",
     fields={
         "accountId": define("reference[account]"),
-        "certificateExpiresAt": define("date", "N"),
-        "certificateFailure": define("string", "N", description="why the last check or order of one failed"),
-        "certificateIssuer": define("string", "N", description="the URL of the ACME server that issued it"),
-        "certificateRetryAt": define("date", "N", description="no further check or order before this time"),
+        "certificateExpiresAt": define("date", NULLABLE),
+        "certificateFailure": define("string", NULLABLE, description="why the last check or order of one failed"),
+        "certificateIssuer": define("string", NULLABLE, description="the URL of the ACME server that issued it"),
+        "certificateRetryAt": define("date", NULLABLE, description="no further check or order before this time"),
         "certificateState": define(
             "enum",
             options=("pending", "private", "issued"),
@@ -75,7 +76,7 @@ DOMAIN = Definition(
         "environmentId": define("reference[environment]"),
         "id": define("string"),
         "name": define("string"),
-        "path": define("string", "N"),
+        "path": define("string", NULLABLE),
         "port": define("int", description="of the service's containers"),
         "serviceId": define("reference[service]"),
         "source": define("enum", options=get_args(DomainSource), description="the service's domains, or its labels"),

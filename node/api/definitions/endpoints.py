@@ -6,6 +6,7 @@ from itertools import islice
 from node.api.calls.call import Call
 from node.api.calls.ids import format_id
 from node.api.definitions.definition import Definition, Values, define
+from node.api.definitions.field_flags import NULLABLE
 from node.api.derived.reach import runs
 from node.model import Container
 
@@ -19,7 +20,7 @@ PUBLIC_ENDPOINT = Definition(
         "hostId": define("reference[host]"),
         "instanceId": define("reference[instance]"),
         "ipAddress": define("string"),
-        "port": define("int", "N"),
+        "port": define("int", NULLABLE),
         "serviceId": define("reference[service]"),
     },
     acl={"admin": "", "project": ""},

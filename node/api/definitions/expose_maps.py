@@ -15,6 +15,7 @@ from node.api.calls.call import Call
 from node.api.calls.ids import format_id, parse_id
 from node.api.definitions.common import MAP_STATES, RowsOf, account_of, common_fields, common_values, may_see_owned
 from node.api.definitions.definition import Definition, Relationship, Values, define
+from node.api.definitions.field_flags import NULLABLE
 from node.api.derived.rows import uuid_of
 from node.model import Container, Service
 from node.runtime.checkpoints import filter_rows
@@ -150,11 +151,11 @@ SERVICE_EXPOSE_MAP = Definition(
     plural="serviceExposeMaps",
     fields={
         **common_fields(MAP_STATES),
-        "hostname": define("string", "N", max_length=255, description="of an external service"),
-        "instanceId": define("reference[instance]", "N", max_length=255),
-        "ipAddress": define("string", "N", max_length=255),
+        "hostname": define("string", NULLABLE, max_length=255, description="of an external service"),
+        "instanceId": define("reference[instance]", NULLABLE, max_length=255),
+        "ipAddress": define("string", NULLABLE, max_length=255),
         "managed": define("boolean", max_length=255),
-        "serviceId": define("reference[service]", "N", max_length=255),
+        "serviceId": define("reference[service]", NULLABLE, max_length=255),
     },
     links=(
         Relationship("account", "project", account_of),

@@ -7,6 +7,7 @@ import msgspec
 from node.api.calls.call import Call
 from node.api.definitions.common import RowsOf, text_or_keep
 from node.api.definitions.definition import Creation, Input, Values, define
+from node.api.definitions.field_flags import CREATE, NULLABLE, UPDATE
 from node.api.definitions.launch import health_check_of, health_values
 from node.api.definitions.services import DNS_SERVICE, SERVICE, create_without_containers, find_of_kind
 from node.commands import UpdateService
@@ -56,9 +57,9 @@ EXTERNAL_SERVICE = replace(
     plural="externalServices",
     fields={
         **{name: spec for name, spec in DNS_SERVICE.fields.items() if name not in _MISSING_FIELDS},
-        "externalIpAddresses": define("array[string]", "cuN", max_items=MAX_EXTERNAL_ADDRESSES),
-        "healthCheck": define("instanceHealthCheck", "cuN"),
-        "hostname": define("string", "cuN", is_filter=False),
+        "externalIpAddresses": define("array[string]", CREATE | UPDATE | NULLABLE, max_items=MAX_EXTERNAL_ADDRESSES),
+        "healthCheck": define("instanceHealthCheck", CREATE | UPDATE | NULLABLE),
+        "hostname": define("string", CREATE | UPDATE | NULLABLE, is_filter=False),
     },
     actions=tuple(
         replace(action, command=_update) if action.name == "update" else action for action in DNS_SERVICE.actions

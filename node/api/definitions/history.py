@@ -7,6 +7,7 @@ from node.api.calls.call import Call
 from node.api.calls.ids import format_id, parse_id
 from node.api.definitions.common import may_see_owned
 from node.api.definitions.definition import Definition, Values, define
+from node.api.definitions.field_flags import NULLABLE
 from node.api.derived.histories import API_TYPES, Told, containers_of, describe, events_of
 
 
@@ -42,22 +43,24 @@ HISTORY_EVENT = Definition(
     prefix="1he",
     plural="historyEvents",
     fields={
-        "accountId": define("reference[account]", "N"),
+        "accountId": define("reference[account]", NULLABLE),
         "containers": define("array[string]", description="The containers that it is about; up to 16 have names."),
-        "created": define("date", "N", description="When it happened; the last time, if it did so more than once."),
-        "description": define("string", "N"),
-        "endTime": define("date", "N", description="When it was over; null if it is not, or took no time."),
-        "eventType": define("string", "N", description="Such as service.upgrade or container.exit."),
-        "firstTime": define("date", "N"),
-        "id": define("int", "N", description="An event that happens again gets a new one."),
-        "outcome": define("string", "N", description="The state that it led to."),
-        "reason": define("string", "N", description="Why, or what it waits for."),
-        "resourceId": define("int", "N"),
-        "resourceName": define("string", "N", description="Its name then: it may be gone."),
-        "resourceType": define("string", "N"),
-        "times": define("int", "N"),
+        "created": define(
+            "date", NULLABLE, description="When it happened; the last time, if it did so more than once."
+        ),
+        "description": define("string", NULLABLE),
+        "endTime": define("date", NULLABLE, description="When it was over; null if it is not, or took no time."),
+        "eventType": define("string", NULLABLE, description="Such as service.upgrade or container.exit."),
+        "firstTime": define("date", NULLABLE),
+        "id": define("int", NULLABLE, description="An event that happens again gets a new one."),
+        "outcome": define("string", NULLABLE, description="The state that it led to."),
+        "reason": define("string", NULLABLE, description="Why, or what it waits for."),
+        "resourceId": define("int", NULLABLE),
+        "resourceName": define("string", NULLABLE, description="Its name then: it may be gone."),
+        "resourceType": define("string", NULLABLE),
+        "times": define("int", NULLABLE),
         "transitioning": define("enum", options=("yes", "no")),
-        "who": define("string", "N", description="Who asked for it; null: the cluster itself."),
+        "who": define("string", NULLABLE, description="Who asked for it; null: the cluster itself."),
     },
     acl={"admin": "r", "project": "r"},
     rows=lambda call: events_of(call.state, call.query.get("of")),

@@ -19,6 +19,7 @@ from node.api.definitions.common import (
 )
 from node.api.definitions.definition import Action, Definition, Input, Relationship, Values, define
 from node.api.definitions.endpoints import endpoints_of
+from node.api.definitions.field_flags import NULLABLE, UPDATE
 from node.api.definitions.hardware import info_of
 from node.api.definitions.local_images import IMAGE_ACTIONS
 from node.api.definitions.networking import labels_named, machine_of
@@ -163,22 +164,24 @@ HOST = Definition(
     plural="hosts",
     fields={
         **common_fields(DEFAULT_STATES),
-        "agentIpAddress": define("string", "N"),
-        "agentState": define("string", "N", max_length=128),
-        "computeTotal": define("int", "N", max_length=255),
-        "drain": define("json", "N"),
+        "agentIpAddress": define("string", NULLABLE),
+        "agentState": define("string", NULLABLE, max_length=128),
+        "computeTotal": define("int", NULLABLE, max_length=255),
+        "drain": define("json", NULLABLE),
         "hostname": define("string"),
         "info": define("json"),
-        "labels": define("map[string]", "u"),
-        "memory": define("int", "N", description="bytes that containers can reserve"),
+        "labels": define("map[string]", UPDATE),
+        "memory": define("int", NULLABLE, description="bytes that containers can reserve"),
         "memoryReserved": define("int", description="by the memoryReservation of its containers"),
-        "milliCpu": define("int", "N", description="thousandths of a processor that containers can reserve"),
+        "milliCpu": define("int", NULLABLE, description="thousandths of a processor that containers can reserve"),
         "milliCpuReserved": define("int", description="by the milliCpuReservation of its containers"),
         "nodeId": define("string"),
-        "orchestration": define("json", "N", description="Kubernetes or Swarm: `phase`, `message`, `control`, `api`"),
-        "overlaySubnet": define("string", "N"),
-        "physicalHostId": define("reference[physicalHost]", "N", max_length=255),
-        "publicEndpoints": define("array[publicEndpoint]", "N"),
+        "orchestration": define(
+            "json", NULLABLE, description="Kubernetes or Swarm: `phase`, `message`, `control`, `api`"
+        ),
+        "overlaySubnet": define("string", NULLABLE),
+        "physicalHostId": define("reference[physicalHost]", NULLABLE, max_length=255),
+        "publicEndpoints": define("array[publicEndpoint]", NULLABLE),
         "volumeMoves": define(
             "array[json]", description="the latest from it: `uuid`, `volumes`, `toHostId`, `step`, `sentBytes`, `error`"
         ),

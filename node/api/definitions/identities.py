@@ -8,6 +8,7 @@ from node.api.calls.access import login_of
 from node.api.calls.call import Call, Urls
 from node.api.calls.ids import parse_id
 from node.api.definitions.definition import Definition, Values, define
+from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED
 from node.auth.providers.calls import stored
 from node.auth.providers.provider import LoginRefused, Provider, ProviderError, ProviderIdentity
 from node.model import ADMIN_ACCOUNT_ID, Account, ExternalIdentity, State
@@ -136,16 +137,16 @@ IDENTITY = Definition(
     id="identity",
     plural="identities",
     fields={
-        "all": define("string", "cN", is_filter=False),
-        "externalId": define("string", "cR", is_filter=False),
-        "externalIdType": define("string", "cR", is_filter=False),
-        "id": define("string", "N", is_filter=False),
-        "login": define("string", "cN", is_filter=False),
-        "name": define("string", "cN", is_filter=False),
-        "profilePicture": define("string", "cN", is_filter=False),
-        "profileUrl": define("string", "cN", is_filter=False),
-        "projectId": define("reference[project]", "cN", is_filter=False),
-        "role": define("string", "cN", is_filter=False),
+        "all": define("string", CREATE | NULLABLE, is_filter=False),
+        "externalId": define("string", CREATE | REQUIRED, is_filter=False),
+        "externalIdType": define("string", CREATE | REQUIRED, is_filter=False),
+        "id": define("string", NULLABLE, is_filter=False),
+        "login": define("string", CREATE | NULLABLE, is_filter=False),
+        "name": define("string", CREATE | NULLABLE, is_filter=False),
+        "profilePicture": define("string", CREATE | NULLABLE, is_filter=False),
+        "profileUrl": define("string", CREATE | NULLABLE, is_filter=False),
+        "projectId": define("reference[project]", CREATE | NULLABLE, is_filter=False),
+        "role": define("string", CREATE | NULLABLE, is_filter=False),
         "user": define("boolean", is_filter=False),
     },
     acl={"admin": "r", "project": "r"},

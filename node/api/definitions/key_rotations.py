@@ -4,6 +4,7 @@ from typing import get_args
 
 from node.api.calls.call import Call
 from node.api.definitions.definition import Action, Definition, Values, define
+from node.api.definitions.field_flags import NULLABLE
 from node.capabilities.keys.plan import awaited_hosts
 from node.commands import RotateKeys
 from node.model import KeyCause, KeyRotation, KeyStep
@@ -35,9 +36,9 @@ KEY_ROTATION = Definition(
     id="keyRotation",
     plural="keyRotations",
     fields={
-        "cause": define("enum", "N", options=_CAUSES),
+        "cause": define("enum", NULLABLE, options=_CAUSES),
         "down": define("array[string]", description="names of the hosts that get the keys when they are back"),
-        "due": define("enum", "N", options=_CAUSES, description="why another rotation follows"),
+        "due": define("enum", NULLABLE, options=_CAUSES, description="why another rotation follows"),
         "number": define("int", description="how many rotations have begun"),
         "step": define("enum", options=get_args(KeyStep)),
         "waitingFor": define("array[string]", description="names of the hosts that have yet to take this step"),

@@ -21,6 +21,7 @@ from node.api.definitions.common import (
     text_or_keep,
 )
 from node.api.definitions.definition import Action, Creation, Definition, Input, Relationship, Values, define
+from node.api.definitions.field_flags import CREATE, NULLABLE, FieldFlag
 from node.api.definitions.settings import read_api_host
 from node.api.definitions.stacks import environment_for_new
 from node.auth.access import Caller
@@ -199,7 +200,7 @@ def _set_token(state: Literal["active", "inactive", "removed"]) -> Callable[[Cal
 
 _ACTIVE = frozenset({"active"})
 _INACTIVE = frozenset({"inactive"})
-_ACCOUNT = define("reference[account]", "cN", max_length=255, admin_create=True)
+_ACCOUNT = define("reference[account]", CREATE | NULLABLE, max_length=255, admin_create=True)
 
 API_KEY = Definition(
     id="apiKey",
@@ -208,9 +209,9 @@ API_KEY = Definition(
     fields={
         **common_fields(CREDENTIAL_STATES),
         "accountId": _ACCOUNT,
-        "metricsOnly": define("boolean", "c", default=False, description="it can read /metrics, and nothing else"),
-        "publicValue": define("string", "N", max_length=4096),
-        "secretValue": define("password", "N", max_length=4096, is_once=True),
+        "metricsOnly": define("boolean", CREATE, default=False, description="it can read /metrics, and nothing else"),
+        "publicValue": define("string", NULLABLE, max_length=4096),
+        "secretValue": define("password", NULLABLE, max_length=4096, is_once=True),
     },
     links=(Relationship("account", "project", account_of),),
     actions=(
@@ -245,10 +246,12 @@ REGISTRATION_TOKEN = Definition(
     prefix="1c",
     plural="registrationTokens",
     fields={
-        **common_fields(CREDENTIAL_STATES, writable=""),
+        **common_fields(CREDENTIAL_STATES, writable=FieldFlag.READ_ONLY),
         "accountId": _ACCOUNT,
-        "expires": define("date", "cN", description="when it expires; null: never"),
-        "usesLeft": define("int", "cN", min=1, max=MAX_USES, description="how many more hosts may join; null: any"),
+        "expires": define("date", CREATE | NULLABLE, description="when it expires; null: never"),
+        "usesLeft": define(
+            "int", CREATE | NULLABLE, min=1, max=MAX_USES, description="how many more hosts may join; null: any"
+        ),
         "command": define("string", is_private=True, is_filter=False),
         "image": define("string", is_filter=False, description="always null: there is no agent image"),
         "registrationUrl": define("string", is_private=True, is_filter=False),

@@ -8,6 +8,7 @@ import msgspec
 from node.api.calls.call import Call
 from node.api.calls.ids import format_id
 from node.api.definitions.definition import Action, Deferred, Definition, Input, Values, define
+from node.api.definitions.field_flags import CREATE, NULLABLE
 from node.commands import RecoverEtcd
 from node.model import ControlPlane, Environment, Host, RefusedError, control_plane_of
 from node.peers.rpc import fan_out
@@ -86,13 +87,17 @@ ETCD_RECOVERY = Definition(
     id=_TYPE,
     plural="etcdRecoveries",
     fields={
-        "hostId": define("string", "cN", max_length=32, description="the host that becomes the only control host"),
-        "hostName": define("string", "N"),
-        "refusal": define("string", "N", description="why there can be no such recovery"),
+        "hostId": define(
+            "string", CREATE | NULLABLE, max_length=32, description="the host that becomes the only control host"
+        ),
+        "hostName": define("string", NULLABLE),
+        "refusal": define("string", NULLABLE, description="why there can be no such recovery"),
         "silent": define("array[string]", description="control hosts that do not answer"),
-        "snapshot": define("string", "cN", max_length=64, description="null: the host goes on from its own data"),
+        "snapshot": define(
+            "string", CREATE | NULLABLE, max_length=64, description="null: the host goes on from its own data"
+        ),
         "snapshots": define("array[json]", description="all that the hosts have: `id`, `createdTS`, `hostName`"),
-        "written": define("date", "N", description="of the snapshot or the data: later changes are lost"),
+        "written": define("date", NULLABLE, description="of the snapshot or the data: later changes are lost"),
     },
     acl={"admin": "c", "project": "c", "user": "c"},
     values=_values,

@@ -10,6 +10,7 @@ import msgspec
 
 from node.api.calls.ids import format_id
 from node.api.definitions.definition import Definition, Field, Input, Values, define
+from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED, UPDATE
 from node.api.derived.rows import uuid_of
 from node.http.server.errors import ApiError
 from node.model import HealthCheck, LaunchConfig, Sidekick
@@ -23,66 +24,76 @@ _MACHINES = "virtual machines are not built"
 
 _OF_RANCHER: dict[str, Field] = {
     "build": define(
-        "dockerBuild", "cN", later="use `node compose build` or `node image push`, and name the image in imageUuid"
+        "dockerBuild",
+        CREATE | NULLABLE,
+        later="use `node compose build` or `node image push`, and name the image in imageUuid",
     ),
-    "capAdd": define("array[enum]", "cN", options=CAPABILITIES),
-    "capDrop": define("array[enum]", "cN", options=CAPABILITIES),
-    "command": define(_TEXTS, "cN", is_private=True),
-    "count": define("int", "cN", later="create one container per request, or a service with that scale"),
-    "cpuSet": define("string", "cN", max_length=255),
-    "cpuShares": define("int", "cN"),
-    "dataVolumeMounts": define("map[reference[volume]]", "cN", later="name volumes in dataVolumes"),
-    "dataVolumes": define(_TEXTS, "cN"),
-    "dataVolumesFrom": define("array[reference[container]]", "cN", later=_SIDEKICKS),
-    "devices": define(_TEXTS, "cN"),
-    "dns": define(_TEXTS, "cN"),
-    "dnsSearch": define(_TEXTS, "cN"),
-    "domainName": define("string", "cN", max_length=255),
-    "entryPoint": define(_TEXTS, "cN", is_private=True),
-    "environment": define("map[string]", "c"),
-    "expose": define(_TEXTS, "cN"),
-    "extraHosts": define(_TEXTS, "cN"),
-    "healthCheck": define("instanceHealthCheck", "cN"),
-    "hostname": define("string", "cN", min_length=1, max_length=255, is_filter=True),
-    "imageUuid": define("string", "cN", max_length=512),
+    "capAdd": define("array[enum]", CREATE | NULLABLE, options=CAPABILITIES),
+    "capDrop": define("array[enum]", CREATE | NULLABLE, options=CAPABILITIES),
+    "command": define(_TEXTS, CREATE | NULLABLE, is_private=True),
+    "count": define("int", CREATE | NULLABLE, later="create one container per request, or a service with that scale"),
+    "cpuSet": define("string", CREATE | NULLABLE, max_length=255),
+    "cpuShares": define("int", CREATE | NULLABLE),
+    "dataVolumeMounts": define("map[reference[volume]]", CREATE | NULLABLE, later="name volumes in dataVolumes"),
+    "dataVolumes": define(_TEXTS, CREATE | NULLABLE),
+    "dataVolumesFrom": define("array[reference[container]]", CREATE | NULLABLE, later=_SIDEKICKS),
+    "devices": define(_TEXTS, CREATE | NULLABLE),
+    "dns": define(_TEXTS, CREATE | NULLABLE),
+    "dnsSearch": define(_TEXTS, CREATE | NULLABLE),
+    "domainName": define("string", CREATE | NULLABLE, max_length=255),
+    "entryPoint": define(_TEXTS, CREATE | NULLABLE, is_private=True),
+    "environment": define("map[string]", CREATE),
+    "expose": define(_TEXTS, CREATE | NULLABLE),
+    "extraHosts": define(_TEXTS, CREATE | NULLABLE),
+    "healthCheck": define("instanceHealthCheck", CREATE | NULLABLE),
+    "hostname": define("string", CREATE | NULLABLE, min_length=1, max_length=255, is_filter=True),
+    "imageUuid": define("string", CREATE | NULLABLE, max_length=512),
     "instanceLinks": define(
-        "map[reference[instance]]", "cN", later="containers reach each other by name without links"
+        "map[reference[instance]]", CREATE | NULLABLE, later="containers reach each other by name without links"
     ),
-    "labels": define("map[string]", "c"),
-    "logConfig": define("logConfig", "cN"),
-    "lxcConf": define("map[string]", "cN", later="Docker has no LXC driver any more"),
-    "memory": define("int", "cN"),
-    "memoryReservation": define("int", "cN", description="bytes that its host keeps for it"),
-    "memorySwap": define("int", "cN"),
-    "milliCpuReservation": define("int", "cN", description="thousandths of a processor that its host keeps for it"),
-    "networkContainerId": define("reference[container]", "cN", max_length=255, later=_SIDEKICKS),
-    "networkIds": define("array[reference[network]]", "cN", later="choose a network by networkMode"),
+    "labels": define("map[string]", CREATE),
+    "logConfig": define("logConfig", CREATE | NULLABLE),
+    "lxcConf": define("map[string]", CREATE | NULLABLE, later="Docker has no LXC driver any more"),
+    "memory": define("int", CREATE | NULLABLE),
+    "memoryReservation": define("int", CREATE | NULLABLE, description="bytes that its host keeps for it"),
+    "memorySwap": define("int", CREATE | NULLABLE),
+    "milliCpuReservation": define(
+        "int", CREATE | NULLABLE, description="thousandths of a processor that its host keeps for it"
+    ),
+    "networkContainerId": define("reference[container]", CREATE | NULLABLE, max_length=255, later=_SIDEKICKS),
+    "networkIds": define("array[reference[network]]", CREATE | NULLABLE, later="choose a network by networkMode"),
     "networkMode": define(
-        "enum", "cN", options=("none", "bridge", "host", "managed", "container"), default="managed", is_filter=False
+        "enum",
+        CREATE | NULLABLE,
+        options=("none", "bridge", "host", "managed", "container"),
+        default="managed",
+        is_filter=False,
     ),
-    "pidMode": define("enum", "cN", options=("host",), is_filter=False),
-    "ports": define(_TEXTS, "cN"),
-    "privileged": define("boolean", "c", default=False),
-    "publishAllPorts": define("boolean", "c", default=False),
-    "readOnly": define("boolean", "c", default=False),
-    "registryCredentialId": define("reference[registryCredential]", "cN", max_length=255),
-    "requestedHostId": define("reference[host]", "cN"),
-    "restartPolicy": define("restartPolicy", "cN"),
-    "secrets": define("array[secretMount]", "cN", max_items=MAX_MOUNTS),
-    "secretReferences": define(_TEXTS, "cN", description="the secrets for which `${secret:NAME}` stands in its texts"),
-    "securityOpt": define(_TEXTS, "cN"),
-    "startOnCreate": define("boolean", "c", default=True),
-    "stdinOpen": define("boolean", "c", default=False),
-    "tty": define("boolean", "c", default=False),
-    "user": define("string", "cN", min_length=1, max_length=255),
+    "pidMode": define("enum", CREATE | NULLABLE, options=("host",), is_filter=False),
+    "ports": define(_TEXTS, CREATE | NULLABLE),
+    "privileged": define("boolean", CREATE, default=False),
+    "publishAllPorts": define("boolean", CREATE, default=False),
+    "readOnly": define("boolean", CREATE, default=False),
+    "registryCredentialId": define("reference[registryCredential]", CREATE | NULLABLE, max_length=255),
+    "requestedHostId": define("reference[host]", CREATE | NULLABLE),
+    "restartPolicy": define("restartPolicy", CREATE | NULLABLE),
+    "secrets": define("array[secretMount]", CREATE | NULLABLE, max_items=MAX_MOUNTS),
+    "secretReferences": define(
+        _TEXTS, CREATE | NULLABLE, description="the secrets for which `${secret:NAME}` stands in its texts"
+    ),
+    "securityOpt": define(_TEXTS, CREATE | NULLABLE),
+    "startOnCreate": define("boolean", CREATE, default=True),
+    "stdinOpen": define("boolean", CREATE, default=False),
+    "tty": define("boolean", CREATE, default=False),
+    "user": define("string", CREATE | NULLABLE, min_length=1, max_length=255),
     "version": define("string", default="0", max_length=255),
-    "volumeDriver": define("string", "cN", max_length=255),
-    "workingDir": define("string", "cN", min_length=1, max_length=4096),
+    "volumeDriver": define("string", CREATE | NULLABLE, max_length=255),
+    "workingDir": define("string", CREATE | NULLABLE, min_length=1, max_length=4096),
 }
 
 
 def _option(type_: str, description: str, **more: Any) -> Field:
-    return define(type_, "cN", description=description, is_filter=False, **more)
+    return define(type_, CREATE | NULLABLE, description=description, is_filter=False, **more)
 
 
 NEWER_FIELDS: dict[str, Field] = {
@@ -123,15 +134,17 @@ NEWER_FIELDS: dict[str, Field] = {
 CONFIG_FIELDS = dict(sorted((_OF_RANCHER | NEWER_FIELDS).items()))
 
 _LAUNCH_ONLY: dict[str, Field] = {
-    "dataVolumesFromLaunchConfigs": define(_TEXTS, "cN"),
-    "description": define("string", "cN", max_length=1024),
-    "disks": define("array[virtualMachineDisk]", "cN", later=_MACHINES),
-    "kind": define("enum", "cN", max_length=255, options=("container", "virtualMachine"), default="container"),
-    "memoryMb": define("int", "cN", max_length=255, later=_MACHINES),
-    "networkLaunchConfig": define("string", "cN"),
-    "requestedIpAddress": define("string", "cN", later="addresses are chosen by the cluster"),
-    "userdata": define("string", "cN", max_length=65535, is_private=True, later=_MACHINES),
-    "vcpu": define("int", "cN", default=1, later=_MACHINES),
+    "dataVolumesFromLaunchConfigs": define(_TEXTS, CREATE | NULLABLE),
+    "description": define("string", CREATE | NULLABLE, max_length=1024),
+    "disks": define("array[virtualMachineDisk]", CREATE | NULLABLE, later=_MACHINES),
+    "kind": define(
+        "enum", CREATE | NULLABLE, max_length=255, options=("container", "virtualMachine"), default="container"
+    ),
+    "memoryMb": define("int", CREATE | NULLABLE, max_length=255, later=_MACHINES),
+    "networkLaunchConfig": define("string", CREATE | NULLABLE),
+    "requestedIpAddress": define("string", CREATE | NULLABLE, later="addresses are chosen by the cluster"),
+    "userdata": define("string", CREATE | NULLABLE, max_length=65535, is_private=True, later=_MACHINES),
+    "vcpu": define("int", CREATE | NULLABLE, default=1, later=_MACHINES),
 }
 
 LAUNCH_CONFIG = Definition(
@@ -143,37 +156,44 @@ LAUNCH_CONFIG = Definition(
 RESTART_POLICY = Definition(
     id="restartPolicy",
     plural="restartPolicys",
-    fields={"maximumRetryCount": define("int", "c"), "name": define("string", "cu")},
+    fields={"maximumRetryCount": define("int", CREATE), "name": define("string", CREATE | UPDATE)},
     acl={"admin": "c", "project": "c"},
 )
 LOG_CONFIG = Definition(
     id="logConfig",
     plural="logConfigs",
-    fields={"config": define("map[string]", "cN"), "driver": define("string", "cN")},
+    fields={"config": define("map[string]", CREATE | NULLABLE), "driver": define("string", CREATE | NULLABLE)},
     acl={"admin": "c", "project": "c"},
 )
 ULIMIT = Definition(
     id="ulimit",
     plural="ulimits",
-    fields={"hard": define("int", "cR"), "name": define("string", "cR"), "soft": define("int", "cR")},
+    fields={
+        "hard": define("int", CREATE | REQUIRED),
+        "name": define("string", CREATE | REQUIRED),
+        "soft": define("int", CREATE | REQUIRED),
+    },
     acl={"admin": "c", "project": "c"},
 )
 DEVICE_REQUEST = Definition(
     id="deviceRequest",
     plural="deviceRequests",
     fields={
-        "capabilities": define(_TEXTS, "c", description="all that the driver must have, such as gpu"),
-        "count": define("int", "c", description="without it and deviceIds: all"),
-        "deviceIds": define(_TEXTS, "c"),
-        "driver": define("string", "c", max_length=255, description="such as nvidia; without it: any"),
-        "options": define("map[string]", "c"),
+        "capabilities": define(_TEXTS, CREATE, description="all that the driver must have, such as gpu"),
+        "count": define("int", CREATE, description="without it and deviceIds: all"),
+        "deviceIds": define(_TEXTS, CREATE),
+        "driver": define("string", CREATE, max_length=255, description="such as nvidia; without it: any"),
+        "options": define("map[string]", CREATE),
     },
     acl={"admin": "c", "project": "c"},
 )
 VOLUME_OPTIONS = Definition(
     id="volumeOptions",
     plural="volumeOptionses",
-    fields={"driver": define("string", "cN", max_length=255), "options": define("map[string]", "cN")},
+    fields={
+        "driver": define("string", CREATE | NULLABLE, max_length=255),
+        "options": define("map[string]", CREATE | NULLABLE),
+    },
     acl={"admin": "c", "project": "c"},
 )
 

@@ -18,6 +18,7 @@ from node.api.definitions.common import (
     refused,
 )
 from node.api.definitions.definition import Definition, Input, Relationship, Values, define
+from node.api.definitions.field_flags import NULLABLE, REQUIRED
 from node.api.derived.index import Index
 from node.api.derived.rows import AT_ONCE, uuid_of
 from node.commands import AddServiceLink, RemoveServiceLink, SetServiceLinks
@@ -135,11 +136,11 @@ SERVICE_CONSUME_MAP = Definition(
     plural="serviceConsumeMaps",
     fields={
         **common_fields(tuple(sorted((*MAP_STATES, "updating-active")))),
-        "consumedServiceId": define("reference[service]", "N", max_length=255),
-        "name": define("string", "N", max_length=255),
-        "ports": define("array[string]", "NR"),
+        "consumedServiceId": define("reference[service]", NULLABLE, max_length=255),
+        "name": define("string", NULLABLE, max_length=255),
+        "ports": define("array[string]", NULLABLE | REQUIRED),
         "selected": define("boolean", description="the selectorLink of its service has made it"),
-        "serviceId": define("reference[service]", "N", max_length=255),
+        "serviceId": define("reference[service]", NULLABLE, max_length=255),
     },
     links=(
         Relationship("account", "project", account_of),

@@ -11,6 +11,7 @@ import msgspec
 from node.api.calls.call import Call
 from node.api.calls.ids import format_id
 from node.api.definitions.definition import Action, Definition, Input, Values, define
+from node.api.definitions.field_flags import CREATE, REQUIRED
 from node.api.definitions.streams import HOLDER, SocketAccess
 from node.auth.access import Caller
 from node.capabilities.images.plan import find_image_users
@@ -26,7 +27,7 @@ IMAGE = "image"
 """The claim of a ticket that gives access to the websocket for a build or a push."""
 MAX_USERS = 20
 _STATES = frozenset({"active", "inactive"})
-_NAME = define("string", "cR", max_length=MAX_NAME)
+_NAME = define("string", CREATE | REQUIRED, max_length=MAX_NAME)
 
 
 class ImageList(msgspec.Struct, frozen=True):
@@ -45,21 +46,21 @@ LOCAL_IMAGES = (
     _input(
         "buildImageInput",
         {
-            "args": define("map[string]", "c", is_private=True),
-            "dockerfile": define("string", "c", description="its path in the context"),
-            "extraHosts": define("array[string]", "c"),
-            "labels": define("map[string]", "c"),
+            "args": define("map[string]", CREATE, is_private=True),
+            "dockerfile": define("string", CREATE, description="its path in the context"),
+            "extraHosts": define("array[string]", CREATE),
+            "labels": define("map[string]", CREATE),
             "name": _NAME,
-            "needsBuildkit": define("boolean", "c", description="fail rather than use the classic builder"),
-            "network": define("enum", "c", options=("default", "host", "none")),
-            "noCache": define("boolean", "c"),
-            "pull": define("boolean", "c"),
-            "remote": define("string", "c", is_private=True, description="the URL of the context, such as of git"),
-            "target": define("string", "c"),
+            "needsBuildkit": define("boolean", CREATE, description="fail rather than use the classic builder"),
+            "network": define("enum", CREATE, options=("default", "host", "none")),
+            "noCache": define("boolean", CREATE),
+            "pull": define("boolean", CREATE),
+            "remote": define("string", CREATE, is_private=True, description="the URL of the context, such as of git"),
+            "target": define("string", CREATE),
         },
     ),
     _input("loadImageInput", {"name": _NAME}),
-    _input("removeImageInput", {"image": define("string", "cR", max_length=255)}),
+    _input("removeImageInput", {"image": define("string", CREATE | REQUIRED, max_length=255)}),
     Definition(
         id="imageList",
         plural="imageLists",

@@ -2,6 +2,7 @@
 
 from node.api.calls.call import Call
 from node.api.definitions.definition import Creation, Definition, Input, define
+from node.api.definitions.field_flags import CREATE, REQUIRED
 from node.auth.approvals import APPROVAL_MS, REQUEST_CHARS
 from node.auth.sessions import times_ended
 from node.commands import ApproveLogin
@@ -21,7 +22,7 @@ def _approve(call: Call, data: Input) -> Creation:
 LOGIN_APPROVAL = Definition(
     id="loginApproval",
     plural="loginApprovals",
-    fields={"request": define("string", "cR", max_length=REQUEST_CHARS, valid_chars="0-9a-f")},
+    fields={"request": define("string", CREATE | REQUIRED, max_length=REQUEST_CHARS, valid_chars="0-9a-f")},
     acl={"admin": "c", "user": "c"},
     find=lambda call, text: text,
     values=lambda call, row: {"request": row},

@@ -8,6 +8,7 @@ import msgspec
 from node.api.calls.access import Access, provider_failure
 from node.api.calls.call import Call
 from node.api.definitions.definition import Action, Creation, Definition, Field, Input, Values, define
+from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED
 from node.api.definitions.identities import external_values
 from node.api.definitions.keys import url_for_hosts
 from node.auth.browser_logins import setup_url
@@ -138,7 +139,13 @@ def _field(setting: msgspec.structs.FieldInfo) -> Field:
     options = get_args(setting.type) if get_origin(setting.type) is Literal else ()
     type_ = "enum" if options else {bool: "boolean", int: "int"}.get(setting.type, "string")
     default = None if setting.required else setting.default
-    return define(type_, "cR" if setting.required else "cN", default=default, options=options, is_filter=False)
+    return define(
+        type_,
+        CREATE | REQUIRED if setting.required else CREATE | NULLABLE,
+        default=default,
+        options=options,
+        is_filter=False,
+    )
 
 
 def _definition(kind: ProviderKind) -> Definition:
@@ -148,10 +155,14 @@ def _definition(kind: ProviderKind) -> Definition:
         plural=f"{kind}s",
         fields={
             **{each.encode_name: _field(each) for each in msgspec.structs.fields(KINDS[kind].settings)},
-            KINDS[kind].secret_field: define("password", "cN", max_length=4096, is_once=True, is_filter=False),
-            "accessMode": define("enum", "cR", is_filter=False, **modes),
-            "allowedIdentities": define("array[identity]", "cN", max_items=MAX_IDENTITIES, is_filter=False),
-            "enabled": define("boolean", "cN", is_filter=False),
+            KINDS[kind].secret_field: define(
+                "password", CREATE | NULLABLE, max_length=4096, is_once=True, is_filter=False
+            ),
+            "accessMode": define("enum", CREATE | REQUIRED, is_filter=False, **modes),
+            "allowedIdentities": define(
+                "array[identity]", CREATE | NULLABLE, max_items=MAX_IDENTITIES, is_filter=False
+            ),
+            "enabled": define("boolean", CREATE | NULLABLE, is_filter=False),
             "name": define("string", is_filter=False),
             **({} if kind in DIRECTORIES else {"setUpUrl": define("string", is_private=True, is_filter=False)}),
         },

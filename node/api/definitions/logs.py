@@ -16,6 +16,7 @@ from node.api.calls.call import Call
 from node.api.calls.ids import format_id, parse_id
 from node.api.definitions.common import CONTAINER_STATES, SERVICE_STATES, STACK_STATES
 from node.api.definitions.definition import Action, Definition, File, Input, define
+from node.api.definitions.field_flags import CREATE, NULLABLE
 from node.api.definitions.streams import SocketAccess, claims_of, has_process
 from node.api.derived.logs import Frame, LogFrame, LogQuery, Subject, encode_frames, parse_moment, to_claim
 from node.http.server.errors import JSON, ApiError
@@ -43,15 +44,17 @@ CONTAINER_LOGS = Definition(
     fields={
         "after": define(
             "map[string]",
-            "cN",
+            CREATE | NULLABLE,
             description="to go on where a connection broke: the `time` of the last line of each container, by its id",
         ),
-        "follow": define("boolean", "c", default=True),
-        "instanceIds": define("array[string]", "cN", description="for a project: the containers to read"),
-        "lines": define("int", "cN", default=100, min=0, max=MAX_LINES, description="of each container; null: all"),
-        "serviceIds": define("array[string]", "cN", description="for a project: the services to read"),
-        "since": define("string", "cN", max_length=40, description=f"Only lines since then: {_MOMENT}."),
-        "timestamps": define("boolean", "c", default=True, description="whether frames in JSON have the time"),
+        "follow": define("boolean", CREATE, default=True),
+        "instanceIds": define("array[string]", CREATE | NULLABLE, description="for a project: the containers to read"),
+        "lines": define(
+            "int", CREATE | NULLABLE, default=100, min=0, max=MAX_LINES, description="of each container; null: all"
+        ),
+        "serviceIds": define("array[string]", CREATE | NULLABLE, description="for a project: the services to read"),
+        "since": define("string", CREATE | NULLABLE, max_length=40, description=f"Only lines since then: {_MOMENT}."),
+        "timestamps": define("boolean", CREATE, default=True, description="whether frames in JSON have the time"),
     },
     acl={"admin": "c", "project": "c"},
 )

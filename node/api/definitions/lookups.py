@@ -5,6 +5,7 @@ import binascii
 
 from node.api.calls.call import Call
 from node.api.definitions.definition import Action, Definition, Input, Values, define
+from node.api.definitions.field_flags import CREATE, REQUIRED
 from node.http.server.errors import ApiError
 from node.model import Container
 from node.plan.host.lookup import MAX_QUERY_BYTES, Lookup, LookupFailed
@@ -65,6 +66,6 @@ DNS_LOOKUP = Definition(
 DNS_LOOKUP_INPUT = Definition(
     id="dnsLookupInput",
     plural="dnsLookupInputs",
-    fields={"query": define("string", "cR", max_length=1024, description="a DNS message in base64")},
+    fields={"query": define("string", CREATE | REQUIRED, max_length=1024, description="a DNS message in base64")},
     acl={"admin": "c", "project": "c"},
 )

@@ -7,6 +7,7 @@ from node.api.calls.call import Call
 from node.api.calls.ids import format_id
 from node.api.definitions.common import DEFAULT_STATES, common_fields, common_values, find_in, rows_of
 from node.api.definitions.definition import Definition, Relationship, Values, define
+from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED, FieldFlag
 from node.commands import Member
 from node.http.server.errors import ApiError
 from node.model import ProjectMember
@@ -61,11 +62,15 @@ PROJECT_MEMBER = Definition(
     prefix="1pm",
     plural="projectMembers",
     fields={
-        **{name: spec for name, spec in common_fields(DEFAULT_STATES, writable="").items() if name != "accountId"},
-        "externalId": define("string", "cN", max_length=255),
-        "externalIdType": define("enum", "cN", max_length=255, options=_TYPES, default=ACCOUNT_TYPE),
+        **{
+            name: spec
+            for name, spec in common_fields(DEFAULT_STATES, writable=FieldFlag.READ_ONLY).items()
+            if name != "accountId"
+        },
+        "externalId": define("string", CREATE | NULLABLE, max_length=255),
+        "externalIdType": define("enum", CREATE | NULLABLE, max_length=255, options=_TYPES, default=ACCOUNT_TYPE),
         "projectId": define("reference[project]", max_length=255),
-        "role": define("enum", "cN", max_length=255, options=_ROLES, default="member"),
+        "role": define("enum", CREATE | NULLABLE, max_length=255, options=_ROLES, default="member"),
     },
     links=(Relationship("project", "project", lambda call, row: call.state.environments.get(row.environment_id)),),
     acl={"admin": "r", "project": "r", "user": "r"},
@@ -78,16 +83,16 @@ PROJECT_MEMBER = Definition(
 SET_PROJECT_MEMBERS_INPUT = Definition(
     id="setProjectMembersInput",
     plural="setProjectMembersInputs",
-    fields={"members": define("array[projectMember]", "cR", min_length=1)},
+    fields={"members": define("array[projectMember]", CREATE | REQUIRED, min_length=1)},
     acl={"admin": "c", "project": "c", "user": "c"},
 )
 CHANGE_MEMBER_INPUT = Definition(
     id="changeMemberInput",
     plural="changeMemberInputs",
     fields={
-        "externalId": define("string", "cR", max_length=255),
-        "externalIdType": define("enum", "cN", options=_TYPES, default=ACCOUNT_TYPE),
-        "role": define("enum", "cN", options=_ROLES, description="Null: no longer a member."),
+        "externalId": define("string", CREATE | REQUIRED, max_length=255),
+        "externalIdType": define("enum", CREATE | NULLABLE, options=_TYPES, default=ACCOUNT_TYPE),
+        "role": define("enum", CREATE | NULLABLE, options=_ROLES, description="Null: no longer a member."),
     },
     acl={"admin": "c", "project": "c", "user": "c"},
 )

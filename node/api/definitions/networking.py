@@ -17,6 +17,7 @@ from node.api.definitions.common import (
     rows_of,
 )
 from node.api.definitions.definition import Definition, Relationship, Values, define
+from node.api.definitions.field_flags import NULLABLE, UPDATE
 from node.api.definitions.storage import find_place
 from node.api.derived.rows import (
     HostPart,
@@ -88,13 +89,13 @@ PORT = Definition(
     plural="ports",
     fields={
         **common_fields(DEFAULT_STATES),
-        "bindAddress": define("string", "N", is_filter=False),
-        "instanceId": define("reference[instance]", "N", max_length=255),
-        "privateIpAddressId": define("reference[ipAddress]", "N", max_length=255),
-        "privatePort": define("int", "N", max_length=255),
-        "protocol": define("string", "N", max_length=128),
-        "publicIpAddressId": define("reference[ipAddress]", "N", max_length=255),
-        "publicPort": define("int", "uN", max_length=255),
+        "bindAddress": define("string", NULLABLE, is_filter=False),
+        "instanceId": define("reference[instance]", NULLABLE, max_length=255),
+        "privateIpAddressId": define("reference[ipAddress]", NULLABLE, max_length=255),
+        "privatePort": define("int", NULLABLE, max_length=255),
+        "protocol": define("string", NULLABLE, max_length=128),
+        "publicIpAddressId": define("reference[ipAddress]", NULLABLE, max_length=255),
+        "publicPort": define("int", UPDATE | NULLABLE, max_length=255),
     },
     links=(
         Relationship("account", "project", account_of),
@@ -157,8 +158,8 @@ IP_ADDRESS = Definition(
     plural="ipAddresses",
     fields={
         **common_fields(_ADDRESS_STATES),
-        "address": define("string", "N", max_length=255),
-        "networkId": define("reference[network]", "N", max_length=255),
+        "address": define("string", NULLABLE, max_length=255),
+        "networkId": define("reference[network]", NULLABLE, max_length=255),
     },
     links=(
         Relationship("account", "project", account_of),
@@ -235,8 +236,8 @@ LABEL = Definition(
     plural="labels",
     fields={
         **common_fields(CREATED_STATES),
-        "key": define("string", "N", max_length=1024),
-        "value": define("string", "N", max_length=4096),
+        "key": define("string", NULLABLE, max_length=1024),
+        "value": define("string", NULLABLE, max_length=4096),
     },
     links=(
         Relationship("account", "project", account_of),
@@ -279,8 +280,8 @@ PHYSICAL_HOST = Definition(
     plural="physicalHosts",
     fields={
         **common_fields(MACHINE_STATES),
-        "driver": define("string", "N", max_length=128),
-        "externalId": define("string", "N", max_length=128),
+        "driver": define("string", NULLABLE, max_length=128),
+        "externalId": define("string", NULLABLE, max_length=128),
     },
     links=(
         Relationship("account", "project", account_of),

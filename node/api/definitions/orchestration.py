@@ -2,6 +2,7 @@
 
 from node.api.calls.call import Call
 from node.api.definitions.definition import Input, Values, define
+from node.api.definitions.field_flags import CREATE, NULLABLE, UPDATE
 from node.http.server.errors import ApiError
 from node.model import Environment, Host, Orchestration, RefusedError, State
 from node.ports import OrchestratorError
@@ -11,11 +12,17 @@ MAX_NAMED = 5
 _FLAGS: tuple[Orchestration, ...] = ("kubernetes", "swarm")
 
 CHOICE_FIELDS = {
-    "kubernetes": define("boolean", "cu", default=False),
-    "swarm": define("boolean", "cu", default=False),
-    "orchestration": define("enum", "cu", options=("cattle", *_FLAGS), description="changes only while it is empty"),
-    "kubernetesVersion": define("string", "uN", description="such as 1.34.3; a change upgrades the control plane"),
-    "kubernetesImagePrefix": define("string", "uN", description="where its images are; at first registry.k8s.io"),
+    "kubernetes": define("boolean", CREATE | UPDATE, default=False),
+    "swarm": define("boolean", CREATE | UPDATE, default=False),
+    "orchestration": define(
+        "enum", CREATE | UPDATE, options=("cattle", *_FLAGS), description="changes only while it is empty"
+    ),
+    "kubernetesVersion": define(
+        "string", UPDATE | NULLABLE, description="such as 1.34.3; a change upgrades the control plane"
+    ),
+    "kubernetesImagePrefix": define(
+        "string", UPDATE | NULLABLE, description="where its images are; at first registry.k8s.io"
+    ),
 }
 
 

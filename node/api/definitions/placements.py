@@ -3,6 +3,7 @@
 from node.api.calls.call import Call
 from node.api.calls.ids import format_id
 from node.api.definitions.definition import Definition, Relationship, Values, define
+from node.api.definitions.field_flags import NULLABLE
 from node.api.derived.index import Index
 from node.plan.leader.builder import Steps
 from node.plan.leader.placement.explaining import MAX_EXPLAINED, Candidate, Explanation, Placed, explain
@@ -59,7 +60,7 @@ SERVICE_PLACEMENT = Definition(
         "containers": define("array[json]", description=f"the first {MAX_EXPLAINED} with their hosts, and why there"),
         "count": define("int", description="how many containers have a host"),
         "hosts": define("array[json]", description=_HOSTS),
-        "nextHostId": define("reference[host]", "N", description="where one more container would go"),
+        "nextHostId": define("reference[host]", NULLABLE, description="where one more container would go"),
         "why": define("string", description="why it would go there, or why nowhere"),
     },
     acl={"admin": "", "project": ""},

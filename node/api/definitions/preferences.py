@@ -9,6 +9,7 @@ from node.api.calls.call import Call
 from node.api.calls.ids import format_id
 from node.api.definitions.common import TRANSITION_FIELDS
 from node.api.definitions.definition import Creation, Definition, Input, Values, define
+from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED, UPDATE
 from node.commands import SetPreference
 from node.model import ADMIN_ACCOUNT_ID
 from node.state.tables.accounts import MAX_PREFERENCES
@@ -62,11 +63,11 @@ USER_PREFERENCE = Definition(
     plural="userPreferences",
     fields={
         "accountId": define("reference[account]", is_filter=False),
-        "id": define("int", "N"),
-        "name": define("string", "cR", min_length=1, max_length=255, valid_chars=NAME_CHARS),
+        "id": define("int", NULLABLE),
+        "name": define("string", CREATE | REQUIRED, min_length=1, max_length=255, valid_chars=NAME_CHARS),
         "state": define("enum", options=("active",), is_filter=False),
         **TRANSITION_FIELDS,
-        "value": define("string", "cuR", max_length=MAX_PREFERENCES, is_filter=False),
+        "value": define("string", CREATE | UPDATE | REQUIRED, max_length=MAX_PREFERENCES, is_filter=False),
     },
     acl={"admin": "crud", "user": "crud"},
     rows=_rows,

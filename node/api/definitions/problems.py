@@ -7,6 +7,7 @@ from typing import get_args
 from node.api.calls.call import Call
 from node.api.calls.ids import format_id
 from node.api.definitions.definition import Definition, Values, define
+from node.api.definitions.field_flags import NULLABLE
 from node.capabilities.monitoring.plan.problems.problem import Problem, ProblemKind, Severity
 
 
@@ -46,15 +47,15 @@ PROBLEM = Definition(
     id="problem",
     plural="problems",
     fields={
-        "accountId": define("reference[project]", "N", description="null: a problem of the cluster"),
-        "advice": define("string", "N", is_filter=False, description="what to try, with commands in backticks"),
+        "accountId": define("reference[project]", NULLABLE, description="null: a problem of the cluster"),
+        "advice": define("string", NULLABLE, is_filter=False, description="what to try, with commands in backticks"),
         "affects": define("array[string]", description="names of services or domains"),
-        "cause": define("string", "N", description="the id of the problem from which it follows"),
+        "cause": define("string", NULLABLE, description="the id of the problem from which it follows"),
         "id": define("string", description="the same on every host, for as long as it lasts"),
         "kind": define("enum", options=get_args(ProblemKind)),
         "severity": define("enum", options=get_args(Severity)),
         "since": define("date"),
-        "subjectId": define("string", "N"),
+        "subjectId": define("string", NULLABLE),
         "subjectName": define("string"),
         "subjectType": define("string"),
         "what": define("string", is_filter=False),

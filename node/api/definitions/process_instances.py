@@ -11,6 +11,7 @@ import msgspec
 from node.api.calls.call import Call
 from node.api.calls.ids import format_id, parse_id
 from node.api.definitions.definition import Definition, Values, define
+from node.api.definitions.field_flags import NULLABLE
 from node.api.derived.container_states import container_message
 from node.api.derived.index import Index
 from node.api.derived.processes import PROCESSES
@@ -136,26 +137,26 @@ def _values(call: Call, row: ProcessInstance) -> Values:
     }
 
 
-_WORD = define("string", "N", max_length=128)
+_WORD = define("string", NULLABLE, max_length=128)
 PROCESS_INSTANCE = Definition(
     id="processInstance",
     prefix="1pi",
     plural="processInstances",
     fields={
-        "endTime": define("date", "N", max_length=255, description=_NONE_ENDED),
-        "exitReason": define("string", "N", description="Why it has not finished, if known."),
-        "id": define("int", "N"),
-        "phase": define("string", "N", max_length=128, description="REQUESTED until it starts, then STARTED."),
-        "priority": define("int", "N", max_length=255, description="Always null."),
+        "endTime": define("date", NULLABLE, max_length=255, description=_NONE_ENDED),
+        "exitReason": define("string", NULLABLE, description="Why it has not finished, if known."),
+        "id": define("int", NULLABLE),
+        "phase": define("string", NULLABLE, max_length=128, description="REQUESTED until it starts, then STARTED."),
+        "priority": define("int", NULLABLE, max_length=255, description="Always null."),
         "processName": _WORD,
         "resourceId": _WORD,
         "resourceType": _WORD,
-        "result": define("string", "N", max_length=128, description=_NONE_ENDED),
-        "runningProcessServerId": define("string", "N", max_length=128, description="Always null."),
-        "startProcessServerId": define("string", "N", max_length=128, description="Always null."),
+        "result": define("string", NULLABLE, max_length=128, description=_NONE_ENDED),
+        "runningProcessServerId": define("string", NULLABLE, max_length=128, description="Always null."),
+        "startProcessServerId": define("string", NULLABLE, max_length=128, description="Always null."),
         "startTime": define(
             "date",
-            "N",
+            NULLABLE,
             max_length=255,
             description="When the resource entered its state; null if unknown.",
         ),

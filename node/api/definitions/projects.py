@@ -18,6 +18,7 @@ from node.api.definitions.common import (
 )
 from node.api.definitions.definition import Action, Creation, Deferred, Definition, Input, Relationship, Values, define
 from node.api.definitions.expose_maps import maps_of_environment
+from node.api.definitions.field_flags import CREATE, NULLABLE, UPDATE
 from node.api.definitions.kubernetes_recovery import KUBERNETES_ACTIONS
 from node.api.definitions.links import maps_of
 from node.api.definitions.local_images import LIST_IMAGES
@@ -187,11 +188,15 @@ def _set_state(state: Literal["active", "inactive"]) -> Any:
 
 _FIELDS = {
     **common_fields(DEFAULT_STATES),
-    "allowSystemRole": define("boolean", "cu", default=False, admin_only=True, later="there are no system roles"),
+    "allowSystemRole": define(
+        "boolean", CREATE | UPDATE, default=False, admin_only=True, later="there are no system roles"
+    ),
     **CHOICE_FIELDS,
-    "members": define("array[projectMember]", "cN", is_filter=False),
-    "publicDns": define("boolean", "cu", default=False, later="names are served inside the cluster only"),
-    "servicesPortRange": define("servicesPortRange", "cuN", later="ports are chosen from 49153 to 65535"),
+    "members": define("array[projectMember]", CREATE | NULLABLE, is_filter=False),
+    "publicDns": define("boolean", CREATE | UPDATE, default=False, later="names are served inside the cluster only"),
+    "servicesPortRange": define(
+        "servicesPortRange", CREATE | UPDATE | NULLABLE, later="ports are chosen from 49153 to 65535"
+    ),
 }
 del _FIELDS["accountId"]
 

@@ -13,6 +13,7 @@ from node.api.definitions.common import (
     rows_of,
 )
 from node.api.definitions.definition import Creation, Definition, Input, Relationship, Values, define
+from node.api.definitions.field_flags import CREATE, REQUIRED
 from node.api.definitions.stacks import environment_for_new
 from node.commands import CreatePullTask
 from node.model import HostPull, PullTask
@@ -68,11 +69,11 @@ PULL_TASK = Definition(
     plural="pullTasks",
     fields={
         **common_fields(DEFAULT_STATES),
-        "image": define("string", "cR", is_filter=False),
+        "image": define("string", CREATE | REQUIRED, is_filter=False),
         "imageDigests": define("map[string]", description="what each host has in the end: a digest, or else an id"),
         "imageIds": define("map[string]", description="the image id on each host"),
-        "labels": define("map[string]", "c"),
-        "mode": define("enum", "cR", default="all", options=("all", "cached"), is_filter=False),
+        "labels": define("map[string]", CREATE),
+        "mode": define("enum", CREATE | REQUIRED, default="all", options=("all", "cached"), is_filter=False),
         "status": define("map[string]"),
     },
     links=(Relationship("account", "project", account_of),),

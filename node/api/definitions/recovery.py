@@ -1,6 +1,7 @@
 """The action `recover` of the cluster, with its input and its plan."""
 
 from node.api.definitions.definition import Action, Definition, Input, Values, define
+from node.api.definitions.field_flags import CREATE, NULLABLE
 from node.api.operations import NodeOperations
 
 
@@ -16,8 +17,10 @@ RECOVER_INPUT = Definition(
     id="recoverInput",
     plural="recoverInputs",
     fields={
-        "founder": define("string", "Nc", description="as in the plan, to carry that out; without it nothing changes"),
-        "giveUp": define("array[string]", "Nc", description="the node ids that the plan gives up"),
+        "founder": define(
+            "string", CREATE | NULLABLE, description="as in the plan, to carry that out; without it nothing changes"
+        ),
+        "giveUp": define("array[string]", CREATE | NULLABLE, description="the node ids that the plan gives up"),
     },
     acl={"admin": "c"},
     is_admins=True,

@@ -20,6 +20,7 @@ from node.api.definitions.common import (
     text_or_keep,
 )
 from node.api.definitions.definition import Action, Creation, Deferred, Definition, Input, Relationship, Values, define
+from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED, UPDATE
 from node.api.definitions.stacks import environment_for_new
 from node.api.definitions.storage import all_images
 from node.api.derived.processes import start_states
@@ -87,9 +88,9 @@ REGISTRY = Definition(
     plural="registries",
     fields={
         **common_fields(DEFAULT_STATES),
-        "driverName": define("string", "N", max_length=255),
-        "externalId": define("string", "N", max_length=128),
-        "serverAddress": define("string", "cR", min_length=1, is_filter=False),
+        "driverName": define("string", NULLABLE, max_length=255),
+        "externalId": define("string", NULLABLE, max_length=128),
+        "serverAddress": define("string", CREATE | REQUIRED, min_length=1, is_filter=False),
     },
     links=(
         Relationship("account", "project", account_of),
@@ -187,10 +188,10 @@ REGISTRY_CREDENTIAL = Definition(
     plural="registryCredentials",
     fields={
         **common_fields(CREDENTIAL_STATES),
-        "email": define("string", "cuR", min_length=1, is_filter=False),
-        "publicValue": define("string", "cuN", max_length=4096),
-        "registryId": define("reference[registry]", "cR", max_length=255),
-        "secretValue": define("password", "cuN", max_length=4096),
+        "email": define("string", CREATE | UPDATE | REQUIRED, min_length=1, is_filter=False),
+        "publicValue": define("string", CREATE | UPDATE | NULLABLE, max_length=4096),
+        "registryId": define("reference[registry]", CREATE | REQUIRED, max_length=255),
+        "secretValue": define("password", CREATE | UPDATE | NULLABLE, max_length=4096),
     },
     links=(
         Relationship("account", "project", account_of),

@@ -5,6 +5,7 @@ from node.api.calls.call import Call
 from node.api.calls.ids import format_id, parse_id
 from node.api.calls.second_factors import FIELD, wrong_code
 from node.api.definitions.definition import Action, Deferred, Definition, Input, Values, define
+from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED
 from node.auth import totp
 from node.auth.sessions import times_ended
 from node.commands import AddSecondFactor, AnyCommand, RemoveSecondFactor
@@ -89,8 +90,8 @@ def _reset(call: Call, row: Account, data: Input) -> RemoveSecondFactor:
     return RemoveSecondFactor(account_id=row.id)
 
 
-_PROOFS = {"password": define("password", "cR"), FIELD: define("password", "cR")}
-_KEY = define("password", "cR", max_length=totp.KEY_CHARS, valid_chars="A-Z2-7")
+_PROOFS = {"password": define("password", CREATE | REQUIRED), FIELD: define("password", CREATE | REQUIRED)}
+_KEY = define("password", CREATE | REQUIRED, max_length=totp.KEY_CHARS, valid_chars="A-Z2-7")
 ENABLE_INPUT = Definition(
     id="enableSecondFactorInput",
     plural="enableSecondFactorInputs",
@@ -104,9 +105,9 @@ SETUP = Definition(
     id="secondFactorSetup",
     plural="secondFactorSetups",
     fields={
-        "secret": define("string", "N", is_private=True),
-        "uri": define("string", "N", is_private=True),
-        "recoveryCodes": define("array[string]", "N", is_private=True),
+        "secret": define("string", NULLABLE, is_private=True),
+        "uri": define("string", NULLABLE, is_private=True),
+        "recoveryCodes": define("array[string]", NULLABLE, is_private=True),
     },
     acl={"admin": "", "user": ""},
     values=lambda call, row: row,

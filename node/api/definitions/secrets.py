@@ -17,6 +17,7 @@ from node.api.definitions.common import (
     text_or_keep,
 )
 from node.api.definitions.definition import Action, Creation, Deferred, Definition, Input, Relationship, Values, define
+from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED, UNIQUE, UPDATE
 from node.api.definitions.stacks import environment_for_new
 from node.commands import AnyCommand, CreateSecret, RemoveSecret, UpdateSecret
 from node.http.server.errors import ApiError
@@ -101,8 +102,14 @@ SECRET = Definition(
     plural="secrets",
     fields={
         **common_fields(("active", "removed")),
-        "name": define("string", "cRU", min_length=1, max_length=MAX_NAME, valid_chars=NAME_CHARS),
-        "value": define("password", "cuNR", max_length=_MAX_BASE64, is_filter=False, description="base64; never shown"),
+        "name": define("string", CREATE | REQUIRED | UNIQUE, min_length=1, max_length=MAX_NAME, valid_chars=NAME_CHARS),
+        "value": define(
+            "password",
+            CREATE | UPDATE | NULLABLE | REQUIRED,
+            max_length=_MAX_BASE64,
+            is_filter=False,
+            description="base64; never shown",
+        ),
         "version": define("int", description="raised by each new value"),
     },
     links=(Relationship("account", "project", account_of),),
@@ -125,7 +132,7 @@ SECRET = Definition(
 SECRET_COMPARISON_INPUT = Definition(
     id="secretComparisonInput",
     plural="secretComparisonInputs",
-    fields={"value": define("password", "cR", max_length=_MAX_BASE64, description="base64")},
+    fields={"value": define("password", CREATE | REQUIRED, max_length=_MAX_BASE64, description="base64")},
     acl={"admin": "c", "project": "c"},
 )
 SECRET_COMPARISON = Definition(
@@ -140,12 +147,14 @@ SECRET_MOUNT = Definition(
     id="secretMount",
     plural="secretMounts",
     fields={
-        "gid": define("int", "c", default=0, min=0, max=LAST_USER),
-        "kind": define("enum", "c", options=("file", "folder", "seed"), description="see docs/projects.md"),
-        "mode": define("int", "c", default=0o444, min=0, max=MAX_MODE, description="a number: 256 is octal 400"),
-        "name": define("string", "cR", min_length=1, max_length=MAX_NAME, valid_chars=NAME_CHARS),
-        "target": define("string", "cR", max_length=MAX_TARGET, description="the file's path in the container"),
-        "uid": define("int", "c", default=0, min=0, max=LAST_USER),
+        "gid": define("int", CREATE, default=0, min=0, max=LAST_USER),
+        "kind": define("enum", CREATE, options=("file", "folder", "seed"), description="see docs/projects.md"),
+        "mode": define("int", CREATE, default=0o444, min=0, max=MAX_MODE, description="a number: 256 is octal 400"),
+        "name": define("string", CREATE | REQUIRED, min_length=1, max_length=MAX_NAME, valid_chars=NAME_CHARS),
+        "target": define(
+            "string", CREATE | REQUIRED, max_length=MAX_TARGET, description="the file's path in the container"
+        ),
+        "uid": define("int", CREATE, default=0, min=0, max=LAST_USER),
     },
     acl={"admin": "c", "project": "c"},
 )

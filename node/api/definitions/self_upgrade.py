@@ -10,6 +10,7 @@ from typing import Any, get_args
 from node.api.calls.call import Call
 from node.api.calls.ids import format_id
 from node.api.definitions.definition import Action, Deferred, Definition, Input, Values, define
+from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED
 from node.capabilities.self_upgrade.wheel_store import WheelStore
 from node.commands import FinishClusterUpgrade, RollBackClusterUpgrade, UpgradeCluster
 from node.config import is_loopback
@@ -110,7 +111,7 @@ def _upgrade(call: Call, row: Cluster, data: Input) -> Deferred:
 
 
 _ACTIVE = frozenset({"active"})
-_DIGEST = define("string", "cR", max_length=64, description="the SHA-256 of the whole wheel, in hex")
+_DIGEST = define("string", CREATE | REQUIRED, max_length=64, description="the SHA-256 of the whole wheel, in hex")
 
 UPGRADE_ACTIONS = (
     Action("upload", _ACTIVE, input="wheelPart", output="cluster", answer=_upload, why_forbidden=_why_no_wheel),
@@ -135,9 +136,13 @@ CLUSTER_UPGRADES = (
         id="wheelPart",
         plural="wheelParts",
         fields={
-            "data": define("string", "cR", max_length=MAX_PART_CHARS, is_private=True, description="in base64"),
+            "data": define(
+                "string", CREATE | REQUIRED, max_length=MAX_PART_CHARS, is_private=True, description="in base64"
+            ),
             "digest": _DIGEST,
-            "offset": define("int", "c", default=0, min=0, description="in bytes; all parts go to one host, in order"),
+            "offset": define(
+                "int", CREATE, default=0, min=0, description="in bytes; all parts go to one host, in order"
+            ),
         },
         acl={"admin": "c"},
         is_admins=True,
@@ -155,7 +160,7 @@ CLUSTER_UPGRADES = (
         fields={
             "digest": define("string", description="the SHA-256 of the wheel"),
             "hosts": define("array[hostUpgrade]"),
-            "message": define("string", "N", description="why it has failed"),
+            "message": define("string", NULLABLE, description="why it has failed"),
             "number": define("int", description="grows with each upgrade and each rollback"),
             "state": define("enum", options=get_args(ClusterUpgradeState)),
             "version": define("string", description="the release in the wheel"),
@@ -168,9 +173,9 @@ CLUSTER_UPGRADES = (
         fields={
             "hostId": define("reference[host]"),
             "hostName": define("string"),
-            "message": define("string", "N", description="what has gone wrong, or what a person has to do"),
+            "message": define("string", NULLABLE, description="what has gone wrong, or what a person has to do"),
             "status": define("enum", options=(*get_args(HostUpgradeStatus), "skipped")),
-            "version": define("string", "N", description="the release that it runs"),
+            "version": define("string", NULLABLE, description="the release that it runs"),
         },
         acl={"admin": "", "project": ""},
     ),

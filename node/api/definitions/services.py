@@ -25,6 +25,7 @@ from node.api.definitions.common import (
 from node.api.definitions.definition import Action, Creation, Definition, Input, Relationship, Values, define
 from node.api.definitions.endpoints import endpoints_of
 from node.api.definitions.expose_maps import maps_of_service
+from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED, UPDATE
 from node.api.definitions.launch import (
     labels_of,
     launch_config_values,
@@ -203,53 +204,67 @@ SERVICE = Definition(
     plural="services",
     fields={
         **common_fields(SERVICE_STATES),
-        "anonymousVolumes": define("array[string]", "N", description="paths of anonymous volumes with data"),
+        "anonymousVolumes": define("array[string]", NULLABLE, description="paths of anonymous volumes with data"),
         "assignServiceIpAddress": define(
-            "boolean", "cu", default=False, description="whether it is to have a stable address", is_filter=False
+            "boolean",
+            CREATE | UPDATE,
+            default=False,
+            description="whether it is to have a stable address",
+            is_filter=False,
         ),
         "condition": CONDITION,
-        "createIndex": define("int", "N", max_length=255),
-        "currentScale": define("int", "N", description="containers that run, without sidekicks"),
+        "createIndex": define("int", NULLABLE, max_length=255),
+        "currentScale": define("int", NULLABLE, description="containers that run, without sidekicks"),
         "dependsOn": define(
             "map[enum]",
-            "cuN",
+            CREATE | UPDATE | NULLABLE,
             options=get_args(DependencyCondition),
             description="services of its stack that it waits for when it is activated",
         ),
-        "domainWarnings": define("array[string]", "N", description="what Traefik's labels ask for and do not get"),
+        "domainWarnings": define("array[string]", NULLABLE, description="what Traefik's labels ask for and do not get"),
         "domains": define(
-            "array[string]", "cuN", max_items=MAX_DOMAINS, description="NAME[:PORT][/PATH], published with HTTPS"
+            "array[string]",
+            CREATE | UPDATE | NULLABLE,
+            max_items=MAX_DOMAINS,
+            description="NAME[:PORT][/PATH], published with HTTPS",
         ),
-        "environmentId": define("reference[environment]", "cR", max_length=255),
-        "externalId": define("string", "N", max_length=255),
-        "fqdn": define("string", "N", is_filter=False),
-        "healthState": define("string", "N", max_length=128),
+        "environmentId": define("reference[environment]", CREATE | REQUIRED, max_length=255),
+        "externalId": define("string", NULLABLE, max_length=255),
+        "fqdn": define("string", NULLABLE, is_filter=False),
+        "healthState": define("string", NULLABLE, max_length=128),
         "hostPrivileges": define(
             "array[string]", description="as of a container; also of sidekicks, and of what a rollback restores"
         ),
         "imageDigests": IMAGE_DIGESTS,
-        "launchConfig": define("launchConfig", "cN"),
-        "launchVersion": define("int", "N", description="the number of its present version", is_filter=False),
-        "metadata": define("map[json]", "cuN"),
-        "name": define("string", "cuNR", min_length=1, max_length=63, valid_chars=LABEL_CHARS),
-        "publicEndpoints": define("array[publicEndpoint]", "N"),
-        "retainIp": define("boolean", "cN", is_filter=False),
-        "scale": define("int", "cu", default=1, is_filter=False),
-        "secondaryLaunchConfigs": define("array[secondaryLaunchConfig]", "c", max_items=MAX_SIDEKICKS),
-        "selectorContainer": define("string", "cuN", max_length=4096),
-        "selectorLink": define("string", "cuN", max_length=4096),
+        "launchConfig": define("launchConfig", CREATE | NULLABLE),
+        "launchVersion": define("int", NULLABLE, description="the number of its present version", is_filter=False),
+        "metadata": define("map[json]", CREATE | UPDATE | NULLABLE),
+        "name": define(
+            "string", CREATE | UPDATE | NULLABLE | REQUIRED, min_length=1, max_length=63, valid_chars=LABEL_CHARS
+        ),
+        "publicEndpoints": define("array[publicEndpoint]", NULLABLE),
+        "retainIp": define("boolean", CREATE | NULLABLE, is_filter=False),
+        "scale": define("int", CREATE | UPDATE, default=1, is_filter=False),
+        "secondaryLaunchConfigs": define("array[secondaryLaunchConfig]", CREATE, max_items=MAX_SIDEKICKS),
+        "selectorContainer": define("string", CREATE | UPDATE | NULLABLE, max_length=4096),
+        "selectorLink": define("string", CREATE | UPDATE | NULLABLE, max_length=4096),
         "skipDependencies": define(
             "array[string]",
-            "uN",
+            UPDATE | NULLABLE,
             max_items=MAX_DEPENDENCIES,
             description="names in dependsOn that the start or upgrade in progress does not wait for",
         ),
-        "startOnCreate": define("boolean", "cN", default=False, is_filter=False),
-        "upgrade": define("serviceUpgrade", "N"),
-        "upgradeFailure": define("string", "N", description="why its last upgrade was taken back", is_filter=False),
-        "upgradePace": define("upgradePace", "cN", description="for redeploys; each upgrade sets it"),
+        "startOnCreate": define("boolean", CREATE | NULLABLE, default=False, is_filter=False),
+        "upgrade": define("serviceUpgrade", NULLABLE),
+        "upgradeFailure": define(
+            "string", NULLABLE, description="why its last upgrade was taken back", is_filter=False
+        ),
+        "upgradePace": define("upgradePace", CREATE | NULLABLE, description="for redeploys; each upgrade sets it"),
         "vip": define(
-            "string", "cN", max_length=255, later="the cluster chooses stable addresses: set assignServiceIpAddress"
+            "string",
+            CREATE | NULLABLE,
+            max_length=255,
+            later="the cluster chooses stable addresses: set assignServiceIpAddress",
         ),
     },
     links=(

@@ -8,6 +8,7 @@ import msgspec
 from node.api.calls.call import Call
 from node.api.definitions.catalog import URL_SETTING, read_url_setting, write_url_setting
 from node.api.definitions.definition import Creation, Deferred, Definition, Input, Values, define
+from node.api.definitions.field_flags import CREATE, NULLABLE, UPDATE
 from node.api.definitions.state_backups import check_backup_setting
 from node.auth import password_rule
 from node.capabilities.alerts import plan as alerts
@@ -167,11 +168,11 @@ SETTING = Definition(
     plural="settings",
     fields={
         "activeValue": define("string", is_filter=False),
-        "id": define("int", "N"),
+        "id": define("int", NULLABLE),
         "inDb": define("boolean", is_filter=False, admin_only=True),
-        "name": define("string", "cN", max_length=255, admin_create=True),
+        "name": define("string", CREATE | NULLABLE, max_length=255, admin_create=True),
         "source": define("string", is_filter=False, admin_only=True),
-        "value": define("string", "cuN", max_length=MAX_VALUE, admin_create=True),
+        "value": define("string", CREATE | UPDATE | NULLABLE, max_length=MAX_VALUE, admin_create=True),
     },
     acl={"admin": "crud", "project": "r"},
     rows=_rows,
@@ -196,7 +197,7 @@ ACTIVE_SETTING = replace(
         "inDb": define("boolean", is_filter=False, admin_only=True),
         "name": define("string"),
         "source": define("string", is_filter=False, admin_only=True),
-        "value": define("string", "u"),
+        "value": define("string", UPDATE),
     },
     acl={"admin": "rud", "project": "r"},
     create=None,

@@ -17,6 +17,7 @@ from node.api.definitions.common import (
 )
 from node.api.definitions.composing import COMPOSE_ARCHIVE, EXPORT_CONFIG
 from node.api.definitions.definition import Action, Creation, Deferred, Definition, Input, Relationship, Values, define
+from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED, UPDATE
 from node.api.definitions.logs import LOG_FILE, STACK_LOG_ACTION
 from node.api.definitions.services import health_of
 from node.api.definitions.stack_files import upgrade_by_files, with_services
@@ -142,17 +143,19 @@ def _deactivate_services(call: Call, row: Stack, data: Input) -> Batch:
 _FIELDS = {
     **common_fields(STACK_STATES),
     "condition": CONDITION,
-    "dockerCompose": define("string", "c", is_filter=False, is_private=True),
-    "environment": define("map[string]", "c"),
-    "externalId": define("string", "cN", max_length=128),
-    "healthState": define("string", "N", max_length=128),
-    "name": define("string", "cuNR", min_length=1, max_length=63, valid_chars=LABEL_CHARS),
-    "outputs": define("map[string]", "cuN", later=_OUTPUTS),
-    "previousEnvironment": define("map[string]", "N"),
-    "previousExternalId": define("string", "N", is_filter=False),
-    "rancherCompose": define("string", "c", is_filter=False, is_private=True),
-    "redeploy": define("redeploy", "N", description="the latest that was asked for"),
-    "startOnCreate": define("boolean", "cN", is_filter=False),
+    "dockerCompose": define("string", CREATE, is_filter=False, is_private=True),
+    "environment": define("map[string]", CREATE),
+    "externalId": define("string", CREATE | NULLABLE, max_length=128),
+    "healthState": define("string", NULLABLE, max_length=128),
+    "name": define(
+        "string", CREATE | UPDATE | NULLABLE | REQUIRED, min_length=1, max_length=63, valid_chars=LABEL_CHARS
+    ),
+    "outputs": define("map[string]", CREATE | UPDATE | NULLABLE, later=_OUTPUTS),
+    "previousEnvironment": define("map[string]", NULLABLE),
+    "previousExternalId": define("string", NULLABLE, is_filter=False),
+    "rancherCompose": define("string", CREATE, is_filter=False, is_private=True),
+    "redeploy": define("redeploy", NULLABLE, description="the latest that was asked for"),
+    "startOnCreate": define("boolean", CREATE | NULLABLE, is_filter=False),
     "warnings": define(
         "array[string]", description="what its files say that has no effect, or another one", is_private=True
     ),

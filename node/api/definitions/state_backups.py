@@ -9,6 +9,7 @@ from typing import Any
 from node.api.calls.call import Call
 from node.api.calls.times import format_time
 from node.api.definitions.definition import Action, Definition, Input, Values, define
+from node.api.definitions.field_flags import CREATE, NULLABLE
 from node.capabilities.state_backups.file import BackupError, read_recipient
 from node.capabilities.state_backups.plan import FORMATS, RECIPIENT, file_name
 from node.commands import ResumeCluster
@@ -89,9 +90,13 @@ STATE_BACKUPS = (
         id="stateBackupInput",
         plural="stateBackupInputs",
         fields={
-            "allowIncomplete": define("boolean", "c", default=False, description="also if a key cannot be had"),
-            "passphrase": define("password", "cN", max_length=1024, description="only over https or on the host"),
-            "recipient": define("string", "cN", max_length=200, description="a public key of `node backup keygen`"),
+            "allowIncomplete": define("boolean", CREATE, default=False, description="also if a key cannot be had"),
+            "passphrase": define(
+                "password", CREATE | NULLABLE, max_length=1024, description="only over https or on the host"
+            ),
+            "recipient": define(
+                "string", CREATE | NULLABLE, max_length=200, description="a public key of `node backup keygen`"
+            ),
         },
         acl={"admin": "c"},
         is_admins=True,
@@ -103,8 +108,8 @@ STATE_BACKUPS = (
             "bytes": define("int"),
             "created": define("date"),
             "hostName": define("string", description="the host that has made it"),
-            "place": define("string", "N", description="where the schedule has put it; null for a download"),
-            "problem": define("string", "N", description="why it has failed or is incomplete"),
+            "place": define("string", NULLABLE, description="where the schedule has put it; null for a download"),
+            "problem": define("string", NULLABLE, description="why it has failed or is incomplete"),
         },
         acl={"admin": "", "project": ""},
     ),

@@ -15,6 +15,7 @@ from node.api.definitions.common import (
     rows_of,
 )
 from node.api.definitions.definition import Definition, Relationship, Values, define
+from node.api.definitions.field_flags import NULLABLE
 from node.api.definitions.volumes import VOLUME, prepare_volumes, volumes_of
 from node.api.derived.rows import (
     PLACES,
@@ -77,10 +78,10 @@ MOUNT = Definition(
     plural="mounts",
     fields={
         **common_fields(_MOUNT_STATES),
-        "instanceId": define("reference[instance]", "N", max_length=255),
-        "path": define("string", "N", max_length=512),
-        "permissions": define("string", "N", max_length=128),
-        "volumeId": define("reference[volume]", "N", max_length=255),
+        "instanceId": define("reference[instance]", NULLABLE, max_length=255),
+        "path": define("string", NULLABLE, max_length=512),
+        "permissions": define("string", NULLABLE, max_length=128),
+        "volumeId": define("reference[volume]", NULLABLE, max_length=255),
     },
     links=(
         Relationship("account", "project", account_of),
@@ -127,8 +128,8 @@ STORAGE_POOL = Definition(
     plural="storagePools",
     fields={
         **common_fields(DEFAULT_STATES),
-        "driverName": define("string", "N", max_length=255),
-        "externalId": define("string", "N", max_length=128),
+        "driverName": define("string", NULLABLE, max_length=255),
+        "externalId": define("string", NULLABLE, max_length=128),
     },
     links=(
         Relationship("account", "project", account_of),

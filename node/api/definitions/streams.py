@@ -11,6 +11,7 @@ import msgspec
 
 from node.api.calls.call import Call
 from node.api.definitions.definition import Action, Definition, Input, Relationship, Values, define
+from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED
 from node.api.definitions.rights import strongest
 from node.api.derived.index import Index
 from node.auth import tickets
@@ -32,10 +33,10 @@ CONTAINER_EXEC = Definition(
     id="containerExec",
     plural="containerExecs",
     fields={
-        "attachStdin": define("boolean", "c", default=True),
-        "attachStdout": define("boolean", "c", default=True),
-        "command": define("array[string]", "cR", is_private=True),
-        "tty": define("boolean", "c", default=True),
+        "attachStdin": define("boolean", CREATE, default=True),
+        "attachStdout": define("boolean", CREATE, default=True),
+        "command": define("array[string]", CREATE | REQUIRED, is_private=True),
+        "tty": define("boolean", CREATE, default=True),
     },
     acl={"admin": "c", "project": "c"},
 )
@@ -43,10 +44,10 @@ CONTAINER_PROXY = Definition(
     id="containerProxy",
     plural="containerProxys",
     fields={
-        "port": define("int", "cN", default=80, min=0),
+        "port": define("int", CREATE | NULLABLE, default=80, min=0),
         "scheme": define(
             "enum",
-            "c",
+            CREATE,
             default="http",
             options=("http", "https"),
             later="the certificate of a container cannot be verified",
@@ -58,15 +59,15 @@ CONTAINER_COPY = Definition(
     id="containerCopy",
     plural="containerCopies",
     fields={
-        "mode": define("enum", "cR", options=("stat", "read", "write")),
-        "path": define("string", "cR", min_length=1, max_length=4096),
+        "mode": define("enum", CREATE | REQUIRED, options=("stat", "read", "write")),
+        "path": define("string", CREATE | REQUIRED, min_length=1, max_length=4096),
     },
     acl={"admin": "c", "project": "c"},
 )
 CONTAINER_FORWARD = Definition(
     id="containerForward",
     plural="containerForwards",
-    fields={"port": define("int", "cR", min=1, max=65535)},
+    fields={"port": define("int", CREATE | REQUIRED, min=1, max=65535)},
     acl={"admin": "c", "project": "c"},
 )
 
@@ -111,7 +112,7 @@ STATS_ACCESS = _access("statsAccess", "statsAccesses")
 SUBSCRIBE = Definition(
     id="subscribe",
     plural="subscribe",
-    fields={"eventNames": define("array[string]", "c", min_length=1, valid_chars="*._0-9a-zA-Z;=")},
+    fields={"eventNames": define("array[string]", CREATE, min_length=1, valid_chars="*._0-9a-zA-Z;=")},
     acl={"admin": "r", "project": "r"},
     is_socket=True,
 )

@@ -8,6 +8,7 @@ import msgspec
 from node.api.calls.call import Call
 from node.api.calls.ids import format_id
 from node.api.definitions.definition import Action, Deferred, Definition, Input, Values, define
+from node.api.definitions.field_flags import CREATE, REQUIRED
 from node.commands import RecoverSwarm
 from node.model import Environment, Host, RefusedError
 from node.peers.rpc import fan_out
@@ -64,8 +65,10 @@ SWARM_RECOVERY = Definition(
     id="swarmRecovery",
     plural="swarmRecoveries",
     fields={
-        "empty": define("boolean", "c", default=False, description="no manager survives: all services are lost"),
-        "hostId": define("string", "cR", max_length=32, description="the host that becomes the only manager"),
+        "empty": define("boolean", CREATE, default=False, description="no manager survives: all services are lost"),
+        "hostId": define(
+            "string", CREATE | REQUIRED, max_length=32, description="the host that becomes the only manager"
+        ),
         "hostName": define("string"),
         "silent": define("array[string]", description="managers that do not answer; what only they know is lost"),
     },

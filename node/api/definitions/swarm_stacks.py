@@ -10,6 +10,7 @@ from node.api.calls.call import Call
 from node.api.calls.ids import format_id
 from node.api.definitions.common import LABEL_CHARS, STACK_STATES, common_fields, refused, text_or_keep
 from node.api.definitions.definition import Creation, Definition, Effect, Input, Values, define
+from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED, UPDATE, FieldFlag
 from node.http.server.errors import ApiError
 from node.ports import Unavailable
 
@@ -88,15 +89,15 @@ COMPOSE_PROJECT = Definition(
     id="composeProject",
     plural="composeProjects",
     fields={
-        **common_fields(STACK_STATES, writable=""),
-        "environment": define("map[string]", "cu", description="the variables; they are not kept"),
-        "externalId": define("string", "cuN", max_length=128),
-        "healthState": define("string", "N", max_length=128),
-        "name": define("string", "cNR", min_length=1, max_length=63, valid_chars=LABEL_CHARS),
-        "previousEnvironment": define("map[string]", "N"),
-        "previousExternalId": define("string", "N", is_filter=False),
+        **common_fields(STACK_STATES, writable=FieldFlag.READ_ONLY),
+        "environment": define("map[string]", CREATE | UPDATE, description="the variables; they are not kept"),
+        "externalId": define("string", CREATE | UPDATE | NULLABLE, max_length=128),
+        "healthState": define("string", NULLABLE, max_length=128),
+        "name": define("string", CREATE | NULLABLE | REQUIRED, min_length=1, max_length=63, valid_chars=LABEL_CHARS),
+        "previousEnvironment": define("map[string]", NULLABLE),
+        "previousExternalId": define("string", NULLABLE, is_filter=False),
         "serviceCount": define("int", is_filter=False),
-        "templates": define("map[string]", "cuR", description="docker-compose.yml and what it names; not kept"),
+        "templates": define("map[string]", CREATE | UPDATE | REQUIRED, description="docker-compose.yml and what it names; not kept"),
         "warnings": define("array[string]", description="of the deployment that is answered", is_private=True),
     },
     actions=(

@@ -17,6 +17,7 @@ from node.api.definitions.common import (
     refused,
 )
 from node.api.definitions.definition import Action, Definition, Field, define
+from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED, UNIQUE, UPDATE
 from node.api.definitions.launch import CONFIG_FIELDS
 
 _COMPOSE_AGENT = "Swarm's services are read with Docker's API, at /r/projects/ID/swarm"
@@ -51,25 +52,27 @@ def _absent(
     )
 
 
-_SERVICE_NAME = define("string", "cuNR", min_length=1, max_length=63, valid_chars=LABEL_CHARS)
+_SERVICE_NAME = define(
+    "string", CREATE | UPDATE | NULLABLE | REQUIRED, min_length=1, max_length=63, valid_chars=LABEL_CHARS
+)
 _SERVICE_FIELDS: dict[str, Field] = {
     **common_fields(SERVICE_STATES),
-    "assignServiceIpAddress": define("boolean", "c", default=False, is_filter=False),
-    "environmentId": define("reference[environment]", "cR", max_length=255),
-    "externalId": define("string", "N", max_length=255),
-    "fqdn": define("string", "N", is_filter=False),
-    "healthState": define("string", "N", max_length=128),
-    "launchConfig": define("launchConfig", "cN"),
-    "metadata": define("map[json]", "cuN"),
+    "assignServiceIpAddress": define("boolean", CREATE, default=False, is_filter=False),
+    "environmentId": define("reference[environment]", CREATE | REQUIRED, max_length=255),
+    "externalId": define("string", NULLABLE, max_length=255),
+    "fqdn": define("string", NULLABLE, is_filter=False),
+    "healthState": define("string", NULLABLE, max_length=128),
+    "launchConfig": define("launchConfig", CREATE | NULLABLE),
+    "metadata": define("map[json]", CREATE | UPDATE | NULLABLE),
     "name": _SERVICE_NAME,
-    "publicEndpoints": define("array[publicEndpoint]", "N"),
-    "retainIp": define("boolean", "cN", is_filter=False),
-    "scale": define("int", "cu", default=1, is_filter=False),
-    "selectorContainer": define("string", "cuN", max_length=4096),
-    "selectorLink": define("string", "cuN", max_length=4096),
-    "startOnCreate": define("boolean", "cN", default=False, is_filter=False),
-    "upgrade": define("serviceUpgrade", "N"),
-    "vip": define("string", "cN", max_length=255),
+    "publicEndpoints": define("array[publicEndpoint]", NULLABLE),
+    "retainIp": define("boolean", CREATE | NULLABLE, is_filter=False),
+    "scale": define("int", CREATE | UPDATE, default=1, is_filter=False),
+    "selectorContainer": define("string", CREATE | UPDATE | NULLABLE, max_length=4096),
+    "selectorLink": define("string", CREATE | UPDATE | NULLABLE, max_length=4096),
+    "startOnCreate": define("boolean", CREATE | NULLABLE, default=False, is_filter=False),
+    "upgrade": define("serviceUpgrade", NULLABLE),
+    "vip": define("string", CREATE | NULLABLE, max_length=255),
 }
 
 
@@ -105,9 +108,9 @@ _SERVICES = (
         _service_fields(
             "assignServiceIpAddress", "fqdn", "launchConfig", "metadata", "publicEndpoints", "retainIp", "scale",
             "selectorLink", "startOnCreate", "upgrade",
-            selectorContainer=define("string", "N", max_length=4096),
+            selectorContainer=define("string", NULLABLE, max_length=4096),
             template=define("json"),
-            vip=define("string", "N", max_length=255),
+            vip=define("string", NULLABLE, max_length=255),
         ),
         _service_actions(_KUBERNETES),
     ),
@@ -129,25 +132,25 @@ _MACHINES_AND_HOSTS = (
         {
             **common_fields(CONTAINER_STATES),
             **{name: spec for name, spec in CONFIG_FIELDS.items() if name not in _NO_MACHINE_FIELDS},
-            "createIndex": define("int", "N", max_length=255),
-            "deploymentUnitUuid": define("string", "N", max_length=128),
-            "disks": define("array[virtualMachineDisk]", "cN"),
-            "externalId": define("string", "N", max_length=128),
-            "firstRunning": define("date", "N", max_length=255),
+            "createIndex": define("int", NULLABLE, max_length=255),
+            "deploymentUnitUuid": define("string", NULLABLE, max_length=128),
+            "disks": define("array[virtualMachineDisk]", CREATE | NULLABLE),
+            "externalId": define("string", NULLABLE, max_length=128),
+            "firstRunning": define("date", NULLABLE, max_length=255),
             "healthState": define(
                 "enum",
-                "N",
+                NULLABLE,
                 max_length=128,
                 options=("healthy", "unhealthy", "updating-healthy", "updating-unhealthy", "initializing"),
             ),
-            "hostId": define("reference[host]", "N", is_filter=False),
-            "memoryMb": define("int", "cN", default=512, max_length=255),
+            "hostId": define("reference[host]", NULLABLE, is_filter=False),
+            "memoryMb": define("int", CREATE | NULLABLE, default=512, max_length=255),
             "nativeContainer": define("boolean", max_length=255),
             "primaryIpAddress": define("string", is_filter=False),
-            "startCount": define("int", "N", max_length=255),
-            "systemContainer": define("enum", "N", max_length=128, options=("NetworkAgent", "LoadBalancerAgent")),
-            "userdata": define("string", "cN", max_length=65535, is_private=True),
-            "vcpu": define("int", "cN", default=1, is_filter=False),
+            "startCount": define("int", NULLABLE, max_length=255),
+            "systemContainer": define("enum", NULLABLE, max_length=128, options=("NetworkAgent", "LoadBalancerAgent")),
+            "userdata": define("string", CREATE | NULLABLE, max_length=65535, is_private=True),
+            "vcpu": define("int", CREATE | NULLABLE, default=1, is_filter=False),
         },
         (
             *refused("instance", _VIRTUAL, *_INSTANCE_PROCESSES),
@@ -165,7 +168,7 @@ _MACHINES_AND_HOSTS = (
         {
             **common_fields(tuple(sorted((*DEFAULT_STATES, "reconnecting")))),
             "managedConfig": define("boolean", default=True, max_length=255),
-            "uri": define("string", "NU", max_length=255),
+            "uri": define("string", NULLABLE | UNIQUE, max_length=255),
         },
         refused("agent", _AGENTS, *DEFAULT_PROCESSES, "reconnect"),
         is_admins_only=True,
@@ -176,7 +179,7 @@ _MACHINES_AND_HOSTS = (
         {
             **common_fields(DEFAULT_STATES),
             "accessKey": define("string", is_filter=False),
-            "key": define("string", "cNR", max_length=255),
+            "key": define("string", CREATE | NULLABLE | REQUIRED, max_length=255),
             "secretKey": define("string", is_filter=False),
         },
         (
@@ -193,8 +196,8 @@ _STORED = (
         _SNAPSHOTS,
         {
             **common_fields(("backed-up", "backing-up", "created", "creating", "removed", "removing", "requested")),
-            "managedVolumeUUID": define("string", "N", is_filter=False),
-            "volumeId": define("reference[volume]", "cR", max_length=255),
+            "managedVolumeUUID": define("string", NULLABLE, is_filter=False),
+            "volumeId": define("reference[volume]", CREATE | REQUIRED, max_length=255),
         },
         refused("snapshot", _SNAPSHOTS, "backup", "create", "remove"),
     ),
@@ -206,8 +209,8 @@ def _event_fields(*missing: str, **more: Field) -> dict[str, Field]:
     return {**common, **more}
 
 
-_REPORTED = define("reference[account]", "N", max_length=255)
-_PLAIN = define("string", "N", max_length=255)
+_REPORTED = define("reference[account]", NULLABLE, max_length=255)
+_PLAIN = define("string", NULLABLE, max_length=255)
 _EVENTS_TYPES = (
     _absent(
         "containerEvent",
@@ -218,8 +221,8 @@ _EVENTS_TYPES = (
             externalFrom=_PLAIN,
             externalId=_PLAIN,
             externalStatus=_PLAIN,
-            externalTimestamp=define("int", "N", max_length=255),
-            hostId=define("reference[host]", "N", max_length=255),
+            externalTimestamp=define("int", NULLABLE, max_length=255),
+            hostId=define("reference[host]", NULLABLE, max_length=255),
             reportedHostUuid=_PLAIN,
         ),
         refused("containerEvent", _EVENTS, "create", "remove"),
@@ -228,10 +231,10 @@ _EVENTS_TYPES = (
         "serviceEvent",
         _HEALTH,
         _event_fields(
-            externalTimestamp=define("int", "N", max_length=255),
+            externalTimestamp=define("int", NULLABLE, max_length=255),
             healthcheckUuid=_PLAIN,
-            hostId=define("reference[host]", "N", max_length=255),
-            instanceId=define("reference[instance]", "N", max_length=255),
+            hostId=define("reference[host]", NULLABLE, max_length=255),
+            instanceId=define("reference[instance]", NULLABLE, max_length=255),
             reportedHealth=_PLAIN,
         ),
         refused("serviceEvent", _HEALTH, "create", "remove"),
@@ -249,11 +252,11 @@ _EVENTS_TYPES = (
         _EVENTS,
         _event_fields(
             "description", "name", "removed",
-            deleteHost=define("boolean", "c", default=False, is_filter=False),
-            eventType=define("string", "cN", max_length=255),
+            deleteHost=define("boolean", CREATE, default=False, is_filter=False),
+            eventType=define("string", CREATE | NULLABLE, max_length=255),
             externalId=_PLAIN,
-            hostId=define("reference[host]", "cN", is_filter=False),
-            hostLabel=define("string", "cN", is_filter=False),
+            hostId=define("reference[host]", CREATE | NULLABLE, is_filter=False),
+            hostLabel=define("string", CREATE | NULLABLE, is_filter=False),
             reportedAccountId=_REPORTED,
         ),
         refused("externalEvent", _EVENTS, "create", "remove"),
@@ -263,9 +266,9 @@ _EVENTS_TYPES = (
         _HEALTH,
         {
             **common_fields(MAP_STATES),
-            "healthState": define("string", "N", max_length=128),
-            "hostId": define("reference[host]", "N", max_length=255),
-            "instanceId": define("reference[instance]", "N", max_length=255),
+            "healthState": define("string", NULLABLE, max_length=128),
+            "hostId": define("reference[host]", NULLABLE, max_length=255),
+            "instanceId": define("reference[instance]", NULLABLE, max_length=255),
         },
         refused("healthcheckInstanceHostMap", _HEALTH, "create", "remove"),
     ),
@@ -274,10 +277,10 @@ _EVENTS_TYPES = (
         _LINKS,
         {
             **common_fields(DEFAULT_STATES),
-            "instanceId": define("reference[instance]", "N", max_length=255),
+            "instanceId": define("reference[instance]", NULLABLE, max_length=255),
             "linkName": _PLAIN,
             "ports": define("array[json]", admin_only=True),
-            "targetInstanceId": define("reference[instance]", "uN", max_length=255),
+            "targetInstanceId": define("reference[instance]", UPDATE | NULLABLE, max_length=255),
         },
         refused("instanceLink", _LINKS, *DEFAULT_PROCESSES),
     ),
@@ -285,9 +288,9 @@ _EVENTS_TYPES = (
         "serviceProxy",
         _PROXIES,
         {
-            "port": define("int", "cN", default=80, min=0, is_filter=False),
-            "scheme": define("enum", "c", default="http", options=("http", "https"), is_filter=False),
-            "service": define("string", "cR", min_length=1, is_filter=False),
+            "port": define("int", CREATE | NULLABLE, default=80, min=0, is_filter=False),
+            "scheme": define("enum", CREATE, default="http", options=("http", "https"), is_filter=False),
+            "service": define("string", CREATE | REQUIRED, min_length=1, is_filter=False),
             "token": define("string", is_filter=False),
             "url": define("string", is_filter=False),
         },

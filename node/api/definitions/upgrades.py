@@ -5,6 +5,7 @@ from collections.abc import Callable, Collection
 from node.api.calls.call import Call
 from node.api.calls.ids import format_id
 from node.api.definitions.definition import Action, Definition, Input, Values, define
+from node.api.definitions.field_flags import CREATE, NULLABLE
 from node.api.definitions.launch import (
     labels_of,
     launch_config_values,
@@ -169,7 +170,7 @@ LAUNCH_VERSION = Definition(
         "neverRan": define("boolean", description="no container of it has ever started"),
         "number": define("int"),
         "secondaryLaunchConfigs": define("array[secondaryLaunchConfig]"),
-        "until": define("date", "N", description="when another one replaced it; null: the service has it now"),
+        "until": define("date", NULLABLE, description="when another one replaced it; null: the service has it now"),
     },
     acl={"admin": "", "project": ""},
     identify=lambda row: None,
@@ -188,7 +189,8 @@ _PACE_FIELDS = {
 UPGRADE_PACE = Definition(
     id="upgradePace",
     plural="upgradePaces",
-    fields={name: define("int", "cN", min=0) for name in _PACE_FIELDS} | {"startFirst": define("boolean", "cN")},
+    fields={name: define("int", CREATE | NULLABLE, min=0) for name in _PACE_FIELDS}
+    | {"startFirst": define("boolean", CREATE | NULLABLE)},
     acl={"admin": "c", "project": "c"},
 )
 """How redeploys upgrade a service; the fields are those of an upgrade, which checks them."""

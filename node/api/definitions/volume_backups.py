@@ -11,6 +11,7 @@ from node.api.calls.ids import format_id
 from node.api.definitions.backup_repositories import find_volumes
 from node.api.definitions.common import account_of, common_fields, common_values, find_in, may_see_owned, rows_of
 from node.api.definitions.definition import Action, Creation, Definition, Input, Relationship, Values, define
+from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED, FieldFlag
 from node.api.definitions.stacks import environment_for_new
 from node.capabilities.volumes.plan.backups import HostVolume
 from node.commands import AnyCommand, CancelVolumeTask, CreateVolumeTask
@@ -101,17 +102,23 @@ VOLUME_TASK = Definition(
     prefix="1vt",
     plural="volumeTasks",
     fields={
-        **common_fields(("activating", "active", "error", "requested"), writable=""),
-        "command": define("string", "cN", max_length=MAX_COMMAND, is_private=True, is_filter=False),
-        "deadHostId": define("reference[host]", "cN", description="has had the volumes, and is removed in the end"),
-        "finished": define("date", "N"),
-        "hostId": define("reference[host]", "cR"),
+        **common_fields(("activating", "active", "error", "requested"), writable=FieldFlag.READ_ONLY),
+        "command": define("string", CREATE | NULLABLE, max_length=MAX_COMMAND, is_private=True, is_filter=False),
+        "deadHostId": define(
+            "reference[host]", CREATE | NULLABLE, description="has had the volumes, and is removed in the end"
+        ),
+        "finished": define("date", NULLABLE),
+        "hostId": define("reference[host]", CREATE | REQUIRED),
         "isScheduled": define("boolean"),
-        "loseData": define("boolean", "cN", description="give up the data of the dead host that is not restored"),
-        "mode": define("enum", "cN", options=get_args(BackupMode)),
-        "operation": define("enum", "cR", options=("backup", "restore")),
-        "snapshots": define("map[string]", "cN", description="for a restore, the id of a snapshot for each volume"),
-        "volumes": define("array[string]", "cR", max_items=MAX_TASK_VOLUMES),
+        "loseData": define(
+            "boolean", CREATE | NULLABLE, description="give up the data of the dead host that is not restored"
+        ),
+        "mode": define("enum", CREATE | NULLABLE, options=get_args(BackupMode)),
+        "operation": define("enum", CREATE | REQUIRED, options=("backup", "restore")),
+        "snapshots": define(
+            "map[string]", CREATE | NULLABLE, description="for a restore, the id of a snapshot for each volume"
+        ),
+        "volumes": define("array[string]", CREATE | REQUIRED, max_items=MAX_TASK_VOLUMES),
     },
     links=(Relationship("account", "project", account_of),),
     actions=(

@@ -3,6 +3,7 @@
 from node.api.calls.call import Call
 from node.api.calls.ids import format_id
 from node.api.definitions.definition import Action, Deferred, Definition, Input, Values, define
+from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED
 from node.commands import CancelVolumeMove, MoveVolume
 from node.http.server.errors import ApiError
 from node.model import Host, RefusedError, State
@@ -111,16 +112,18 @@ VOLUME_MOVES = (
         id="volumeMoveInput",
         plural="volumeMoveInputs",
         fields={
-            "hostId": define("reference[host]", "cN", description="the target; a plan without one chooses"),
-            "overwrite": define("boolean", "c", description="delete volumes of the same names on the target"),
-            "volumes": define("array[string]", "c", max_items=MAX_CARGO, description="a plan without any has all"),
+            "hostId": define(
+                "reference[host]", CREATE | NULLABLE, description="the target; a plan without one chooses"
+            ),
+            "overwrite": define("boolean", CREATE, description="delete volumes of the same names on the target"),
+            "volumes": define("array[string]", CREATE, max_items=MAX_CARGO, description="a plan without any has all"),
         },
         acl={"admin": "", "project": ""},
     ),
     Definition(
         id="volumeMoveCancel",
         plural="volumeMoveCancels",
-        fields={"uuid": define("string", "cR", max_length=64)},
+        fields={"uuid": define("string", CREATE | REQUIRED, max_length=64)},
         acl={"admin": "", "project": ""},
     ),
     Definition(

@@ -17,6 +17,7 @@ from node.api.definitions.common import (
     refused,
 )
 from node.api.definitions.definition import Action, Deferred, Definition, Input, Relationship, Values, define
+from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED, UNIQUE
 from node.api.derived.index import Index
 from node.api.derived.rows import (
     HostPart,
@@ -168,19 +169,21 @@ VOLUME = Definition(
     plural="volumes",
     fields={
         **common_fields(DEFAULT_STATES),
-        "copy": define("string", "N", description="`incomplete` on the target of a move, `outdated` on its source"),
-        "driver": define("string", "cR", is_filter=False),
-        "driverOpts": define("map[string]", "cN"),
-        "externalId": define("string", "N", max_length=128),
-        "hostId": define("reference[host]", "N"),
-        "imageId": define("reference[image]", "N", max_length=255),
-        "instanceId": define("reference[instance]", "N", max_length=255),
+        "copy": define(
+            "string", NULLABLE, description="`incomplete` on the target of a move, `outdated` on its source"
+        ),
+        "driver": define("string", CREATE | REQUIRED, is_filter=False),
+        "driverOpts": define("map[string]", CREATE | NULLABLE),
+        "externalId": define("string", NULLABLE, max_length=128),
+        "hostId": define("reference[host]", NULLABLE),
+        "imageId": define("reference[image]", NULLABLE, max_length=255),
+        "instanceId": define("reference[instance]", NULLABLE, max_length=255),
         "isHostPath": define("boolean", default=False, is_filter=False),
         "isPrunable": define("boolean", description="Corral has made it, and nothing uses it"),
-        "name": define("string", "cNRU", max_length=255),
-        "path": define("string", "N", description="where containers have a volume without a name"),
-        "sizeBytes": define("int", "N", description="as its host has last measured it; folders are not measured"),
-        "uri": define("string", "N", max_length=512),
+        "name": define("string", CREATE | NULLABLE | REQUIRED | UNIQUE, max_length=255),
+        "path": define("string", NULLABLE, description="where containers have a volume without a name"),
+        "sizeBytes": define("int", NULLABLE, description="as its host has last measured it; folders are not measured"),
+        "uri": define("string", NULLABLE, max_length=512),
         "usedBy": define("array[json]", description=_USERS),
     },
     links=(

@@ -9,6 +9,7 @@ from node.api.calls.call import Call
 from node.api.calls.ids import format_id, parse_id
 from node.api.definitions.common import LABEL_CHARS
 from node.api.definitions.definition import Creation, Definition, Input, Relationship, Values, define
+from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED
 from node.api.definitions.keys import url_for_hosts
 from node.auth.keys import new_api_key
 from node.commands import AddWebhook, RemoveWebhook
@@ -68,11 +69,13 @@ WEBHOOK = Definition(
     fields={
         "accountId": define("reference[account]"),
         "created": define("date"),
-        "environmentId": define("reference[environment]", "cR"),
+        "environmentId": define("reference[environment]", CREATE | REQUIRED),
         "id": define("string"),
-        "name": define("string", "cN", max_length=63, valid_chars=LABEL_CHARS),
+        "name": define("string", CREATE | NULLABLE, max_length=63, valid_chars=LABEL_CHARS),
         "state": define("enum", options=("active", "removed")),
-        "url": define("string", "N", is_once=True, is_filter=False, description="a POST to it redeploys the stack"),
+        "url": define(
+            "string", NULLABLE, is_once=True, is_filter=False, description="a POST to it redeploys the stack"
+        ),
     },
     links=(Relationship("environment", "environment", lambda call, row: row.stack),),
     acl={"admin": "crd", "project": "crd"},
@@ -98,7 +101,7 @@ REDEPLOY_STEP = Definition(
     id="redeployStep",
     plural="redeploySteps",
     fields={
-        "message": define("string", "N"),
+        "message": define("string", NULLABLE),
         "name": define("string"),
         "state": define("enum", options=get_args(RedeployStatus)),
     },

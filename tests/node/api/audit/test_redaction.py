@@ -10,6 +10,7 @@ from hypothesis import given, strategies as st
 from node.api.audit.redaction import CUT, HIDDEN, _rule, is_telling, to_text, without_secrets
 from node.api.definitions import BY_ID, DEFINITIONS
 from node.api.definitions.definition import Field, define
+from node.api.definitions.field_flags import CREATE
 
 CANARY = "canary-7f3a"
 
@@ -63,8 +64,8 @@ def test_what_is_no_secret_is_kept() -> None:
 
 
 def test_password_is_hidden_whatever_it_is_called() -> None:
-    assert _rule("note", define("password", "c")).is_hidden
-    assert not _rule("note", define("string", "c")).is_hidden
+    assert _rule("note", define("password", CREATE)).is_hidden
+    assert not _rule("note", define("string", CREATE)).is_hidden
 
 
 @pytest.mark.parametrize(
