@@ -1,10 +1,10 @@
 """Commands for machines at cloud providers."""
 
 from node.commands.command import Command
-from node.model import MachineInstance, MachineState, MachineWish, SealedSecret
+from node.model import MachineInstance, MachineSpec, MachineState, SealedSecret
 
 
-class CreateMachine(Command, MachineWish, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
+class CreateMachine(Command, MachineSpec, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Note the wish; the leader calls the provider."""
 
     BY = "people"

@@ -11,20 +11,19 @@ from node.model.secrets import CLUSTER_WIDE, SealedSecret
 MachineState = Literal["creating", "bootstrapping", "active", "error", "removing", "removed"]
 
 
-class MachineWish(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
-    """What an administrator has asked for."""
+class MachineSpec(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
+    """Desired configuration of a cloud machine."""
 
     name: str
     description: str | None = None
-    joins: int
-    """The environment of its host."""
+    host_environment_id: int = msgspec.field(name="joins")
     driver: str
     settings: dict[str, str | bool] = {}
     """The driver's, without the keys."""
     secret: SealedSecret | None = None
     """The keys as a JSON object, sealed to the cluster's key."""
     labels: dict[str, str] = {}
-    """Of its host."""
+    """The labels of the machine's host.  node.state.rules.bounds finds labels by the name of this field."""
     open_ports: tuple[int, ...] = ()
     """TCP ports that the provider's firewall lets in, besides Corral's."""
     join_url: str
@@ -40,7 +39,7 @@ class MachineInstance(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_
     private_address: str = ""
 
 
-class CloudMachine(Row, MachineWish, frozen=True, kw_only=True, forbid_unknown_fields=True):
+class CloudMachine(Row, MachineSpec, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """It stays until the provider confirms that nothing is left.  All that is made there carries its uuid."""
 
     environment_id: ClassVar[int] = CLUSTER_WIDE

@@ -16,10 +16,8 @@ class RowType(msgspec.StructMeta):
         for other in others:
             declared: dict[str, Any] = {"__annotations__": get_type_hints(other, include_extras=True)}
             for field in msgspec.structs.fields(other):
-                if field.default is not msgspec.NODEFAULT:
-                    declared[field.name] = field.default
-                elif field.default_factory is not msgspec.NODEFAULT:
-                    declared[field.name] = msgspec.field(default_factory=field.default_factory)
+                options: dict[str, Any] = {"default": field.default, "default_factory": field.default_factory}
+                declared[field.name] = msgspec.field(name=field.encode_name, **options)
             first = super().__new__(cls, other.__name__, (first,), declared, kw_only=True)
         return super().__new__(cls, name, (first,), namespace, **config)
 

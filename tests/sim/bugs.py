@@ -129,7 +129,7 @@ BUGS: tuple[Bug, ...] = (
     ),
     Bug(
         "a copy that a move has left passes for current data",
-        "node.state.resources.cargo",
+        "node.state.resources.migration_groups",
         "tuple(sorted(names.union(source.outdated_volumes)))",
         "source.outdated_volumes",
         ("moves",),

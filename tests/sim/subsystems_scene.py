@@ -149,7 +149,7 @@ def _second_factors(state: State) -> Choices:
 
 
 def _machines(state: State) -> Choices:
-    yield c.CreateMachine, {"joins": DEFAULT_ENVIRONMENT_ID, "driver": "digitalocean", **_secret(state)}
+    yield c.CreateMachine, {"host_environment_id": DEFAULT_ENVIRONMENT_ID, "driver": "digitalocean", **_secret(state)}
     for row in _live(state.machines):
         yield c.ClaimMachine, {"id": row.id, "token_id": f"m{row.id}"}
         yield c.ReportMachine, {"id": row.id, "before": row.state}

@@ -140,7 +140,7 @@ def _create(call: Call, data: Input) -> Creation:
             uuid=uuid,
             name=data["name"],
             description=data.get("description"),
-            joins=environment_for_new(call),
+            host_environment_id=environment_for_new(call),
             driver=driver,
             settings=public,
             secret=secret,
@@ -180,7 +180,9 @@ def _values(call: Call, row: CloudMachine) -> Values:
         message = f"an instance may still appear: looking for {(row.quiet_after - call.now) // 60_000 + 1} more min"
     failed = row.state == "error"
     return {
-        **common_values(row, kind="machine", owner=row.joins, state=row.state, message=message, failed=failed),
+        **common_values(
+            row, kind="machine", owner=row.host_environment_id, state=row.state, message=message, failed=failed
+        ),
         f"{row.driver}Config": dict(row.settings),
         "driver": row.driver,
         "externalId": found and found.id,
@@ -256,7 +258,7 @@ MACHINE = Definition(
         "publicAddress": define("string", NULLABLE),
     },
     links=(
-        Relationship("account", "project", lambda call, row: call.state.environments.get(row.joins)),
+        Relationship("account", "project", lambda call, row: call.state.environments.get(row.host_environment_id)),
         Relationship("hosts", "host", _hosts, many=True),
     ),
     actions=(
@@ -275,7 +277,7 @@ MACHINE = Definition(
     is_admins=True,
     rows=rows_of("machines"),
     find=find_in("machines"),
-    may_see=lambda call, row: call.caller.kind == "admin" and call.owns(row.joins),
+    may_see=lambda call, row: call.caller.kind == "admin" and call.owns(row.host_environment_id),
     values=_values,
     create=_create,
     update=_update,

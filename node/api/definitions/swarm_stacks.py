@@ -97,7 +97,9 @@ COMPOSE_PROJECT = Definition(
         "previousEnvironment": define("map[string]", NULLABLE),
         "previousExternalId": define("string", NULLABLE, is_filter=False),
         "serviceCount": define("int", is_filter=False),
-        "templates": define("map[string]", CREATE | UPDATE | REQUIRED, description="docker-compose.yml and what it names; not kept"),
+        "templates": define(
+            "map[string]", CREATE | UPDATE | REQUIRED, description="docker-compose.yml and what it names; not kept"
+        ),
         "warnings": define("array[string]", description="of the deployment that is answered", is_private=True),
     },
     actions=(

@@ -9,7 +9,7 @@ from node.http.server.errors import ApiError
 from node.model import Host, RefusedError, State
 from node.plan.leader.placement.arrival import check_arrival, find_cargoes
 from node.runtime.checkpoints import finish
-from node.state.resources.cargo import MAX_CARGO, Cargo
+from node.state.resources.migration_groups import MAX_CARGO, Cargo
 
 MAX_TRIED = 8
 """Hosts that are tried for a group of volumes."""

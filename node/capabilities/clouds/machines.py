@@ -142,7 +142,10 @@ class CloudMachines:
     async def _create(self, cloud: Cloud, row: CloudMachine) -> ReportMachine | None:
         """All that can fail comes before the claim.  The token's secret is in no state."""
         package, ca = (await self._call(self.digests))[0], self.replica.state.cluster.ca
-        token, now = new_join_token(f"1a{row.joins}", hashlib.sha256(ca).digest(), self.rng), self.now_ms()
+        token, now = (
+            new_join_token(f"1a{row.host_environment_id}", hashlib.sha256(ca).digest(), self.rng),
+            self.now_ms(),
+        )
         user_data = render_user_data(
             row.join_url, render_token(token), (package, row.dependencies), ca, name=row.name, labels=row.labels
         )

@@ -41,7 +41,7 @@ def due_call(state: State, row: CloudMachine, voters: Sequence[str]) -> CloudCal
 
 def ports_of(state: State, row: CloudMachine) -> list[OpenPort]:
     """Return the ports that the provider's firewall lets in from anywhere; the API's is not among them."""
-    more = ports_for(state.environments[row.joins].orchestration)
+    more = ports_for(state.environments[row.host_environment_id].orchestration)
     tcp = {PEER_PORT, *row.open_ports, *(port for port, kind in more if kind == "tcp")}
     udp = {PEER_PORT, OVERLAY_PORTS["wireguard"], *(port for port, kind in more if kind == "udp")} - {SWARM_DATA_PORT}
     return [*(OpenPort(port, "tcp") for port in sorted(tcp)), *(OpenPort(port, "udp") for port in sorted(udp))]

@@ -30,7 +30,7 @@ from node.ports import OUT, CopyPass, Engine, EngineError, Unavailable, VolumeCo
 from node.runtime.error_groups import first_error
 from node.runtime.slices import in_slices
 from node.runtime.wakeup import Wakeup
-from node.state.resources.cargo import Cargo, replaced_units
+from node.state.resources.migration_groups import Cargo, replaced_units
 from node.state.tables.volume_moves import MAX_ERROR, open_moves
 from protocol.ids import NodeId
 

@@ -53,7 +53,7 @@ def _live_machine(txn: Txn, machine_id: int) -> CloudMachine:
 
 @handles(CreateMachine)
 def create_machine(txn: Txn, command: CreateMachine) -> Done:
-    live_environment(txn, command.joins)
+    live_environment(txn, command.host_environment_id)
     check_host_name(command.name)
     check_secret(txn, CLUSTER_WIDE, command.secret)
     others = live_machines(txn)
@@ -82,7 +82,7 @@ def claim_machine(txn: Txn, command: ClaimMachine) -> Done:
         raise RefusedError("Conflict", f"the provider has been asked for {row.name} already")
     token = CreateToken(
         uuid=command.token_uuid,
-        environment_id=row.joins,
+        environment_id=row.host_environment_id,
         token_id=command.token_id,
         secret_hash=command.secret_hash,
         expires=command.expires,

@@ -181,7 +181,11 @@ def remove_environment(txn: Txn, command: RemoveEnvironment) -> Done:
     if row.id == DEFAULT_ENVIRONMENT_ID:
         raise RefusedError("Conflict", f"{row.name} is the default environment and stays; it can be renamed")
     hosts = {host.name for host in txn.table(Host).values() if host.environment_id == row.id and host.removed is None}
-    hosts |= {each.name for each in txn.table(CloudMachine).values() if each.joins == row.id and each.removed is None}
+    hosts |= {
+        each.name
+        for each in txn.table(CloudMachine).values()
+        if each.host_environment_id == row.id and each.removed is None
+    }
     if hosts:
         message = f"{row.name} still has hosts ({', '.join(sorted(hosts)[:5])}): remove them first"
         raise RefusedError("Conflict", message)

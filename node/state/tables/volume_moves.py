@@ -13,7 +13,14 @@ from node.commands import CancelVolumeMove, MoveVolume, ReleaseVolumes, ReportVo
 from node.model import Container, Done, Hold, Host, RefusedError, Service, VolumeMove, VolumeTask
 from node.state.handlers import handles
 from node.state.jobs import without_host
-from node.state.resources.cargo import Cargo, after_move, cargoes_on, check_movable, check_target, replaced_units
+from node.state.resources.migration_groups import (
+    Cargo,
+    after_move,
+    cargoes_on,
+    check_movable,
+    check_target,
+    replaced_units,
+)
 from node.state.tables.hosts import host_by_node, live_host
 from node.state.txn import Txn
 

@@ -12,7 +12,14 @@ from node.model import Host, RefusedError, State
 from node.plan.leader.builder import PlanBuilder, Steps
 from node.plan.leader.services.steps import fill
 from node.state import Allocations
-from node.state.resources.cargo import Cargo, after_move, cargoes_on, check_movable, check_target, replaced_units
+from node.state.resources.migration_groups import (
+    Cargo,
+    after_move,
+    cargoes_on,
+    check_movable,
+    check_target,
+    replaced_units,
+)
 
 
 def find_cargoes(state: State, source: Host) -> list[Cargo]:

@@ -54,7 +54,14 @@ class CloudSite(Site):
     async def wish(self, name: str = "web", joins: int = DEV) -> None:
         secret = await self.secrets.seal('{"apiToken": "good"}', cloud_purpose("hetzner", {}))
         self.apply(
-            CreateMachine(uuid=name, name=name, joins=joins, driver="hetzner", secret=secret, join_url="http://h1:8080")
+            CreateMachine(
+                uuid=name,
+                name=name,
+                host_environment_id=joins,
+                driver="hetzner",
+                secret=secret,
+                join_url="http://h1:8080",
+            )
         )
         self.steps = 0
 

@@ -10,7 +10,7 @@ from node.model import Container, RefusedError, State
 from node.plan.leader.builder import finish
 from node.plan.leader.placement.arrival import check_arrival, find_cargoes
 from node.state import apply
-from node.state.resources.cargo import MAX_CARGO
+from node.state.resources.migration_groups import MAX_CARGO
 from node.state.tables.volume_moves import MAX_MOVES
 from tests.fakes.service_world import ServiceWorld
 from tests.fakes.states import admit, done, grown, launch, node_id, with_service, with_stack

@@ -152,7 +152,7 @@ def undated_of_cluster(state: State, view: LocalView, now: int) -> Iterator[Prob
     for row in state.machines.values():
         if row.message and row.removed is None:
             what = f"machine {row.name} at {row.driver} ({row.state}) may cost money: {row.message}"
-            advice = f"`node host rm {row.name} --env 1a{row.joins}` destroys it"
+            advice = f"`node host rm {row.name} --env 1a{row.host_environment_id}` destroys it"
             subject = ProblemSubject("machine", row.id, row.name)
             yield _warning(f"machine-{row.id}", "machine", what, advice, now, subject)
     for each in view.quotas:
