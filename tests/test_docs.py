@@ -13,7 +13,12 @@ from node.capabilities.catalog.templates.versions import version_key
 from node.cli.root import cli
 
 ROOT = Path(__file__).resolve().parent.parent
-PAGES = [ROOT / "README.md", ROOT / "CHANGELOG.md", *sorted((ROOT / "docs").rglob("*.md"))]
+PAGES = [
+    ROOT / "README.md",
+    ROOT / "CHANGELOG.md",
+    ROOT / ".github/CONTRIBUTING.md",
+    *sorted((ROOT / "docs").rglob("*.md")),
+]
 README_ORDER = [
     "Two machines to a running service",
     "One node",
