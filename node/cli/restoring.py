@@ -125,7 +125,7 @@ def _effects(
         host = state.hosts[host_id]
         why = "does not answer" if sign == "silent" else "trusts another CA"
         data = f"; services wait for its data: {found}" if (found := summarize_data(state, host_id)) else ""
-        fate = "is taken back, and its containers keep running" if host.node in kept else f"{why} and is given up{data}"
+        fate = "rejoins, and its containers keep running" if host.node in kept else f"{why} and is given up{data}"
         lines.append(f"{host.name} at {host.address} {fate}.")
     had, has = (sum(row.secret is not None for row in secret_rows(each)) for each in (state, restored.state))
     if backup.header.missing:

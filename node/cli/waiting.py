@@ -240,8 +240,8 @@ def count_running(row: Json) -> int:
 
 def _undo(goal: Goal, row: Json) -> str:
     if "rollback" in (row.get("actions") or {}):
-        return f", and `node service rollback {goal.name}` to take the upgrade back"
-    return f", and `node {goal.noun} rm {goal.name}` to take it back" if goal.is_new else ""
+        return f", and `node service rollback {goal.name}` to roll the upgrade back"
+    return f", and `node {goal.noun} rm {goal.name}` to undo it" if goal.is_new else ""
 
 
 def _containers_in(goal: Goal, row: Json) -> tuple[Json, ...]:

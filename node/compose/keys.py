@@ -188,7 +188,7 @@ KEYS: Mapping[str, Mapping[str, Key]] = {
     },
     "service.deploy.update_config": {
         **_translated("parallelism delay order", "batch size, interval and `start_first` of upgrades"),
-        **_translated("failure_action", "`rollback` takes back an upgrade whose containers do not run in 2 minutes"),
+        **_translated("failure_action", "`rollback` rolls back an upgrade whose containers do not run in 2 minutes"),
         **_translated("monitor", "each batch, also the last one, must keep running for so long; a crash is a failure"),
         **_ignored("max_failure_ratio", "each batch must run and be healthy"),
     },

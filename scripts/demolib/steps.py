@@ -115,7 +115,7 @@ STEPS = (
         (
             Act("new containers replace the old ones, batch by batch", upgrades.upgrade_nginx),
             Act("a rollback starts the old containers again", upgrades.roll_nginx_back),
-            Act("a compose file upgrades the service, and takes that back", upgrades.upgrade_by_file),
+            Act("a compose file upgrades the service, and rolls that back", upgrades.upgrade_by_file),
             Act("an upgrade that is confirmed stays", upgrades.finish_nginx),
             _kernel("then the old containers are gone, and the port answers", upgrades.look_for_old_containers),
         ),

@@ -108,7 +108,7 @@ def test_hosts_that_live_are_taken_back_and_nothing_is_touched_before_resume(
     light.kill(second)
     eventually(lambda: third.cluster()["staleSince"], "h3 misses its leader")
     shown = try_restore(new, typed, "--dry-run").out
-    assert f"h3 at {third.address} is taken back" in shown
+    assert f"h3 at {third.address} rejoins" in shown
     assert f"h1 at {first.address} does not answer and is given up" in shown
 
     logged = len(third.log())

@@ -110,7 +110,7 @@ class BoldStory(Story):
         )
 
     def _drain(self, one: NodeId) -> None:
-        """A person wants to have this host free of duties, or takes that back."""
+        """A person wants to have this host free of duties, or rolls that back."""
         self._drained ^= {one}
 
     def _prefer(self, one: NodeId) -> None:

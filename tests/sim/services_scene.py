@@ -241,7 +241,7 @@ class ServicesStory:
             self._require(is_held, "a version that crashes goes on")
         if patience is None:
             self._ask(c.RollBackUpgrade(id=1))
-        self._require(self.service.launch.image == before, "a crash does not take the upgrade back")
+        self._require(self.service.launch.image == before, "a crash does not roll the upgrade back")
         await self._rest()
         self._require_image(before)
 

@@ -292,7 +292,7 @@ class StateStory:
         return {seat.node: 60.0 for seat in self._seats if seat.is_dead}
 
     def _die(self, seat: Seat) -> None:
-        """Gossip holds a host dead, or takes that back."""
+        """Gossip holds a host dead, or rolls that back."""
         seat.is_dead = not seat.is_dead
 
     # The agents.

@@ -32,7 +32,7 @@ _ABANDON_DATA = define(
 )
 _MONITOR = "how long each batch, also the last one, must keep running; with rollbackAfterMillis a crash rolls back"
 _ROLLBACK_AFTER = (
-    "new containers that do not run, or are not healthy, for so long take the upgrade back; null: people do"
+    "new containers that do not run, or are not healthy, for so long roll the upgrade back; null: never"
 )
 
 SECONDARY_LAUNCH_CONFIG = Definition(

@@ -257,7 +257,7 @@ SERVICE = Definition(
         "startOnCreate": define("boolean", CREATE | NULLABLE, default=False, is_filter=False),
         "upgrade": define("serviceUpgrade", NULLABLE),
         "upgradeFailure": define(
-            "string", NULLABLE, description="why its last upgrade was taken back", is_filter=False
+            "string", NULLABLE, description="why its last upgrade was rolled back", is_filter=False
         ),
         "upgradePace": define("upgradePace", CREATE | NULLABLE, description="for redeploys; each upgrade sets it"),
         "vip": define(

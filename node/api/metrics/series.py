@@ -21,7 +21,7 @@ from protocol.ids import NodeId
 
 _USAGE = {
     "cpu_seconds_total": "CPU time used by",
-    "memory_working_set_bytes": "Memory, without cache that can be taken back, used by",
+    "memory_working_set_bytes": "Memory, without reclaimable cache, used by",
     "network_receive_bytes_total": "Bytes received by",
     "network_transmit_bytes_total": "Bytes sent by",
     "disk_read_bytes_total": "Bytes read from disks by",

@@ -175,5 +175,5 @@ def _wait(launch: TemplateLaunch, names: Sequence[str], done: str) -> None:
         # The advice of `node compose` is to mend files, which this user does not have.
         undo = f"stack rm {launch.name}" if launch.stack_id is None else f"catalog upgrade {launch.name} --rollback"
         error.try_ = f"see `node service ls --stack {launch.name}`"
-        error.try_ += "" if isinstance(error, Interrupted) else f"; `node {undo}` takes the change back"
+        error.try_ += "" if isinstance(error, Interrupted) else f"; `node {undo}` rolls the change back"
         raise

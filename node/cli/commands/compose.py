@@ -218,7 +218,7 @@ def _print_plan(session: ApiSession, plan: Sequence[Planned], nothing: str) -> b
 @click.option("--no-deps", is_flag=True, help="Neither start nor wait for the services that the named ones need.")
 @click.option("--on", metavar="HOST", help="Keep the whole stack on this host, also in later runs.")
 @click.option("--here", is_flag=True, help="The same for this host; relative paths are mounted in place, as by Docker.")
-@click.option("--anywhere", is_flag=True, help="Take back --on and --here.")
+@click.option("--anywhere", is_flag=True, help="Undo --on and --here.")
 @_pace(None, None)
 @click.option("--prune", "--remove-orphans", is_flag=True, help="Remove the stack's services that the files lack.")
 @click.option("--plan", "--dry-run", "only_plan", is_flag=True, help="Print what would be done, and do nothing.")

@@ -95,7 +95,7 @@ def wait_for_drains(
             extra_timeout=math.inf if is_before_deadline else 0.0,
         )
 
-    advice = f"see `node host ls`; `node host activate {names}` takes it back"
+    advice = f"see `node host ls`; `node host activate {names}` cancels it"
     return follow(session, poll, f"the drain of {names}", advice, clock=clock, sleep=sleep)
 
 

@@ -402,7 +402,7 @@ def rollback(
     """
     if number is None:
         if batch_size is not None or interval is not None:
-            raise click.UsageError("--batch-size and --interval need --to: the upgrade that is taken back has its own")
+            raise click.UsageError("--batch-size and --interval need --to: the upgrade that is rolled back has its own")
         take_step(session, "service", "rollback", services, yes=yes)
         return
     if len(services) > 1:

@@ -620,7 +620,7 @@ def _with_backoff(
     wait = backoff_ms(_quick_exits(there, attempt))
     if wait < TOLD_BACKOFF_MS or row.restarts_wanted >= seen.starts:
         return seen
-    return msgspec.structs.replace(seen, message=f"{seen.message}; it keeps ending, so it waits {wait // 1000} s")
+    return msgspec.structs.replace(seen, message=f"{seen.message}; it is crashing, so it waits {wait // 1000} s")
 
 
 def count_starts(row: Container, there: EngineContainer) -> int:

@@ -98,7 +98,7 @@ DIFFERENCES = (
         "a CI job or a registry has a stack upgraded to the newest builds of its tags",
     ),
     (r"type container(Copy|Forward)|\w+ actions extra (attach|copy|forward)", "`node run`, `cp` and `port-forward`"),
-    (r"\w+ field extra upgradeFailure", "an upgrade that is taken back may leave the one before it `upgraded`"),
+    (r"\w+ field extra upgradeFailure", "an upgrade that is rolled back may leave the one before it `upgraded`"),
     (r"\w+ field assignServiceIpAddress\.(update|description)", "a running service can get a stable address"),
     (r"\w+ field extra dependsOn", "services start in order, as compose files ask"),
     (r"\w+ field extra skipDependencies", "one start or upgrade need not wait for others: `compose up --no-deps`"),

@@ -121,4 +121,4 @@ def test_interrupted_wait_says_that_the_drain_continues_and_how_to_take_it_back(
 
     with pytest.raises(Interrupted, match="the drain of h2 continues") as stopped:
         waits(Node(1), interrupt)
-    assert "`node host activate h2` takes it back" in (stopped.value.try_ or "")
+    assert "`node host activate h2` cancels it" in (stopped.value.try_ or "")

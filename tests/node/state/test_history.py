@@ -114,7 +114,7 @@ def test_deadline_of_a_drain_stops_containers_until_their_host_is_activated() ->
 @pytest.mark.parametrize("stored", ["out of memory", "exited with code 137: out of memory"], ids=["now", "by 0.3"])
 def test_exit_code_stands_once_in_its_line(stored: str) -> None:
     state = running()
-    message = "exited with code 137: out of memory; it keeps ending, so it waits 16 s"
+    message = "exited with code 137: out of memory; it is crashing, so it waits 16 s"
     state = reported(state, 1, "exited", starts=1, exit_code=137, out_of_memory=True, message=message)
     last = events(state)[-1]
     assert (last.detail, last.why) == ("code 137", "out of memory")

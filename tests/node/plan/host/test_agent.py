@@ -316,7 +316,7 @@ def test_container_that_keeps_ending_says_how_long_it_waits() -> None:
     state, row = one()
     memory = note_done(FRESH, Start(key=row.uuid, external_id="docker", quick_exits=5, why="test"))
     plan = planned_steps(state, exited(row), memory=memory)
-    assert plan.observations[0].seen.message == "exited with code 1; it keeps ending, so it waits 16 s"
+    assert plan.observations[0].seen.message == "exited with code 1; it is crashing, so it waits 16 s"
     assert plan.wake_at == NOW + 16_000
     assert planned_steps(state, exited(row, ran=STEADY_MS), memory=memory).observations[0].seen.message == (
         "exited with code 1"

@@ -164,7 +164,7 @@ def test_what_happens_to_containers_with_the_most_ports_costs_little() -> None:
 @pytest.mark.tier(4)
 @pytest.mark.parametrize("binds", [1, 16])
 def test_as_many_containers_as_can_end_at_once_give_their_ports_back_in_a_moment(binds: int) -> None:
-    """The leader tries what it proposes and takes that back, and each replica applies it: each is one step."""
+    """The leader tries what it proposes and rolls that back, and each replica applies it: each is one step."""
     addresses = [f"127.0.{number}.1" if binds > 1 else "" for number in range(binds)]
     seen = ContainerStatus(status="gone", external_id="d" * 64, exit_code=137)
     hundred = (Observation(container_id=999, seen=seen),) * 100

@@ -93,7 +93,7 @@ def _of_stand_alone(row: Container, condition: Condition) -> Iterator[Problem]:
     is_looping = seen.status == "running" and (seen.finished or 0) > (seen.started or 0) and condition != "unknown"
     is_failing = is_looping or (condition in ("failed", "unhealthy") and not is_stopped)
     if is_failing and row.service_id is None and ONE_OFF_LABEL not in row.launch.labels:
-        why = "it keeps ending" if is_looping else _describe(row).removeprefix(f"{row.title}: ")
+        why = "it is crashing" if is_looping else _describe(row).removeprefix(f"{row.title}: ")
         yield Problem(
             key=f"container-{row.id}",
             kind="container-failed",
@@ -200,7 +200,7 @@ def _explain(
 def _describe(row: Container) -> str:
     seen = row.seen
     if as_reported(row) == "ok":
-        return f"{row.title} keeps ending, and has only just started again"
+        return f"{row.title} is crashing, and has only just started again"
     if seen.status == "running":
         return f"{row.title} is {'paused' if seen.paused else f'not healthy: {complaint(row)}'}"
     told = f"exited with code {seen.exit_code}" if seen.status == "exited" else row.message

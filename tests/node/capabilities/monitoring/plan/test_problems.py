@@ -153,7 +153,7 @@ def test_many_containers_are_looked_at_in_slices() -> None:
         ({"status": "exited", "exit_code": 3}, "solo has failed: exited with code 3"),
         ({"status": "exited", "exit_code": 137, "out_of_memory": True}, "solo has failed: exited with code 137"),
         ({"status": "error", "message": "no such image"}, "solo has failed: no such image"),
-        ({"started": 5, "finished": 6}, "it keeps ending"),
+        ({"started": 5, "finished": 6}, "it is crashing"),
         ({"started": 6, "finished": 5, "starts": 9}, None),
         ({"status": "exited", "exit_code": 0}, None),
         ({"status": "exited", "exit_code": 143}, None),

@@ -148,5 +148,5 @@ def test_pruned_job_is_made_again_for_a_sidekick_that_has_its_volumes() -> None:
 def test_short_run_that_ends_with_0_is_counted_once(code: int, ran_ms: int, completions: int) -> None:
     state = running(labels={})
     seen = ContainerStatus(status="exited", exit_code=code, starts=1, started=1, finished=ran_ms)
-    state = report(report(state, job(state), seen), job(state), replace(seen, message="it keeps ending"))
+    state = report(report(state, job(state), seen), job(state), replace(seen, message="it is crashing"))
     assert job(state).completions == completions
