@@ -31,9 +31,7 @@ _ABANDON_DATA = define(
     "boolean", CREATE | NULLABLE, description="needed if new containers lack data that the old ones write to"
 )
 _MONITOR = "how long each batch, also the last one, must keep running; with rollbackAfterMillis a crash rolls back"
-_ROLLBACK_AFTER = (
-    "new containers that do not run, or are not healthy, for so long roll the upgrade back; null: never"
-)
+_ROLLBACK_AFTER = "new containers that do not run, or are not healthy, for so long roll the upgrade back; null: never"
 
 SECONDARY_LAUNCH_CONFIG = Definition(
     id="secondaryLaunchConfig",
