@@ -1,1 +1,1 @@
-"""Names inside the cluster: an immutable zone, answers from it, and the small server that serves them."""
+"""The DNS server for service discovery: one process per host, which serves an immutable zone sent by the daemon."""

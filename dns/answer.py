@@ -1,8 +1,9 @@
-"""Decides the answer to one query: a reply from the zone, a question to forward first, a refusal, or nothing.
+"""DNS query resolution: decides whether a query is answered from the zone, forwarded upstream, refused or ignored.
 
 Pure: bytes, zone and client in, a decision out; `dns.ready` orders the addresses of a reply.  Rules: RFC 1035 and 2308
 (negative answers carry the SOA).  A name without any record gets NXDOMAIN; one with records of other types gets an
-empty NOERROR.  musl goes on with its search list only after the first.
+empty NOERROR.  musl continues with its search list only after NXDOMAIN.
+
 Names are given to dnslib as bytes, because it applies backslash escapes and IDNA to strings.
 """
 
@@ -13,16 +14,17 @@ from ipaddress import ip_address
 from dnslib import CNAME, NS, PTR, RD, RR, SOA
 
 from dns import wire
-from dns.search import find_record, is_kept_inside
+from dns.search import find_record, is_internal_name
 from dns.wire import NOERROR, NXDOMAIN, Query, Rejected
 from dns.zone import NAMESERVER_ADDRESS, Alias, Network, Record, Zone
 
 TTL = 1
 MAX_PLAIN_ADDRESSES = 25
-"""Addresses in a plain datagram: old musl reads 512 bytes and ignores the truncation bit."""
+"""Most addresses in a UDP reply without EDNS: old musl reads 512 bytes and ignores the truncation bit."""
 
 MAX_ALIASES = 8
 SOA_TIMES = (60, 10, 600, TTL)
+"""The refresh, retry, expire and minimum fields of the SOA record, in seconds."""
 _ADDRESS_BYTES = {wire.A: 4, wire.AAAA: 16}
 _RECORD_HEAD_BYTES = 12
 """The size of a record without its data, if its owner is a compression pointer."""
@@ -43,14 +45,14 @@ class Reply:
 
 @dataclass(frozen=True, slots=True)
 class Forward:
-    """The name is not ours: forward the query to the outside resolvers, and pass on their answer."""
+    """Decision for a name outside the zone: forward the query upstream, and relay the response."""
 
     query: Query
 
 
 @dataclass(frozen=True, slots=True)
-class Chase:
-    """Our name is an alias of an outside name: look that up, and answer with the alias and the result."""
+class ChaseCname:
+    """Decision for a CNAME to an external name: resolve `target` upstream, and reply with aliases and result."""
 
     query: Query
     target: str
@@ -58,14 +60,16 @@ class Chase:
     """The CNAME records, ready for the answer section."""
 
 
-Decision = Reply | Forward | Chase | None
+Decision = Reply | Forward | ChaseCname | None
 
 
 def answer_query(
     message: bytes, zone: Zone, suffixes: tuple[str, ...] | None, networks: tuple[Network, ...], *, stream: bool = False
 ) -> Decision:
-    """Decide the answer to `message`.  `suffixes` is None if its sender may not ask; a result of None means no
-    answer."""
+    """Decide how to answer the query `message`; a result of None means that it gets no reply.
+
+    `suffixes` is the client's search list, or None if the client may not query.  `stream` is true for TCP.
+    """
     query = wire.parse_query(message)
     if isinstance(query, Rejected):
         if query.rcode is None:
@@ -80,15 +84,15 @@ def answer_query(
         return _fail(query, wire.BADVERS)
     if query.qclass != wire.IN or wire.FIRST_META_TYPE <= query.qtype <= wire.LAST_META_TYPE:
         return _fail(query, wire.NOTIMP)
-    return _Answer(query, zone, stream).decide(suffixes, networks)
+    return _AnswerBuilder(query, zone, stream).decide(suffixes, networks)
 
 
 def _fail(query: Query, rcode: int) -> Reply:
     return Reply(wire.encode_reply(query, rcode)[2:], is_repeatable=query.is_repeatable)
 
 
-class _Answer:
-    """Answer a well-formed question of a client that may ask."""
+class _AnswerBuilder:
+    """Builds the answer to a well-formed query of an allowed client."""
 
     def __init__(self, query: Query, zone: Zone, stream: bool) -> None:
         self.query = query
@@ -102,7 +106,7 @@ class _Answer:
             return self._from_record(record)
         if query.name == zone.domain:
             return self._apex()
-        if is_kept_inside(zone, query.name):
+        if is_internal_name(zone, query.name):
             return self._empty(NXDOMAIN)
         address = parse_reverse(query.name)
         if address is not None:
@@ -119,7 +123,7 @@ class _Answer:
                 return self._fixed(aliases)
             found = self.zone.lookup(record.target)
             if found is None and not self.zone.is_ours(record.target):
-                return Chase(self.query, record.target, aliases)
+                return ChaseCname(self.query, record.target, aliases)
             owner, record = alias.label, found or ()
         size = _ADDRESS_BYTES.get(self.query.qtype)
         if size and (addresses := [packed for packed in map(_pack_address, record) if len(packed) == size]):
@@ -174,7 +178,7 @@ class _Answer:
             # Names of containers may lead to the address of a host, which has a name of its own outside.
             return Forward(self.query)
         if name is None:
-            # Names behind our addresses are never looked up outside, whether we know them or not.
+            # Reverse names of our networks are never forwarded, whether we know them or not.
             return self._empty(NXDOMAIN) if networks else Forward(self.query)
         if self.query.qtype != wire.PTR:
             return self._empty(NOERROR)

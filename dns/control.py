@@ -40,14 +40,14 @@ from dns.zone import NAMESERVER_ADDRESS, Zone, ZoneChange, diff_zones
 
 LISTEN = (f"{NAMESERVER_ADDRESS}:53",)
 """Where the DNS server listens by default."""
-ANSWER_TIMEOUT = 10.0
-"""For updates, which are work for the server."""
+UPDATE_TIMEOUT = 10.0
+"""Seconds to wait for the response to a zone update, which is work for the server."""
 STATUS_TIMEOUT = 3.0
-"""For everything else: a server that needs longer hangs, and containers wait for names."""
+"""Seconds to wait for any other response: a slower server hangs, and containers cannot resolve names."""
 START_TIMEOUT = 300.0
-"""A slow host needs minutes to load the server, and each new attempt would begin again."""
-TAKEN_TIMEOUT = 15.0
-"""How long a server that does not answer may hold the lock."""
+"""Seconds to wait for the server to start.  A slow host needs minutes, and a retry would start from scratch."""
+LOCK_HELD_TIMEOUT = 15.0
+"""Seconds for which an unresponsive server may hold the lock."""
 STOP_TIMEOUT = 5.0
 RETRY_INTERVAL = 0.1
 MAX_SOCKETS = 64
@@ -62,7 +62,7 @@ class ControlError(Exception):
 
 
 class NeedFullError(ControlError):
-    """The server's serial is not the one from which the change starts."""
+    """The server needs the full zone, because its serial is not the one from which the change starts."""
 
     def __init__(self, serial: int) -> None:
         super().__init__(f"the DNS server is at serial {serial} and needs the whole zone")
@@ -74,7 +74,7 @@ class ControlClient:
 
     def __init__(self, stream: trio.SocketStream) -> None:
         self._stream = stream
-        self._turn = trio.Lock()
+        self._lock = trio.Lock()
         self._published: Zone | None = None
 
     @classmethod
@@ -127,12 +127,12 @@ class ControlClient:
         self._published = None
         serial = 0
         for update in updates:
-            serial = _serial_of(await self._ask(update))
+            serial = _serial_of(await self._request(update))
         return serial
 
     async def status(self) -> StatusReply:
         """Return the server's status."""
-        response = await self._ask(Status(), STATUS_TIMEOUT)
+        response = await self._request(Status(), STATUS_TIMEOUT)
         if not isinstance(response, StatusReply):
             raise ControlError(f"expected a status, the DNS server said {response}")
         return response
@@ -147,13 +147,13 @@ class ControlClient:
 
     async def stop(self) -> None:
         """Tell the server to stop, and wait until it closes the connection."""
-        _serial_of(await self._ask(StopServer(), STATUS_TIMEOUT))
+        _serial_of(await self._request(StopServer(), STATUS_TIMEOUT))
         with trio.move_on_after(STOP_TIMEOUT), suppress(OSError, trio.BrokenResourceError, trio.ClosedResourceError):
             await receive_exactly(self._stream, 1)
 
-    async def _ask(self, request: Request, timeout: float | None = None) -> Response:
-        timeout = timeout or ANSWER_TIMEOUT
-        async with self._turn:
+    async def _request(self, request: Request, timeout: float | None = None) -> Response:
+        timeout = timeout or UPDATE_TIMEOUT
+        async with self._lock:
             try:
                 with trio.fail_after(timeout):
                     await self._stream.send_all(encode_frame(request))
@@ -162,8 +162,8 @@ class ControlClient:
                 response = decode_body(body) if body else None
             except trio.BrokenResourceError:
                 response = None
-            except FrameError as odd:
-                raise ControlError(f"the DNS server and this daemon do not understand each other: {odd}") from odd
+            except FrameError as error:
+                raise ControlError(f"the DNS server and this daemon do not understand each other: {error}") from error
             except trio.TooSlowError:
                 raise ControlError(f"the DNS server did not answer within {timeout:.0f} s") from None
             except (OSError, trio.ClosedResourceError) as failed:
@@ -195,16 +195,17 @@ class ServerOptions:
     listen: tuple[str, ...] = LISTEN
     state: Path | None = None
     log: Path | None = None
-    """Where its output goes after it has detached; None: nowhere."""
+    """The file for the server's output after it has detached; None discards it."""
 
     release: str = "unknown"
     """Returned as `version` in the status, so that a daemon recognises the server of an older release."""
 
     bind_any_free: bool = True
+    """Whether to bind addresses that no interface has yet (IP_FREEBIND)."""
     launcher: tuple[str, ...] = ()
-    """A program that runs the server elsewhere, and ends once it listens; without one the server detaches itself."""
+    """A command prefix that runs the server elsewhere and exits once it listens; if empty, the server detaches."""
     replaces: bool = False
-    """Whether it takes the place, and the sockets, of a server that runs."""
+    """Whether the new server replaces a running one and takes over its sockets."""
 
     def environment(self) -> dict[str, str]:
         """Return the environment in which the command finds this package, and no other one of this name."""
@@ -240,7 +241,7 @@ async def ensure_server(options: ServerOptions) -> ControlClient:
         options = replace(options, replaces=True)
     await client.aclose()
     if not options.replaces:
-        await end_server(options.control)
+        await terminate_server(options.control)
     return await _start_server(options)
 
 
@@ -250,25 +251,25 @@ async def take_over(control: Path) -> list[socket.socket]:
     with suppress(ControlError):
         async with await ControlClient.connect(control) as client:
             sockets = await client.borrow_sockets()
-    await end_server(control)
+    await terminate_server(control)
     return sockets
 
 
-async def end_server(control: Path) -> None:
+async def terminate_server(control: Path) -> None:
     """Stop the server behind `control`, by a message or else by a signal; ControlError if it keeps running."""
     with suppress(ControlError):
         async with await ControlClient.connect(control) as client:
             await client.stop()
-        if await _is_gone(control):
+        if await _wait_lock_released(control):
             return
-    for how in (signal.SIGTERM, signal.SIGKILL):
-        _signal_holder(control, how)
-        if await _is_gone(control):
+    for signum in (signal.SIGTERM, signal.SIGKILL):
+        _signal_holder(control, signum)
+        if await _wait_lock_released(control):
             return
-    raise ControlError(f"the DNS server that holds {lock_of(control)} does not end: end it by hand")
+    raise ControlError(f"the DNS server that holds {lock_path_of(control)} does not end: end it by hand")
 
 
-def lock_of(control: Path) -> Path:
+def lock_path_of(control: Path) -> Path:
     """Return the lock file that prevents a second server; it contains the process id of the running one."""
     return control.with_name(control.name + ".lock")
 
@@ -278,12 +279,12 @@ def remove_lock(control: Path) -> None:
     if not _is_held(control):
         with suppress(OSError):
             control.unlink(missing_ok=True)  # A server that was killed has left it.
-            lock_of(control).unlink(missing_ok=True)
+            lock_path_of(control).unlink(missing_ok=True)
             control.parent.rmdir()
 
 
-async def _is_gone(control: Path) -> bool:
-    """Wait a moment for the lock to become free."""
+async def _wait_lock_released(control: Path) -> bool:
+    """Wait up to STOP_TIMEOUT for the lock to be released; return whether it was."""
     with trio.move_on_after(STOP_TIMEOUT):
         while _is_held(control):
             await trio.sleep(RETRY_INTERVAL)
@@ -293,7 +294,7 @@ async def _is_gone(control: Path) -> bool:
 
 def _is_held(control: Path) -> bool:
     try:
-        with open(lock_of(control), "rb") as lock:
+        with open(lock_path_of(control), "rb") as lock:
             fcntl.flock(lock, fcntl.LOCK_SH | fcntl.LOCK_NB)
     except BlockingIOError:
         return True
@@ -302,33 +303,33 @@ def _is_held(control: Path) -> bool:
     return False
 
 
-def _signal_holder(control: Path, how: signal.Signals) -> None:
+def _signal_holder(control: Path, signum: signal.Signals) -> None:
     """Send a signal to the process whose id is in the lock file, if it is one of our DNS servers."""
     with suppress(OSError, ValueError):
-        pid = int(lock_of(control).read_text())
+        pid = int(lock_path_of(control).read_text())
         if b"dns.server" in Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0"):
-            logger.warning("the DNS server (process %d) does not do as told: sending %s", pid, how.name)
-            os.kill(pid, how)
+            logger.warning("the DNS server (process %d) does not do as told: sending %s", pid, signum.name)
+            os.kill(pid, signum)
 
 
 async def _start_server(options: ServerOptions) -> ControlClient:
     command = list(options.command())
-    give_up_at = trio.current_time() + TAKEN_TIMEOUT
+    give_up_at = trio.current_time() + LOCK_HELD_TIMEOUT
     with trio.move_on_after(START_TIMEOUT):
         while True:
-            ended = await trio.run_process(command, env=options.environment(), check=False, capture_stderr=True)
-            is_taken = ended.returncode == EX_RUNNING
+            process = await trio.run_process(command, env=options.environment(), check=False, capture_stderr=True)
+            is_taken = process.returncode == EX_RUNNING
             if is_taken:
                 # The previous server is still stopping, or another process was faster.
                 await trio.sleep(RETRY_INTERVAL)
-            elif ended.returncode:
-                why = ended.stderr.decode(errors="replace").strip()[-500:]
+            elif process.returncode:
+                why = process.stderr.decode(errors="replace").strip()[-500:]
                 raise ControlError(f"the DNS server did not start: {why}")
             with suppress(ControlError):
                 return await ControlClient.connect(options.control)
             if trio.current_time() >= give_up_at:
                 if is_taken:
                     # The lock is held, but nothing answers: stop that process before the next attempt.
-                    await end_server(options.control)
+                    await terminate_server(options.control)
                 raise ControlError("the DNS server runs and does not answer")
     raise ControlError(f"the DNS server was not ready within {START_TIMEOUT:.0f} s")

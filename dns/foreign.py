@@ -1,7 +1,7 @@
-"""Queries to outside resolvers: what is sent, which answers count, and how they are passed on.
+"""DNS forwarding: encodes queries for upstream resolvers, and validates and rewrites their responses.
 
-Pure.  A forwarded query has a new id and nothing else from the client.  An answer counts only with that id and that
-question (RFC 5452 9.1).  An answer that is too long for the client is cut after a record, with TC set.
+Pure.  A forwarded query has a new id and nothing else from the client.  A response is accepted only with that id and
+question (RFC 5452 9.1).  A response that is too long for the client is truncated after a record, with TC set.
 """
 
 from bisect import bisect_right
@@ -9,7 +9,7 @@ from bisect import bisect_right
 from dnslib import RR, DNSBuffer, DNSHeader, DNSQuestion, DNSRecord
 
 from dns import wire
-from dns.answer import TTL, Chase
+from dns.answer import TTL, ChaseCname
 from dns.wire import MalformedError, Query
 
 PASSED_FLAGS = wire.RD | wire.CD | wire.AD
@@ -20,7 +20,7 @@ MAX_COMPRESSED_BYTES = 0x3FFF
 
 
 def encode_question(query: Query, ident: int, target: str | None = None) -> bytes:
-    """Return the query to send outside for `query`; `target` replaces the name that the client asked for."""
+    """Return the upstream query for `query`; `target` replaces the name that the client asked for."""
     header = DNSHeader(ident, query.flags & PASSED_FLAGS)
     question = DNSQuestion(target.encode() if target else query.qname, query.qtype)
     return bytes(DNSRecord(header, [question], ar=wire.edns_records(query, payload=query.payload)).pack())
@@ -59,7 +59,7 @@ def is_truncated(message: bytes) -> bool:
     return bool(message[2] & 0x02)
 
 
-def hand_on(query: Query, received: bytes, limit: int) -> bytes:
+def rewrite_response(query: Query, received: bytes, limit: int) -> bytes:
     """Return `received` as the reply to `query`, in at most `limit` bytes; raise MalformedError if it is invalid."""
     if received[4:6] != b"\0\1":
         raise MalformedError("the answer does not repeat the question")
@@ -70,12 +70,12 @@ def hand_on(query: Query, received: bytes, limit: int) -> bytes:
         # Some resolvers deny a whole name that has no IPv6 address, and clients then ignore the A answer too.
         flags &= ~wire.RCODE_MASK
     if len(received) > limit:
-        return _cut(query, received, flags, limit)
+        return _truncate(query, received, flags, limit)
     head = query.id.to_bytes(2, "big") + flags.to_bytes(2, "big") + received[4 : wire.HEADER_BYTES]
     return head + query.question + received[end:]
 
 
-def _cut(query: Query, received: bytes, flags: int, limit: int) -> bytes:
+def _truncate(query: Query, received: bytes, flags: int, limit: int) -> bytes:
     """Truncate a response.  Its records keep their bytes and offsets, because their data may contain pointers."""
     additional, buffer = wire.edns_records(query), DNSBuffer()
     max_end = limit - len(additional) * wire.OPT_RECORD_BYTES
@@ -89,7 +89,7 @@ def _cut(query: Query, received: bytes, flags: int, limit: int) -> bytes:
     return bytes(buffer.data)
 
 
-def answer_chase(chase: Chase, received: bytes | None, limit: int) -> bytes:
+def answer_chase(chase: ChaseCname, received: bytes | None, limit: int) -> bytes:
     """Return a reply of our aliases and the addresses behind them; if there are none, only the aliases."""
     query, limit = chase.query, min(limit, MAX_COMPRESSED_BYTES)
     if not received:

@@ -12,17 +12,17 @@ from typing import Any, Generic, TypeVar
 BUCKETS = 4096
 
 V = TypeVar("V")
-_NOTHING: dict[str, Any] = {}
+_EMPTY_BUCKET: dict[str, Any] = {}
 """The bucket without entries; never written to."""
 
 
 class FrozenMap(Mapping[str, V]):
-    """Texts to values."""
+    """An immutable mapping with string keys; `mutate` makes changed copies cheaply."""
 
     __slots__ = ("_buckets", "_size")
 
     def __init__(self, buckets: list[dict[str, V]] | None = None, size: int = 0) -> None:
-        self._buckets = buckets or [_NOTHING] * BUCKETS
+        self._buckets = buckets or [_EMPTY_BUCKET] * BUCKETS
         self._size = size
 
     def __getitem__(self, key: str) -> V:
@@ -88,19 +88,19 @@ class Mutation(Generic[V]):
             self._size += 1
         elif bucket[key] == value:
             return
-        self._own(key)[key] = value
+        self._writable_bucket(key)[key] = value
 
     def drop(self, key: str) -> None:
         """Remove `key`, if it is there."""
         if key in self._buckets[hash(key) % BUCKETS]:
-            del self._own(key)[key]
+            del self._writable_bucket(key)[key]
             self._size -= 1
 
     def finish(self) -> FrozenMap[V]:
         """Return the finished map, or the original if nothing changed; the builder must not be used afterwards."""
         return self._before if self._buckets is self._old else FrozenMap(self._buckets, self._size)
 
-    def _own(self, key: str) -> dict[str, V]:
+    def _writable_bucket(self, key: str) -> dict[str, V]:
         """Return the bucket of `key`, copied if the original still shares it."""
         if self._buckets is self._old:
             self._buckets = list(self._old)

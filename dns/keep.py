@@ -10,16 +10,16 @@ from pathlib import Path
 from zlib import crc32
 
 from dns.messages import FrameError, Full, Message, decode_body, encode_body, parts_of
-from dns.zone import GapError, NextZone, Zone, ZoneChange
+from dns.zone import GapError, Zone, ZoneChange, ZoneUpdater
 
 MAGIC = b"corral dns zone 2\n"
 
 
-class StateError(Exception):
+class ZoneFileError(Exception):
     """The zone file cannot be used; the message says why."""
 
 
-def encode_kept(zone: Zone) -> Iterator[bytes]:
+def encode_zone_file(zone: Zone) -> Iterator[bytes]:
     """Yield the file for `zone`, in pieces that take little time each."""
     yield MAGIC
     for part in parts_of(zone):
@@ -27,7 +27,7 @@ def encode_kept(zone: Zone) -> Iterator[bytes]:
         yield len(body).to_bytes(4, "big") + crc32(body).to_bytes(4, "big") + body
 
 
-def write_kept(path: Path, pieces: Iterable[bytes]) -> None:
+def write_zone_file(path: Path, pieces: Iterable[bytes]) -> None:
     """Replace the file at `path` by `pieces`, durably; raise OSError."""
     fresh = path.with_name(path.name + ".new")
     with open(os.open(fresh, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600), "wb") as file:
@@ -38,7 +38,7 @@ def write_kept(path: Path, pieces: Iterable[bytes]) -> None:
 
 
 def load_zone(path: Path) -> Zone | None:
-    """Return the zone at `path`, None if there is no file; raise StateError if it cannot be used."""
+    """Return the zone at `path`, None if there is no file; raise ZoneFileError if it cannot be used."""
     steps = load_in_steps(path)
     while True:
         try:
@@ -51,49 +51,49 @@ def load_zone(path: Path) -> Zone | None:
 def load_in_steps(path: Path) -> Generator[None, None, Zone | None]:
     """Like `load_zone`, but pause after each part: a large zone takes seconds."""
     try:
-        kept = path.read_bytes()
+        content = path.read_bytes()
     except FileNotFoundError:
         return None
     except OSError as failed:
-        raise StateError(str(failed)) from failed
-    messages = _read_messages(kept)
+        raise ZoneFileError(str(failed)) from failed
+    messages = _read_messages(content)
     match next(messages, None):
         case Full(zone, True):
-            return (yield from _put_together(zone, messages))
-    raise StateError("it holds no zone")
+            return (yield from _assemble_zone(zone, messages))
+    raise ZoneFileError("it holds no zone")
 
 
-def _read_messages(kept: bytes) -> Iterator[Message]:
-    if not kept.startswith(MAGIC):
-        raise StateError("it does not start as a kept zone does")
+def _read_messages(content: bytes) -> Iterator[Message]:
+    if not content.startswith(MAGIC):
+        raise ZoneFileError("it does not start as a kept zone does")
     at = len(MAGIC)
-    while at < len(kept):
-        end = at + 8 + int.from_bytes(kept[at : at + 4], "big")
-        yield _read_message(kept[at + 4 : at + 8], kept[at + 8 : end])
+    while at < len(content):
+        end = at + 8 + int.from_bytes(content[at : at + 4], "big")
+        yield _read_message(content[at + 4 : at + 8], content[at + 8 : end])
         at = end
 
 
 def _read_message(checksum: bytes, body: bytes) -> Message:
     if checksum != crc32(body).to_bytes(4, "big"):
-        raise StateError("its checksum is wrong")
+        raise ZoneFileError("its checksum is wrong")
     try:
         return decode_body(body)
     except FrameError as broken:
-        raise StateError(str(broken)) from broken
+        raise ZoneFileError(str(broken)) from broken
 
 
-def _put_together(zone: Zone, changes: Iterator[Message]) -> Generator[None, None, Zone]:
-    following = NextZone(zone, parts=1)
+def _assemble_zone(zone: Zone, changes: Iterator[Message]) -> Generator[None, None, Zone]:
+    builder = ZoneUpdater(zone, parts=1)
     more = True
     for change in changes:
         if not isinstance(change, ZoneChange) or not more:
-            raise StateError("its parts are not those of one zone")
+            raise ZoneFileError("its parts are not those of one zone")
         try:
-            following.add(change)
+            builder.add(change)
         except GapError as gap:
-            raise StateError(str(gap)) from gap
+            raise ZoneFileError(str(gap)) from gap
         more = change.more
         yield
     if more:
-        raise StateError("its last part is missing")
-    return following.finish()
+        raise ZoneFileError("its last part is missing")
+    return builder.finish()

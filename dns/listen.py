@@ -1,7 +1,7 @@
-"""The sockets for clients: datagrams are read in batches, streams have deadlines and limits.
+"""The DNS server's UDP and TCP listeners: datagrams are read in batches, connections have deadlines and limits.
 
-Shell.  An address that is missing, or a port that is in use, is tried again every second and shown in the status: the
-overlay's bridge may appear later than the server.
+Shell.  If an address is missing or a port is in use, binding is retried every second and the status shows the error:
+the overlay's bridge may appear later than the server.
 """
 
 import logging
@@ -13,18 +13,18 @@ from typing import Any
 
 import trio
 
-from dns.responder import Outside, Responder
+from dns.responder import Responder, UpstreamLookup
 from dns.upstream import Address
 
 DRAIN_MESSAGES = 64
+"""Most datagrams that are answered in one batch, before other tasks may run."""
 DRAIN_SECONDS = 0.002
-"""Once a reply had to be built, a batch ends after this time: after a zone change no reply is ready, and some take
-long."""
+"""Time limit of a batch, checked after each cache miss: a zone change empties the cache, and some replies are slow."""
 
 MAX_DATAGRAM_BYTES = 4096
 RECEIVE_BUFFER_BYTES = 1 << 20
 MAX_STREAMS = 128
-MAX_STREAMS_PER_ASKER = 16
+MAX_STREAMS_PER_CLIENT = 16
 STREAM_IDLE_TIMEOUT = 10.0
 RETRY_INTERVAL = 1.0
 BACKLOG = 128
@@ -33,7 +33,7 @@ logger = logging.getLogger("corral.dns")
 
 
 class Listeners:
-    """All addresses that are bound, or should be."""
+    """Binds and serves a UDP and a TCP socket for each listen address."""
 
     def __init__(
         self,
@@ -51,16 +51,16 @@ class Listeners:
         self.bound: dict[str, str] = {}
         """`udp 169.254.169.250:53` → why it is not bound, empty if it is."""
         self.sockets = {(each.type, each.getsockname()[:2]): each for each in borrowed}
-        self._taking = trio.CancelScope()
+        self._accept_scope = trio.CancelScope()
         for kind, address in [*self.sockets]:
             if address not in addresses:
                 self.sockets.pop((kind, address)).close()
 
     async def run(self) -> None:
-        """Serve every address by datagram and by stream until cancelled, or until all is answered after `finish`."""
+        """Serve every address over UDP and TCP until cancelled, or until all queries are answered after `finish`."""
         try:
             async with trio.open_nursery() as answering:
-                with self._taking:
+                with self._accept_scope:
                     async with trio.open_nursery() as nursery:
                         for address in self._addresses:
                             nursery.start_soon(self._run_datagrams, address, answering)
@@ -71,7 +71,7 @@ class Listeners:
 
     def finish(self) -> None:
         """Take no more queries."""
-        self._taking.cancel()
+        self._accept_scope.cancel()
 
     async def _bind(self, kind: socket.SocketKind, address: Address) -> socket.socket:
         """Return a bound non-blocking socket, as soon as that is possible."""
@@ -105,38 +105,38 @@ class Listeners:
         until = perf_counter() + DRAIN_SECONDS
         for _ in range(DRAIN_MESSAGES):
             try:
-                message, asker = receive(MAX_DATAGRAM_BYTES)
+                message, client = receive(MAX_DATAGRAM_BYTES)
             except OSError:
                 break
-            table = tables.get(asker[0])
+            table = tables.get(client[0])
             ready = table.get(message[2:]) if table is not None else None
             if ready is not None:
                 ready_replies += 1
                 try:
-                    send(message[:2] + ready.take(), asker)
+                    send(message[:2] + ready.take(), client)
                 except OSError:
                     responder.counts["dropped"] += 1
             else:
-                self._answer_slowly(sock, message, asker, nursery)
+                self._answer_uncached(sock, message, client, nursery)
                 if perf_counter() > until:
                     break
         responder.counts["ready"] += ready_replies
 
-    def _answer_slowly(self, sock: socket.socket, message: bytes, asker: Any, nursery: trio.Nursery) -> None:
-        reply = self._responder.respond(message, asker[0])
+    def _answer_uncached(self, sock: socket.socket, message: bytes, client: Any, nursery: trio.Nursery) -> None:
+        reply = self._responder.respond(message, client[0])
         if isinstance(reply, bytes):
-            self._send(sock, reply, asker)
+            self._send(sock, reply, client)
         elif reply is not None:
-            self._responder.claim_outside(asker[0])
-            nursery.start_soon(self._relay, sock, reply, asker)
+            self._responder.reserve_forward(client[0])
+            nursery.start_soon(self._relay, sock, reply, client)
 
-    async def _relay(self, sock: socket.socket, outside: Outside, asker: Any) -> None:
-        self._send(sock, await self._responder.ask_outside(outside, asker[0]), asker)
+    async def _relay(self, sock: socket.socket, lookup: UpstreamLookup, client: Any) -> None:
+        self._send(sock, await self._responder.forward(lookup, client[0]), client)
 
-    def _send(self, sock: socket.socket, reply: bytes, asker: Any) -> None:
+    def _send(self, sock: socket.socket, reply: bytes, client: Any) -> None:
         """Send a reply; drop it if the socket is full or the client unreachable, since clients ask again."""
         try:
-            sock.sendto(reply, asker)
+            sock.sendto(reply, client)
         except OSError:
             self._responder.counts["dropped"] += 1
 
@@ -144,46 +144,46 @@ class Listeners:
         sock = trio.socket.from_stdlib_socket(await self._bind(socket.SOCK_STREAM, address))
         while True:
             try:
-                accepted, asker = await sock.accept()
+                accepted, client = await sock.accept()
             except OSError as failed:
                 logger.warning("cannot accept a stream, waiting a second: %s", failed)
                 await trio.sleep(RETRY_INTERVAL)
                 continue
-            self._admit(accepted, asker[0], nursery)
+            self._admit(accepted, client[0], nursery)
 
-    def _admit(self, accepted: trio.socket.SocketType, asker: str, nursery: trio.Nursery) -> None:
-        if self._streams.total() >= MAX_STREAMS or self._streams[asker] >= MAX_STREAMS_PER_ASKER:
+    def _admit(self, accepted: trio.socket.SocketType, client: str, nursery: trio.Nursery) -> None:
+        if self._streams.total() >= MAX_STREAMS or self._streams[client] >= MAX_STREAMS_PER_CLIENT:
             self._responder.counts["dropped"] += 1
             accepted.close()
             return
-        self._streams[asker] += 1
-        nursery.start_soon(self._serve_stream, accepted, asker)
+        self._streams[client] += 1
+        nursery.start_soon(self._serve_stream, accepted, client)
 
-    async def _serve_stream(self, accepted: trio.socket.SocketType, asker: str) -> None:
+    async def _serve_stream(self, accepted: trio.socket.SocketType, client: str) -> None:
         try:
             async with trio.SocketStream(accepted) as stream:
-                while await self._serve_message(stream, asker):
+                while await self._serve_message(stream, client):
                     pass
         except (OSError, trio.BrokenResourceError, trio.TooSlowError):
             self._responder.counts["dropped"] += 1
         finally:
-            self._streams[asker] -= 1
-            if not self._streams[asker]:
-                del self._streams[asker]
+            self._streams[client] -= 1
+            if not self._streams[client]:
+                del self._streams[client]
 
-    async def _serve_message(self, stream: trio.SocketStream, asker: str) -> bool:
+    async def _serve_message(self, stream: trio.SocketStream, client: str) -> bool:
         """Read one message and answer it; return whether another may follow."""
         with trio.fail_after(STREAM_IDLE_TIMEOUT):
             prefix = await _receive(stream, 2)
             message = await _receive(stream, int.from_bytes(prefix, "big")) if prefix else b""
         if not message:
             return False
-        reply = self._responder.respond(message, asker, stream=True)
+        reply = self._responder.respond(message, client, stream=True)
         if reply is None:
             return False
         if not isinstance(reply, bytes):
-            self._responder.claim_outside(asker)
-            reply = await self._responder.ask_outside(reply, asker, stream=True)
+            self._responder.reserve_forward(client)
+            reply = await self._responder.forward(reply, client, stream=True)
         with trio.fail_after(STREAM_IDLE_TIMEOUT):
             await stream.send_all(len(reply).to_bytes(2, "big") + reply)
         self._responder.counts["stream"] += 1

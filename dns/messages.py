@@ -27,8 +27,8 @@ from dns.zone import (
 )
 
 VERSION = 3
-TIMELESS = ("Status", "Stop", "Ack", "LendSockets")
-"""Accepted in any version: a daemon must be able to replace a server of another release."""
+UNVERSIONED_KINDS = ("Status", "Stop", "Ack", "LendSockets")
+"""Message kinds accepted in any version: a daemon must be able to replace a server of another release."""
 
 MAX_FRAME_BYTES = 256 << 10
 """The size that one step of the server's loop can read; larger content is sent in parts."""
@@ -42,7 +42,7 @@ class FrameError(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Full:
-    """Replace the present zone by this one."""
+    """Request to replace the server's whole zone."""
 
     zone: Zone
     more: bool = False
@@ -51,36 +51,36 @@ class Full:
 
 @dataclass(frozen=True, slots=True)
 class Status:
-    """Ask for the status."""
+    """Request for the server's status."""
 
 
 @dataclass(frozen=True, slots=True)
 class StopServer:
-    """Stop."""
+    """Request that the server exit."""
 
 
 @dataclass(frozen=True, slots=True)
 class LendSockets:
-    """Send your listening sockets along with the Ack: I will take your place."""
+    """Request from a successor that the server pass its listening sockets along with the Ack."""
 
 
 @dataclass(frozen=True, slots=True)
 class Ack:
-    """The zone with this serial is in use now."""
+    """Success response, with the serial of the zone that is now in use."""
 
     serial: int
 
 
 @dataclass(frozen=True, slots=True)
 class NeedFull:
-    """The change does not start from my serial, which is this one: send the whole zone."""
+    """Response that asks for the whole zone, because the change does not start from the server's `serial`."""
 
     serial: int
 
 
 @dataclass(frozen=True, slots=True)
 class ZoneRefused:
-    """I keep my zone: the message breaks a rule."""
+    """Response to an invalid message; the server keeps its zone."""
 
     why: str
 
@@ -153,7 +153,7 @@ def decode_body(body: bytes) -> Message:
             raise FrameError("expected a list that starts with a kind and a version")
     if kind not in _READERS:
         raise FrameError(f"expected a kind of message that is known here, got {kind[:40]!r}")
-    if version != VERSION and kind not in TIMELESS:
+    if version != VERSION and kind not in UNVERSIONED_KINDS:
         raise FrameError(f"version {version!r} of {kind} is unknown here, expected {VERSION}")
     try:
         return _READERS[kind](fields)
@@ -164,17 +164,17 @@ def decode_body(body: bytes) -> Message:
 def _fields_of(message: Message) -> list[Any]:
     match message:
         case Full(zone, more):
-            scopes = {asker: list(suffixes) for asker, suffixes in zone.scopes.items()}
+            scopes = {client: list(suffixes) for client, suffixes in zone.scopes.items()}
             parts = [list(zone.upstreams), list(zone.allow), list(zone.networks)]
-            resolvers = {asker: list(each) for asker, each in zone.resolvers.items()}
+            resolvers = {client: list(each) for client, each in zone.resolvers.items()}
             return [zone.serial, zone.domain, _pack_names(zone.names), scopes, *parts, more, resolvers]
         case ZoneChange():
-            scopes = {asker: list(suffixes) for asker, suffixes in message.set_scopes.items()}
+            scopes = {client: list(suffixes) for client, suffixes in message.set_scopes.items()}
             lists = [
                 None if part is None else list(part) for part in (message.upstreams, message.allow, message.networks)
             ]
             dropped = [list(message.drop), scopes, list(message.drop_scopes)]
-            resolvers = {asker: list(each) for asker, each in message.set_resolvers.items()}
+            resolvers = {client: list(each) for client, each in message.set_resolvers.items()}
             place = [message.part, message.more, resolvers, list(message.drop_resolvers)]
             return [message.from_serial, message.to_serial, _pack_names(message.set), *dropped, *lists, *place]
         case Ack(serial) | NeedFull(serial):
@@ -306,8 +306,8 @@ def _names(values: Any) -> dict[str, Record]:
 
 def _scopes(values: Any) -> dict[str, tuple[str, ...]]:
     scopes: dict[str, tuple[str, ...]] = {}
-    for asker, suffixes in values.items():
-        if not isinstance(asker, str) or not is_address(asker):
-            raise ValueError(f"expected an address to have a search list, got {asker!r:.80}")
-        scopes[asker] = _texts(suffixes)
+    for client, suffixes in values.items():
+        if not isinstance(client, str) or not is_address(client):
+            raise ValueError(f"expected an address to have a search list, got {client!r:.80}")
+        scopes[client] = _texts(suffixes)
     return scopes

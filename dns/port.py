@@ -32,10 +32,10 @@ from dns.messages import (
     encode_frame,
 )
 from dns.responder import Responder
-from dns.zone import GapError, NextZone, ZoneChange
+from dns.zone import GapError, ZoneChange, ZoneUpdater
 
 MAX_CONNECTIONS = 8
-FREED_AT_ONCE = 128
+BUCKETS_FREED_PER_STEP = 128
 """Buckets of a replaced zone that are freed in one step, so that queries are answered in between."""
 
 REPLY_TIMEOUT = 5.0
@@ -58,7 +58,7 @@ class ControlPort:
         self.changed = trio.Event()
         """Set when the zone has changed; a waiting task replaces it by a new one."""
 
-        self.has_lent = False
+        self.has_lent_sockets = False
         """Whether another server has got the sockets."""
 
         self._sockets = sockets
@@ -71,7 +71,7 @@ class ControlPort:
         self._bound = bound
         self._connections: list[trio.CancelScope] = []
         self._publisher: trio.CancelScope | None = None
-        self._coming: NextZone | None = None
+        self._pending_zone: ZoneUpdater | None = None
         """The parts of an unfinished zone that the publisher has sent."""
 
         self._replaced: list[dict[str, Any]] = []
@@ -103,7 +103,7 @@ class ControlPort:
             finally:
                 self._connections.remove(scope)
                 if self._publisher is scope:
-                    self._publisher = self._coming = None
+                    self._publisher = self._pending_zone = None
                     logger.info("the publisher is gone; serving serial %d on", self._responder.zone.serial)
 
     def _enter(self, scope: trio.CancelScope) -> None:
@@ -115,7 +115,7 @@ class ControlPort:
         if self._publisher is not None and self._publisher is not scope:
             logger.info("another publisher took over")
             self._publisher.cancel()
-            self._coming = None
+            self._pending_zone = None
         self._publisher = scope
 
     async def _serve_frame(self, stream: trio.SocketStream, scope: trio.CancelScope) -> bool:
@@ -146,11 +146,11 @@ class ControlPort:
         match request := decode_body(body):
             case Full() | ZoneChange():
                 self._become_publisher(scope)
-                return self._take(request)
+                return self._apply_update(request)
             case Status():
                 return self._status()
             case LendSockets():
-                self.has_lent, self._lent = True, array("i", (each.fileno() for each in self._sockets()))
+                self.has_lent_sockets, self._lent = True, array("i", (each.fileno() for each in self._sockets()))
                 return Ack(self._responder.zone.serial)
             case StopServer():
                 self._stopping = True
@@ -158,37 +158,37 @@ class ControlPort:
             case _:
                 return ZoneRefused(f"{type(request).__name__} is for the server to say")
 
-    def _take(self, update: Update) -> Ack | NeedFull:
+    def _apply_update(self, update: Update) -> Ack | NeedFull:
         """Add one part of a zone or change; after the last one, serve the result."""
-        coming, self._coming = self._coming, None
+        pending, self._pending_zone = self._pending_zone, None
         if isinstance(update, Full):
-            coming = NextZone(update.zone, parts=1)
+            pending = ZoneUpdater(update.zone, parts=1)
         else:
-            coming = coming if update.part else NextZone(self._responder.zone)
+            pending = pending if update.part else ZoneUpdater(self._responder.zone)
             try:
-                if coming is None:
+                if pending is None:
                     raise GapError("the parts before this one are missing")
-                coming.add(update)
+                pending.add(update)
             except GapError as gap:
                 logger.info("asking for the whole zone: %s", gap)
                 return NeedFull(self._responder.zone.serial)
         if update.more:
-            self._coming = coming
+            self._pending_zone = pending
             # Otherwise the garbage collector scans everything received so far again and again: 100 ms for 300,000
             # names.
             gc.collect(1)
             gc.freeze()
         else:
-            if coming.parts > 1:
+            if pending.parts > 1:
                 self._replaced = self._responder.zone.buckets()
-            self._responder.use_zone(coming.finish())
+            self._responder.use_zone(pending.finish())
             self.changed.set()
         return Ack(self._responder.zone.serial)
 
     async def _free_replaced(self) -> None:
         """Free what a large update has replaced, in steps between which queries are answered."""
         while self._replaced:
-            del self._replaced[-FREED_AT_ONCE:]
+            del self._replaced[-BUCKETS_FREED_PER_STEP:]
             await trio.lowlevel.checkpoint()
 
     def _status(self) -> StatusReply:

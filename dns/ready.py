@@ -1,8 +1,8 @@
-"""Prepared replies, so that a repeated query costs two look-ups.
+"""The DNS reply cache: a repeated query costs two dictionary look-ups.
 
-Pure except for its cache, which is limited in bytes.  The keys are the search list and the query's bytes after the id,
-so no part of the query is parsed again.  Each zone has its own `ReadyReplies`.  Addresses rotate, and are shuffled
-after some rounds, so that every address is first equally often.
+Pure except for the cache, which is limited in bytes.  The keys are the search list and the query's bytes after the id,
+so no part of the query is parsed again.  Each zone has its own `ReplyCache`.  Addresses rotate (round robin), and are
+shuffled after some rounds, so that every address is first equally often.
 """
 
 from random import Random
@@ -10,25 +10,25 @@ from typing import Protocol
 
 from dns.answer import Reply
 
-MAX_READY_BYTES = 2 << 20
-MAX_TURN = 256
+MAX_CACHE_BYTES = 2 << 20
+MAX_ROTATION = 256
 """Addresses in one rotation; a name with more of them shows others in the next one."""
 
-TAKES_PER_SHUFFLE = 32
+REPLIES_PER_SHUFFLE = 32
 """The fewest replies between two shuffles: a shuffle costs as much as ten replies."""
 
 ENTRY_BYTES = 400
 """The approximate size of an entry besides its bytes."""
 
 
-class Ready(Protocol):
-    """Returns one reply, without its id, each time it is called."""
+class PreparedReply(Protocol):
+    """An encoded reply that lacks only the query's id, and can be sent any number of times."""
 
     def take(self) -> bytes:
         """Return the bytes that follow the id."""
 
 
-class Fixed:
+class FixedReply:
     """A reply that is always the same."""
 
     __slots__ = ("body",)
@@ -69,40 +69,40 @@ class RotatingReply:
 
     def _shuffle(self) -> None:
         shown = self._span // self._size
-        turn = self._rng.sample(self._records, min(len(self._records), max(MAX_TURN, shown)))
-        self._end = len(turn) * self._size
-        self._turns = -(-TAKES_PER_SHUFFLE // len(turn))
-        self._ring = b"".join(turn + turn[:shown])
+        rotation = self._rng.sample(self._records, min(len(self._records), max(MAX_ROTATION, shown)))
+        self._end = len(rotation) * self._size
+        self._turns = -(-REPLIES_PER_SHUFFLE // len(rotation))
+        self._ring = b"".join(rotation + rotation[:shown])
 
 
-def make_ready(reply: Reply, rng: Random) -> Ready:
+def prepare_reply(reply: Reply, rng: Random) -> PreparedReply:
     """Return `reply` in the form in which it is sent."""
     if len(reply.records) > 1 and reply.shown:
         return RotatingReply(reply, rng)
-    return Fixed(reply.head + b"".join(reply.records[: reply.shown]) + reply.tail)
+    return FixedReply(reply.head + b"".join(reply.records[: reply.shown]) + reply.tail)
 
 
-class ReadyReplies:
-    """All prepared replies for one zone."""
+class ReplyCache:
+    """The cache of prepared replies for one zone; it is emptied when it would exceed `max_bytes`."""
 
-    def __init__(self, rng: Random, max_bytes: int = MAX_READY_BYTES) -> None:
+    def __init__(self, rng: Random, max_bytes: int = MAX_CACHE_BYTES) -> None:
         self._rng = rng
         self._max_bytes = max_bytes
         self._bytes = 0
-        self._tables: dict[tuple[str, ...], dict[bytes, Ready]] = {}
+        self._tables: dict[tuple[str, ...], dict[bytes, PreparedReply]] = {}
 
-    def table(self, suffixes: tuple[str, ...]) -> dict[bytes, Ready]:
+    def table(self, suffixes: tuple[str, ...]) -> dict[bytes, PreparedReply]:
         """Return the replies for all clients with this search list; the key is `query[2:]`."""
         return self._tables.setdefault(suffixes, {})
 
-    def keep(self, suffixes: tuple[str, ...], key: bytes, reply: Reply) -> Ready:
+    def keep(self, suffixes: tuple[str, ...], key: bytes, reply: Reply) -> PreparedReply:
         """Store `reply` for the next query with these bytes, and return it ready to send."""
-        ready = make_ready(reply, self._rng)
+        ready = prepare_reply(reply, self._rng)
         if not reply.is_repeatable:
             return ready
-        turn = min(len(reply.records), MAX_TURN) + reply.shown
+        rotation = min(len(reply.records), MAX_ROTATION) + reply.shown
         size = len(reply.records[0]) if reply.records else 0
-        cost = ENTRY_BYTES + len(key) + len(reply.head) + turn * size + len(reply.records) * (size + 40)
+        cost = ENTRY_BYTES + len(key) + len(reply.head) + rotation * size + len(reply.records) * (size + 40)
         if self._bytes + cost > self._max_bytes:
             self._bytes = 0
             for table in self._tables.values():

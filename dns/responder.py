@@ -1,4 +1,4 @@
-"""Holds the current zone, the prepared replies for it, and the queries that were forwarded outside.
+"""The DNS query handler: holds the current zone and its reply cache, and forwards queries upstream within limits.
 
 Shell, but without sockets: the listeners pass in messages and get replies.  A new zone takes effect between two
 messages.
@@ -9,20 +9,21 @@ from collections import Counter
 from random import Random
 
 from dns import answer, foreign, wire
-from dns.answer import Chase, Forward, Reply
-from dns.ready import Ready, ReadyReplies, make_ready
-from dns.search import Askers, is_unknown_outside
+from dns.answer import ChaseCname, Forward, Reply
+from dns.ready import PreparedReply, ReplyCache, prepare_reply
+from dns.search import AllowedClients, is_local_name
 from dns.upstream import Upstreams
 from dns.zone import Zone, parse_networks
 
-MAX_OUTSIDE = 512
-MAX_OUTSIDE_PER_ASKER = 128
-MAX_ASKERS = 8192
+MAX_FORWARDS = 512
+"""Most forwarded queries in flight at a time."""
+MAX_FORWARDS_PER_CLIENT = 128
+MAX_CACHED_CLIENTS = 8192
 MAX_LOGGED_FAILURES = 20
 
 logger = logging.getLogger("corral.dns")
 
-Outside = Forward | Chase
+UpstreamLookup = Forward | ChaseCname
 
 
 class Responder:
@@ -30,16 +31,16 @@ class Responder:
 
     def __init__(self, upstreams: Upstreams, rng: Random) -> None:
         self.counts: Counter[str] = Counter()
-        self.tables: dict[str, dict[bytes, Ready]] = {}
+        self.tables: dict[str, dict[bytes, PreparedReply]] = {}
         """Client → prepared replies by query bytes; the datagram listener looks here first."""
 
         self._upstreams = upstreams
-        self._chosen: dict[tuple[str, ...], Upstreams] = {}
+        self._custom_upstreams: dict[tuple[str, ...], Upstreams] = {}
         """The resolvers that clients have chosen themselves."""
 
         self._rng = rng
-        self._outside: Counter[str] = Counter()
-        self._outside_total = 0
+        self._forwards: Counter[str] = Counter()
+        self._forwards_total = 0
         self.use_zone(Zone())
 
     @property
@@ -51,15 +52,15 @@ class Responder:
         """Use `zone` from the next message on."""
         self._zone = zone
         self._networks = parse_networks(zone.networks)
-        self._askers = Askers(zone)
-        self._ready = ReadyReplies(self._rng)
+        self._clients = AllowedClients(zone)
+        self._cache = ReplyCache(self._rng)
         self.tables = {}
         self._upstreams.use_servers(zone.upstreams)
-        wanted, known = set(zone.resolvers.values()), self._chosen
-        self._chosen = {texts: known.get(texts) or self._upstreams.with_servers(texts) for texts in wanted}
+        wanted, known = set(zone.resolvers.values()), self._custom_upstreams
+        self._custom_upstreams = {texts: known.get(texts) or self._upstreams.with_servers(texts) for texts in wanted}
 
-    def respond(self, message: bytes, asker: str, *, stream: bool = False) -> bytes | Outside | None:
-        """Return the reply to `message`, or what must be looked up outside first, or None for no answer."""
+    def respond(self, message: bytes, asker: str, *, stream: bool = False) -> bytes | UpstreamLookup | None:
+        """Return the reply to `message` from the address `asker`, or the upstream lookup it needs; None is no reply."""
         try:
             return self._respond(message, asker, stream)
         except Exception:
@@ -67,67 +68,67 @@ class Responder:
             self._log_failure(message)
             return None
 
-    def _respond(self, message: bytes, asker: str, stream: bool) -> bytes | Outside | None:
-        suffixes = self._askers.suffixes_of(asker)
+    def _respond(self, message: bytes, client: str, stream: bool) -> bytes | UpstreamLookup | None:
+        suffixes = self._clients.suffixes_of(client)
         decision = answer.answer_query(message, self._zone, suffixes, self._networks, stream=stream)
         if isinstance(decision, Reply):
             self.counts["refused" if suffixes is None else "answered"] += 1
             if stream or suffixes is None or self._zone.serial == 0:
-                return message[:2] + make_ready(decision, self._rng).take()
-            return message[:2] + self._keep(message, asker, suffixes, decision).take()
+                return message[:2] + prepare_reply(decision, self._rng).take()
+            return message[:2] + self._cache_reply(message, client, suffixes, decision).take()
         if decision is None:
             self.counts["ignored"] += 1
             return None
-        has_servers = bool(self._upstreams_of(asker).servers)
-        if not has_servers or not self._may_go_outside(asker):
+        has_servers = bool(self._upstreams_of(client).servers)
+        if not has_servers or not self._may_forward(client):
             self.counts["unanswerable"] += 1
-            return _give_up(decision, has_servers=has_servers)
+            return _failure_reply(decision, has_servers=has_servers)
         return decision
 
-    def _upstreams_of(self, asker: str) -> Upstreams:
-        return self._chosen.get(self._zone.resolvers.get(asker, ()), self._upstreams)
+    def _upstreams_of(self, client: str) -> Upstreams:
+        return self._custom_upstreams.get(self._zone.resolvers.get(client, ()), self._upstreams)
 
-    def _keep(self, message: bytes, asker: str, suffixes: tuple[str, ...], reply: Reply) -> Ready:
-        if asker not in self.tables:
-            if len(self.tables) >= MAX_ASKERS:
+    def _cache_reply(self, message: bytes, client: str, suffixes: tuple[str, ...], reply: Reply) -> PreparedReply:
+        if client not in self.tables:
+            if len(self.tables) >= MAX_CACHED_CLIENTS:
                 self.tables.clear()
-            self.tables[asker] = self._ready.table(suffixes)
-        return self._ready.keep(suffixes, message[2:], reply)
+            self.tables[client] = self._cache.table(suffixes)
+        return self._cache.keep(suffixes, message[2:], reply)
 
-    def _may_go_outside(self, asker: str) -> bool:
-        return self._outside_total < MAX_OUTSIDE and self._outside[asker] < MAX_OUTSIDE_PER_ASKER
+    def _may_forward(self, client: str) -> bool:
+        return self._forwards_total < MAX_FORWARDS and self._forwards[client] < MAX_FORWARDS_PER_CLIENT
 
-    def claim_outside(self, asker: str) -> None:
-        """Count one more forwarded query of `asker`; `ask_outside` ends it."""
-        self._outside[asker] += 1
-        self._outside_total += 1
+    def reserve_forward(self, client: str) -> None:
+        """Count one more in-flight forwarded query of `client`; `forward` releases it."""
+        self._forwards[client] += 1
+        self._forwards_total += 1
 
-    async def ask_outside(self, outside: Outside, asker: str, *, stream: bool = False) -> bytes:
-        """Return the reply to a counted query, from the outside resolvers."""
+    async def forward(self, lookup: UpstreamLookup, client: str, *, stream: bool = False) -> bytes:
+        """Query the upstream resolvers and return the reply, or SERVFAIL.  Call `reserve_forward` first."""
         try:
-            reply = await self._ask_outside(
-                self._upstreams_of(asker), outside, wire.STREAM_BYTES if stream else outside.query.payload
+            reply = await self._forward(
+                self._upstreams_of(client), lookup, wire.STREAM_BYTES if stream else lookup.query.payload
             )
         finally:
-            self._outside_total -= 1
-            self._outside[asker] -= 1
-            if not self._outside[asker]:
-                del self._outside[asker]
+            self._forwards_total -= 1
+            self._forwards[client] -= 1
+            if not self._forwards[client]:
+                del self._forwards[client]
         self.counts["forwarded" if reply else "unanswerable"] += 1
-        return reply or wire.encode_reply(outside.query, wire.SERVFAIL)
+        return reply or wire.encode_reply(lookup.query, wire.SERVFAIL)
 
-    async def _ask_outside(self, upstreams: Upstreams, outside: Outside, limit: int) -> bytes | None:
-        query = outside.query
+    async def _forward(self, upstreams: Upstreams, lookup: UpstreamLookup, limit: int) -> bytes | None:
+        query = lookup.query
         try:
-            if isinstance(outside, Chase):
-                received = await upstreams.ask(query, outside.target)
+            if isinstance(lookup, ChaseCname):
+                received = await upstreams.ask(query, lookup.target)
                 if received is not None and foreign.is_failure(received):
                     received = None
-                return foreign.answer_chase(outside, received, limit)
+                return foreign.answer_chase(lookup, received, limit)
             received = await upstreams.ask(query)
             if received is None or not foreign.is_failure(received):
-                return None if received is None else foreign.hand_on(query, received, limit)
-            return wire.encode_reply(query, wire.NXDOMAIN) if is_unknown_outside(query.name) else None
+                return None if received is None else foreign.rewrite_response(query, received, limit)
+            return wire.encode_reply(query, wire.NXDOMAIN) if is_local_name(query.name) else None
         except wire.MalformedError:
             return None
         except Exception:
@@ -140,8 +141,8 @@ class Responder:
             logger.exception("no reply to the message or question %s: please report this", message[:600].hex())
 
 
-def _give_up(outside: Outside, *, has_servers: bool) -> bytes:
+def _failure_reply(lookup: UpstreamLookup, *, has_servers: bool) -> bytes:
     """Return the reply to a query that cannot be forwarded now."""
-    query = outside.query
-    is_denied = not has_servers and isinstance(outside, Forward) and is_unknown_outside(query.name)
+    query = lookup.query
+    is_denied = not has_servers and isinstance(lookup, Forward) and is_local_name(query.name)
     return wire.encode_reply(query, wire.NXDOMAIN if is_denied else wire.SERVFAIL)

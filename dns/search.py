@@ -14,10 +14,10 @@ TASKS = "tasks."
 
 
 def find_record(zone: Zone, name: str, suffixes: tuple[str, ...]) -> Record | None:
-    """Return what a client gets for `name`, or None if that is none of ours.
+    """Return the record that `name` resolves to with the search list `suffixes`, or None if the zone has none.
 
-    It gets containers instead of a stable address for `tasks.NAME`, unless something has that very name, and for its
-    own service, which is in its search list: programs bind to that name.
+    A client gets container addresses instead of a stable address for `tasks.NAME`, unless that exact name exists, and
+    for its own service, which is in its search list: programs bind to that name.
     """
     full = find_name(zone, name, suffixes)
     wants_tasks = full is None and name.startswith(TASKS)
@@ -26,16 +26,16 @@ def find_record(zone: Zone, name: str, suffixes: tuple[str, ...]) -> Record | No
     if full is None or (wants_tasks and "." not in full.removesuffix(f".{zone.domain}")):
         return None
 
-    def meant(each: str) -> str:
+    def effective_name(each: str) -> str:
         tasks = tasks_name(each, zone.domain)
         return tasks if (wants_tasks or each in suffixes) and tasks in zone.names else each
 
-    record = zone.lookup(meant(full))
+    record = zone.lookup(effective_name(full))
     if not isinstance(record, Aname):
         return record
     # Among several, a stable address without containers would refuse its share of the connections.
     serving = [each for each in record.targets if zone.names.get(tasks_name(each, zone.domain), zone.names.get(each))]
-    return Aname(tuple(map(meant, serving or record.targets)))
+    return Aname(tuple(map(effective_name, serving or record.targets)))
 
 
 def find_name(zone: Zone, name: str, suffixes: tuple[str, ...]) -> str | None:
@@ -54,7 +54,7 @@ def expand_name(zone: Zone, name: str, suffixes: tuple[str, ...]) -> Iterator[st
         yield f"{name}.{zone.domain}"
 
 
-def is_kept_inside(zone: Zone, name: str) -> bool:
+def is_internal_name(zone: Zone, name: str) -> bool:
     """Say whether an unknown `name` is denied here instead of being forwarded.
 
     All names of our domain are.  Other unknown names are forwarded, single words too, as Rancher did: a company's
@@ -64,29 +64,29 @@ def is_kept_inside(zone: Zone, name: str) -> bool:
     return zone.is_ours(name) or ("." not in name and "_" in name)
 
 
-def is_unknown_outside(name: str) -> bool:
-    """Say whether no resolver outside can know `name` if one of them fails to answer it.
+def is_local_name(name: str) -> bool:
+    """Return whether `name` is a single label or under `.local`, so that an upstream failure counts as NXDOMAIN.
 
-    Resolvers of hosts have no server to ask for a single word or for `.local` (RFC 6762), and systemd-resolved then
-    reports a failure.  For musl that means to ask again for five seconds, and to leave its search list.
+    Resolvers of hosts have no server to ask for such names (RFC 6762), and systemd-resolved then reports a failure.
+    musl would retry for five seconds, and abandon its search list.
     """
     return "." not in name or name.endswith(".local")
 
 
-class Askers:
+class AllowedClients:
     """The clients that may query a zone, and their search lists."""
 
     def __init__(self, zone: Zone) -> None:
         self._scopes = zone.scopes
         self._allowed = parse_networks(zone.allow)
 
-    def suffixes_of(self, asker: str) -> tuple[str, ...] | None:
-        """Return the search list of `asker`, which may be empty; None means that it may not ask."""
-        suffixes = self._scopes.get(asker)
+    def suffixes_of(self, client: str) -> tuple[str, ...] | None:
+        """Return the search list of `client`, which may be empty; None means that it may not ask."""
+        suffixes = self._scopes.get(client)
         if suffixes is not None:
             return suffixes
         try:
-            address = ip_address(asker)
+            address = ip_address(client)
         except ValueError:
             return None
         return () if any(address in allowed for allowed in self._allowed) else None

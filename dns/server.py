@@ -20,8 +20,8 @@ from random import Random, SystemRandom
 
 import trio
 
-from dns.control import EX_RUNNING, ControlError, lock_of, take_over
-from dns.keep import StateError, encode_kept, load_in_steps, write_kept
+from dns.control import EX_RUNNING, ControlError, lock_path_of, take_over
+from dns.keep import ZoneFileError, encode_zone_file, load_in_steps, write_zone_file
 from dns.listen import Listeners
 from dns.port import ControlPort
 from dns.responder import Responder
@@ -30,7 +30,7 @@ from dns.zone import Zone
 
 OPEN_FILES = 2048
 LINGER = 10.0
-"""Seconds for the last answers of a server that was replaced."""
+"""Seconds in which a replaced server may finish answering the queries that it has read."""
 
 SAVE_DELAY = 1.0
 """Changes come in bursts: the zone file is written at most once in this many seconds."""
@@ -63,14 +63,14 @@ def main(argv: list[str] | None = None) -> int:
     # If the daemon cannot talk to us, it uses this number to stop us.
     os.pwrite(lock, f"{os.getpid()}\n".encode(), 0)
 
-    def make_way() -> None:
+    def release_control() -> None:
         listener.close()
         options.control.unlink(missing_ok=True)
         # Remove our process id; the file itself stays for processes that wait for the lock.
         os.ftruncate(lock, 0)
         os.close(lock)
 
-    trio.run(_serve, options, listener, borrowed, make_way)
+    trio.run(_serve, options, listener, borrowed, release_control)
     return 0
 
 
@@ -80,7 +80,7 @@ def _parse(argv: list[str] | None) -> argparse.Namespace:
     parser.add_argument("--control", required=True, type=Path, metavar="SOCKET", help="where zones come from")
     parser.add_argument("--state", type=Path, metavar="FILE", help="keep the last zone there")
     parser.add_argument("--log", type=Path, metavar="FILE", help="with --detach: append log lines there")
-    parser.add_argument("--release", default="unknown", help="said as version in the status")
+    parser.add_argument("--release", default="unknown", help="reported as version in the status")
     parser.add_argument("--bind-any-free", action="store_true", help="listen on addresses that do not exist yet")
     parser.add_argument("--detach", action="store_true", help="go on in the background once the control socket is open")
     parser.add_argument("--replace", action="store_true", help="stop the server that runs, and take its sockets")
@@ -90,7 +90,7 @@ def _parse(argv: list[str] | None) -> argparse.Namespace:
 def _take_lock(control: Path) -> int:
     """Return the descriptor of the lock; the lock ends with the process in any case."""
     control.parent.mkdir(mode=0o755, parents=True, exist_ok=True)
-    path = lock_of(control)
+    path = lock_path_of(control)
     while True:
         lock = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
         try:
@@ -123,11 +123,11 @@ def _detach(log: Path | None) -> bool:
         return False
     os.setsid()
     os.chdir("/")
-    silence = os.open(os.devnull, os.O_RDWR)
-    lines = os.open(log, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o640) if log else silence
-    for standard, target in ((0, silence), (1, lines), (2, lines)):
+    devnull = os.open(os.devnull, os.O_RDWR)
+    log_fd = os.open(log, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o640) if log else devnull
+    for standard, target in ((0, devnull), (1, log_fd), (2, log_fd)):
         os.dup2(target, standard)
-    for spare in {silence, lines}:
+    for spare in {devnull, log_fd}:
         os.close(spare)
     return True
 
@@ -141,7 +141,10 @@ def _raise_open_files() -> None:
 
 
 async def _serve(
-    options: argparse.Namespace, listener: socket.socket, borrowed: list[socket.socket], make_way: Callable[[], None]
+    options: argparse.Namespace,
+    listener: socket.socket,
+    borrowed: list[socket.socket],
+    release_control: Callable[[], None],
 ) -> None:
     """Run all parts until a signal or the control socket stops them.
 
@@ -161,17 +164,17 @@ async def _serve(
             # name".
             answering.start_soon(listeners.run)
             if options.state:
-                nursery.start_soon(_keep, options.state, responder, port)
+                nursery.start_soon(_save_on_change, options.state, responder, port)
             await port.stop.wait()
             nursery.cancel_scope.cancel()
         if options.state and responder.zone.serial:
-            _save(options.state, encode_kept(responder.zone))
+            _save(options.state, encode_zone_file(responder.zone))
         listeners.finish()
-        answering.cancel_scope.relative_deadline = LINGER if port.has_lent else 0
-        if port.has_lent:
-            make_way()
-    if not port.has_lent:
-        make_way()
+        answering.cancel_scope.relative_deadline = LINGER if port.has_lent_sockets else 0
+        if port.has_lent_sockets:
+            release_control()
+    if not port.has_lent_sockets:
+        release_control()
     logger.info("stopped at serial %d", responder.zone.serial)
 
 
@@ -181,7 +184,7 @@ async def _stop_on_signal(stop: trio.Event) -> None:
             stop.set()
 
 
-async def _keep(path: Path, responder: Responder, port: ControlPort) -> None:
+async def _save_on_change(path: Path, responder: Responder, port: ControlPort) -> None:
     while True:
         await port.changed.wait()
         await trio.sleep(SAVE_DELAY)
@@ -189,7 +192,7 @@ async def _keep(path: Path, responder: Responder, port: ControlPort) -> None:
         began = trio.current_time()
         pieces = []
         # Not in a thread, which would block the loop at each of its system calls.
-        for piece in encode_kept(responder.zone):
+        for piece in encode_zone_file(responder.zone):
             pieces.append(piece)
             await trio.lowlevel.checkpoint()
         await trio.to_thread.run_sync(_save, path, pieces)
@@ -198,7 +201,7 @@ async def _keep(path: Path, responder: Responder, port: ControlPort) -> None:
 
 def _save(path: Path, pieces: Iterable[bytes]) -> None:
     try:
-        write_kept(path, pieces)
+        write_zone_file(path, pieces)
     except OSError as failed:
         logger.error("cannot keep the zone in %s, serving on without: %s", path, failed)
 
@@ -207,14 +210,14 @@ async def _start_from_state(path: Path | None, responder: Responder) -> None:
     """Use the zone of the last run, unless a publisher has sent one before it is loaded."""
     if path is None:
         return
-    steps, nothing = load_in_steps(path), responder.zone
+    steps, empty_zone = load_in_steps(path), responder.zone
     try:
-        while responder.zone is nothing:
+        while responder.zone is empty_zone:
             next(steps)
             await trio.lowlevel.checkpoint()
     except StopIteration as end:
         zone: Zone | None = end.value
-    except StateError as broken:
+    except ZoneFileError as broken:
         logger.error("cannot use the kept zone %s, starting empty: %s", path, broken)
         return
     else:

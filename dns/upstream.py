@@ -1,7 +1,7 @@
-"""Asks the host's own resolvers about names that are not ours: a new socket per query, the next server after 2 s.
+"""Client for the upstream resolvers, which answer names outside the zone; it tries the next server after 2 s.
 
-Shell.  Never asks the addresses on which we listen.  A new socket has a random source port and receives only from its
-server (RFC 5452 9.2).  `dns.foreign` checks and rewrites the answers.
+Shell.  Never queries the addresses on which we listen.  Each query has a new socket, which has a random source port and
+receives only from its server (RFC 5452 9.2).  `dns.foreign` validates and rewrites the responses.
 """
 
 import logging
@@ -17,8 +17,8 @@ from dns.wire import HEADER_BYTES, STREAM_BYTES, Query
 from dns.zone import NAMESERVER_ADDRESS
 
 TRY_TIMEOUT = 2.0
-SHUN_INTERVAL = 30.0
-"""For this time, a server that did not answer is asked last."""
+DEMOTION_INTERVAL = 30.0
+"""Seconds for which a server that did not respond is tried last."""
 
 MAX_SERVERS = 3
 MAX_STRAY_DATAGRAMS = 32
@@ -43,14 +43,14 @@ def parse_server(text: str) -> Address:
 
 
 class Upstreams:
-    """The resolvers outside, in the order in which they are asked."""
+    """A list of upstream resolvers, which are queried in order until one answers."""
 
     def __init__(self, own: Iterable[Address], rng: Random) -> None:
         self._own = {*own, (NAMESERVER_ADDRESS, DNS_PORT)}
         self._rng = rng
         self._wanted: tuple[str, ...] = ()
         self._servers: tuple[Address, ...] = ()
-        self._shunned_until: dict[Address, float] = {}
+        self._demoted_until: dict[Address, float] = {}
 
     def use_servers(self, texts: Iterable[str]) -> None:
         """Use these resolvers from now on, without our own addresses and invalid ones."""
@@ -68,10 +68,10 @@ class Upstreams:
             if server not in self._own and not ip_address(server[0]).is_unspecified and server not in servers:
                 servers.append(server)
         self._servers = tuple(servers[:MAX_SERVERS])
-        self._shunned_until = {server: at for server, at in self._shunned_until.items() if server in servers}
+        self._demoted_until = {server: at for server, at in self._demoted_until.items() if server in servers}
 
     def with_servers(self, texts: Iterable[str]) -> "Upstreams":
-        """Return other resolvers for some clients."""
+        """Return a separate instance with these resolvers, for clients that have configured their own."""
         others = Upstreams(self._own, self._rng)
         others.use_servers(texts)
         return others
@@ -88,7 +88,7 @@ class Upstreams:
         """
         failure = None
         now = trio.current_time()
-        ordered = sorted(self._servers, key=lambda server: self._shunned_until.get(server, 0.0) > now)
+        ordered = sorted(self._servers, key=lambda server: self._demoted_until.get(server, 0.0) > now)
         for server in ordered:
             sent = foreign.encode_question(query, self._rng.getrandbits(16), target)
             received = await self._try(server, sent)
@@ -101,16 +101,16 @@ class Upstreams:
         received = None
         with trio.move_on_after(TRY_TIMEOUT) as timeout:
             try:
-                received = await _ask_by_datagram(server, sent)
+                received = await _query_udp(server, sent)
                 if received is not None and foreign.is_truncated(received):
                     # If the server has no TCP, a truncated answer is better than none.
-                    received = await _ask_by_stream(server, sent) or received
+                    received = await _query_tcp(server, sent) or received
             except OSError:
-                self._shunned_until[server] = trio.current_time() + SHUN_INTERVAL
+                self._demoted_until[server] = trio.current_time() + DEMOTION_INTERVAL
         if timeout.cancelled_caught and received is None:
-            self._shunned_until[server] = trio.current_time() + SHUN_INTERVAL
+            self._demoted_until[server] = trio.current_time() + DEMOTION_INTERVAL
         elif received is not None:
-            self._shunned_until.pop(server, None)
+            self._demoted_until.pop(server, None)
         return received
 
 
@@ -118,7 +118,7 @@ def _family(server: Address) -> socket.AddressFamily:
     return socket.AF_INET6 if ":" in server[0] else socket.AF_INET
 
 
-async def _ask_by_datagram(server: Address, sent: bytes) -> bytes | None:
+async def _query_udp(server: Address, sent: bytes) -> bytes | None:
     with trio.socket.socket(_family(server), socket.SOCK_DGRAM) as sock:
         await sock.connect(server)
         await sock.send(sent)
@@ -129,7 +129,7 @@ async def _ask_by_datagram(server: Address, sent: bytes) -> bytes | None:
     return None
 
 
-async def _ask_by_stream(server: Address, sent: bytes) -> bytes | None:
+async def _query_tcp(server: Address, sent: bytes) -> bytes | None:
     with trio.socket.socket(_family(server), socket.SOCK_STREAM) as sock:
         try:
             await sock.connect(server)

@@ -12,8 +12,11 @@ from dnslib import EDNS0, RR, DNSBuffer, DNSError, DNSHeader, DNSLabel, DNSQuest
 
 HEADER_BYTES = 12
 PLAIN_BYTES = 512
+"""Largest UDP message without EDNS."""
 EDNS_BYTES = 1232
+"""Largest UDP reply that we send with EDNS."""
 STREAM_BYTES = 65535
+"""Largest TCP message."""
 OPT_RECORD_BYTES = 11
 MAX_NAME_CHARS = 253
 MAX_LABEL_BYTES = 63
@@ -38,7 +41,7 @@ class MalformedError(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Query:
-    """One question as it came."""
+    """A parsed DNS query."""
 
     id: int
     flags: int
@@ -71,7 +74,7 @@ class Rejected:
 
 
 @dataclass(frozen=True, slots=True)
-class ForeignRecord:
+class ReceivedRecord:
     """A record of a received message.  Its data is opaque, except that of a CNAME record."""
 
     owner: DNSLabel
@@ -112,14 +115,14 @@ class _BoundedBuffer(DNSBuffer):
             raise MalformedError("a name or a label is too long")
         return name
 
-    def read_record(self) -> ForeignRecord:
+    def read_record(self) -> ReceivedRecord:
         owner = self.decode_name()
         rtype, rclass, ttl, length = self.unpack("!HHIH")
         end = self.offset + length
         rdata = (dnslib.CNAME if rtype == CNAME else dnslib.RD).parse(self, length)
         if self.offset != end:
             raise MalformedError("a record has the wrong length")
-        return ForeignRecord(owner, rtype, rclass, ttl, rdata, end)
+        return ReceivedRecord(owner, rtype, rclass, ttl, rdata, end)
 
 
 def parse_query(message: bytes) -> Query | Rejected:
@@ -144,7 +147,7 @@ def parse_query(message: bytes) -> Query | Rejected:
         return Rejected(FORMERR)
 
 
-def _with_edns(query: Query, record: ForeignRecord) -> Query:
+def _with_edns(query: Query, record: ReceivedRecord) -> Query:
     if record.rtype != OPT or record.owner.label:
         raise MalformedError("the additional record is not EDNS")
     return replace(
@@ -157,9 +160,9 @@ def _with_edns(query: Query, record: ForeignRecord) -> Query:
     )
 
 
-def read_answers(message: bytes) -> list[ForeignRecord]:
+def read_answers(message: bytes) -> list[ReceivedRecord]:
     """Return the records of the answer section, as far as MAX_RESPONSE_READS allows.  Raises MalformedError."""
-    buffer, records = _BoundedBuffer(message, MAX_RESPONSE_READS, MAX_POINTERS), list[ForeignRecord]()
+    buffer, records = _BoundedBuffer(message, MAX_RESPONSE_READS, MAX_POINTERS), list[ReceivedRecord]()
     try:
         header = DNSHeader.parse(buffer)
         for _ in range(header.q):

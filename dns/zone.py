@@ -1,6 +1,6 @@
-"""The names of an environment, the clients that may query them, and the changes from one version to the next.
+"""The DNS zone of an environment: its names, the clients that may query them, and incremental changes.
 
-A `Zone` is immutable: `NextZone` builds its successor, which shares what did not change, and `diff_zones` finds the
+A `Zone` is immutable: `ZoneUpdater` builds its successor, which shares what did not change, and `diff_zones` finds the
 changes between two zones, in parts of limited size.  Names are lower-case, without a final dot.  This module answers no
 queries and does no I/O.
 """
@@ -16,10 +16,10 @@ from dns.frozenmap import FrozenMap
 
 MAX_NAME_CHARS = 253
 MAX_ADDRESSES = 4096
-"""Addresses behind one name: no DNS message has room for more."""
+"""Most addresses of one name: no DNS message has room for more."""
 
 MAX_TARGETS = 256
-"""Names whose addresses one name can combine."""
+"""Most targets of one `Aname`."""
 
 MAX_REVERSE = 16
 """Names that are stored for one address; a container has its own and its service's."""
@@ -35,7 +35,7 @@ NAMESERVER_LABEL = "corral-dns"
 NAMESERVER_ADDRESS = "169.254.169.250"
 
 TASKS_LABEL = "_tasks"
-"""No stack can have this name, so nothing else is below it."""
+"""The label below which the container addresses of services are stored; no stack can have this name."""
 
 Network = IPv4Network | IPv6Network
 
@@ -194,28 +194,28 @@ def make_zone(
     A container's name is joined with its stack's and service's, and may be too long for a label: one such name must not
     cost the environment all others.
     """
-    kept: dict[str, Record] = {}
+    valid: dict[str, Record] = {}
     skipped = []
     for name, record in names.items():
         lowered = name.lower()
         if is_name(lowered) and is_record(record):
-            kept[lowered] = record
+            valid[lowered] = record
         else:
             skipped.append(name)
     empty = Zone(
         serial=serial,
         domain=domain,
-        scopes={asker: tuple(suffix.lower() for suffix in suffixes) for asker, suffixes in (scopes or {}).items()},
+        scopes={client: tuple(suffix.lower() for suffix in suffixes) for client, suffixes in (scopes or {}).items()},
         upstreams=tuple(upstreams),
         resolvers=dict(resolvers or {}),
         allow=tuple(allow),
         networks=tuple(networks),
         skipped=tuple(skipped),
     )
-    return apply_change(empty, ZoneChange(serial, serial, kept))
+    return apply_change(empty, ZoneChange(serial, serial, valid))
 
 
-class NextZone:
+class ZoneUpdater:
     """Builds the successor of a zone; it answers no queries before it is finished."""
 
     def __init__(self, zone: Zone, parts: int = 0) -> None:
@@ -234,10 +234,10 @@ class NextZone:
         if change.part != self.parts:
             raise GapError(f"part {change.part} of the change came where part {self.parts} was to come")
         for name in change.drop:
-            self._turn(name, ())
+            self._update_reverse(name, ())
             self._names.drop(name)
         for name, record in change.set.items():
-            self._turn(name, record)
+            self._update_reverse(name, record)
             self._names.set(name, record)
         self._change_clients("scopes", change.set_scopes, change.drop_scopes)
         self._change_clients("resolvers", change.set_resolvers, change.drop_resolvers)
@@ -257,10 +257,10 @@ class NextZone:
             return
         clients = self._clients.setdefault(name, dict(getattr(self._zone, name)))
         clients |= wanted
-        for asker in dropped:
-            clients.pop(asker, None)
+        for client in dropped:
+            clients.pop(client, None)
 
-    def _turn(self, name: str, record: Record) -> None:
+    def _update_reverse(self, name: str, record: Record) -> None:
         """Update the reverse names for the new record of `name`."""
         before = self._names.get(name)
         old = set(before) if isinstance(before, tuple) else set()
@@ -279,9 +279,9 @@ class NextZone:
 
 def apply_change(zone: Zone, change: ZoneChange) -> Zone:
     """Return the zone after a `change` of one part; raise GapError if it does not start from `zone`."""
-    following = NextZone(zone)
-    following.add(change)
-    return following.finish()
+    updater = ZoneUpdater(zone)
+    updater.add(change)
+    return updater.finish()
 
 
 def diff_zones(old: Zone, new: Zone, *, part: int = 0) -> Iterator[ZoneChange]:
@@ -291,10 +291,10 @@ def diff_zones(old: Zone, new: Zone, *, part: int = 0) -> Iterator[ZoneChange]:
     """
     if old.domain != new.domain:
         raise ValueError(f"a change cannot carry a new domain ({old.domain} -> {new.domain}): send the whole zone")
-    return _cut(old, new, part)
+    return _diff_in_parts(old, new, part)
 
 
-def _cut(old: Zone, new: Zone, part: int) -> Iterator[ZoneChange]:
+def _diff_in_parts(old: Zone, new: Zone, part: int) -> Iterator[ZoneChange]:
     settings: dict[str, Any] = {
         name: getattr(new, name)
         for name in ("upstreams", "allow", "networks")
@@ -344,7 +344,7 @@ def _size_of(value: Record) -> int:
 
 
 def tasks_name(name: str, domain: str = DEFAULT_DOMAIN) -> str:
-    """Return where a zone has the containers of a service whose own name has a stable address."""
+    """Return the name that holds the container addresses of a service whose own name has a stable address."""
     return f"{name.removesuffix(domain)}{TASKS_LABEL}.{domain}"
 
 
@@ -381,5 +381,5 @@ def is_prefix(text: str) -> bool:
 
 
 def parse_networks(prefixes: Iterable[str]) -> tuple[Network, ...]:
-    """Return `prefixes` as networks; raise ValueError for one that is none."""
+    """Parse CIDR prefixes; raise ValueError for an invalid one."""
     return tuple(ip_network(prefix, strict=False) for prefix in prefixes)

@@ -20,7 +20,7 @@ OVERLAY_PORTS = {"wireguard": 51820, "vxlan": 4789}
 DATA_DIR = Path("/var/lib/corral")
 RUN_DIR = Path("/run/corral")
 KUBELET_MARK = Path("/var/lib/kubelet/made-by-corral")
-"""Says that this host's pods and their rules are Corral's; it has the path of the keeper's folder."""
+"""Marker file showing that Corral owns this host's pods and their rules; it holds the path of the keeper's folder."""
 
 ACTIVE_STATUS = "this host is active"
 """What the daemon tells its service manager at the end of a start."""
@@ -61,7 +61,7 @@ class Folders:
 
     @property
     def welcome(self) -> Path:
-        """The first keys of a cluster that the image has created."""
+        """The file with the first API keys of a cluster that was created by Corral's container image."""
         return self.run / "welcome"
 
 
@@ -76,7 +76,7 @@ class ApiTls:
     key: str | None = None
 
 
-USUAL_API_TLS = ApiTls()
+DEFAULT_API_TLS = ApiTls()
 
 
 def api_url(address: str, port: int, plain_http: PlainHttp = "anywhere") -> str:
@@ -100,8 +100,8 @@ def is_loopback(address: str) -> bool:
     return address.startswith(("127.", "::ffff:127.")) or address == "::1"
 
 
-def renamed(text: str, program: str) -> str:
-    """Return a message whose commands, such as `node doctor`, have another name for this program."""
+def replace_program_name(text: str, program: str) -> str:
+    """Replace `node` by `program` in the commands that a message quotes, such as `node doctor`."""
     return _QUOTED.sub(lambda quoted: _COMMAND.sub(lambda found: found[1] + program, quoted[0]), text)
 
 

@@ -54,7 +54,7 @@ log = logging.getLogger("corral.daemon")
 def main(arguments: Sequence[str] | None = None) -> None:
     """Run a daemon; exits 0 after a clean stop, 1 when it cannot run."""
     chosen = _parser().parse_args(arguments)
-    _allow_many_files()
+    _raise_file_limit()
     set_up(chosen.log_format, level=chosen.log_level.upper())
     folder = DataFolder(chosen.data_dir)
     why: str | None = None
@@ -77,16 +77,16 @@ def main(arguments: Sequence[str] | None = None) -> None:
         watchdog = Watchdog()
         upgrader = trio.run(run_node, identity, folder, options, welcome, watchdog, instruments=[watchdog])
     except* Exception as errors:
-        why = why_ended(errors)
+        why = describe_fatal_errors(errors)
     if why is not None:  # Raised inside `except*`, Python 3.11.2 (Debian 12) would wrap it in a group with a traceback.
         raise SystemExit(why)
     if upgrader.has_passed:
         raise SystemExit(PASSED)
     if upgrader.trial is not None:
-        upgrader.trial.begin(_lasting(sys.argv[1:] if arguments is None else arguments))
+        upgrader.trial.begin(_restart_arguments(sys.argv[1:] if arguments is None else arguments))
 
 
-def _lasting(arguments: Sequence[str]) -> Sequence[str]:
+def _restart_arguments(arguments: Sequence[str]) -> Sequence[str]:
     """Return the arguments for the next daemon in this process, which has no welcome to read."""
     if "--welcome-fd" not in arguments:
         return arguments
@@ -94,7 +94,7 @@ def _lasting(arguments: Sequence[str]) -> Sequence[str]:
     return (*arguments[:at], *arguments[at + 2 :])
 
 
-def why_ended(errors: ExceptionGroup[Exception]) -> str:
+def describe_fatal_errors(errors: ExceptionGroup[Exception]) -> str:
     """Return the message for the errors that ended the daemon."""
     if (known := errors.subgroup(CannotRunError)) is not None:
         return f"cannot run: {first_error(known)}"
@@ -112,7 +112,7 @@ def why_ended(errors: ExceptionGroup[Exception]) -> str:
     )
 
 
-def _allow_many_files() -> None:
+def _raise_file_limit() -> None:
     """Raise the limit of open files as far as allowed: the usual 1024 are few, and one client could use them all."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     wanted = MAX_FILES if hard == resource.RLIM_INFINITY else min(MAX_FILES, hard)
@@ -138,7 +138,10 @@ def _parser() -> argparse.ArgumentParser:
 async def run_node(
     identity: Identity, folder: DataFolder, options: Options, welcome: str, watchdog: Watchdog
 ) -> Upgrader:
-    """Run a node until a signal, an upgrade, or until it has left the cluster; the result says what follows."""
+    """Run a node until a signal, an upgrade, or until it leaves the cluster.
+
+    Returns its Upgrader, which shows whether the trial of a new release is to begin or has passed.
+    """
     async with open_adapters(identity, folder, options) as adapters:
         node = Node(identity, folder, options, replace(adapters, slow_steps=lambda: watchdog.slow_steps))
         # Exclude the modules from garbage collection: scanning them takes 50 ms, every second under load.
@@ -176,7 +179,7 @@ async def _run_parts(node: Node, welcome: str) -> None:
                 await node.stop.wait()
                 log.info("stopping; containers and names go on")
                 outer.cancel_scope.deadline = trio.current_time() + STOP_TIMEOUT
-                # While clients are still served here: they then wait for a moment only, and not for an election.
+                # Step down while the API still serves: clients then wait only briefly, and not for an election.
                 await node.consensus.step_down()
                 node.api_stop.set()
                 await trio.sleep(0.1)
@@ -197,11 +200,11 @@ async def _remove_folders(folder: DataFolder, options: Options) -> None:
     remove_lock(options.folders.dns_socket)
     log.info("this host has left the cluster; nothing of it remains here")
     if IS_IMAGE:
-        from node.engine.own_containers import retire, say_farewell
+        from node.engine.own_containers import finish_leave, retire
 
         try:
             await trio.to_thread.run_sync(retire)
-            await trio.to_thread.run_sync(say_farewell)
+            await trio.to_thread.run_sync(finish_leave)
         except EngineError as error:
             log.warning("remove this container, corral-dns and corral-tunnel with `docker rm -f`: %s", error)
 

@@ -1,7 +1,7 @@
-"""What a part of the daemon declares about itself, and the loops over a node's list of parts.
+"""Parts: the daemon's components, each with optional hooks (a loop, wake-ups, RPC handlers, alarms), and their runner.
 
-node.assembly makes the list.  The model is the list of hooks in Nomad's allocation runner: a part has only the hooks
-that it needs, and the order of the list is the order of the start.
+node.assembly makes the list of parts.  The model is the list of hooks in Nomad's allocation runner: a part has only the
+hooks that it needs, and parts start in list order.
 """
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
@@ -22,7 +22,7 @@ class Part:
     """One loop or service of the daemon."""
 
     name: str
-    """As logs and alarms call it."""
+    """The name used in logs and alarms."""
     run: Callable[..., Awaitable[None]] | None = None
     """Takes a `task_status`; the next part starts when it has called `started`.  It is called again after an error."""
     _: KW_ONLY
@@ -32,7 +32,7 @@ class Part:
     handlers: Mapping[Kind, RpcHandler] = field(default_factory=dict)
     """Answer the requests of other nodes, by the kind of their frames."""
     alarms: Callable[[], Sequence[str]] = tuple
-    """Returns what a person has to know now, each with what to do; each is a problem on every host."""
+    """Returns the current warnings for operators, with advice.  Every host lists each of them as a problem."""
     problem: Callable[[], Problem | None] = lambda: None
     """Returns what gossip tells the other hosts about this one."""
     is_base: bool = False

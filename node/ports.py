@@ -1,6 +1,7 @@
-"""The interfaces (Protocols) between the pure modules and the I/O, with the records that they exchange.
+"""The ports (as in ports and adapters) between pure code and I/O: the container engine and the replicated state.
 
-Each has an in-memory implementation, and one contract test that runs on both.
+They are Protocols, defined here with the records that they exchange. Each has an in-memory implementation, and one
+contract test that runs on both.
 """
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping, Sequence
@@ -25,7 +26,7 @@ from node.model.local_images import BuildOptions, HostImages, LocalImage
 from protocol.ids import Index, NodeId, Term
 
 USES_LABEL = "io.corral.uses"
-"""The engine's ids of the containers whose volumes or network a container has."""
+"""Label with the engine ids of the containers whose volumes or network a container uses."""
 
 Offload = Callable[..., Awaitable[Any]]
 """Runs a function outside the event loop, as `trio.to_thread.run_sync` does."""
@@ -44,14 +45,14 @@ class EngineVersion(msgspec.Struct, frozen=True, kw_only=True):
     """The commit that it was built from."""
     storage_driver: str = ""
     architecture: str = ""
-    """As Docker names it, such as `amd64`."""
+    """The CPU architecture as Docker names it, such as `amd64`."""
     has_memory_cgroup: bool = True
     has_selinux: bool = False
     """Whether the engine confines containers with SELinux."""
 
 
 class DiskSpace(msgspec.Struct, frozen=True, kw_only=True):
-    """Of the file system on which the engine keeps images, containers and volumes."""
+    """Size and free space of the file system on which the engine stores images, containers and volumes."""
 
     total_bytes: int
     free_bytes: int
@@ -61,8 +62,9 @@ class UsageCounters(NamedTuple):
     """What a host or a container has used since its start, in seconds and bytes."""
 
     processors: float = 0
+    """CPU time in seconds."""
     memory: float = 0
-    """What it has now, without the cache that the kernel can take back."""
+    """Current memory use in bytes, without reclaimable page cache."""
     received: float = 0
     sent: float = 0
     read: float = 0
@@ -74,7 +76,7 @@ class PulledImage(msgspec.Struct, frozen=True, kw_only=True):
 
     id: str
     names: tuple[str, ...]
-    """With a tag or a digest, as they are now."""
+    """The image's current references, each with a tag or a digest."""
 
 
 class NetworkSpec(msgspec.Struct, frozen=True, kw_only=True):
@@ -105,7 +107,7 @@ class ContainerSpec(msgspec.Struct, frozen=True, kw_only=True):
     replaces: str | None = None
     """The engine's id of a container whose anonymous volumes it takes over."""
     anonymous_volumes: dict[str, str] = {}
-    """More that it takes over, whatever its image declares: path in the container → name."""
+    """Further anonymous volumes to take over, whatever the image declares: path in the container → name."""
     address: str | None = None
     ports: tuple[PortBinding, ...] = ()
     """The ports of `launch`, with their public ports decided."""
@@ -152,7 +154,7 @@ class EngineContainer(msgspec.Struct, frozen=True, kw_only=True):
     """The id in the engine's own image store, by which release 0.4 has pinned builds."""
     status: Literal["created", "running", "exited"]
     address: str | None = None
-    """On Docker's own bridge, while it runs there."""
+    """The container's address on Docker's default bridge, while it runs there."""
     is_paused: bool = False
     """Such a container has the status `running`."""
     health: EngineHealth = ""
@@ -165,11 +167,12 @@ class EngineContainer(msgspec.Struct, frozen=True, kw_only=True):
     out_of_memory: bool = False
     """Whether the kernel has ended it because it used too much memory."""
     secrets_version: int = 0
-    """That of its SecretFiles; 0 if it has none, as after a reboot."""
+    """The version of the container's SecretFiles; 0 if it has none, as after a reboot."""
     stop_timeout: int | None = None
-    """That of its launch config, once it has started: it counts also when the cluster has forgotten the container."""
+    """The launch config's stop timeout, known once started; it applies even if the cluster has forgotten the container.
+    """
     anonymous_volumes: dict[str, str] = {}
-    """Those that hold data, or may: path in the container → name.  Known once it has started."""
+    """Anonymous volumes that hold or may hold data: path in the container → name.  Known once it has started."""
     host_volume: str = ""
     """One of its volumes with options or another driver than `local`.  Known once it has started."""
 
@@ -183,24 +186,24 @@ class EngineVolume(msgspec.Struct, frozen=True, array_like=True):
     size_bytes: int | None = None
     """None until it is measured."""
     left_by: str = ""
-    """Of an anonymous one, its last container and the path in it, such as `shop_db_1:/data`."""
+    """For an anonymous volume, its last container and mount path, such as `shop_db_1:/data`."""
 
 
 class CopyPass(msgspec.Struct, frozen=True):
-    """One end of one pass of a move of volumes."""
+    """The sending or receiving side of one copy pass of a volume migration."""
 
     uuid: str
     volumes: tuple[str, ...]
     sends: bool
     is_last: bool
-    """Whether the containers are stopped: then a file that changes is an error."""
+    """Whether this is the final pass, with the containers stopped: a file that changes then is an error."""
 
 
 class VolumeCopier(Protocol):
     """Copies volumes from one engine to another; all methods raise EngineError."""
 
     async def make_room(self, uuid: str, volumes: Sequence[str], *, overwrites: bool) -> None:
-        """Create the volumes of a move on its target, unless it has done so."""
+        """Create a migration's volumes on the target host; idempotent."""
 
     async def copy(
         self, job: CopyPass, receive: Callable[[], Awaitable[bytes]], send: Callable[[bytes], Awaitable[None]]
@@ -214,11 +217,11 @@ class VolumeCopier(Protocol):
         """Delete those of these volumes that a move has made."""
 
     async def tidy(self, besides: Sequence[str]) -> None:
-        """Delete what all other moves have left, except volumes."""
+        """Delete the leftovers, except volumes, of all migrations but those in `besides`."""
 
 
 class ContainerNetwork(msgspec.Struct, frozen=True, kw_only=True):
-    """How a running container reaches others, and finds their addresses."""
+    """The network namespace and resolver configuration of a running container."""
 
     pid: int
     """A process in its network namespace."""
@@ -247,14 +250,14 @@ NO_PROGRAM = 127
 
 
 class EngineError(Exception):
-    """An engine call has failed; `code` is for decisions, the text for people."""
+    """A call to the container engine failed; `code` is for programs, the message for users."""
 
     def __init__(self, code: EngineErrorCode, message: str) -> None:
         super().__init__(message)
         self.code: EngineErrorCode = code
 
 
-def describe_holder(address: str, name: str) -> str:
+def address_taken_message(address: str, name: str) -> str:
     """Return the message for an address that another container has."""
     return f"the container {name} has the address {address} already"
 
@@ -262,7 +265,7 @@ def describe_holder(address: str, name: str) -> str:
 BOTH, OUT, ERR = 0, 1, 2
 """The source of a container's output; BOTH if a terminal has mixed them."""
 UNFINISHED = 4
-"""Added to the source of a part of a long line, if the next line of this source continues it."""
+"""Flag in `LogLine.kind`: this is a fragment of a long line, continued by the next one from the same source."""
 
 
 class LogLine(msgspec.Struct, frozen=True, gc=False, array_like=True, forbid_unknown_fields=True):
@@ -369,7 +372,7 @@ class Engine(Protocol):
         """Provide the files of a container with secrets: before it is created, and before each start."""
 
     async def drop_secrets(self, besides: Collection[str]) -> None:
-        """Delete the files of all containers, `besides` those with these uuids."""
+        """Delete the secret files of all containers except those whose uuids are in `besides`."""
 
     async def create(self, spec: ContainerSpec) -> str:
         """Create a container and return its id; error `name-taken` if the name is in use."""
@@ -392,7 +395,7 @@ class Engine(Protocol):
         """Remove a volume with its data; an error if any container has it, also a stopped one."""
 
     def copier(self) -> VolumeCopier:
-        """Return what moves volumes; it is loaded on first use."""
+        """Return the engine's volume copier, which is loaded on first use."""
 
     async def ensure_network(self, spec: NetworkSpec) -> None:
         """Create the overlay's bridge network, or replace ours if it differs.
@@ -415,7 +418,7 @@ class ImageStore(Protocol):
     """The local images of an engine: see node.model.local_images.  Each call may raise EngineError."""
 
     async def find(self, name: str = "") -> HostImages:
-        """List them; with an id, only that image; with a tag, only its image, if that came from no registry."""
+        """List local images: all, the one with an id, or the one with a tag if that came from no registry."""
 
     async def build(self, options: BuildOptions, logins: Mapping[str, Login], read: ReadBytes, say: WriteBytes) -> str:
         """Build from a tar archive, with logins by registry; return the id of the image, which has no name yet."""
@@ -503,7 +506,7 @@ class MountingContainer(msgspec.Struct, frozen=True):
 
 
 class VolumeFiles(Protocol):
-    """Gets at the files of volumes.  Each call blocks, and may raise EngineError."""
+    """Direct access to the files of volumes.  Each call blocks, and may raise EngineError."""
 
     def locate(self, name: str, *, create: bool = False) -> Path:
         """Return where this process finds a volume or a folder of the host; `create` makes a missing volume."""
@@ -513,7 +516,7 @@ class VolumeFiles(Protocol):
     def pause(self, external_id: str) -> None: ...
 
     def unpause(self, external_id: str) -> None:
-        """It is no error if the container is not paused, or gone."""
+        """Unpause a container; does nothing if it is not paused or does not exist."""
 
 
 class FollowerView(msgspec.Struct, frozen=True, kw_only=True):
@@ -559,7 +562,7 @@ class MemberView(msgspec.Struct, frozen=True, kw_only=True):
     feature_level: int = 0
     """The feature level of its release: see node/model/features.py."""
     problem: str = ""
-    """A problem that the node reports, as a word of node.plan.host.problems; empty without one."""
+    """The problem code that the node reports (see node.plan.host.problems); empty if there is none."""
 
 
 class Unavailable(Exception):
@@ -575,7 +578,7 @@ class OutcomeUnknown(Unavailable):
 
 
 class HasState(Protocol):
-    """A replica, for those that only read it."""
+    """Read-only access to a replica's state."""
 
     @property
     def state(self) -> State: ...
@@ -600,7 +603,7 @@ class Replica(Protocol):
 
     @property
     def stale_since(self) -> int | None:
-        """The same as in `consensus`; each answer of the API has it."""
+        """Shortcut for `consensus.stale_since`, which each API response includes."""
 
     @property
     def members(self) -> Mapping[NodeId, MemberView]: ...
@@ -617,4 +620,4 @@ class Replica(Protocol):
 
 
 class OrchestratorError(Exception):
-    """Work on an orchestrator has failed, and is tried again.  The text is for people, and says what to try."""
+    """An operation on Kubernetes or Swarm failed and will be retried.  The message tells users what to try."""

@@ -1,1 +1,1 @@
-"""What nodes say to each other: pure protocol cores, with no sockets, disk, clock or threads."""
+"""The protocols between nodes, as sans-I/O state machines: no sockets, disk, clock or threads."""

@@ -30,7 +30,7 @@ class KnownHost(msgspec.Struct, frozen=True):
 
 
 class ClusterFacts(msgspec.Struct, frozen=True):
-    """What a joining host must fit to."""
+    """The properties of the cluster that a joining host is checked against."""
 
     version: str
     feature_level: int
@@ -53,7 +53,7 @@ class TokenState(msgspec.Struct, frozen=True):
 
 
 def check_served_ca(token: ParsedToken, served_digest: bytes, url: str) -> JoinRefused | None:
-    """Refuse a CA that is not the token's, before the secret is said; `served_digest` is `pki.ca_digest`."""
+    """Refuse a CA that does not match the token, before the secret is sent; `served_digest` is `pki.ca_digest`."""
     if token.matches_ca(served_digest):
         return None
     return JoinRefused(
@@ -66,12 +66,12 @@ def check_served_ca(token: ParsedToken, served_digest: bytes, url: str) -> JoinR
 
 
 def proof_of(token: ParsedToken) -> TokenProof:
-    """Return what is said to a member once its CA is known to be the token's."""
+    """Return the credentials to send to a member once its CA is known to match the token."""
     return TokenProof(token.environment_id, token.token_id, token.secret)
 
 
 def check_token(proof: TokenProof, known: Mapping[str, TokenState], now: float) -> JoinRefused | None:
-    """Refuse a token this cluster did not make, or that has ended; only its holder learns which."""
+    """Refuse a token that is unknown, rotated or expired. Only a caller with the right secret learns which."""
     token = known.get(proof.token_id)
     # Compared even where there is no such token: the time taken tells nothing about which ids exist.
     is_secret_right = secret_matches(_DUMMY_HASH if token is None else token.secret_hash, proof.secret)
@@ -81,12 +81,14 @@ def check_token(proof: TokenProof, known: Mapping[str, TokenState], now: float) 
         return JoinRefused("token_rotated", f"join token {token.token_id} was rotated away", NEW_TOKEN)
     if is_expired(token.expires_at, now):
         ago = now - (token.expires_at or now)
-        return JoinRefused("token_expired", f"join token {token.token_id} expired {render_span(ago)} ago", NEW_TOKEN)
+        return JoinRefused(
+            "token_expired", f"join token {token.token_id} expired {render_duration(ago)} ago", NEW_TOKEN
+        )
     return None
 
 
 def check_facts(facts: JoinFacts, cluster: ClusterFacts, now: float) -> tuple[Finding, ...]:
-    """Return a finding for each thing a host must bring, in a fixed order; `now` is the member's clock."""
+    """Run all preflight checks on a joining host, in a fixed order; `now` is the member's clock."""
     return (
         check_identity(facts, cluster.hosts),
         check_name(facts.name, facts.node_id, cluster.hosts),
@@ -101,7 +103,7 @@ def check_facts(facts: JoinFacts, cluster: ClusterFacts, now: float) -> tuple[Fi
 
 
 def check_info(info: JoinInfo, facts: JoinFacts, now: float) -> tuple[Finding, ...]:
-    """Return what the joiner can tell by itself from JoinInfo, before it asks a member; `now` is its own clock."""
+    """Run the checks that the joining host can do itself from JoinInfo, before its request; `now` is its own clock."""
     cluster = ClusterFacts(info.version, info.feature_level, info.overlay_mode, info.overlay_network)
     return (
         check_clock(now, info.clock),
@@ -162,7 +164,7 @@ def check_clock(ours: float, theirs: float) -> Finding:
     if abs(skew) <= CLOCK_WARN_SECONDS:
         return Finding("clock", "ok", f"{abs(skew):.1f} s from the cluster's")
     way = "ahead of" if skew > 0 else "behind"
-    detail = f"this host is {render_span(abs(skew))} {way} the cluster"
+    detail = f"this host is {render_duration(abs(skew))} {way} the cluster"
     level = "warn" if abs(skew) <= CLOCK_FAIL_SECONDS else "fail"
     return Finding(
         "clock", "fail" if level == "fail" else "warn", detail, "run a time service: chrony, systemd-timesyncd"
@@ -267,8 +269,8 @@ def check_advertise(facts: JoinFacts, network: str) -> Finding:
     return Finding("address", "ok", facts.advertise)
 
 
-def render_span(seconds: float) -> str:
-    """Return a span as a person would say it: 12 s, 7 min, 3.1 h, 12 d."""
+def render_duration(seconds: float) -> str:
+    """Format a duration for messages: 12 s, 7 min, 3.1 h, 12 d."""
     for size, unit in ((86400.0, "d"), (3600.0, "h"), (60.0, "min")):
         if seconds >= 2 * size:
             return f"{seconds / size:.3g} {unit}"

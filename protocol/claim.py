@@ -1,6 +1,6 @@
-"""The claim that a node makes at each start: that it is its host, and not a copy of its data folder.
+"""Messages for clone detection: at each start a node claims to be its host, and not a copy of its data folder.
 
-Only records; `node.plan.host.claims` has the rules.
+Only the records and their codec; `node.plan.host.claims` has the rules.
 """
 
 from typing import Annotated, Literal
@@ -15,11 +15,11 @@ _Word = Annotated[str, Meta(max_length=64)]
 
 
 class Claim(msgspec.Struct, frozen=True, forbid_unknown_fields=True, array_like=True):
-    """One start of a node."""
+    """A starting node's request to be recognized as its host."""
 
     node: _Word
     start: _Word
-    """Random, for this start only."""
+    """Random id of this start of the daemon."""
     place: _Word
     """A digest of the machine and folder; a copy has another one."""
     known: Annotated[tuple[_Word, ...], Meta(max_length=MAX_KNOWN)]
@@ -29,7 +29,7 @@ class Claim(msgspec.Struct, frozen=True, forbid_unknown_fields=True, array_like=
 
 
 class ClaimReply(msgspec.Struct, frozen=True, forbid_unknown_fields=True, array_like=True):
-    """What the asked node makes of a claim."""
+    """A node's verdict on a Claim."""
 
     verdict: Literal["granted", "refused", "unsure", "doubtful"]
     """Only a leader grants.  unsure: it is not the leader and knows nothing against the claim; doubtful: it knows of a

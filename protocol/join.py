@@ -1,8 +1,8 @@
-"""The messages between a joining host and a member, before the host has a certificate.
+"""Messages of the join protocol, between a member and a host that has no certificate yet, with bounds and codec.
 
-The vocabulary of the unauthenticated part of the peer port, its bounds and its codec.  Order: the joiner fetches
-JoinInfo over the API, holds its CA against the token, and only then, over TLS verified with it, says the secret.
-protocol/admission decides about them.  Never does I/O; times are seconds since the epoch.
+The joiner fetches JoinInfo from the API and checks its CA against the token. Only then does it send the secret to the
+peer port, over TLS verified with that CA. protocol/admission decides on the requests. Does no I/O; times are seconds
+since the epoch.
 """
 
 from ipaddress import IPv4Network
@@ -40,9 +40,10 @@ Endpoints = Annotated[tuple[Endpoint, ...], Meta(max_length=256)]
 
 
 class JoinInfo(msgspec.Struct, frozen=True):
-    """Served without a key at GET /v1/join; nothing in it is believed before its CA matches the token's digest.
+    """The cluster's public description, served without authentication at GET /v1/join.
 
-    The one message that may grow fields freely: a joiner of any release reads it first.
+    It is untrusted until its CA matches the token's digest. It is the only message that may gain fields freely: a
+    joiner of any release reads it first.
     """
 
     cluster_id: Word
@@ -101,7 +102,7 @@ class TokenProof(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class PreflightRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True, tag="preflight"):
-    """Ask a member to check these facts and to probe this host's ports, which answer for the nonce's key."""
+    """Asks a member to check a host's facts and to probe its ports, with a probe key derived from `nonce`."""
 
     token: TokenProof
     facts: JoinFacts
@@ -109,7 +110,7 @@ class PreflightRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True, 
 
 
 class Finding(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """One thing that was checked, and what to do when it is not well."""
+    """The result of one check, with advice if it did not pass."""
 
     check: Text
     level: Literal["ok", "warn", "fail"]
@@ -118,7 +119,7 @@ class Finding(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     @property
     def ok(self) -> bool:
-        """False only for what makes a join impossible; a warning does not."""
+        """Whether the check allows the join; a warning does."""
         return self.level != "fail"
 
 
@@ -126,12 +127,12 @@ Findings = Annotated[tuple[Finding, ...], Meta(max_length=128)]
 
 
 class PreflightReply(msgspec.Struct, frozen=True, forbid_unknown_fields=True, tag="preflight-reply"):
-    """What a member found, its own probes of the joiner among it; `name` is the member's."""
+    """A member's findings, including those of its probes of the joiner. `name` is the member's name."""
 
     name: Word
     findings: Findings
     overlay_port: Port | None
-    """The member's, for the joiner to probe; None where the member builds no overlay."""
+    """The member's overlay port, for the joiner to probe; None if the member builds no overlay."""
 
 
 class JoinRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True, tag="join"):
@@ -141,7 +142,7 @@ class JoinRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True, tag="
     csr: Annotated[bytes, Meta(max_length=4096)]
     facts: JoinFacts
     wireguard_key: Key32
-    """Public half."""
+    """The host's WireGuard public key."""
 
     seal_key: Key32
     """Public half of the X25519 key that sealed secrets are opened with."""
@@ -167,16 +168,16 @@ class OverlaySettings(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 
 class JoinReply(msgspec.Struct, frozen=True, forbid_unknown_fields=True, tag="joined"):
-    """The host is a member: everything it needs to speak to the others."""
+    """The response to a successful join: everything that the host needs to communicate with the other members."""
 
     certificate: Annotated[bytes, Meta(max_length=8192)]
-    """DER."""
+    """The new node's certificate, in DER."""
 
     ca: Annotated[bytes, Meta(max_length=8192)]
-    """DER."""
+    """The cluster's CA certificate, in DER."""
 
     gossip_keys: Annotated[tuple[GossipKey, ...], Meta(min_length=1, max_length=8)]
-    """The first seals; all of them open."""
+    """The gossip keyring: the first key encrypts, and all of them decrypt."""
 
     cluster_id: Word
     environment_id: Word
@@ -202,7 +203,7 @@ RefusalCode = Literal[
 
 
 class JoinRefused(msgspec.Struct, frozen=True, forbid_unknown_fields=True, tag="refused"):
-    """Nothing was written; why, and what to try."""
+    """The response to a refused request, with the reason and advice. Nothing was written."""
 
     code: RefusalCode
     message: Text
@@ -242,7 +243,7 @@ def encode_join_info(info: JoinInfo) -> bytes:
 
 
 def decode_join_info(body: bytes) -> JoinInfo:
-    """Return what the API said, or raise DecodeError: then the URL is not a Corral node's."""
+    """Parse the body of GET /v1/join; DecodeError means that the URL is not a Corral node's."""
     if len(body) > MAX_INFO_BYTES:
         raise DecodeError(f"expected at most {MAX_INFO_BYTES} bytes from /v1/join, got {len(body)}")
     try:

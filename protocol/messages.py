@@ -1,4 +1,4 @@
-"""The frames of the peer link, and the records in them other than those of Raft and of joining.
+"""Frame kinds of the peer link (the TLS connections between nodes), and its records other than Raft's and join's.
 
 A frame is (kind, number, payload); a request and its reply share the number, one-way frames use 0.
 """
@@ -23,14 +23,14 @@ class Kind(IntEnum):
     """One way: an encoded message of protocol.raft."""
     REPLY = 2
     FAILED = 3
-    """The request failed; the payload is a text for people."""
+    """The request failed; the payload is a human-readable error message."""
     SUBMIT = 4
     PREFLIGHT = 5
-    """Also from strangers who hold a join token."""
+    """Run the checks before a join: protocol.join. Needs a join token, but no certificate."""
     JOIN = 6
-    """Also from strangers who hold a join token."""
+    """Join the cluster: protocol.join. Needs a join token, but no certificate."""
     ADMIT = 7
-    """A member passes a stranger's join request on to the leader."""
+    """A member forwards a join request to the leader."""
     RENEW = 8
     PROBE = 9
     # 10 stays unused: releases up to 0.4.0 answer it, though no node sends it.
@@ -76,14 +76,17 @@ class Kind(IntEnum):
     """A host without a leader and another one show each other the latest rotation of keys:
     node.capabilities.keys.key_rotator."""
     READMIT = 35
-    """Also from strangers: a host without a valid certificate asks for one, protocol.readmission."""
+    """A host without a valid certificate requests a new one: protocol.readmission."""
     BACKUP_KEY = 42
     """Ask a host to seal a private key that it holds to the recipient of a backup:
     node.capabilities.state_backups.keys."""
     UNKNOWN_CONTAINERS = 43
     """Ask a host which of its running containers the restored state does not know; the reply is a list of names."""
     INTRODUCE = 44
-    """Also from a node with a certificate that is no known host: a leader or candidate tells its address."""
+    """A leader or candidate announces its address.
+
+    Also accepted from a node with a certificate that is no known host.
+    """
     CATALOG_PART = 54
     """Ask a host for a part of the archive of a catalog: node.capabilities.catalog.store."""
     CATALOG_FETCH = 55
@@ -93,12 +96,11 @@ class Kind(IntEnum):
     FIND_BUILDS = 61
     """Ask which hosts have a build from no registry under a tag: node.capabilities.images.manual_builds."""
     SEEN_FROM = 77
-    """Also from strangers: no payload, and the reply is the address that the request came from:
-    node.cli.joining.nat."""
+    """Ask for the request's source address: node.cli.joining.nat. Has no payload, and needs no certificate."""
     ORCHESTRATOR = 78
     """Ask the keeper of Kubernetes or Swarm on a host: node.capabilities.orchestrators.part."""
     OUTAGE_ALERTS = 82
-    """Ask a host whom it has told that there is no leader: node.capabilities.alerts.outage."""
+    """Ask a host which receivers it has alerted that there is no leader: node.capabilities.alerts.outage."""
     USAGE_HISTORY = 84
     """Ask a host for an hour or a day of usage: node.capabilities.monitoring.usage_history."""
     EXAMINE = 86
@@ -124,7 +126,7 @@ class Submit(msgspec.Struct, frozen=True, forbid_unknown_fields=True, array_like
 
 
 class SubmitReply(msgspec.Struct, frozen=True, forbid_unknown_fields=True, array_like=True):
-    """Whether the leader took it; its effect shows when the entry is applied."""
+    """Whether the leader accepted a Submit. The command takes effect when its log entry is applied."""
 
     accepted: bool
     leader: NodeId | None

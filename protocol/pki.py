@@ -48,7 +48,7 @@ Certificate = x509.Certificate
 
 
 def new_key() -> PrivateKey:
-    """Draw an ECDSA P-256 key."""
+    """Generate an ECDSA P-256 key."""
     return ec.generate_private_key(ec.SECP256R1())
 
 
@@ -146,9 +146,9 @@ def issue(
 def issue_api(
     csr_der: bytes, *, node_id: NodeId, names: Sequence[str], ca: Certificate, ca_key: PrivateKey, now: datetime
 ) -> Certificate:
-    """Return the certificate of a node's API, under the names and addresses that the issuer knows the node by.
+    """Issue the certificate of a node's API, for the names and addresses that the issuer knows the node by.
 
-    It is for answering only, and no node's certificate: `node_id_of` refuses it.
+    It is valid for server authentication only, and is not a node certificate: `node_id_of` refuses it.
     """
     content = _Content(node_id, API_ROLE, tuple(names), (ExtendedKeyUsageOID.SERVER_AUTH,))
     return _sign(csr_public_key(csr_der), content, ca=ca, ca_key=ca_key, begin=now, end=now + NODE_VALID_FOR)
@@ -174,7 +174,7 @@ def _sign(
     end: datetime,
     serial: int | None = None,
 ) -> Certificate:
-    # The locality says in which environment the node is: the names must be one, and the units too.
+    # The environment goes into the locality, since the subject must have exactly one CN and one OU.
     where = () if content.environment_id is None else (x509.NameAttribute(_ENVIRONMENT, content.environment_id),)
     subject = x509.Name(
         [
@@ -204,7 +204,7 @@ def _sign(
 
 
 def general_name(name: str) -> x509.GeneralName:
-    """Return an address or a DNS name as a certificate has it."""
+    """Convert an IP address or a DNS name to a subject alternative name."""
     try:
         return x509.IPAddress(ip_address(name))
     except ValueError:
@@ -297,7 +297,7 @@ def verify_issued_by(certificate: Certificate, ca: Certificate, now: datetime | 
 
 
 def is_issued_by(certificate: Certificate, ca: Certificate, now: datetime | None = None) -> bool:
-    """Whether `verify_issued_by` accepts it."""
+    """Whether `ca` signed the certificate and, given `now`, it is valid then."""
     try:
         verify_issued_by(certificate, ca, now)
     except AuthenticityError:

@@ -1,9 +1,8 @@
-"""Probe datagrams: they test whether packets of a given size get from one host to another.
+"""Probe datagrams, which test whether packets of a given size get from one host to another.
 
-Both sides share a key for some seconds, derived from a secret and a nonce told over a verified link.  Every probe
-carries a tag under it, and an answer is never longer than its question, so that no host can be used as a reflector.
-Unknown and forged probes are ignored.  Does no I/O; times are the caller's clock.
-
+Both sides share a key for some seconds, derived from a secret and a nonce sent over a verified link. Every probe
+carries an HMAC under it, and a response is never longer than its request, so that no host can be used as a reflector.
+Unknown and forged probes are ignored. Does no I/O; times are the caller's clock.
 The first byte is no WireGuard message type and has no VXLAN flag, so that both drop a probe they see.
 """
 
@@ -17,14 +16,14 @@ import msgspec
 MAGIC = b"\xc0CPr"
 _HEADER = struct.Struct(">4sBB8sHH")
 _TAG_BYTES = 16
-ANSWER_BYTES = _HEADER.size + _TAG_BYTES
-"""Size of every answer, and of the smallest question."""
+RESPONSE_BYTES = _HEADER.size + _TAG_BYTES
+"""Size of every response, and of the smallest request."""
 
 MAX_PROBE_BYTES = 9600
 MAX_KEYS = 64
-MAX_ANSWERS_PER_KEY = 256
+MAX_RESPONSES_PER_KEY = 256
 _VERSION = 1
-_QUESTION, _ANSWER = 1, 2
+_REQUEST, _RESPONSE = 1, 2
 
 
 def derive_probe_key(secret: bytes, nonce: bytes) -> bytes:
@@ -39,24 +38,24 @@ def is_probe(packet: bytes) -> bool:
     return packet.startswith(MAGIC)
 
 
-class ProbeAnswer(msgspec.Struct, frozen=True):
-    """What came back: which question arrived at the other side, and at what size."""
+class ProbeResponse(msgspec.Struct, frozen=True):
+    """The response to a probe: which request arrived at the other side, and at what size."""
 
     sequence: int
     arrived_bytes: int
 
 
-def encode_question(key: bytes, sequence: int, size: int = ANSWER_BYTES) -> bytes:
+def encode_probe_request(key: bytes, sequence: int, size: int = RESPONSE_BYTES) -> bytes:
     """Return a probe of exactly `size` bytes."""
-    if not ANSWER_BYTES <= size <= MAX_PROBE_BYTES:
-        raise ValueError(f"expected a probe of {ANSWER_BYTES} to {MAX_PROBE_BYTES} bytes, got {size}")
-    return _seal(key, _QUESTION, sequence, size).ljust(size, b"\0")
+    if not RESPONSE_BYTES <= size <= MAX_PROBE_BYTES:
+        raise ValueError(f"expected a probe of {RESPONSE_BYTES} to {MAX_PROBE_BYTES} bytes, got {size}")
+    return _seal(key, _REQUEST, sequence, size).ljust(size, b"\0")
 
 
-def decode_answer(key: bytes, packet: bytes) -> ProbeAnswer | None:
-    """Return the answer, or None if the holder of `key` did not send it."""
-    opened = _open(packet, {_key_id(key): key}, _ANSWER)
-    return None if opened is None else ProbeAnswer(opened[1], opened[2])
+def decode_probe_response(key: bytes, packet: bytes) -> ProbeResponse | None:
+    """Return the response, or None if the holder of `key` did not send it."""
+    opened = _open(packet, {_key_id(key): key}, _RESPONSE)
+    return None if opened is None else ProbeResponse(opened[1], opened[2])
 
 
 def _key_id(key: bytes) -> bytes:
@@ -69,12 +68,12 @@ def _seal(key: bytes, kind: int, sequence: int, size: int) -> bytes:
 
 
 def _open(packet: bytes, keys: dict[bytes, bytes], wanted_kind: int) -> tuple[bytes, int, int] | None:
-    if not ANSWER_BYTES <= len(packet) <= MAX_PROBE_BYTES:
+    if not RESPONSE_BYTES <= len(packet) <= MAX_PROBE_BYTES:
         return None
     magic, version, kind, key_id, sequence, size = _HEADER.unpack_from(packet)
     if magic != MAGIC or version != _VERSION or kind != wanted_kind or (key := keys.get(key_id)) is None:
         return None
-    head, tag = packet[: _HEADER.size], packet[_HEADER.size : ANSWER_BYTES]
+    head, tag = packet[: _HEADER.size], packet[_HEADER.size : RESPONSE_BYTES]
     if not hmac.compare_digest(tag, hmac.digest(key, head, hashlib.sha256)[:_TAG_BYTES]):
         return None
     return key_id, sequence, size
@@ -83,7 +82,7 @@ def _open(packet: bytes, keys: dict[bytes, bytes], wanted_kind: int) -> tuple[by
 @dataclass(slots=True)
 class _Expected:
     until: float
-    answers_left: int = MAX_ANSWERS_PER_KEY
+    answers_left: int = MAX_RESPONSES_PER_KEY
 
 
 class ProbeKeys:
@@ -94,7 +93,7 @@ class ProbeKeys:
         self._expected: dict[bytes, _Expected] = {}
 
     def expect(self, key: bytes, now: float, until: float) -> bool:
-        """Answer probes under `key` until then; False when MAX_KEYS rounds are under way already."""
+        """Respond to probes under `key` up to the time `until`. Return False if MAX_KEYS other keys are active."""
         self._forget(now)
         key_id = _key_id(key)
         if len(self._keys) >= MAX_KEYS and key_id not in self._keys:
@@ -103,11 +102,11 @@ class ProbeKeys:
         return True
 
     def answer(self, packet: bytes, now: float) -> bytes | None:
-        """Return the answer owed to a datagram's sender, or None: not ours, forged, too late, or asked too often."""
+        """Return the response to a probe, or None if it is unknown or forged, or its key is expired or used up."""
         if not self._keys:
             return None
         self._forget(now)
-        opened = _open(packet, self._keys, _QUESTION)
+        opened = _open(packet, self._keys, _REQUEST)
         if opened is None:
             return None
         key_id, sequence, size = opened
@@ -115,7 +114,7 @@ class ProbeKeys:
         if size != len(packet) or expected.answers_left <= 0:
             return None
         expected.answers_left -= 1
-        return _seal(self._keys[key_id], _ANSWER, sequence, size)
+        return _seal(self._keys[key_id], _RESPONSE, sequence, size)
 
     def _forget(self, now: float) -> None:
         for key_id in [each for each, expected in self._expected.items() if now >= expected.until]:

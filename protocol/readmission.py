@@ -1,7 +1,7 @@
-"""The messages by which a host without a valid certificate asks for a new one.
+"""Messages of readmission, by which a host without a valid certificate requests a new one.
 
-It comes as a stranger, and proves who it is with its key for sealed boxes, which no CA vouches for: the leader seals a
-challenge to the key in the host's row, and the host asks again with what it found in the box.
+It connects unauthenticated, and proves its identity with its X25519 seal key, which depends on no CA: the leader
+encrypts a challenge to the key in the host's row, and the host repeats its request with the decrypted challenge.
 """
 
 from typing import Annotated, Literal
@@ -18,18 +18,18 @@ class ReadmitRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True, om
     """A host asks for a certificate."""
 
     certificate: Der
-    """Its last one: this says who it claims to be, and proves nothing."""
+    """The host's last certificate, which names the host but proves nothing."""
     csr: Annotated[bytes, Meta(max_length=MAX_CSR_BYTES)]
     proof: Annotated[bytes, Meta(max_length=64)] = b""
     address: Annotated[str, Meta(max_length=64)] = ""
-    """Where it comes from; the member that it reaches fills that in."""
+    """The request's source address, filled in by the member that receives it."""
 
 
 class ReadmitReply(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
     """The leader's answer."""
 
     verdict: Literal["valid", "removed", "challenge", "waiting", "granted"]
-    """valid: its certificate is still accepted; waiting: no administrator has said yes."""
+    """valid: the host's certificate is still accepted; waiting: no administrator has approved yet."""
     challenge: Annotated[bytes, Meta(max_length=256)] = b""
     certificate: Der = b""
     ca_step: int = 0
@@ -37,5 +37,5 @@ class ReadmitReply(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit
 
 
 def challenge_context(csr: bytes) -> bytes:
-    """Return what a challenge is sealed for: a host opens none that was made for another one's request."""
+    """Return the encryption context that binds a challenge to one CSR, so it cannot be reused for another request."""
     return b"corral readmission " + csr

@@ -1,12 +1,11 @@
-"""Sealing: gossip datagrams under a rotating group key, what the cluster keeps under keys derived from that key, and
-boxes that one recipient alone can open.
+"""Authenticated encryption (sealing) of gossip datagrams, stored secrets, and boxes for a single recipient.
 
-Datagrams and kept secrets: AES-256-GCM. Derived keys: HKDF-SHA256. Boxes: X25519, HKDF-SHA256, ChaCha20-Poly1305,
-built like RFC 9180's base mode.  Random bytes are arguments.  A group seal does not show which host made it.
-
-Replay: there is no replay window.  An attacker can replay a datagram, but SWIM tolerates that as it does duplicates and
-delays: claims are ordered by incarnation, an ack is valid for one probe, and a replayed ping or sync request costs one
-answer.  After the key is rotated, recorded datagrams are worthless.
+Datagrams use AES-256-GCM under a rotating group key, stored secrets under keys derived from it (HKDF-SHA256). Boxes use
+X25519, HKDF-SHA256 and ChaCha20-Poly1305, like RFC 9180's base mode. Random bytes are arguments. A group seal does not
+show which host made it.
+There is no replay window. SWIM tolerates replays as it does duplicates and delays: claims are ordered by incarnation,
+an ack is valid for one probe, and a replayed ping or sync request costs one response. After the key is rotated,
+recorded datagrams are worthless.
 """
 
 import hashlib
@@ -35,8 +34,8 @@ MAX_KEYS: Final = 8
 """Keys in one keyring: the one in use, the next one, and a few on their way out."""
 MAX_BOX_BYTES: Final = 512 * 1024
 """Longest plaintext of a box; boxes carry keys, passwords and small files."""
-MAX_KEPT_BYTES: Final = 64 * 1024
-"""Longest plaintext of `seal_kept`; nodes of every release open that much."""
+MAX_STORED_BYTES: Final = 64 * 1024
+"""Longest plaintext of `seal_stored`; nodes of every release open that much."""
 
 _KEY_ID_LABEL: Final = b"corral gossip key id v1"
 _BOX_LABEL: Final = b"corral sealed box v1"
@@ -113,19 +112,19 @@ def derive_key(key: bytes, purpose: bytes) -> bytes:
     return HKDF(SHA256(), KEY_BYTES, salt=None, info=_DERIVED_LABEL + purpose).derive(key)
 
 
-def seal_kept(key: bytes, plaintext: bytes, *, nonce: bytes, context: bytes) -> bytes:
-    """Return what only a holder of `key` can open, and only as what belongs to `context`; `nonce` is fresh."""
-    if len(plaintext) > MAX_KEPT_BYTES:
-        raise ValueError(f"expected at most {MAX_KEPT_BYTES} bytes to seal, got {len(plaintext)}")
+def seal_stored(key: bytes, plaintext: bytes, *, nonce: bytes, context: bytes) -> bytes:
+    """Encrypt a secret for storage under a symmetric key, bound to `context`. `nonce` must be fresh random bytes."""
+    if len(plaintext) > MAX_STORED_BYTES:
+        raise ValueError(f"expected at most {MAX_STORED_BYTES} bytes to seal, got {len(plaintext)}")
     if len(nonce) != NONCE_BYTES:
         raise ValueError(f"expected a nonce of {NONCE_BYTES} bytes, got {len(nonce)}")
     header = _VERSION_BYTE + key_id(key)
     return header + nonce + AESGCM(key).encrypt(nonce, plaintext, header + context)
 
 
-def open_kept(keys: Iterable[bytes], blob: bytes, *, context: bytes) -> bytes:
-    """Return what was sealed for `context` under one of `keys`, or raise AuthenticityError."""
-    if not DATAGRAM_SEAL_BYTES <= len(blob) <= DATAGRAM_SEAL_BYTES + MAX_KEPT_BYTES or blob[0] != SEAL_VERSION:
+def open_stored(keys: Iterable[bytes], blob: bytes, *, context: bytes) -> bytes:
+    """Decrypt the output of `seal_stored` with one of `keys` and the same `context`, or raise AuthenticityError."""
+    if not DATAGRAM_SEAL_BYTES <= len(blob) <= DATAGRAM_SEAL_BYTES + MAX_STORED_BYTES or blob[0] != SEAL_VERSION:
         raise AuthenticityError(f"expected a secret sealed in version {SEAL_VERSION}, got {len(blob)} other bytes")
     header, nonce = blob[: 1 + KEY_ID_BYTES], blob[1 + KEY_ID_BYTES : 1 + KEY_ID_BYTES + NONCE_BYTES]
     key = next((key for key in keys if key_id(key) == header[1:]), None)

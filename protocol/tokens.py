@@ -1,6 +1,6 @@
-"""Join tokens: their text, what is wrong with a pasted one, and what may be stored of them.
+"""Join tokens: generation, parsing with diagnosis of copy errors, and hashing of their secrets.
 
-Knows no cluster: whether a well-formed token is known, expired or rotated is decided in protocol/join.
+Whether a well-formed token is known, expired or rotated is decided in protocol/admission.
 The text is one word of letters, digits and underscores, so that a double click selects it all:
 `corral1_<environment>_<CA digest>_<token id>_<secret>_<checksum>`, base32 in lower case, lengths fixed.
 """
@@ -26,7 +26,7 @@ _PREFIX = "corral1"
 _ENVIRONMENT = re.compile(r"[0-9a-z]{1,32}\Z")
 _BASE32 = re.compile(r"[a-z2-7]+\Z")
 _PARTS = (("CA digest", 32), ("token id", 8), ("secret", 32), ("checksum", CHECKSUM_CHARS))
-ASK_AGAIN = "copy the whole word printed by `node token create`"
+COPY_HINT = "copy the whole word printed by `node token create`"
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,7 +43,7 @@ class ParsedToken:
     secret: str = field(repr=False)
 
     def matches_ca(self, digest: bytes) -> bool:
-        """Say whether `digest`, the full SHA-256 of a served CA certificate, is the one this token speaks of."""
+        """Whether `digest`, the full SHA-256 of a served CA certificate, matches the one in this token."""
         return len(digest) >= DIGEST_BYTES and hmac.compare_digest(self.ca_digest, digest[:DIGEST_BYTES])
 
 
@@ -56,7 +56,7 @@ def new_join_token(environment_id: str, ca_digest: bytes, rng: Random) -> Parsed
 
 
 def render_token(token: ParsedToken) -> str:
-    """Return the word a person copies to the joining host."""
+    """Return the token as the text that a user copies to the joining host."""
     body = f"{_PREFIX}_{token.environment_id}_{_to_base32(token.ca_digest)}_{token.token_id}_{token.secret}"
     return f"{body}_{_checksum(body)}"
 
@@ -69,34 +69,34 @@ def parse_token(text: str) -> ParsedToken:
     lengths = [len(part) for part in parts[1:]]
     for (name, wanted), got in zip(_PARTS, lengths, strict=False):
         if got > wanted:
-            raise DecodeError(f"the join token's {name} is too long ({got} characters, not {wanted}): {ASK_AGAIN}")
+            raise DecodeError(f"the join token's {name} is too long ({got} characters, not {wanted}): {COPY_HINT}")
     if lengths != [wanted for _, wanted in _PARTS]:
-        raise DecodeError(f"the join token is cut short or has lost a piece ({len(text)} characters): {ASK_AGAIN}")
+        raise DecodeError(f"the join token is cut short or has lost a piece ({len(text)} characters): {COPY_HINT}")
     environment_id, digest, token_id, secret, checksum = parts
     if not hmac.compare_digest(checksum.encode(), _checksum(text.rpartition("_")[0]).encode()):
-        raise DecodeError(f"the join token has a wrong character in it (its checksum does not fit): {ASK_AGAIN}")
+        raise DecodeError(f"the join token has a wrong character in it (its checksum does not fit): {COPY_HINT}")
     if not _ENVIRONMENT.match(environment_id) or not all(map(_BASE32.match, (digest, token_id, secret))):
-        raise DecodeError(f"the join token is malformed: {ASK_AGAIN}")
+        raise DecodeError(f"the join token is malformed: {COPY_HINT}")
     return ParsedToken(environment_id, base64.b32decode(digest.upper()), token_id, secret)
 
 
 def _refuse_foreign(text: str) -> None:
     if not text:
-        raise DecodeError(f"the join token is empty: {ASK_AGAIN}")
+        raise DecodeError(f"the join token is empty: {COPY_HINT}")
     version, separator, _ = text.partition("_")
     if not text.startswith("corral"):
-        raise DecodeError(f"this is no join token, it does not begin with {_PREFIX}_: {ASK_AGAIN}")
+        raise DecodeError(f"this is no join token, it does not begin with {_PREFIX}_: {COPY_HINT}")
     if separator and version != _PREFIX and version[len("corral") :].isdigit():
         raise DecodeError(
             f"the join token has version {version[len('corral') :][:8]} and this release reads version 1: "
             "install the release that the cluster runs, see `node version` there"
         )
     if len(text) > MAX_TOKEN_CHARS:
-        raise DecodeError(f"the join token is too long ({len(text)} characters), it was pasted with more: {ASK_AGAIN}")
+        raise DecodeError(f"the join token is too long ({len(text)} characters), it was pasted with more: {COPY_HINT}")
     if not re.fullmatch(r"[A-Za-z0-9_]+", text):
-        raise DecodeError(f"the join token has a space, line break or sign in it that belongs to none: {ASK_AGAIN}")
+        raise DecodeError(f"the join token has a space, line break or sign in it that belongs to none: {COPY_HINT}")
     if separator and version != _PREFIX:
-        raise DecodeError(f"this is no join token, it does not begin with {_PREFIX}_: {ASK_AGAIN}")
+        raise DecodeError(f"this is no join token, it does not begin with {_PREFIX}_: {COPY_HINT}")
 
 
 def token_secret_hash(secret: str) -> bytes:
@@ -105,12 +105,12 @@ def token_secret_hash(secret: str) -> bytes:
 
 
 def secret_matches(stored: bytes, secret: str) -> bool:
-    """Compare in constant time."""
+    """Whether a secret matches its stored hash, compared in constant time."""
     return hmac.compare_digest(stored, token_secret_hash(secret))
 
 
 def is_expired(expires_at: float | None, now: float) -> bool:
-    """Say whether a token that ends at `expires_at` (None: never) has ended."""
+    """Whether a token has expired; with `expires_at` None, it never does."""
     return expires_at is not None and now >= expires_at
 
 

@@ -1,7 +1,8 @@
-"""`/v1/login` leads a browser to the provider, and `/v1/login/callback` gives it a session (docs/access.md).
+"""The OAuth redirect flow for browser logins at an external provider (docs/access.md).
 
-The browser is only ever sent to the provider, to `siteUrl`, or to a path of our pages.  A failure shows a stranger
-nothing but a fixed word; the rest is in the audit log.
+`/v1/login` redirects to the provider, and `/v1/login/callback` issues the session.  The browser is only ever sent to
+the provider, to `siteUrl`, or to a path of our pages.  On failure an anonymous caller sees only a fixed reason code;
+the details are in the audit log.
 """
 
 from collections.abc import Callable, Mapping
@@ -17,7 +18,7 @@ from node.api.calls.context import Scope, urls_of
 from node.api.calls.ids import format_id
 from node.api.resources.parse import parse_params
 from node.api.resources.session_tokens import Headers, session_cookies
-from node.auth.access import ANONYMOUS, still
+from node.auth.access import ANONYMOUS, reauthenticate
 from node.auth.browser_logins import (
     CALLBACK,
     LIFETIME_MS,
@@ -25,9 +26,9 @@ from node.auth.browser_logins import (
     BrowserLogin,
     Purpose,
     digest_of,
-    own_page,
     read_login,
     redirect_of,
+    safe_return_path,
     sign_login,
 )
 from node.auth.providers.kinds import DIRECTORIES, site_url_of
@@ -43,30 +44,30 @@ from node.state.tables.audit import LOGIN, MAX_WORD
 
 COOKIE = "login"
 READ_TIMEOUT = 2.0
-MAX_STEPS = 120
-"""Of one address in a minute, on each host; a login has two or three."""
+MAX_LOGIN_REQUESTS = 120
+"""Most requests per minute from one address, on each host; a login takes two or three."""
 _HEADERS = (("Cache-Control", "no-store"), ("Referrer-Policy", "no-referrer"), ("X-Content-Type-Options", "nosniff"))
 
 T = TypeVar("T")
 
 
-class _Outdated(Exception):
-    """The request belongs to no login that may go on."""
+class _StaleLogin(Exception):
+    """The request belongs to no login that is still valid."""
 
 
-_FAILURES = (_Outdated, LoginRefused, ProviderError, RefusedError, Unavailable)
+_FAILURES = (_StaleLogin, LoginRefused, ProviderError, RefusedError, Unavailable)
 
 
 async def answer_login(node: NodeContext, limit: RateLimit, request: Request) -> Response:
-    """Answer one request; a stranger's may cost a call to the provider, and an entry in the audit log."""
-    step = {PATH: _Visit.begin, CALLBACK: _Visit.end}.get(request.path)
+    """Handle a request of the login flow.  Rate limited, as each may cost a provider call and an audit entry."""
+    step = {PATH: _LoginStep.begin, CALLBACK: _LoginStep.end}.get(request.path)
     if step is None or request.method != "GET":
         return http_error(404 if step is None else 405)
     if wait := limit.take(request.client, node.now_ms() / 1000):
         detail = "too many logins from this address: try again in a minute"
         return ApiError("TooManyRequests", detail, status=429, retry_after=wait).response()
     try:
-        visit = _Visit(node, request, dict(parse_params(request.query)))
+        visit = _LoginStep(node, request, dict(parse_params(request.query)))
     except ApiError as error:
         return error.response()
     try:
@@ -75,7 +76,7 @@ async def answer_login(node: NodeContext, limit: RateLimit, request: Request) ->
         return visit.fail(error)
 
 
-class _Visit:
+class _LoginStep:
     """One request of the browser."""
 
     def __init__(self, node: NodeContext, request: Request, query: Mapping[str, str]) -> None:
@@ -90,30 +91,32 @@ class _Visit:
         row = active_provider(node.replica.state) if setup is None else await self._provider(setup)
         if row is None or row.kind in DIRECTORIES:
             return _see_other("/login")
-        page, site = own_page(query.get("next", "/")), site_url_of(row.kind, row.settings)
+        page, site = safe_return_path(query.get("next", "/")), site_url_of(row.kind, row.settings)
         if site and "there" not in query:
             # The cookie must be set at the callback's address.  Behind a proxy a host cannot tell whether it is there.
             ticket = {"ticket": query["ticket"]} if self._is_setup else {}
             return _see_other(f"{site}{PATH}?{urlencode({'there': 'true', 'next': page, **ticket})}")
         site = site or self._urls.base
         cookie = cookie_of(self._request, COOKIE) or node.rng.randbytes(16).hex()  # Tabs share it.
-        ends, salt = node.now_ms() + LIFETIME_MS, node.rng.randbytes(16).hex()
-        asker = None if setup is None else setup.asker
-        login = BrowserLogin(row.uuid, ends, page, self._is_setup, site + CALLBACK, digest_of(cookie), salt, asker)
+        expires_at, salt = node.now_ms() + LIFETIME_MS, node.rng.randbytes(16).hex()
+        requester = None if setup is None else setup.asker
+        login = BrowserLogin(
+            row.uuid, expires_at, page, self._is_setup, site + CALLBACK, digest_of(cookie), salt, requester
+        )
         redirect = redirect_of(self._keys, login, sign_login(self._keys, "state", login))
-        url = await self._ask(row, lambda provider: provider.login_url(redirect))
+        url = await self._call_provider(row, lambda provider: provider.login_url(redirect))
         scope = f"Path={PATH}; Max-Age={LIFETIME_MS // 1000}; HttpOnly"
         return _see_other(url, (cookie_header(COOKIE, cookie, scope, Urls(site)),))
 
     async def end(self) -> Response:
         login, query = self._read("state"), self._query
         if digest_of(cookie_of(self._request, COOKIE) or "") != login.browser:
-            raise _Outdated("the login has begun in another browser, or at another address than that of the callback")
+            raise _StaleLogin("the login has begun in another browser, or at another address than that of the callback")
         row = await self._provider(login)
         if not query.get("code"):
             raise LoginRefused(f"the provider says {query.get('error', '')!r} {query.get('error_description', '')!r}")
         redirect = redirect_of(self._keys, login, query["state"])
-        person = await self._ask(row, lambda provider: provider.finish(redirect, query["code"]))
+        person = await self._call_provider(row, lambda provider: provider.finish(redirect, query["code"]))
         self._who = person.identity.login
         session = await self._node.access.admit(row, person)
         self._audit(201, "", session.account.id)
@@ -133,7 +136,7 @@ class _Visit:
     def _read(self, purpose: Purpose) -> BrowserLogin:
         login = read_login(self._keys, purpose, self._query.get(purpose, ""), self._node.now_ms())
         if login is None:
-            raise _Outdated(f"the {purpose} has expired, or is not of this cluster")
+            raise _StaleLogin(f"the {purpose} has expired, or is not of this cluster")
         return login
 
     async def _provider(self, login: BrowserLogin) -> LoginProvider:
@@ -145,16 +148,16 @@ class _Visit:
         rows = self._node.replica.state.login_providers.values()
         row = next((row for row in rows if (row.uuid, row.state) == wanted), None)
         if row is None:
-            raise _Outdated("the provider's settings have changed, or were turned on already")
+            raise _StaleLogin("the provider's settings have changed, or were turned on already")
         if (
             login.is_setup
-            and still(login.asker or ANONYMOUS, self._node.replica.state, self._node.now_ms()).kind != "admin"
+            and reauthenticate(login.asker or ANONYMOUS, self._node.replica.state, self._node.now_ms()).kind != "admin"
         ):
-            raise _Outdated("who asked for the set-up has logged out, or is no administrator any more")
+            raise _StaleLogin("who asked for the set-up has logged out, or is no administrator any more")
         self._is_setup = login.is_setup
         return row
 
-    async def _ask(self, row: LoginProvider, use: Callable[[Any], T]) -> T:
+    async def _call_provider(self, row: LoginProvider, use: Callable[[Any], T]) -> T:
         return await self._node.access.providers.call(
             row, "set-up" if self._is_setup else "login", use, address=self._request.client
         )
@@ -180,8 +183,8 @@ def _reason_of(error: Exception) -> tuple[str, int]:
     """Return the word for the login page, and the status for the audit log."""
     if isinstance(error, RefusedError) and error.code == "Forbidden":
         return "forbidden", 403
-    if isinstance(error, _Outdated | LoginRefused):
-        return "expired" if isinstance(error, _Outdated) else "refused", 401
+    if isinstance(error, _StaleLogin | LoginRefused):
+        return "expired" if isinstance(error, _StaleLogin) else "refused", 401
     return "unavailable", 503
 
 

@@ -16,7 +16,7 @@ from node.commands import SetHostState
 from node.config import sends_keys_in_clear
 from node.consensus.driver import Consensus
 from node.http.server.errors import ApiError
-from node.membership.api_certificate import Shown
+from node.membership.api_certificate import ActiveCertificate
 from node.membership.local_identity import LocalIdentity
 from node.membership.recovery import Recoverer
 from node.model import ADMIN_ACCOUNT_ID, AuditEntry, Host, RefusedError, host_of_node
@@ -31,7 +31,7 @@ from protocol.join import Finding
 TRANSFER_TIMEOUT = 30.0
 SECRETS_TIMEOUT = 5.0
 AUDIT_TIMEOUT = 5.0
-SETTLE = 1.0
+REMOVAL_DELAY = 1.0
 """How long a removed follower waits: the leader stops sending to it, so it cannot see when its removal is applied."""
 
 
@@ -43,15 +43,15 @@ def keeps_majority(voters: Collection[NodeId], alive: Collection[NodeId], leavin
 
 @dataclass(slots=True, eq=False)
 class NodeOperations:
-    """The operations of this node."""
+    """Runs the API actions that concern this node itself: diagnostics, leadership transfer, recovery and leaving."""
 
     identity: LocalIdentity
     consensus: Consensus
     audit_writer: AuditWriter
     examine: Callable[[Host | None], Awaitable[Sequence[Mapping[str, Any]]]]
-    api_certificate: Shown
+    api_certificate: ActiveCertificate
     copies: Callable[[], Sequence[Finding]]
-    """Returns findings on copies of this host."""
+    """Returns diagnostic findings about clones of this host."""
     recoverer: Recoverer
     cleanups: Sequence[Callable[[], Awaitable[None]]]
     """Remove the traces of the cluster from this host, in this order; they raise EngineError."""
@@ -97,7 +97,7 @@ class NodeOperations:
             raise ApiError(refused.code, str(refused)) from None
 
     async def contact(self, addresses: Sequence[str]) -> None:
-        """Look for other hosts at these addresses."""
+        """Add these addresses to the gossip seeds, and try to join through them."""
         try:
             await self.identity.save(seeds=seeds_with(self.identity.current, addresses))
         except ValueError as error:
@@ -128,7 +128,7 @@ class NodeOperations:
         if host is not None and removal is not None and others:
             try:
                 self._check_majority()
-                await self._leave_secrets(host)
+                await self._hand_over_secrets(host)
                 await consensus.step_down()
                 self.wants_to_leave = True
                 await self._audit_leaving(host)
@@ -145,7 +145,7 @@ class NodeOperations:
         self.has_left = True
         self.stop.set()
 
-    async def _leave_secrets(self, host: Host) -> None:
+    async def _hand_over_secrets(self, host: Host) -> None:
         """If this is the last host of its environment, wait until others hold the keys of its secrets."""
         consensus = self.consensus
         if not would_lose_secrets(consensus.state, host):
@@ -190,7 +190,7 @@ class NodeOperations:
             while consensus.is_leader and me in consensus.raft.config.voters:
                 self.wake_leader()
                 await trio.sleep(0.1)
-            await trio.sleep(SETTLE)
+            await trio.sleep(REMOVAL_DELAY)
             return
         raise OutcomeUnknown("no other host has taken over this host's vote; see `node status`, or leave with --force")
 

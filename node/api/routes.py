@@ -8,9 +8,9 @@ from functools import cache
 
 from node.api.definitions.settings import DOWNLOADS
 from node.api.definitions.webhooks import PATH as WEBHOOKS
-from node.api.downloads import answer_download
-from node.api.pages.assets import answer_asset
-from node.api.pages.ui import pages_or
+from node.api.downloads import handle_download
+from node.api.pages.assets import handle_asset
+from node.api.pages.ui import with_web_ui
 from node.api.v1 import Api, OtherApi
 from node.auth.browser_logins import PATH as LOGIN
 from node.http.server.messages import Handler, Relay, Tunneller
@@ -31,9 +31,9 @@ def _catalog(api: Api) -> Handler:
 def _metrics(api: Api) -> Handler:
     @cache
     def load() -> Handler:
-        from node.api.metrics.answers import Metrics
+        from node.api.metrics.answers import MetricsHandler
 
-        return Metrics(api.context).handle
+        return MetricsHandler(api.context).handle
 
     return lambda request: load()(request)
 
@@ -48,7 +48,7 @@ def make_routes(api: Api, container_proxy: Tunneller | None = None, orchestrator
         PathRoute("/v1-catalog", _catalog(api)),
         PathRoute(WEBHOOKS, api.webhooks.handle),
         PathRoute("/metrics", _metrics(api)),
-        PathRoute("/static", answer_asset),
-        PathRoute(DOWNLOADS, answer_download),
-        PathRoute("", pages_or(api.handle)),  # For clients, the list of API versions, or a pointer to the API.
+        PathRoute("/static", handle_asset),
+        PathRoute(DOWNLOADS, handle_download),
+        PathRoute("", with_web_ui(api.handle)),  # For clients, the list of API versions, or a pointer to the API.
     )

@@ -12,17 +12,17 @@ from node.api.calls.context import CHALLENGE
 from node.api.calls.plain_http import refuse_plain_http
 from node.api.routes import make_routes
 from node.api.sockets.feed import Feed
-from node.api.sockets.proxying import Proxying
+from node.api.sockets.proxying import ContainerProxy
 from node.api.sockets.socket_routes import SocketRoute, SocketRoutes, find_socket
 from node.api.sockets.streaming import stream_routes
-from node.api.sockets.subscribe import subscribing
+from node.api.sockets.subscribe import subscribe_handler
 from node.api.v1 import Api
-from node.auth.access import Credentials, decide
+from node.auth.access import Credentials, authenticate_caller
 from node.http.server.errors import ApiError
 from node.http.server.messages import Relay, Request, Response
 from node.http.server.routing import PathRoute
 from node.http.server.server import serve
-from node.http.server.tls import Contexts
+from node.http.server.tls import TlsContextProvider
 from node.http.server.websocket import SocketServer
 from node.model import State
 from node.parts import Part
@@ -37,14 +37,14 @@ def api_part(
     streams: Streams,
     *,
     listen: Callable[[], Awaitable[Sequence[trio.abc.Listener[Any]]]],
-    contexts: Contexts | None,
+    contexts: TlsContextProvider | None,
     stop: trio.Event,
 ) -> Part:
     """Return the part that serves until `stop`; each start opens new listeners."""
 
     async def run(*, task_status: trio.TaskStatus[None]) -> None:
         api = Api(context, _sockets(context, feed, streams))
-        pages = Proxying(streams, context.replica, context.keys, context.now_ms)
+        pages = ContainerProxy(streams, context.replica, context.keys, context.now_ms)
         routes = make_routes(api, pages, orchestrator_relay(context, api, streams))
         await serve(
             routes.handle,
@@ -84,16 +84,18 @@ def client_issuer(state: State) -> str | None:
 
 
 def container_route(context: NodeContext, feed: Feed, streams: Streams) -> PathRoute:
-    """Return `/v1` for the metadata server, which takes the keys of containers only.
+    """Return the `/v1` route for the metadata server; it accepts only the API keys of containers.
 
-    That server is open to containers whatever the firewall and `plain_http` say, so it lets no one else log in.
+    Containers reach that server regardless of the firewall and `plain_http`, so nobody else may log in there.
     """
     sockets = _sockets(context, feed, streams)
     api = Api(context, sockets)
 
     def is_container(request: Request) -> bool:
         given = Credentials(request.header("authorization"), enforce=True)
-        return decide(given, context.replica.state, lasting=context.access.lasting()).container_id is not None
+        return (
+            authenticate_caller(given, context.replica.state, lasting=context.access.lasting()).container_id is not None
+        )
 
     async def handle(request: Request) -> Response:
         return await api.handle(request) if is_container(request) else _refuse()
@@ -108,7 +110,7 @@ def container_route(context: NodeContext, feed: Feed, streams: Streams) -> PathR
 
 
 def _sockets(context: NodeContext, feed: Feed, streams: Streams) -> SocketRoutes:
-    return {"subscribe": SocketRoute(subscribing(feed)), **stream_routes(streams, context.replica)}
+    return {"subscribe": SocketRoute(subscribe_handler(feed)), **stream_routes(streams, context.replica)}
 
 
 def _refuse() -> Response:

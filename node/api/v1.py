@@ -13,7 +13,7 @@ import msgspec
 import trio
 
 from node.api.audit.entries import AuditedRequest, entry_of, name_caller
-from node.api.browser_logins import MAX_STEPS, answer_login
+from node.api.browser_logins import MAX_LOGIN_REQUESTS, answer_login
 from node.api.calls import browser
 from node.api.calls.call import (
     Call,
@@ -31,8 +31,8 @@ from node.api.definitions.stack_plans import (
     IF_PLAN,
     STACK_PLAN,
     asks_for_plan,
-    no_plan,
     plan_stack,
+    plan_unsupported_error,
 )
 from node.api.definitions.stacks import STACK
 from node.api.derived.index import Index
@@ -43,7 +43,7 @@ from node.api.resources.compression import Compressor
 from node.api.resources.listing import Params, empty_collection
 from node.api.resources.output import Json, check_revision, encode_in_pieces, is_listable, is_visible, render, role_for
 from node.api.resources.parse import ResourcePath, method_of, parse_body, parse_params, parse_path
-from node.api.resources.session_tokens import answer_token
+from node.api.resources.session_tokens import handle_token
 from node.api.resources.transform import transform
 from node.api.sockets.socket_routes import SocketRoutes, check_origin, find_socket
 from node.api.webhooks import Webhooks
@@ -67,9 +67,9 @@ FREED_AT_ONCE = 50
 SMALL_PAGE_BYTES = 64 * 1024
 """JSON up to this size is rendered as a page in the event loop, larger JSON in a thread."""
 Answer = tuple[int, Json | Response]
-"""The body as JSON, or a complete response, for example with a file."""
+"""An HTTP status with either a JSON body or a complete response, such as a file."""
 OtherApi = Callable[[Call, Request, str], Awaitable[Response]]
-"""Answers the request of a known caller; the last argument is its effective method."""
+"""Handler of another API, such as the catalog, for authenticated requests; the last argument is the HTTP method."""
 
 
 OPEN_WARNING = "Access control is off: anyone who reaches this page administers the cluster."
@@ -90,7 +90,7 @@ class _Exchange:
 
 
 class Api:
-    """Handles requests; one object for each node."""
+    """The request handler of the v1 API; one instance per node."""
 
     def __init__(self, context: NodeContext, sockets: SocketRoutes | None = None) -> None:
         """The node must have a state."""
@@ -98,7 +98,7 @@ class Api:
         self._index = Index(context.replica.state)
         self.context = context
         self.webhooks = Webhooks(context)
-        self.answer_login = partial(answer_login, context, RateLimit(MAX_STEPS))
+        self.answer_login = partial(answer_login, context, RateLimit(MAX_LOGIN_REQUESTS))
         self._compressor = Compressor(context.offload)
         self._catch_up = CatchUp(context.linearizable_read)
 
@@ -112,7 +112,7 @@ class Api:
     async def _open_socket(self, request: Request) -> SocketServer:
         found, params = find_socket(self._sockets, request.path), parse_params(request.query)
         if found.route.claim is not None:
-            call = self._ticketed(request, found.route.claim, dict(params).get("token", ""))
+            call = self._call_from_ticket(request, found.route.claim, dict(params).get("token", ""))
         else:
             check_origin(request, urls_of(request, Scope()))
             query = dict(params)
@@ -125,10 +125,10 @@ class Api:
         return lambda socket: found.route.serve(call, socket, params)
 
     async def authenticate(self, request: Request) -> Caller:
-        """Return the caller of a request whose query is not ours; raises ApiError or Unavailable."""
+        """Authenticate a proxied request, ignoring its query; raises ApiError or Unavailable."""
         return await self._latest_caller(request, {})
 
-    def _ticketed(self, request: Request, claim: str, token: str) -> Call:
+    def _call_from_ticket(self, request: Request, claim: str, token: str) -> Call:
         claims = tickets.read(self._node.keys, token, self._node.now_ms())
         if claims is None or claim not in claims:
             raise ApiError(
@@ -137,12 +137,17 @@ class Api:
         return replace(self._call(ANONYMOUS, Scope(), urls_of(request, Scope()), "admin"), ticket=claims)
 
     async def handle(self, request: Request, other: OtherApi | None = None) -> Response:
-        """Answer one request; that to an `other` API has the same rules for credentials, forgery and errors."""
+        """Handle one request.
+
+        If `other` is given, it responds, with the same authentication, CSRF and error handling.
+        """
         exchange = _Exchange(request, {"X-API-Client-IP": request.client})
         headers = exchange.headers
         try:
             await self._renew_index()
-            response = await (self._answer(request, exchange) if other is None else self._pass_on(exchange, other))
+            response = await (
+                self._handle_v1(request, exchange) if other is None else self._handle_other(exchange, other)
+            )
         except ApiError as error:
             response = error.response()
         except RefusedError as refused:
@@ -191,21 +196,21 @@ class Api:
         page = explorer.Page(urls_of(request, Scope()).base, url, body, find, warning)
         return explorer.render_page(page, response.status, response.headers)
 
-    async def _answer(self, request: Request, exchange: "_Exchange") -> Response:
+    async def _handle_v1(self, request: Request, exchange: "_Exchange") -> Response:
         urls, headers = urls_of(request, Scope()), exchange.headers
         headers["X-API-Schemas"] = f"{urls.base}/v1/schemas"
-        if (cookie := browser.new_cookie(request, urls, self._node.rng)) is not None:
+        if (cookie := browser.new_csrf_cookie(request, urls, self._node.rng)) is not None:
             headers[cookie[0]] = cookie[1]
         params = exchange.params = parse_params(request.query)
         query = dict(params)
         exchange.is_html = browser.wants_html(request, params)
         path = parse_path(request.path)
         method = method_of(request, params)
-        browser.check_intent(request, method, urls)
+        browser.check_csrf(request, method, urls)
         audited = AuditedRequest(request, method, path, params)
         exchange.audited = None if method == "GET" else audited
-        answer_stranger = _OPEN_TO_STRANGERS.get((path.type or "").lower())
-        if answer_stranger is not None and (answer := await answer_stranger(self, audited, urls)) is not None:
+        public_handler = _PUBLIC_HANDLERS.get((path.type or "").lower())
+        if public_handler is not None and (answer := await public_handler(self, audited, urls)) is not None:
             exchange.is_html = exchange.is_html and ("Content-Type", JSON) in answer.headers
             return answer
         caller = audited.caller = await self._latest_caller(request, query)
@@ -226,35 +231,35 @@ class Api:
         may_be_large = "data" in body or "include" in query
         return _json(status, await encode_in_pieces(body) if may_be_large else msgspec.json.encode(body))
 
-    async def _pass_on(self, exchange: _Exchange, other: OtherApi) -> Response:
+    async def _handle_other(self, exchange: _Exchange, other: OtherApi) -> Response:
         request = exchange.request
         params = exchange.params = parse_params(request.query)
         method, query = method_of(request, params), dict(params)
-        browser.check_intent(request, method, urls_of(request, Scope()))
+        browser.check_csrf(request, method, urls_of(request, Scope()))
         call = exchange.call = self._scoped(request, await self._latest_caller(request, query), None, query)
         return await other(call, request, method)
 
-    async def _answer_join(self, audited: AuditedRequest, urls: Urls) -> Response | None:
+    async def _handle_join(self, audited: AuditedRequest, urls: Urls) -> Response | None:
         """Return what a joining host must know about the cluster."""
         if audited.method != "GET" or (audited.path.scope, audited.path.id) != (None, None):
             return None
         return _json(200, self._node.join_info())
 
-    async def _answer_token(self, audited: AuditedRequest, urls: Urls) -> Response | None:
+    async def _handle_token(self, audited: AuditedRequest, urls: Urls) -> Response | None:
         """Log in or out."""
         if (audited.path.scope, audited.path.id) != (None, None):
             return None
-        audited.caller = self._caller_or_stranger(audited.request, dict(audited.params))
-        status, body, headers = await answer_token(audited, urls, self._replica.state, self._node.access)
+        audited.caller = self._caller_or_anonymous(audited.request, dict(audited.params))
+        status, body, headers = await handle_token(audited, urls, self._replica.state, self._node.access)
         return _json(status, msgspec.json.encode(body), headers)
 
-    async def _answer_script(self, audited: AuditedRequest, urls: Urls) -> Response | None:
+    async def _handle_script(self, audited: AuditedRequest, urls: Urls) -> Response | None:
         """Return the join script or its package; the join token replaces other credentials."""
         path = audited.path
         if audited.method != "GET" or path.link not in (None, script.PINNED, wheels.NAME, wheels.DEPENDENCIES):
             return None
         token = path.id or ""
-        if not script.is_welcome(self._replica.state, token, self._node.now_ms()):
+        if not script.is_valid_join_token(self._replica.state, token, self._node.now_ms()):
             raise ApiError("Not Found")
         if path.link in (wheels.NAME, wheels.DEPENDENCIES):
             return await send_package(path.link)
@@ -266,24 +271,27 @@ class Api:
         headers = (("Content-Type", "text/x-sh; charset=utf-8"), ("Cache-Control", "no-store"))
         return Response(200, text.encode(), headers)
 
-    async def _answer_package(self, audited: AuditedRequest, urls: Urls) -> Response | None:
+    async def _handle_package(self, audited: AuditedRequest, urls: Urls) -> Response | None:
         """Return the package to callers with a ticket for it."""
         return await send_package() if has_ticket(audited, self._node.keys, self._node.now_ms()) else None
 
-    def _caller_or_stranger(self, request: Request, query: Mapping[str, str]) -> Caller:
+    def _caller_or_anonymous(self, request: Request, query: Mapping[str, str]) -> Caller:
         access = self._node.access
         return caller_of(request, query, self._replica.state, access.keys, self._node.now_ms(), access.lasting())
 
     def _caller(self, request: Request, query: Mapping[str, str]) -> Caller:
-        caller = self._caller_or_stranger(request, query)
+        caller = self._caller_or_anonymous(request, query)
         if caller.kind == "anonymous":
             raise unauthorized(request)
         if caller.is_unproven:
-            browser.check_name(request, self._replica.state)
+            browser.check_host_header(request, self._replica.state)
         return caller
 
     async def _latest_caller(self, request: Request, query: Mapping[str, str]) -> Caller:
-        """Return the caller; credentials are refused only by the latest state, as long as there is a leader."""
+        """Return the caller.
+
+        Before rejecting credentials, catch up with the leader, if there is one: they may be new.
+        """
         try:
             return self._caller(request, query)
         except ApiError:
@@ -306,8 +314,10 @@ class Api:
     ) -> Call:
         """Return the call in the requested environment; with `is_unscoped`, only the path can name one."""
         state = self._replica.state
-        audited = None if is_unscoped else request.header("x-api-project-id") or query.get("projectId") or None
-        scope = scope_of(path_scope, audited, caller, state)
+        requested_project = (
+            None if is_unscoped else request.header("x-api-project-id") or query.get("projectId") or None
+        )
+        scope = scope_of(path_scope, requested_project, caller, state)
         role = role_of(caller, scope, query.get("_role"), state)
         urls = Urls((base or urls_of(request, scope)).base, scope.prefix)
         is_forwarded = request.header("x-forwarded-proto") is not None
@@ -360,7 +370,7 @@ class Api:
         self, exchange: _Exchange, call: Call, path: ResourcePath, method: str, params: Params
     ) -> Answer:
         name, request = path.type or "", exchange.request
-        if (read := _WITHOUT_ROWS.get(name.lower())) is not None:
+        if (read := _NON_RESOURCE_HANDLERS.get(name.lower())) is not None:
             return 200, read(call, path, method, request)
         if name.lower() == "commandline":
             return 200, await read_command_line(call, path, method)
@@ -407,14 +417,14 @@ class Api:
         return change.status, methods.render_changed(after, change, done.id)
 
 
-_OPEN_TO_STRANGERS: Mapping[str, Callable[[Api, AuditedRequest, Urls], Awaitable[Response | None]]] = {
-    "commandline": Api._answer_package,
-    "join": Api._answer_join,
-    "scripts": Api._answer_script,
-    "token": Api._answer_token,
-    "tokens": Api._answer_token,
+_PUBLIC_HANDLERS: Mapping[str, Callable[[Api, AuditedRequest, Urls], Awaitable[Response | None]]] = {
+    "commandline": Api._handle_package,
+    "join": Api._handle_join,
+    "scripts": Api._handle_script,
+    "token": Api._handle_token,
+    "tokens": Api._handle_token,
 }
-"""By the type in the path: requests that need no credentials.  A handler may return None to decline."""
+"""Handlers that need no credentials, by the type in the path. A handler may return None to decline."""
 
 
 def _with_fields(command: AnyCommand, **fields: Any) -> AnyCommand:
@@ -470,7 +480,7 @@ def _plan(
 
 def _check_has_plan(call: Call, planned: methods.Submission | methods.Operation | Json) -> None:
     if asks_for_plan(call) and not (isinstance(planned, methods.Submission) and planned.definition is STACK):
-        raise no_plan()
+        raise plan_unsupported_error()
 
 
 def _read_root(call: Call, path: ResourcePath, method: str, request: Request) -> Json:
@@ -495,7 +505,7 @@ def _read_schemas(call: Call, path: ResourcePath, method: str, request: Request)
     return schemas.render_schemas(call) if path.id is None else schemas.find_schema(call, path.id)
 
 
-_WITHOUT_ROWS: Mapping[str, Callable[[Call, ResourcePath, str, Request], Json]] = {
+_NON_RESOURCE_HANDLERS: Mapping[str, Callable[[Call, ResourcePath, str, Request], Json]] = {
     "": _read_root,
     "schema": _read_schemas,
     "schemas": _read_schemas,

@@ -1,7 +1,7 @@
-"""Answers the URLs of webhooks, `/v1-webhooks/ID/SECRET`: a POST redeploys the stack.  The body is ignored.
+"""Redeploy webhooks: a POST to `/v1-webhooks/ID/SECRET` redeploys a stack. The body is ignored.
 
-A wrong URL costs one hash, and leaves no trace.  Calls before a redeploy begins share it, and only the first is a
-command; the first few are audited.
+A wrong URL costs one hash and is not recorded. Calls that arrive before a redeploy begins are coalesced: only the first
+submits a command, and only the first few are audited.
 """
 
 from collections import Counter
@@ -24,17 +24,17 @@ from node.state.tables.redeploys import is_requested, next_number
 
 READ_TIMEOUT = 5.0
 WAIT_TIMEOUT = 1800.0
-LOOK_AGAIN = 0.25
+POLL_INTERVAL = 0.25
 MAX_WAITING = 16
-"""Calls that wait for one stack on this node."""
+"""Maximum number of `wait=true` calls per stack on this node."""
 MAX_AUDITED = 10
-"""Calls of one stack's webhooks in a minute, besides those that are commands."""
+"""Maximum number of audited calls per stack and minute, besides those that submit a command."""
 _STATUS = {"done": 200, "failed": 422}
-"""Not 5xx for a failure: callers would repeat it."""
+"""HTTP status by the result of the redeploy. A failure is not 5xx, which callers would retry."""
 
 
 class Webhooks:
-    """The handler of these URLs."""
+    """The request handler for webhook URLs."""
 
     def __init__(self, node: NodeContext) -> None:
         self._node = node
@@ -50,9 +50,9 @@ class Webhooks:
             row = self._find(request)
             if (waits := dict(parse_qsl(request.query)).get("wait", "false")) not in ("true", "false"):
                 raise ApiError("InvalidOption", "wait is `true` or `false`", field="wait")
-            number = await self._ask(request)
+            number = await self._request_redeploy(request)
             if waits == "false":
-                return _answer(202, {"number": number, "state": "requested", "services": []})
+                return _response(202, {"number": number, "state": "requested", "services": []})
             return await self._wait(row.stack.id, number)
         except ApiError as error:
             return error.response()
@@ -64,11 +64,11 @@ class Webhooks:
             raise ApiError("Not Found", "there is no such webhook: `node stack webhook create STACK` makes one")
         return row
 
-    async def _ask(self, request: Request) -> int:
+    async def _request_redeploy(self, request: Request) -> int:
         """Return the number of a redeploy that begins after this call."""
         node, row = self._node, self._find(request)
         try:
-            # In an older state the webhook may not be revoked yet, or a redeploy wait that has begun.
+            # A stale state could miss a revocation, or show a redeploy as pending that has already begun.
             await node.linearizable_read(READ_TIMEOUT)
             row = self._find(request)
             is_new = not is_requested(row.stack, is_restricted=row.hook.is_confined)
@@ -114,12 +114,12 @@ class Webhooks:
             while (stack := self._node.replica.state.stacks.get(stack_id)) is not None and stack.state == "active":
                 values = redeploy_values(stack, number) or {}
                 if values["state"] in _STATUS or trio.current_time() >= give_up_at:
-                    return _answer(_STATUS.get(values["state"], 504), values)
-                await trio.sleep(LOOK_AGAIN)
+                    return _response(_STATUS.get(values["state"], 504), values)
+                await trio.sleep(POLL_INTERVAL)
         finally:
             self._waiting -= Counter([stack_id])
         raise ApiError("Not Found", "the stack was removed")
 
 
-def _answer(status: int, values: Values) -> Response:
+def _response(status: int, values: Values) -> Response:
     return Response(status, msgspec.json.encode({"type": "redeploy", **values}) + b"\n", (("Content-Type", JSON),))

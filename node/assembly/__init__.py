@@ -1,8 +1,8 @@
-"""Builds a node on its adapters, and lists its parts in the order of their start.  Starts nothing; node.daemon does.
+"""Composition root: wires a node's parts (its long-running components) together, and lists them in start order.
 
-The modules of this package each build one group of parts from the groups before it.  Parts know each other only through
-what their constructors get.  Where two need each other, the first gets a lambda, which is not called before the node
-runs.  See "How to add a part" in docs/architecture.md.
+Nothing is started here; node.daemon does that. Each module of this package builds one group of parts from the groups
+before it. Parts know each other only through constructor arguments. Where two depend on each other, the first gets a
+lambda, which is not called before the node runs. See "How to add a part" in docs/architecture.md.
 """
 
 from collections.abc import Sequence
@@ -13,7 +13,7 @@ import trio
 from node.api.audit.writer import AuditWriter
 from node.api.calls.access import Access
 from node.api.calls.call import NodeContext
-from node.api.metrics.answers import Metrics
+from node.api.metrics.answers import MetricsHandler
 from node.api.operations import NodeOperations
 from node.api.serving import api_part, container_route
 from node.api.sockets.feed import Feed
@@ -25,7 +25,7 @@ from node.assembly.host import HostParts
 from node.assembly.integrations import IntegrationParts
 from node.assembly.membership import MembershipParts
 from node.assembly.monitoring import MonitoringParts
-from node.auth.providers.confirmations import Confirmations
+from node.auth.providers.confirmations import AccountConfirmer
 from node.capabilities.domains.certifier import DomainCertifier
 from node.capabilities.images.puller import ImagePuller
 from node.capabilities.keys.ca_rotator import CaRotator
@@ -41,7 +41,7 @@ from node.host.disk_watch import DiskWatch
 from node.host.engine_health import EngineHealth
 from node.host.health_checks import HealthChecks
 from node.membership.address_tracker import AddressTracker
-from node.membership.api_certificate import OwnFiles
+from node.membership.api_certificate import FileCertificateSource
 from node.membership.claims import Claims
 from node.membership.readmission import Readmission
 from node.model import Change, State
@@ -53,7 +53,7 @@ from protocol.swim.events import Event
 
 
 class Node:
-    """One run of a host's daemon; `parts` is its list, and the other attributes are what node.daemon needs."""
+    """The object graph of one daemon run. `parts` lists what to start; the other attributes are for node.daemon."""
 
     def __init__(self, identity: Identity, folder: DataFolder, options: Options, adapters: Adapters) -> None:
         self.stop = trio.Event()
@@ -143,7 +143,7 @@ class Node:
             *(each.part for each in (data.backups, data.restored)),
             *(each.part for each in (monitoring.lookups, membership.join_secrets, self._comparer)),
             self._integrations.catalogs.part,
-            Confirmations(me, consensus, self._integrations.providers, adapters.now_ms).part,
+            AccountConfirmer(me, consensus, self._integrations.providers, adapters.now_ms).part,
             self._integrations.machines.part,
             monitoring.alerts.part,
         ]
@@ -163,7 +163,7 @@ class Node:
     def _later_parts(self) -> LaterParts:
         return LaterParts(
             parts=lambda: self.parts,
-            claim=lambda: self.claims.before_part(),
+            claim=lambda: self.claims.claim_at_startup(),
             serve_stream=lambda caller, payload, channel: self._host.streams.serve(caller, payload, channel),
             is_leaving=lambda: self.operations.wants_to_leave,
             introduced=lambda: self._data.restored.introduced,
@@ -177,7 +177,7 @@ class Node:
             options,
             self._integrations.post,
             own_findings=lambda: self.operations.own_findings(),
-            scrape=lambda: Metrics(self._context).text(),
+            scrape=lambda: MetricsHandler(self._context).text(),
         )
 
     def _make_leader_loop(self, options: Options) -> LeaderLoop:
@@ -241,7 +241,7 @@ class Node:
             alerts=integrations.post,
             clouds=integrations.machines,
             orchestrator=host.orchestrator,
-            has_own_certificate=isinstance(membership.api_certificate, OwnFiles),
+            has_own_certificate=isinstance(membership.api_certificate, FileCertificateSource),
             balancers=monitoring.counters,
             wheels=self._wheels,
             rejoin=membership.rejoiner.rejoin if membership.rejoiner else None,

@@ -1,6 +1,6 @@
-"""All that a node takes from its host: clock, chance, threads, disk, sockets, Docker and the kernel's network.
+"""A node's interfaces to its host: clock, randomness, threads, disk, sockets, Docker and kernel networking.
 
-`open_adapters` returns the real ones.  The simulator has its own, and builds the same node on them.
+`open_adapters` returns the real implementations. The simulator supplies its own, and builds the same node on them.
 """
 
 import errno
@@ -18,7 +18,7 @@ import msgspec
 import trio
 
 from dns.control import LISTEN, ServerOptions, ensure_server
-from node.capabilities.domains.acme.internet import Internet
+from node.capabilities.domains.acme.internet import AcmeNetwork
 from node.capabilities.monitoring.container_path import StandIn
 from node.capabilities.monitoring.machine import Machine
 from node.config import Folders
@@ -28,11 +28,11 @@ from node.consensus.ports import Storage
 from node.host.health_checks import check_health, check_health_in_memory
 from node.http.server.listeners import open_tcp_listeners, open_unix_listener
 from node.installation.layout import running_release
-from node.membership.claims import Place, find_place
-from node.membership.conversation import Conversation, connect_as_stranger
+from node.membership.claims import LocationFingerprint, fingerprint_location
+from node.membership.conversation import AnonymousConnection, connect_as_stranger
 from node.membership.preflight import FindFirewall, find_no_firewall
 from node.model import HealthCheck
-from node.network.addresses import AddressUnclear, has_address, local_interfaces, pick_advertise_address
+from node.network.addresses import AdvertiseAddressError, has_address, local_interfaces, pick_advertise_address
 from node.network.dialing import Dial, dial_any, dial_loopback
 from node.network.names.resolvers import HostResolvers
 from node.network.names.zone_feeder import Forwarder, ZoneServer
@@ -44,13 +44,13 @@ from node.peers.credentials import TlsContexts
 from node.peers.datagrams import Datagrams, UdpDatagrams
 from node.peers.invalid_input import InvalidInputLog
 from node.peers.link import Link, LinkHooks
-from node.peers.reachability import answers
+from node.peers.reachability import is_host_reachable
 from node.ports import Offload, StreamingEngine, VolumeFiles
 from node.runtime.errors import CannotRunError
 from node.runtime.failpoints import entries_per_snapshot
 from node.runtime.supervisor import Supervisor
 from node.store.identity import DataFolder, Identity
-from node.store.lasting import open_lasting
+from node.store.lasting import open_persistent_buffer
 from node.store.log import LogStore
 from node.store.threaded import ThreadedStore
 from protocol.join import Endpoint
@@ -88,12 +88,12 @@ def now_ms() -> int:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Adapters:
-    """The outside of one run of a node; the defaults are the real things, on a host without Docker."""
+    """The I/O dependencies of one node run. The defaults are the real implementations for a host without Docker."""
 
     storage: Storage
     applying: memoryview
-    """Outlives a crash: node.consensus.crash_loop."""
-    place: Place
+    """A buffer that survives a crash and records the log entry being applied; see node.consensus.crash_loop."""
+    place: LocationFingerprint
     datagrams: Datagrams
     peer_listeners: list[trio.SocketListener]
     open_api_listeners: Callable[[], Awaitable[Sequence[trio.abc.Listener[Any]]]]
@@ -104,8 +104,8 @@ class Adapters:
     """Returns the address that this host has now, or None if that is unclear."""
     host_answers: Callable[[str, int], Awaitable[bool]] | None = None
     """Whether the kernel at an address and port answers; None if containers end with their daemon anyway."""
-    tunnel_answers: Callable[[str, int], Awaitable[bool]] = answers
-    """The same for an address in the overlay."""
+    tunnel_answers: Callable[[str, int], Awaitable[bool]] = is_host_reachable
+    """Like `host_answers`, for an overlay address."""
     has_lost_rules: Callable[[], bool] | None = None
     """Whether Docker's firewall rules are gone; blocks."""
     find_firewall: FindFirewall = find_no_firewall
@@ -114,16 +114,16 @@ class Adapters:
     balancers: Path | None = None
     """Where load balancers get their files; None if containers run nothing."""
     usage: Path | None = None
-    """Where a day of usage is kept; None: nowhere."""
+    """Where a day of resource usage history is stored; None disables storing it."""
     volume_files: VolumeFiles | None = None
     metadata_network: MetadataNetwork | None = None
     find_dns_server: Callable[[ServerOptions], Awaitable[ZoneServer]] = ensure_server
     dial: Dial = dial_loopback
     """Opens sockets to containers and to the DNS server.  Only a host with an overlay dials beyond loopback."""
     check_health: Callable[[str, HealthCheck], Awaitable[str | None]] = check_health_in_memory
-    internet: Internet | None = None
+    internet: AcmeNetwork | None = None
     """Checks domains and orders their certificates; None where no balancer could answer a challenge."""
-    connect_as_stranger: Callable[[Sequence[Endpoint], str], Awaitable[Conversation]] | None = None
+    connect_as_stranger: Callable[[Sequence[Endpoint], str], Awaitable[AnonymousConnection]] | None = None
     """Connects to a member without a certificate; None where there is no TLS."""
     release: Path = field(default_factory=running_release)
     """The environment that this process runs from."""
@@ -131,10 +131,10 @@ class Adapters:
     resolvers: HostResolvers = field(default_factory=HostResolvers)
     now_ms: Callable[[], int] = now_ms
     rng: Random = field(default_factory=SystemRandom)
-    """Also draws keys and nonces."""
+    """The source of all randomness, including keys and nonces."""
     offload: Offload = trio.to_thread.run_sync
     slow_steps: Callable[[], int] = int
-    """Returns the count of node.runtime.watchdog."""
+    """Returns the number of slow event loop steps that node.runtime.watchdog has counted."""
     supervisor: Supervisor = field(default_factory=Supervisor)
     make_link: Callable[[TlsContexts, LinkHooks, InvalidInputLog], Link] = Link
     make_consensus: Callable[..., Consensus] = Consensus
@@ -151,8 +151,8 @@ async def open_adapters(identity: Identity, folder: DataFolder, options: Options
     with closing(LogStore(folder.log_file, must_exist=True)) as store:
         adapters = Adapters(
             storage=ThreadedStore(store),
-            applying=open_lasting(folder.applying_file, RECORD_BYTES),
-            place=find_place(folder.path),
+            applying=open_persistent_buffer(folder.applying_file, RECORD_BYTES),
+            place=fingerprint_location(folder.path),
             connect_as_stranger=connect_as_stranger,
             peer_listeners=await _listen("peer port", options.bind, identity.peer_port),
             datagrams=_bind_udp(options.bind, identity.peer_port),
@@ -199,13 +199,13 @@ def _with_overlay(adapters: Adapters) -> Adapters:
         overlay=overlay,
         metadata_network=KernelMetadataNetwork(overlay, BRIDGE),
         find_address=_find_address,
-        host_answers=answers,
+        host_answers=is_host_reachable,
         dial=dial_any,
         check_health=partial(check_health, dial=dial_any),
         has_lost_rules=has_lost_rules,
         find_firewall=find_firewall,
         stand_in=BridgeProbe(BRIDGE),
-        internet=Internet(),
+        internet=AcmeNetwork(),
     )
 
 
@@ -214,7 +214,7 @@ def _find_address(identity: Identity) -> str | None:
         return identity.address
     try:
         return pick_advertise_address(local_interfaces(), None, overlay_network=identity.overlay_network).address
-    except AddressUnclear:
+    except AdvertiseAddressError:
         return None
 
 
@@ -233,7 +233,7 @@ async def _listen(what: str, bind: str, port: int) -> list[trio.SocketListener]:
     try:
         return await open_tcp_listeners(bind, port)
     except OSError as error:
-        raise _port_taken(error, what, "TCP", bind, port) from None
+        raise _bind_error(error, what, "TCP", bind, port) from None
 
 
 def _bind_udp(bind: str, port: int) -> UdpDatagrams:
@@ -241,11 +241,11 @@ def _bind_udp(bind: str, port: int) -> UdpDatagrams:
     try:
         udp.bind((bind, port))
     except OSError as error:
-        raise _port_taken(error, "peer port", "UDP", bind, port) from None
+        raise _bind_error(error, "peer port", "UDP", bind, port) from None
     return UdpDatagrams(udp)
 
 
-def _port_taken(error: OSError, what: str, kind: str, bind: str, port: int) -> CannotRunError:
+def _bind_error(error: OSError, what: str, kind: str, bind: str, port: int) -> CannotRunError:
     """Return the error for a port that cannot be bound; a member cannot change its ports, so do not suggest others."""
     where = f"{what} {kind} {bind}:{port}"
     match error.errno:

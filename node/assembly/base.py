@@ -24,7 +24,7 @@ from node.plan.host.recovery import explain_given_up, given_up_alarms
 from node.plan.host.waking import Topic
 from node.ports import ConsensusView
 from node.store.identity import DataFolder, Identity
-from node.store.old_data import keep_old_data
+from node.store.old_data import back_up_log
 from protocol.ids import Incarnation, NodeId
 from protocol.swim.messages import Meta
 
@@ -33,7 +33,7 @@ MAX_SEEDS = 64
 
 @dataclass(frozen=True, slots=True)
 class LaterParts:
-    """What the base asks of parts that are built after it; none is called before the node runs."""
+    """Late-bound callbacks into parts that are built after `BaseParts`; none is called before the node runs."""
 
     parts: Callable[[], Parts]
     claim: Callable[[], Awaitable[None]]
@@ -44,7 +44,7 @@ class LaterParts:
 
 
 class BaseParts:
-    """Who this node is, its adapters, and its connections."""
+    """This node's identity, keys and adapters, with its gossip, peer link and consensus."""
 
     def __init__(self, identity: Identity, folder: DataFolder, adapters: Adapters, later: LaterParts) -> None:
         self.me, self.seal_private = identity.node, identity.seal_private
@@ -113,7 +113,7 @@ class BaseParts:
             supervisor=adapters.supervisor,
             on_unreadable=self.link.drop,
             before_part=self.later.claim,
-            keep_old=partial(keep_old_data, folder.log_file),
+            keep_old=partial(back_up_log, folder.log_file),
         )
 
     @property
@@ -170,7 +170,7 @@ class BaseParts:
         return (host.address, host.peer_port) if (host := self.host_of(node)) and host.address else None
 
     def now(self) -> float:
-        """Return the time of day in seconds."""
+        """Return the wall clock time in seconds since the epoch."""
         return self.adapters.now_ms() / 1000
 
     def _why_given_up(self, node: NodeId) -> str | None:
@@ -191,9 +191,9 @@ def meta_of(identity: Identity) -> Meta:
 
 
 def removal_alarms(refused_by: Collection[NodeId], view: ConsensusView) -> tuple[str, ...]:
-    """Tell a host that was removed while it was down: there is no leader for it, and most other voters refuse it.
+    """Return an alarm if this host was removed while down: it has no leader, and most other voters reject it.
 
-    Not all: those that it remembers may have been removed too.
+    A majority is enough, since some of the voters that it remembers may have been removed too.
     """
     others = {*view.voters} - {view.node}
     if view.stale_since is None or 2 * len(others & {*refused_by}) <= len(others):

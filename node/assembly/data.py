@@ -6,15 +6,15 @@ from node.capabilities.state_backups.part import StateBackups
 from node.capabilities.state_backups.restored import RestoredHosts
 from node.capabilities.volumes.backups.part import VolumeBackups
 from node.capabilities.volumes.backups.repositories import Repositories
-from node.capabilities.volumes.inventory import Volumes
+from node.capabilities.volumes.inventory import VolumeInventory
 
 
 class DataParts:
-    """What lists, backs up and restores data."""
+    """The parts that list volumes, and back up and restore volumes and the cluster state."""
 
     def __init__(self, base: BaseParts, host: HostParts) -> None:
         me, consensus, link, adapters = base.me, base.consensus, base.link, base.adapters
-        self.volumes = Volumes(consensus, adapters.engine, link)
+        self.volumes = VolumeInventory(consensus, adapters.engine, link)
         self.repositories = Repositories(
             me, base.seal_private, lambda: consensus.state, link, base.folder.path / "restic", adapters.offload
         )

@@ -15,7 +15,7 @@ from node.config import VERSION
 from node.host.agent import Agent
 from node.host.host_reporter import HostReporter
 from node.installation.container import launcher
-from node.network.names.zone_feeder import Names
+from node.network.names.zone_feeder import ZoneFeeder
 from node.network.overlay.address_guard import AddressGuard
 from node.network.overlay.reconciler import OverlayLoop
 from node.peers.reachability import HostReachability
@@ -34,7 +34,7 @@ class HostParts:
         self.guard = None if network is None else AddressGuard(me, consensus, adapters.engine, network)
         self.quiescer = self._make_quiescer()
         self.agent: Agent = self._make_agent()
-        self.names: Names = self._make_names(options, feed)
+        self.names: ZoneFeeder = self._make_names(options, feed)
         self.reporter = HostReporter(
             base.identity,
             consensus,
@@ -101,7 +101,7 @@ class HostParts:
             on_list=self.guard.note if self.guard else lambda containers: None,
         )
 
-    def _make_names(self, options: Options, feed: Feed) -> Names:
+    def _make_names(self, options: Options, feed: Feed) -> ZoneFeeder:
         base, adapters = self._base, self._base.adapters
         server = ServerOptions(
             control=options.folders.dns_socket,
@@ -113,7 +113,7 @@ class HostParts:
             release=f"{VERSION}+{DNS_PROTOCOL}+{adapters.release.name}",
         )
         reachability = adapters.host_answers and HostReachability(base.address_of, adapters.host_answers)
-        return Names(
+        return ZoneFeeder(
             base.me,
             base.consensus,
             lambda: base.gossip.dead,
@@ -163,5 +163,5 @@ class HostParts:
         )
 
     async def has_lost_rules(self) -> bool:
-        look = self._base.adapters.has_lost_rules
-        return look is not None and bool(await self._base.adapters.offload(look))
+        check = self._base.adapters.has_lost_rules
+        return check is not None and bool(await self._base.adapters.offload(check))

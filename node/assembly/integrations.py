@@ -2,7 +2,7 @@
 
 from node.assembly.base import BaseParts
 from node.auth.providers.calls import ProviderCalls
-from node.capabilities.alerts.dispatcher import AlertPost
+from node.capabilities.alerts.dispatcher import AlertSender
 from node.capabilities.catalog.part import Catalogs
 from node.capabilities.catalog.store import ArchiveStore
 from node.capabilities.clouds.machines import CloudMachines
@@ -10,7 +10,7 @@ from node.capabilities.keys.cluster_secrets import ClusterSecrets
 
 
 class IntegrationParts:
-    """The callers, and the cluster's secrets with which they log in."""
+    """Clients of external services, and the cluster secrets that hold their credentials."""
 
     def __init__(self, base: BaseParts) -> None:
         me, consensus, adapters = base.me, base.consensus, base.adapters
@@ -19,4 +19,4 @@ class IntegrationParts:
         self.catalogs = Catalogs(me, consensus, store, self.secrets, adapters.rng)
         self.providers = ProviderCalls(self.secrets)
         self.machines = CloudMachines(me, consensus, self.secrets, adapters.now_ms, adapters.rng)
-        self.post = AlertPost(self.secrets, adapters.now_ms)
+        self.post = AlertSender(self.secrets, adapters.now_ms)

@@ -9,7 +9,7 @@ from node.assembly.base import BaseParts
 from node.assembly.host import HostParts
 from node.capabilities.keys.join_secrets import JoinSecrets
 from node.membership.admission import MAX_JOINS_AT_ONCE, Admission
-from node.membership.api_certificate import OwnFiles, SignedByCluster
+from node.membership.api_certificate import ClusterCertificateSource, FileCertificateSource
 from node.membership.certificate_renewal import CertificateRenewal
 from node.membership.claims import Claims
 from node.membership.preflight import check_host_firewall
@@ -21,7 +21,7 @@ from protocol.pki import Certificate, certificate_from_pem
 
 
 class MembershipParts:
-    """What signs certificates, what asks for them, and what decides whether this host takes part."""
+    """The parts that issue and renew certificates, and decide whether this host may take part in the cluster."""
 
     def __init__(self, base: BaseParts, host: HostParts, audit_writer: AuditWriter) -> None:
         self._base = base
@@ -54,16 +54,16 @@ class MembershipParts:
             describe_firewall=self.describe_firewall,
         )
 
-    def _make_api_certificate(self) -> SignedByCluster | OwnFiles:
+    def _make_api_certificate(self) -> ClusterCertificateSource | FileCertificateSource:
         base, files = self._base, self._base.identity.current.api_tls
         if files.certificate is not None and files.key is not None:
-            return OwnFiles(Path(files.certificate), Path(files.key), base.now)
-        return SignedByCluster(
+            return FileCertificateSource(Path(files.certificate), Path(files.key), base.now)
+        return ClusterCertificateSource(
             base.folder.api_tls_file,
             base.me,
             lambda: base.identity.current.ca_pem,
             names=lambda: api_names(base.consensus.state, host) if (host := base.host_of(base.me)) else (),
-            ask=self.renewal.ask_certificate,
+            ask=self.renewal.request_certificate,
             now=base.now,
             offload=base.adapters.offload,
             cross=lambda: rotation.cross if (rotation := base.consensus.state.cluster.ca_rotation) else b"",
@@ -86,4 +86,4 @@ class MembershipParts:
         return {"its certificate": own, "the certificate of its API": self.api_certificate.shown.certificate}
 
     def is_api_renewed(self) -> bool:
-        return isinstance(self.api_certificate, OwnFiles) or not self.api_certificate.has_old_ca
+        return isinstance(self.api_certificate, FileCertificateSource) or not self.api_certificate.has_old_ca

@@ -7,23 +7,23 @@ from node.assembly.adapters import Options
 from node.assembly.base import BaseParts
 from node.assembly.host import HostParts
 from node.assembly.membership import MembershipParts
-from node.capabilities.alerts.dispatcher import AlertPost, Alerts
+from node.capabilities.alerts.dispatcher import AlertDispatcher, AlertSender
 from node.capabilities.balancers.counters import BalancerCounters
 from node.capabilities.monitoring.bundles import DebugBundles
 from node.capabilities.monitoring.cluster_doctor import ClusterDoctor
-from node.capabilities.monitoring.container_path import ContainerPath
+from node.capabilities.monitoring.container_path import ContainerPathChecker
 from node.capabilities.monitoring.doctor import Doctor
 from node.capabilities.monitoring.problem_list import ProblemList
 from node.capabilities.monitoring.problem_reporter import ProblemReporter, TargetProbes
-from node.capabilities.monitoring.usage import Usages
+from node.capabilities.monitoring.usage import HostUsageCache
 from node.capabilities.monitoring.usage_history import UsageHistory
 from node.network.names.lookups import Lookups
-from node.network.names.self_check import ask_by_datagram, ask_names
+from node.network.names.self_check import check_dns_server, query_over_udp
 from protocol.join import Finding
 
 
 class MonitoringParts:
-    """What measures this host and finds its problems.  Findings and metrics come from what is built later."""
+    """The parts that measure this host and detect problems. `own_findings` and `scrape` call parts built later."""
 
     def __init__(
         self,
@@ -31,14 +31,14 @@ class MonitoringParts:
         host: HostParts,
         membership: MembershipParts,
         options: Options,
-        post: AlertPost,
+        post: AlertSender,
         *,
         own_findings: Callable[[], tuple[Finding, ...]],
         scrape: Callable[[], Awaitable[bytes]],
     ) -> None:
         me, consensus, link, adapters = base.me, base.consensus, base.link, base.adapters
         engine, now_ms, offload = adapters.engine, adapters.now_ms, adapters.offload
-        self.usages = Usages(adapters.machine, link, now_ms)
+        self.usages = HostUsageCache(adapters.machine, link, now_ms)
         outside = (adapters.machine.read_counters, adapters.usage, now_ms, offload)
         self.history = UsageHistory(me, consensus, engine, link, *outside)
         self.counters = BalancerCounters(host.balancers.status_of, link, offload)
@@ -60,14 +60,14 @@ class MonitoringParts:
         )
         self.problems = ProblemList(consensus, now_ms, lambda: host.names.lost, self.reporter.view)
         sending = (post.send, link, base.folder.path / "alerts.json", offload)
-        self.alerts = Alerts(consensus, self.problems.current, *sending, lambda: bool(base.removal_alarms()))
+        self.alerts = AlertDispatcher(consensus, self.problems.current, *sending, lambda: bool(base.removal_alarms()))
         self.bundles = DebugBundles(self.cluster_doctor, self.problems.current, scrape, offload)
 
 
 def _make_doctor(base: BaseParts, host: HostParts, membership: MembershipParts, options: Options) -> Doctor:
     adapters, path = base.adapters, None
     if adapters.stand_in is not None:
-        path = ContainerPath(adapters.stand_in, lambda: base.consensus.state, adapters.find_firewall)
+        path = ContainerPathChecker(adapters.stand_in, lambda: base.consensus.state, adapters.find_firewall)
     return Doctor(
         lambda: base.identity.current,
         base.consensus,
@@ -78,7 +78,7 @@ def _make_doctor(base: BaseParts, host: HostParts, membership: MembershipParts, 
         overlay_is_probed=adapters.overlay is not None,
         now=base.now,
         names_alarms=lambda: host.names.alarms,
-        ask_names=partial(ask_names, options.dns_listen, ask=partial(ask_by_datagram, dial=adapters.dial)),
+        ask_names=partial(check_dns_server, options.dns_listen, ask=partial(query_over_udp, dial=adapters.dial)),
         part_alarms=lambda: (*base.removal_alarms(), *adapters.supervisor.alarms),
         path=path,
         describe_firewall=membership.describe_firewall,

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Literal
 
-from node.auth.container_keys import key_holder, proven_container
+from node.auth.container_keys import authenticate_container, key_holder
 from node.auth.keys import SALT_BYTES, hash_certificate, hash_secret, secret_matches
 from node.auth.sessions import MAX_TOKEN_CHARS, Session, account_of, read_session
 from node.model import Account, ApiKey, AuthType, Container, MemberRole, State
@@ -34,11 +34,11 @@ class Credentials:
     enforce: bool = False
     """X-ENFORCE-AUTHENTICATION: require credentials even if access control is off."""
     token: str | None = None
-    """From the query or the cookie; ignored if there is an Authorization header."""
+    """The session token from the query or the cookie; ignored if there is an Authorization header."""
     certificate: bytes | None = None
-    """Of the TLS client: node.auth.client_certificates.  Likewise ignored."""
+    """The TLS client certificate (node.auth.client_certificates); ignored if there is an Authorization header."""
     is_for_metrics: bool = False
-    """Whether the request reads metrics: only then do keys for metrics count, and `ACCESS:SECRET` as a bearer token."""
+    """Whether the request reads metrics; only then are metrics-only keys and `Bearer ACCESS:SECRET` accepted."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,7 +57,7 @@ class Caller:
     role: MemberRole | None = None
     """The member role of a restricted environment key; None if the key may do everything."""
     container_id: int | None = None
-    """The container whose key it has."""
+    """The container whose API key was presented."""
 
     @property
     def is_unproven(self) -> bool:
@@ -75,16 +75,16 @@ class Caller:
 ANONYMOUS = Caller("anonymous")
 
 
-def decide(
+def authenticate_caller(
     credentials: Credentials, state: State, keys: Sequence[bytes] = (), now_ms: int = 0, *, lasting: bytes = b""
 ) -> Caller:
-    """Return the caller.  A wrong secret takes as long as an unknown key.
+    """Return the caller that the credentials identify. A wrong secret takes as long to reject as an unknown key.
 
-    `keys` verify sessions, and `lasting` the keys of containers.
+    `keys` verify session tokens. `lasting` is the key from which the API keys of containers are derived.
     """
     if credentials.is_local:
         return Caller("admin", is_local=True)
-    proven = _proven(credentials, state, keys, now_ms, lasting)
+    proven = _verify_credentials(credentials, state, keys, now_ms, lasting)
     if proven is not None:
         return proven
     if state.cluster.open_access and not credentials.enforce:
@@ -92,22 +92,26 @@ def decide(
     return ANONYMOUS
 
 
-def still(caller: Caller, state: State, now_ms: int) -> Caller:
+def reauthenticate(caller: Caller, state: State, now_ms: int) -> Caller:
     """Authenticate an earlier caller again; return ANONYMOUS if its session, key or account has ended."""
     if caller.is_local:
         return caller
     if caller.session is not None:
         account = account_of(caller.session, state) if now_ms < caller.session.ends else None
-        return ANONYMOUS if account is None else _person(account, state, now_ms, session=caller.session) or ANONYMOUS
+        return (
+            ANONYMOUS
+            if account is None
+            else _account_caller(account, state, now_ms, session=caller.session) or ANONYMOUS
+        )
     if caller.container_id is not None:
-        return _container(key_holder(state, caller.container_id), state) or ANONYMOUS
+        return _container_caller(key_holder(state, caller.container_id), state) or ANONYMOUS
     if caller.key_id is not None:
         key = state.api_keys.get(caller.key_id)
-        return (_holder(key, state, now_ms) if key is not None and key.state == "active" else None) or ANONYMOUS
+        return (_key_caller(key, state, now_ms) if key is not None and key.state == "active" else None) or ANONYMOUS
     return caller if state.cluster.open_access else ANONYMOUS
 
 
-def _proven(
+def _verify_credentials(
     credentials: Credentials, state: State, keys: Sequence[bytes], now_ms: int, lasting: bytes
 ) -> Caller | None:
     scheme, _, value = (credentials.authorization or "").partition(" ")
@@ -117,7 +121,7 @@ def _proven(
     if credentials.is_for_metrics:
         access, _, secret = value.strip().partition(":")
         pair = (access, secret) if scheme.lower() == "bearer" else _parse_basic(scheme, value)
-        return pair and _holder(_proven_key(pair, state, reads_metrics=True), state, now_ms)
+        return pair and _key_caller(_verify_api_key(pair, state, reads_metrics=True), state, now_ms)
     if scheme.lower() == "bearer":
         token = value.strip()
     elif credentials.authorization is not None:
@@ -125,23 +129,23 @@ def _proven(
         if pair is None:
             return None
         if not pair[0].startswith(BEARER_USER):
-            holder = _holder(_proven_key(pair, state), state, now_ms)
-            return holder or _container(proven_container(*pair, state, lasting), state)
+            holder = _key_caller(_verify_api_key(pair, state), state, now_ms)
+            return holder or _container_caller(authenticate_container(*pair, state, lasting), state)
         project, token = pair[0].removeprefix(BEARER_USER), pair[1]
     elif credentials.certificate is not None:
         stored = hash_certificate(credentials.certificate)
         key = next(
             (row for row in state.api_keys.values() if row.secret_hash == stored and row.state == "active"), None
         )
-        return _holder(key, state, now_ms)
+        return _key_caller(key, state, now_ms)
     if not token or len(token) > MAX_TOKEN_CHARS:
         return None
     session = read_session(keys, token, cluster_id=state.cluster.id, now_ms=now_ms)
     account = None if session is None else account_of(session, state)
-    return None if account is None else _person(account, state, now_ms, session=session, project=project)
+    return None if account is None else _account_caller(account, state, now_ms, session=session, project=project)
 
 
-def _person(account: Account, state: State, now_ms: int, **more: object) -> Caller | None:
+def _account_caller(account: Account, state: State, now_ms: int, **more: object) -> Caller | None:
     """Return the caller for an account; None for internal accounts, which cannot act, and if its provider objects."""
     if (
         account.kind not in ("admin", "user")
@@ -152,12 +156,12 @@ def _person(account: Account, state: State, now_ms: int, **more: object) -> Call
     return Caller("admin" if account.kind == "admin" else "user", account_id=account.id, **more)  # type: ignore[arg-type]
 
 
-def _holder(key: ApiKey | None, state: State, now_ms: int) -> Caller | None:
+def _key_caller(key: ApiKey | None, state: State, now_ms: int) -> Caller | None:
     if key is None:
         return None
     if key.account_id is not None:
         account = find_account(state, key.account_id)
-        return None if account is None else _person(account, state, now_ms, key_id=key.id)
+        return None if account is None else _account_caller(account, state, now_ms, key_id=key.id)
     if key.environment_id is None:
         return Caller("admin", key_id=key.id)
     environment = state.environments.get(key.environment_id)
@@ -166,13 +170,13 @@ def _holder(key: ApiKey | None, state: State, now_ms: int) -> Caller | None:
     return Caller("environment", key.environment_id, key_id=key.id, role=key.role)
 
 
-def _container(row: Container | None, state: State) -> Caller | None:
+def _container_caller(row: Container | None, state: State) -> Caller | None:
     if row is None or state.environments[row.environment_id].state != "active":
         return None
     return Caller("environment", row.environment_id, role="member", container_id=row.id)
 
 
-def _proven_key(pair: tuple[str, str], state: State, *, reads_metrics: bool = False) -> ApiKey | None:
+def _verify_api_key(pair: tuple[str, str], state: State, *, reads_metrics: bool = False) -> ApiKey | None:
     access, secret = pair
     key = next((row for row in state.api_keys.values() if row.public == access and row.state == "active"), None)
     stored = _DUMMY_HASH if key is None else key.secret_hash

@@ -1,6 +1,6 @@
-"""Logins of the command line that are approved in a browser: RFC 8628's idea, without state before the approval.
+"""CLI logins approved in a browser, like RFC 8628's device flow but with no server state before the approval.
 
-Pure.  The command keeps a secret; the page's address has only its hash, the request.
+Pure. The CLI keeps a secret; the approval page's URL contains only its hash, the request id.
 """
 
 from hashlib import sha256
@@ -12,10 +12,10 @@ PENDING = "AuthorizationPending"
 
 
 def request_of(secret: str) -> str:
-    """Return what the person approves."""
+    """Return the id of the login request that the user approves: a hash of the CLI's secret."""
     return sha256(secret.encode(errors="replace")).hexdigest()[:REQUEST_CHARS]
 
 
 def short_code(request: str) -> str:
-    """Return what the command and the page both show."""
+    """Return the confirmation code that both the CLI and the approval page display."""
     return f"{request[:4]}-{request[4:8]}".upper()

@@ -1,7 +1,7 @@
-"""A login through the browser while it is under way: no host remembers it, the signed `state` holds it.
+"""Stateless OAuth browser logins: a pending login is stored in the signed `state` parameter, not on any host.
 
-Pure.  Nonce and PKCE verifier follow from the state and the key that signed it, so any host knows them and nobody else.
-The state counts only together with a cookie of the browser that began (RFC 9700, 4.7).
+Pure. The nonce and the PKCE verifier are derived from `state` and its signing key, so every host can compute them and
+nobody else can. `state` is valid only with a cookie of the browser that started the login (RFC 9700, 4.7).
 """
 
 import base64
@@ -25,40 +25,42 @@ Purpose = Literal["state", "ticket"]
 
 
 class BrowserLogin(msgspec.Struct, frozen=True, array_like=True):
-    """What the end of a login must know of its beginning; the browser and the provider can read it."""
+    """A pending login, as the callback needs it. Signed, not encrypted: the browser and the provider can read it."""
 
     provider: str
-    """The uuid of its row; other settings have another."""
+    """The uuid of the provider's row, which changes with its settings."""
     ends: int
+    """Expiry time, in milliseconds since the epoch."""
     page: str = "/"
     is_setup: bool = False
     back_url: str = ""
+    """The OAuth `redirect_uri`."""
     browser: str = ""
     """The digest of the cookie."""
     salt: str = ""
     asker: Caller | None = None
-    """Who got the ticket of a set-up; it counts only while that is an administrator."""
+    """The caller who requested the setup ticket; it is valid only while that caller is an administrator."""
 
 
 def digest_of(cookie: str) -> str:
-    """Return what a state tells of the browser's cookie."""
-    return _text(hashlib.sha256(cookie.encode()).digest())
+    """Return the cookie digest that binds a `state` to one browser."""
+    return _base64url(hashlib.sha256(cookie.encode()).digest())
 
 
 def sign_login(keys: Sequence[bytes], purpose: Purpose, login: BrowserLogin) -> str:
-    """Return a text for URLs."""
-    body = _text(msgspec.msgpack.encode(login))
+    """Serialize and sign a login as a URL-safe string."""
+    body = _base64url(msgspec.msgpack.encode(login))
     return f"{body}.{_mac(keys[0], purpose, body)}"
 
 
 def setup_url(keys: Sequence[bytes], site: str, draft_uuid: str, asker: Caller, now_ms: int) -> str:
-    """Return the URL with which whoever has it turns a draft on, and becomes an administrator."""
+    """Return a login URL that enables a draft provider, and makes whoever uses it an administrator."""
     ticket = sign_login(keys, "ticket", BrowserLogin(draft_uuid, now_ms + LIFETIME_MS, is_setup=True, asker=asker))
     return f"{site.rstrip('/')}{PATH}?ticket={ticket}"
 
 
 def read_login(keys: Sequence[bytes], purpose: Purpose, text: str, now_ms: int) -> BrowserLogin | None:
-    """Return None for what is forged, has expired or has another purpose."""
+    """Verify and decode a signed login; return None if it is forged, expired or signed for another purpose."""
     if _signer(keys, purpose, text) is None:
         return None
     login = msgspec.msgpack.decode(base64.urlsafe_b64decode(text.partition(".")[0] + "=="), type=BrowserLogin)
@@ -66,14 +68,14 @@ def read_login(keys: Sequence[bytes], purpose: Purpose, text: str, now_ms: int) 
 
 
 def redirect_of(keys: Sequence[bytes], login: BrowserLogin, state: str) -> Redirect:
-    """Return what the provider needs for a valid state."""
+    """Derive the OAuth request parameters from a verified `state`."""
     key = _signer(keys, "state", state)
     assert key is not None
     return Redirect(login.back_url, state, _mac(key, "nonce", state), _mac(key, "verifier", state))
 
 
-def own_page(path: str) -> str:
-    """Return the path if it can only be one of our pages, else that of the first page."""
+def safe_return_path(path: str) -> str:
+    """Return `path` if it can only be a page of our web UI, else `/`; this prevents open redirects."""
     is_plain = len(path) <= 500 and all("!" <= char <= "~" and char != "\\" for char in path)
     folders = path.partition("?")[0].lower().replace("%2e", ".")
     is_page = folders.startswith("/") and not folders.startswith(("//", "/v1")) and "/." not in folders
@@ -88,8 +90,8 @@ def _signer(keys: Sequence[bytes], purpose: Purpose, text: str) -> bytes | None:
 
 
 def _mac(key: bytes, purpose: str, text: str) -> str:
-    return _text(hmac.digest(key, f"browser login {purpose} {text}".encode(), "sha256"))
+    return _base64url(hmac.digest(key, f"browser login {purpose} {text}".encode(), "sha256"))
 
 
-def _text(raw: bytes) -> str:
+def _base64url(raw: bytes) -> str:
     return base64.urlsafe_b64encode(raw).rstrip(b"=").decode()

@@ -1,7 +1,7 @@
-"""Certificates in place of a key's secret, for Docker's client, which has no other place for a secret of one daemon.
+"""TLS client certificates as API keys, for the Docker CLI, which has no other way to hold a per-daemon secret.
 
-The key's row has the certificate's digest, and TLS proves that the client has its private key.  The issuer proves
-nothing, and its key is no secret: it exists because `ssl` takes only certificates of an issuer that it knows.
+The API key's row stores the certificate's digest, and TLS proves that the client has the private key. The issuer proves
+nothing, and its key is not secret: it exists only because `ssl` rejects certificates from unknown issuers.
 """
 
 from datetime import UTC, datetime
@@ -34,7 +34,7 @@ def new_client_certificate(access_key: str) -> tuple[bytes, dict[str, str]]:
 
 
 def _issue(name: str, key: PrivateKey) -> Certificate:
-    """It does not expire: it ends with its key."""
+    """Issue a certificate that never expires; it stops working together with its API key."""
     issuer, subject = (x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, each)]) for each in (_ISSUER, name))
     return (
         x509.CertificateBuilder(issuer, subject, key.public_key(), x509.random_serial_number())

@@ -1,6 +1,6 @@
-"""API keys of containers that ask for one.  They are derived from the cluster's first key, and stored nowhere.
+"""API keys for containers that request one by label; derived from the cluster's first key, and never stored.
 
-A key names its container, and works as long as that is to run.  Pure.
+An access key names its container, and is valid as long as that container should be running. Pure.
 """
 
 import hmac
@@ -8,8 +8,8 @@ import re
 
 from node.auth.keys import SECRET_CHARS
 from node.model import Container, State
-from node.state.jobs import is_over
-from node.state.rules.privileges import asks_for_key
+from node.state.jobs import is_finished_job
+from node.state.rules.privileges import requests_api_key
 
 _ACCESS = re.compile(r"container-1i([0-9]{1,18})")
 """As node.plan.host.spec writes it."""
@@ -30,10 +30,10 @@ def key_holder(state: State, container_id: int) -> Container | None:
     row = state.containers.get(container_id)
     if row is None or row.removed is not None or row.desired != "running":
         return None
-    return row if asks_for_key(row.launch.labels) and not is_over(row) else None
+    return row if requests_api_key(row.launch.labels) and not is_finished_job(row) else None
 
 
-def proven_container(access: str, secret: str, state: State, key: bytes) -> Container | None:
+def authenticate_container(access: str, secret: str, state: State, key: bytes) -> Container | None:
     """Return the container whose key this is, or None."""
     named = _ACCESS.fullmatch(access)
     row = None if named is None or not key else key_holder(state, int(named[1]))

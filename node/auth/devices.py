@@ -43,5 +43,5 @@ def read_device(keys: Sequence[bytes], text: str | None) -> Device | None:
 
 
 def _mac(key: bytes, device: Device) -> str:
-    said = _PURPOSE + f"{device.account_id}-{device.nonce}".encode()
-    return hmac.new(key, said, "sha256").hexdigest()[:32]
+    message = _PURPOSE + f"{device.account_id}-{device.nonce}".encode()
+    return hmac.new(key, message, "sha256").hexdigest()[:32]

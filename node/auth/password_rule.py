@@ -1,24 +1,27 @@
-"""Which passwords may be set.  Pure.  Passwords that were set before are never judged again."""
+"""The password policy for new passwords; existing ones are never checked again. Pure."""
 
 from collections.abc import Mapping
 
 SETTING = "password.min.length"
-"""The fewest characters of a new password.  Below DEFAULT, which is for old scripts, it may also be the login."""
-DEFAULT = 8
-MOST = 128
+"""The setting for the minimum password length.
+
+A value below the default, meant for old scripts, also allows a password equal to the login.
+"""
+DEFAULT_MIN_LENGTH = 8
+MAX_MIN_LENGTH = 128
 
 
 def read_length(value: str) -> int | None:
-    """Return the length in a value of SETTING, or None if it is no number from 1 to MOST."""
-    is_number = value.isascii() and value.isdecimal() and len(value) <= len(str(MOST))
-    return int(value) if is_number and 1 <= int(value) <= MOST else None
+    """Parse a value of SETTING; return None unless it is a number from 1 to MAX_MIN_LENGTH."""
+    is_number = value.isascii() and value.isdecimal() and len(value) <= len(str(MAX_MIN_LENGTH))
+    return int(value) if is_number and 1 <= int(value) <= MAX_MIN_LENGTH else None
 
 
 def why_weak(password: str, login: str, settings: Mapping[str, str]) -> tuple[str, str] | None:
     """Return the API's error code and the reason why a new password is refused, or None."""
-    fewest = read_length(settings.get(SETTING, "")) or DEFAULT
-    if len(password) < fewest:
-        return "MinLengthExceeded", f"a password has at least {fewest} characters (setting {SETTING})"
-    if fewest >= DEFAULT and password.strip().lower() == login.strip().lower():
+    min_length = read_length(settings.get(SETTING, "")) or DEFAULT_MIN_LENGTH
+    if len(password) < min_length:
+        return "MinLengthExceeded", f"a password has at least {min_length} characters (setting {SETTING})"
+    if min_length >= DEFAULT_MIN_LENGTH and password.strip().lower() == login.strip().lower():
         return "InvalidOption", "a password must not be the login: choose another"
     return None

@@ -17,15 +17,15 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 Lane = Literal["known", "strangers", "changes"]
-"""Logins from known clients, other logins, and new passwords."""
+"""The queue that a hash waits in: logins from known clients, other logins, or new passwords."""
 
 TIME_COST = 2
 MEMORY_KIB = 19_456
-LANES = 1
-AT_ONCE = 2
+PARALLELISM = 1
+MAX_CONCURRENT_HASHES = 2
 """Each hash takes MEMORY_KIB of memory while it is computed."""
 MAX_WAITING = 64
-"""For each lane."""
+"""Maximum number of pending hashes per lane."""
 MAX_PASSWORD_CHARS = 1024
 """Longer passwords are refused before they are hashed."""
 
@@ -49,8 +49,8 @@ class Passwords:
     """Hashes and verifies passwords; one object for each node."""
 
     def __init__(self) -> None:
-        self._limiter = trio.CapacityLimiter(AT_ONCE)
-        self._others = trio.Semaphore(AT_ONCE - 1)
+        self._limiter = trio.CapacityLimiter(MAX_CONCURRENT_HASHES)
+        self._others = trio.Semaphore(MAX_CONCURRENT_HASHES - 1)
         """Limits all lanes but `known`, to keep one thread free."""
         self._waiting = Counter[Lane]()
 
@@ -83,7 +83,7 @@ class Passwords:
 def _hasher() -> "PasswordHasher":
     from argon2 import PasswordHasher  # Imported on the first login: most nodes never have one.
 
-    return PasswordHasher(time_cost=TIME_COST, memory_cost=MEMORY_KIB, parallelism=LANES)
+    return PasswordHasher(time_cost=TIME_COST, memory_cost=MEMORY_KIB, parallelism=PARALLELISM)
 
 
 def _verify(stored: str, password: str) -> Verdict:

@@ -1,7 +1,7 @@
-"""The keys that all hosts share: that of gossip, and those derived from it to sign tokens and to seal.
+"""The cluster's shared key ring: the gossip key, and the keys derived from it to sign tokens and to seal (encrypt).
 
-A rotation draws one new gossip key.  The state has it sealed to each host, and the earlier keys that are still needed
-sealed with it.  New signatures use the newest key; earlier ones verify for one session's lifetime.  Pure.
+A rotation generates one new gossip key. The state stores it sealed to each host, and the earlier keys that are still
+needed sealed with it. New signatures use the newest key; earlier keys verify for one session's lifetime. Pure.
 """
 
 from contextlib import suppress
@@ -21,21 +21,21 @@ from protocol.seal import (
     NONCE_BYTES,
     Keyring,
     derive_key,
-    open_kept,
     open_sealed,
-    seal_kept,
+    open_stored,
+    seal_stored,
 )
 
 SIGNING = b"sign tokens"
 SEALING = b"seal secrets at rest"
-MAX_FADING = 32
+MAX_RETIRED_KEYS = 32
 """Earlier signing keys; after more rotations than this in a session's lifetime, the oldest sessions end early."""
 
 _CONTEXT = b"corral shared keys"
 
 
-class Signing(Protocol):
-    """Has the keys of sessions and tickets."""
+class SigningKeys(Protocol):
+    """Provides the keys that sign session tokens and tickets."""
 
     @property
     def signing(self) -> tuple[bytes, ...]:
@@ -53,7 +53,7 @@ class RingOwner(Protocol):
 
     @property
     def gossip_key(self) -> bytes:
-        """The newest one when the host joined."""
+        """The gossip key that was current when the host joined."""
 
 
 @dataclass(frozen=True, slots=True, repr=False)
@@ -63,9 +63,9 @@ class Ring:
     newest: bytes
     previous: bytes
     first: bytes
-    """The cluster's first key.  What running containers hold is derived from it, so it is never replaced for that."""
+    """The cluster's original key; retained because the credentials of running containers are derived from it."""
     fading: tuple[tuple[bytes, int], ...] = ()
-    """Earlier signing keys, the latest first, each with the time at which it ends."""
+    """Retired signing keys, newest first, each with its expiry time in milliseconds since the epoch."""
 
     def gossip(self, step: KeyStep) -> Keyring:
         """Return the keys of gossip at a step of the rotation."""
@@ -77,15 +77,15 @@ class Ring:
         """Return the next ring; `rng` must be the system's."""
         latest = (derive_key(self.newest, SIGNING), now_ms + SESSION_MS + MAX_AHEAD_MS)
         fading = () if ends_sessions else (latest, *(each for each in self.fading if now_ms < each[1]))
-        return Ring(rng.randbytes(KEY_BYTES), self.newest, self.first, fading[:MAX_FADING])
+        return Ring(rng.randbytes(KEY_BYTES), self.newest, self.first, fading[:MAX_RETIRED_KEYS])
 
     def seal_box(self, rng: Random) -> bytes:
-        """Return the whole ring, for those who have the newest key."""
+        """Return the whole ring, encrypted with a key derived from the newest key."""
         key, nonce = derive_key(self.newest, SEALING), rng.randbytes(NONCE_BYTES)
-        return seal_kept(key, msgspec.msgpack.encode(self), nonce=nonce, context=_CONTEXT)
+        return seal_stored(key, msgspec.msgpack.encode(self), nonce=nonce, context=_CONTEXT)
 
     def seal_copy(self, seal_key: bytes, rng: Random) -> bytes:
-        """Return the newest key for one host; nothing if that has no valid key of its own."""
+        """Return the newest key encrypted to a host's `seal_key`; empty if that key is invalid."""
         try:
             return seal_bytes(seal_key, self.newest, _CONTEXT, rng)
         except ValueError:
@@ -100,7 +100,7 @@ def open_ring(owner: RingOwner, rotation: KeyRotation | None) -> Ring | None:
     with suppress(AuthenticityError):
         key = open_sealed(owner.seal_private, rotation.copies.get(owner.node, b""), context=_CONTEXT)
     try:
-        opened = open_kept((derive_key(key, SEALING),), rotation.box, context=_CONTEXT)
+        opened = open_stored((derive_key(key, SEALING),), rotation.box, context=_CONTEXT)
         ring = msgspec.msgpack.decode(opened, type=Ring)
         ring.gossip("use")  # Checks the keys.
     except (AuthenticityError, msgspec.MsgspecError, ValueError):
@@ -109,5 +109,5 @@ def open_ring(owner: RingOwner, rotation: KeyRotation | None) -> Ring | None:
 
 
 def ring_of(owner: RingOwner, rotation: KeyRotation | None) -> Ring:
-    """Return the ring of a rotation; before the first, and for those from before the host joined, its own key."""
+    """Return the ring of a rotation; if there is none that the host can open, a ring of the key it joined with."""
     return open_ring(owner, rotation) or Ring(owner.gossip_key, owner.gossip_key, owner.gossip_key)

@@ -28,12 +28,13 @@ class Session(msgspec.Struct, frozen=True):
     """The account's session counter plus that of the cluster, when the token was issued."""
     session_id: str
     ends: int
+    """Expiry time, in milliseconds since the epoch."""
 
 
 def issue_session(
     keys: Sequence[bytes], account: Account, *, cluster_id: str, session_id: str, now_ms: int, ended: int = 0
 ) -> tuple[str, Session]:
-    """Return a token for an account, and its contents; `ended` is what `times_ended` returns."""
+    """Return a token for an account, and its contents; `ended` is the result of `cluster_session_counter`."""
     import jwt  # Imported on the first login: most nodes never have one.
 
     session = Session(account.id, account.sessions + ended, session_id, now_ms + SESSION_MS)
@@ -84,8 +85,8 @@ def _session_of(claims: dict[str, object], now_ms: int) -> Session | None:
     return None
 
 
-def times_ended(state: State) -> int:
-    """Return the cluster's session counter.  It also ends open websockets, whose signatures are not checked again."""
+def cluster_session_counter(state: State) -> int:
+    """Return how often all sessions were revoked. This also closes websockets, whose signatures are not rechecked."""
     return 0 if state.cluster.key_rotation is None else state.cluster.key_rotation.sessions
 
 
@@ -94,7 +95,7 @@ def account_of(session: Session, state: State) -> Account | None:
     account = find_account(state, session.account_id)
     if account is None or account.state != "active":
         return None
-    counter = account.sessions + times_ended(state)
+    counter = account.sessions + cluster_session_counter(state)
     if counter != session.sessions and account.spared_session != SparedSession(session.session_id, counter):
         return None
     return None if session.session_id in state.ended_sessions else account

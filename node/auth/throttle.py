@@ -29,16 +29,16 @@ MAX_KEYS = 10_000
 A forgotten address gets new free attempts, but a client with that many addresses has enough of those anyway."""
 MAX_CLIENTS = 8
 """The known clients that are remembered for one account."""
-LINES = 1024
-"""Logins are assigned to lines by a keyed hash, existing ones or not: a flood of logins cannot evict any."""
+QUEUES = 1024
+"""Number of login queues. A keyed hash maps every login, existing or not, to one, so a flood cannot evict any."""
 MAX_TURNS = 40
-"""The most turns in one line.  If it is full, an address takes a turn from the network that has the most."""
+"""Maximum turns in one queue. When it is full, an address takes a turn from the network that has the most."""
 FORGET_AFTER = 900.0
 KEEP_TURN = 120.0
 """Seconds for which a turn is kept for its address."""
 
 
-class Rule(msgspec.Struct, frozen=True):
+class BackoffRule(msgspec.Struct, frozen=True):
     """The first `free` failures cause no wait; each further one doubles it, up to `longest` seconds."""
 
     free: int
@@ -49,9 +49,9 @@ class Rule(msgspec.Struct, frozen=True):
         return backoff(count - self.free + 1, 1.0, self.longest)
 
 
-BY_LOGIN = Rule(free=5, longest=60.0)
+BY_LOGIN = BackoffRule(free=5, longest=60.0)
 """The wait of an unknown client for each other address that is trying the same login."""
-BY_ADDRESS = Rule(free=20, longest=300.0)
+BY_ADDRESS = BackoffRule(free=20, longest=300.0)
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,7 +71,7 @@ class _Failures:
     count: int = 0
     latest: float = float("-inf")
 
-    def wait(self, rule: Rule, now: float) -> float:
+    def wait(self, rule: BackoffRule, now: float) -> float:
         if now - self.latest >= FORGET_AFTER:
             return 0.0
         return max(0.0, self.latest + rule.pause(self.count) - now)
@@ -94,12 +94,12 @@ class _LoginQueue:
         self.turns = {one: at for one, at in self.turns.items() if now - at < KEEP_TURN}
         at = self.turns.get(address)
         if at is None:
-            at = self._give(address, now)
+            at = self._assign_turn(address, now)
         if at <= now:
             self.turns.pop(address, None)
         return max(0.0, at - now)
 
-    def _give(self, address: str, now: float) -> float:
+    def _assign_turn(self, address: str, now: float) -> float:
         wait = self.failures.wait(BY_LOGIN, now)
         if wait > 0 and len(self.turns) >= MAX_TURNS:
             return self._take_over(address, now)
@@ -108,7 +108,7 @@ class _LoginQueue:
         return now + wait
 
     def _take_over(self, address: str, now: float) -> float:
-        """In a full line, take the last turn of the network with the most, if this network has fewer."""
+        """In a full queue, take the last turn of the network with the most, if this network has fewer."""
         held = Counter(_network(one) for one in self.turns)
         network, most = held.most_common(1)[0]
         if held[_network(address)] + 1 >= most:
@@ -132,16 +132,16 @@ class RateLimit:
         start, count = self._counts.get(key, (now, 0))
         if not 0 <= now - start < 60:
             start, count = now, 0
-        _keep(self._counts, key, (start, count + 1), MAX_KEYS)
+        _put_lru(self._counts, key, (start, count + 1), MAX_KEYS)
         return 0.0 if count < self._most else start + 60 - now
 
 
 class Throttle:
-    """Recent failures; `key` must be random bytes that clients do not know."""
+    """Rate limiter for logins, based on recent failures; `key` must be random bytes that clients do not know."""
 
     def __init__(self, key: bytes) -> None:
         self._key = key
-        self._lines: dict[int, _LoginQueue] = {}
+        self._queues: dict[int, _LoginQueue] = {}
         self._addresses: OrderedDict[str, _Failures] = OrderedDict()
         self._clients: OrderedDict[int, OrderedDict[str, _Failures]] = OrderedDict()
         """Account → clients from which it has logged in."""
@@ -156,15 +156,15 @@ class Throttle:
         """Start an attempt; return 0, or the seconds to wait, in which case the attempt does not count."""
         if self.knows(attempt):
             return self._start_known(attempt, now)
-        address, line = address_key(attempt.address), self._line(attempt.login)
-        if address in line.turns:
-            return line.start(address, now)
+        address, queue = address_key(attempt.address), self._queue(attempt.login)
+        if address in queue.turns:
+            return queue.start(address, now)
         failures = self._addresses.get(address, _Failures())
         if (wait := failures.wait(BY_ADDRESS, now)) > 0:
             return wait
         if address:
-            _keep(self._addresses, address, failures.more(now), MAX_KEYS)
-        return line.start(address, now)
+            _put_lru(self._addresses, address, failures.more(now), MAX_KEYS)
+        return queue.start(address, now)
 
     def succeed(self, attempt: LoginAttempt) -> None:
         """Record a successful attempt: the client is now known, and the failure is removed from its address."""
@@ -178,11 +178,11 @@ class Throttle:
         if self.knows(attempt):
             self._remember(attempt, _Failures())
         else:
-            self._line(attempt.login).turns[address_key(attempt.address)] = now
+            self._queue(attempt.login).turns[address_key(attempt.address)] = now
 
     def __len__(self) -> int:
-        turns = sum(len(line.turns) for line in self._lines.values())
-        return len(self._addresses) + len(self._lines) + turns + sum(map(len, self._clients.values()))
+        turns = sum(len(queue.turns) for queue in self._queues.values())
+        return len(self._addresses) + len(self._queues) + turns + sum(map(len, self._clients.values()))
 
     def _start_known(self, attempt: LoginAttempt, now: float) -> float:
         clients = self._clients.get(attempt.account_id or 0, OrderedDict[str, _Failures]())
@@ -195,15 +195,15 @@ class Throttle:
     def _remember(self, attempt: LoginAttempt, failures: _Failures) -> None:
         if attempt.account_id is not None:
             clients = self._clients.get(attempt.account_id, OrderedDict())
-            _keep(clients, _client(attempt), failures, MAX_CLIENTS)
-            _keep(self._clients, attempt.account_id, clients, MAX_KEYS)
+            _put_lru(clients, _client(attempt), failures, MAX_CLIENTS)
+            _put_lru(self._clients, attempt.account_id, clients, MAX_KEYS)
 
-    def _line(self, login: str) -> _LoginQueue:
+    def _queue(self, login: str) -> _LoginQueue:
         digest = blake2b(login.lower().encode(errors="surrogatepass"), key=self._key, digest_size=8).digest()
-        return self._lines.setdefault(int.from_bytes(digest) % LINES, _LoginQueue())
+        return self._queues.setdefault(int.from_bytes(digest) % QUEUES, _LoginQueue())
 
 
-def _keep(table: OrderedDict[K, V], key: K, value: V, most: int) -> None:
+def _put_lru(table: OrderedDict[K, V], key: K, value: V, most: int) -> None:
     table[key] = value
     table.move_to_end(key)
     while len(table) > most:

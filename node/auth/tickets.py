@@ -7,7 +7,7 @@ query, signed with HS256 and the cluster's signing key; the client can read its 
 from collections.abc import Mapping
 from typing import Any
 
-from node.auth.ring import Signing
+from node.auth.ring import SigningKeys
 
 LIFETIME_MS = 300_000
 MAX_TOKEN_CHARS = 8192
@@ -15,7 +15,7 @@ AUDIENCE = "socket"
 """Separates tickets from session tokens, which are signed with the same key."""
 
 
-def issue(keys: Signing, claims: Mapping[str, Any], now: int) -> str:
+def issue(keys: SigningKeys, claims: Mapping[str, Any], now: int) -> str:
     """Return a ticket that is valid for five minutes from `now`, in milliseconds since the epoch."""
     # Imported on first use: most nodes never issue a ticket.
     import jwt
@@ -24,7 +24,7 @@ def issue(keys: Signing, claims: Mapping[str, Any], now: int) -> str:
     return jwt.encode({**claims, **times, "aud": AUDIENCE}, keys.signing[0], algorithm="HS256")
 
 
-def read(keys: Signing, token: str, now: int) -> Mapping[str, Any] | None:
+def read(keys: SigningKeys, token: str, now: int) -> Mapping[str, Any] | None:
     """Return the claims of a valid ticket, or None."""
     import jwt
 

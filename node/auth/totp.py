@@ -1,4 +1,4 @@
-"""Codes of authenticator apps (RFC 6238), recovery codes, and the wait after wrong ones.  Pure; times in ms."""
+"""Two-factor authentication: TOTP (RFC 6238), recovery codes, and backoff after wrong codes. Pure; times in ms."""
 
 import hmac
 from base64 import b32decode, b32encode
@@ -6,7 +6,7 @@ from random import Random
 from urllib.parse import quote
 
 from node.auth.keys import SALT_BYTES, hash_secret, secret_matches
-from node.auth.throttle import Rule
+from node.auth.throttle import BackoffRule
 from node.model import SecondFactor
 
 KEY_CHARS = 32
@@ -14,16 +14,16 @@ KEY_CHARS = 32
 DIGITS = 6
 STEP_MS = 30_000
 RECOVERY_CODES = 10
-GUESSES = Rule(free=5, longest=3600.0)
+GUESSES = BackoffRule(free=5, longest=3600.0)
 
 
 def new_key(rng: Random) -> str:
-    """Return a key as apps take it."""
+    """Return a new TOTP key in base 32."""
     return b32encode(rng.randbytes(KEY_CHARS * 5 // 8)).decode()
 
 
 def key_uri(key: str, login: str) -> str:
-    """Return what a QR code tells an app."""
+    """Return the `otpauth://` URI that an authenticator app reads from a QR code."""
     return f"otpauth://totp/Corral:{quote(login, safe='')}?secret={key}&issuer=Corral"
 
 
@@ -37,7 +37,7 @@ def code_at(key: str, step: int) -> str:
 
 def step_of(key: str, code: str, now: int, *, after: int = -1) -> int | None:
     """Return the time step of a code, if that is the present one or its neighbour, and later than `after`."""
-    typed, present = _plain(code).encode(errors="replace"), now // STEP_MS
+    typed, present = _normalize(code).encode(errors="replace"), now // STEP_MS
     steps = range(present + 1, max(after, present - 2), -1)
     return next((step for step in steps if hmac.compare_digest(code_at(key, step).encode(), typed)), None)
 
@@ -52,8 +52,8 @@ def new_recovery_codes(rng: Random) -> dict[str, bytes]:
 
 
 def recovery_hash_of(row: SecondFactor, code: str) -> bytes | None:
-    """Return the hash of a recovery code that is left, or None."""
-    return next((each for each in row.recovery_hashes if secret_matches(each, _plain(code))), None)
+    """Return the stored hash that matches an unused recovery code, or None."""
+    return next((each for each in row.recovery_hashes if secret_matches(each, _normalize(code))), None)
 
 
 def seconds_to_wait(row: SecondFactor, now: int) -> float:
@@ -62,5 +62,5 @@ def seconds_to_wait(row: SecondFactor, now: int) -> float:
     return max(0.0, min(pause, pause - (now - row.failed) / 1000))
 
 
-def _plain(code: str) -> str:
+def _normalize(code: str) -> str:
     return code.replace(" ", "").replace("-", "").lower()

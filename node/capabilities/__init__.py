@@ -1,1 +1,1 @@
-"""The capabilities on top of the core.  Each folder has one's pure planner (`plan`), its loops and its drivers."""
+"""Features built on the cluster core. Each package has one feature's pure planner (`plan`), loops and drivers."""

@@ -3,7 +3,7 @@
 import os
 import sys
 
-AGAIN_AFTER = 0.01
+INTERRUPT_REPEAT_DELAY = 0.01
 """Seconds until a lost Ctrl-C is repeated: the code that has lost it has returned by then."""
 
 
@@ -14,9 +14,9 @@ def main() -> None:
     try:
         import gc
 
-        from node.cli.whole_imports import keep_imports_whole
+        from node.cli.whole_imports import defer_sigint_in_imports
 
-        keep_imports_whole()
+        defer_sigint_in_imports()
         from node.cli.root import run
     except KeyboardInterrupt:
         # The same text and code as in node.cli.errors, which may not be imported yet.
@@ -29,7 +29,7 @@ def main() -> None:
 
 
 def _yield_to_node_js() -> None:
-    """Become the program that our link `node` hides: Node.js may have been installed after Corral."""
+    """Exec the program that our `node` link shadows on PATH: Node.js may have been installed after Corral."""
     folder, name = os.path.split(sys.argv[0])
     path = os.get_exec_path()
     if name != "node" or folder not in path or not os.path.islink(sys.argv[0]):
@@ -43,11 +43,11 @@ def _yield_to_node_js() -> None:
 
 
 def _repeat_lost_interrupt(lost: "sys.UnraisableHookArgs") -> None:
-    """Python drops a KeyboardInterrupt that it raises in a finalizer, and each import runs one."""
+    """Resend a KeyboardInterrupt that Python dropped because it was raised in a finalizer; each import runs one."""
     if not isinstance(lost.exc_value, KeyboardInterrupt):
         sys.__unraisablehook__(lost)
         return
     import signal
 
     signal.signal(signal.SIGALRM, lambda *_: signal.raise_signal(signal.SIGINT))
-    signal.setitimer(signal.ITIMER_REAL, AGAIN_AFTER)
+    signal.setitimer(signal.ITIMER_REAL, INTERRUPT_REPEAT_DELAY)

@@ -21,7 +21,7 @@ def unpack(source: IO[bytes], top: Path, *, needs_folder: bool = False) -> None:
     with tarfile.open(fileobj=source, mode="r|") as archive:
         while (member := archive.next()) is not None:
             archive.members.clear()  # type: ignore[attr-defined]  # It would keep all of them.
-            path = _place_of(member.name, top)
+            path = _safe_path(member.name, top)
             if member.isdir():
                 _make_folder(path, member.mode)
             elif path == top and needs_folder:
@@ -32,7 +32,7 @@ def unpack(source: IO[bytes], top: Path, *, needs_folder: bool = False) -> None:
                 _make_file(archive, member, path, top)
 
 
-def _place_of(name: str, top: Path) -> Path:
+def _safe_path(name: str, top: Path) -> Path:
     parts = [each for each in name.split("/")[1:] if each not in ("", ".")]
     path = top.joinpath(*parts)
     if ".." in parts or "\0" in name or os.path.realpath(path.parent) != str(path.parent):
@@ -47,7 +47,7 @@ def _make_folder(path: Path, mode: int) -> None:
 
 
 def _make_file(archive: tarfile.TarFile, member: tarfile.TarInfo, path: Path, top: Path) -> None:
-    """A file that was there stays until the new one is whole."""
+    """Extract a file or link, replacing an existing one atomically."""
     if path.exists() and not (path.is_symlink() or path.is_file()):
         raise CliError(f"cannot replace {clean(str(path))} with a file", None, "name another destination")
     with tempfile.TemporaryDirectory(dir=path.parent, prefix=".corral-") as folder:
@@ -55,7 +55,7 @@ def _make_file(archive: tarfile.TarFile, member: tarfile.TarInfo, path: Path, to
         if member.issym():
             new.symlink_to(member.linkname)
         elif member.islnk():
-            os.link(_place_of(member.linkname, top), new, follow_symlinks=False)
+            os.link(_safe_path(member.linkname, top), new, follow_symlinks=False)
         else:
             content = archive.extractfile(member)
             assert content is not None

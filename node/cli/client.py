@@ -18,7 +18,7 @@ from typing import Any
 from node.cli.errors import CliError, NoNode
 from node.cli.output import render_moment
 from node.cli.reach import Target
-from node.cli.trust import explain, read_authority, trusting
+from node.cli.trust import explain_verify_error, make_trust_context, read_authority
 
 
 @contextmanager
@@ -70,7 +70,7 @@ def tls_context(target: Target) -> ssl.SSLContext:
     """
     if not target.base.startswith("https:"):
         return ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    return trusting(None if target.authority is None else find_authority(target.base, target.authority))
+    return make_trust_context(None if target.authority is None else find_authority(target.base, target.authority))
 
 
 @cache
@@ -80,7 +80,7 @@ def find_authority(base: str, named: str) -> str:
 
 
 class Client:
-    """One API."""
+    """Synchronous HTTP client for one node's v1 API."""
 
     def __init__(
         self,
@@ -94,8 +94,8 @@ class Client:
         if target.socket is not None:
             _check_socket(target.socket)
         self._note = note
-        self.tells_stale = True
-        """Whether to say once that the answers are those of a node without a leader."""
+        self.warns_if_stale = True
+        """Whether to warn, once, that responses come from a node without a leader."""
         self._sleep = sleep
         self._clock = clock
         auth: httpx.Auth | None = None
@@ -124,7 +124,7 @@ class Client:
         return self.ask("GET", path, params=params)
 
     def post(self, path: str, body: Mapping[str, Any] | None = None, **more: Any) -> Json:
-        """Create, or with `?action=` act."""
+        """Create a resource, or run an action with `?action=`."""
         return self.ask("POST", path, body=body or {}, **more)
 
     def put(self, path: str, body: Mapping[str, Any]) -> Json:
@@ -149,12 +149,12 @@ class Client:
         timeout: float | None = None,
         is_patient: bool = True,
     ) -> Json:
-        """Return the JSON object that answers; ApiFailure for an error."""
+        """Send a request and return the JSON response; raises ApiFailure for an error status."""
         content = None if body is None else json.dumps(body).encode()
-        answer = self.send(method, path, content, params=params, timeout=timeout, is_patient=is_patient)
-        found = _parse(answer, self.target)
-        if answer.status_code >= 400:
-            raise failure_of(method, answer.status_code, found, self.target)
+        response = self.send(method, path, content, params=params, timeout=timeout, is_patient=is_patient)
+        found = _parse(response, self.target)
+        if response.status_code >= 400:
+            raise failure_of(method, response.status_code, found, self.target)
         return found
 
     def send(
@@ -167,15 +167,15 @@ class Client:
         timeout: float | None = None,
         is_patient: bool = True,
     ) -> httpx.Response:
-        """Return the answer, also if it is an error."""
+        """Send a request and return the response, even an error. If `is_patient`, retry when safe after Retry-After."""
         give_up_at = self._clock() + (RETRY_SECONDS if is_patient else 0)
         while True:
-            answer = self._send(method, path, content, params, timeout)
-            self._warn_if_stale(answer)
-            pause = _retry_after(answer)
+            response = self._send(method, path, content, params, timeout)
+            self._warn_if_stale(response)
+            pause = _retry_after(response)
             if pause is None or self._clock() + pause > give_up_at:
-                return answer
-            why = _error_body(answer).get("detail") or "no reason given"
+                return response
+            why = _error_body(response).get("detail") or "no reason given"
             self._note(f"the cluster cannot do this yet ({why}); trying again in {pause:.0f} s")
             self._sleep(pause)
 
@@ -191,11 +191,11 @@ class Client:
         except httpx.HTTPError as error:
             raise unreachable(error, self.target) from None
 
-    def _warn_if_stale(self, answer: httpx.Response) -> None:
-        since = answer.headers.get(STALE_SINCE)
-        if since is None or answer.status_code >= 400 or not self.tells_stale:
+    def _warn_if_stale(self, response: httpx.Response) -> None:
+        since = response.headers.get(STALE_SINCE)
+        if since is None or response.status_code >= 400 or not self.warns_if_stale:
             return
-        self.tells_stale = False
+        self.warns_if_stale = False
         self._note(f"{_render_stale(since, datetime.now(UTC))}: this is the state of then")
 
     def _pages(self, path: str, params: Mapping[str, str]) -> Iterator[Json]:
@@ -217,21 +217,21 @@ def _render_stale(since: str, now: datetime) -> str:
     return f"no leader since {shown}"
 
 
-def _parse(answer: httpx.Response, target: Target) -> Json:
-    if not answer.content:
+def _parse(response: httpx.Response, target: Target) -> Json:
+    if not response.content:
         return {}
     try:
-        found = answer.json()
+        found = response.json()
     except (ValueError, RecursionError):
         found = None
     if not isinstance(found, dict) or "type" not in found:
-        why = f"the answer (status {answer.status_code}) does not come from the v1 API"
+        why = f"the answer (status {response.status_code}) does not come from the v1 API"
         raise CliError(f"what answers at {target.place} is not a Corral node", why, _NOT_OURS)
     return found
 
 
 def failure_of(method: str, status: int, found: Mapping[str, Any], target: Target) -> ApiFailure:
-    """Explain an error of the API."""
+    """Convert an error response into an ApiFailure with advice."""
     field = f" ({found['fieldName']})" if found.get("fieldName") else ""
     if status == 401 and target.session is not None:
         return ApiFailure(status, found, f"the session at {target.place} has ended", "log in: `node login`")
@@ -270,7 +270,7 @@ def _advice(error: Mapping[str, Any]) -> str | None:
 
 
 def unreachable(error: httpx.HTTPError | httpx.InvalidURL, target: Target) -> CliError:
-    """Explain why there was no answer."""
+    """Convert a connection error into a CliError that explains it."""
     causes = list(_causes(error))
     if target.socket is not None:
         return _no_daemon(causes, error, target.socket)
@@ -279,7 +279,7 @@ def unreachable(error: httpx.HTTPError | httpx.InvalidURL, target: Target) -> Cl
         return CliError(f"cannot find {host}", "no such name in DNS", "check the name, or use the address")
     verification = next((cause for cause in causes if isinstance(cause, ssl.SSLCertVerificationError)), None)
     if verification is not None:
-        return explain(verification, target.base)
+        return explain_verify_error(verification, target.base)
     if isinstance(error, httpx.TimeoutException):
         advice = "check host and port, and the firewalls between"
         return CliError(f"{target.base} does not answer", "there was no answer in time", advice)
@@ -322,20 +322,20 @@ def _causes(error: BaseException) -> Iterator[BaseException]:
         queue += [each.__cause__, each.__context__]
 
 
-def _retry_after(answer: httpx.Response) -> float | None:
-    text = answer.headers.get("Retry-After", "")
+def _retry_after(response: httpx.Response) -> float | None:
+    text = response.headers.get("Retry-After", "")
     if (
-        answer.status_code != 503
+        response.status_code != 503
         or not text.isdigit()
-        or _may_have_happened(answer.request.method, _error_body(answer))
+        or _may_have_happened(response.request.method, _error_body(response))
     ):
         return None
     return max(1.0, float(text))
 
 
-def _error_body(answer: httpx.Response) -> Json:
+def _error_body(response: httpx.Response) -> Json:
     try:
-        return dict(answer.json())
+        return dict(response.json())
     except (ValueError, TypeError):
         return {}
 
@@ -381,15 +381,15 @@ def _fetch_public(base: str) -> bytes:
     try:
         with (
             httpx.Client(verify=tls_context(target), timeout=JOIN_TIMEOUT, trust_env=False) as http,
-            http.stream("GET", f"{base}/v1/join") as answer,
+            http.stream("GET", f"{base}/v1/join") as response,
         ):
             give_up_at = time.monotonic() + JOIN_TIMEOUT
-            for chunk in answer.iter_raw():
+            for chunk in response.iter_raw():
                 body += chunk
                 if len(body) > MAX_JOIN_INFO or time.monotonic() > give_up_at:
                     raise CliError(strange, "the answer is too long", _NOT_OURS)
     except httpx.HTTPError as error:
         raise unreachable(error, target) from None
-    if answer.status_code != 200 or not body.lstrip().startswith(b"{"):
-        raise CliError(strange, f"/v1/join answers {answer.status_code} there", _NOT_OURS)
+    if response.status_code != 200 or not body.lstrip().startswith(b"{"):
+        raise CliError(strange, f"/v1/join answers {response.status_code} there", _NOT_OURS)
     return bytes(body)

@@ -22,7 +22,7 @@ def complete_names(*nouns: str) -> Complete:
 
 
 def complete_stacks(ctx: click.Context, param: click.Parameter, incomplete: str) -> "list[CompletionItem]":
-    """Complete the first half of STACK/NAME for something new."""
+    """Complete the `STACK/` part of a new service's name."""
     return _complete(lambda session: (f"{name}/" for name in _names(session, "stack")))(ctx, param, incomplete)
 
 

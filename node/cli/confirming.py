@@ -1,7 +1,7 @@
-"""Asks before something is removed or stopped, and shows by its full name what that is.
+"""Confirmation prompts for destructive commands, which list the affected resources by their full names.
 
-Without a terminal there is no question: then only full names and ids count, because a script that names the beginning
-of a name may mean another resource tomorrow.
+Without a terminal there is no prompt, and only full names and ids are accepted: a prefix in a script may match another
+resource tomorrow.
 """
 
 import sys
@@ -23,7 +23,7 @@ abandon_option = click.option(
 
 
 def yes_option(*more: str) -> Callable[[F], F]:
-    """The option that answers the question in advance; `more` are other spellings of it."""
+    """Add --yes, which skips the confirmation; `more` are aliases for it."""
     help_ = "Do not ask. Without a terminal nothing is asked, and only full names and ids are accepted."
     return click.option("--yes", "-y", *more, "yes", is_flag=True, help=help_)
 
@@ -40,7 +40,10 @@ def confirm(
     note: str = "",
     detail: Callable[[NamedRow], str] = lambda each: "",
 ) -> None:
-    """Return if the user agrees; `only_short` asks only if a name was not written in full."""
+    """List the resources in `found` and ask for confirmation; raise CliError if the user declines.
+
+    `texts` are the names as typed. With `only_short`, ask only if one of them was abbreviated.
+    """
     short = [text for text in texts if not any(each.is_full(text) for each in found)]
     if yes or (only_short and not short):
         return
@@ -59,8 +62,8 @@ def confirm(
         raise CliError("nothing was done")
 
 
-def name_left_data(session: ApiSession, services: Iterable[Mapping[str, Any]]) -> None:
-    """Print the anonymous volumes with data of services that are to go: no other service gets those."""
+def warn_of_anonymous_volumes(session: ApiSession, services: Iterable[Mapping[str, Any]]) -> None:
+    """Warn of data in the anonymous volumes of services that are being removed: no other service inherits it."""
     for row in services:
         if paths := row.get("anonymousVolumes"):
             session.note(
@@ -70,14 +73,14 @@ def name_left_data(session: ApiSession, services: Iterable[Mapping[str, Any]]) -
 
 
 def lose_data_option() -> Callable[[F], F]:
-    """The option without which a host that holds data is not removed."""
+    """Add --lose-data, which is required to remove a host that holds data."""
     return click.option("--lose-data", is_flag=True, help="Give up the data that only this host has.")
 
 
-def name_lost_data(
+def check_data_loss(
     session: ApiSession, host_path: str, name: str, *, lose_data: bool, hands_over: bool = False
 ) -> None:
-    """Print the data that is lost with a host; CliError if there is some, and the user has not given it up."""
+    """Raise CliError if removing a host would lose data; with `lose_data`, only print what is lost."""
     data = session.client.get(f"{host_path}/localdata")
     if hands_over and data["isOnlyControl"]:
         data = {"count": data["count"] - 1, "volumes": data["volumes"][1:]}
@@ -96,5 +99,5 @@ def name_lost_data(
 
 
 def count(number: int, noun: str) -> str:
-    """Return a number with its noun."""
+    """Return a number with its noun in the singular or plural, such as `3 hosts`."""
     return f"{number} {noun}{'' if number == 1 else 's'}"

@@ -1,6 +1,7 @@
-"""`start` and `join` in Corral's image, where Docker repeats the same command at each restart.
+"""Support for `start` and `join` inside Corral's Docker image, where each restart reruns the same command.
 
-A container runs a node only if it was started with all that the node needs, and creates or joins a cluster only once.
+A container runs a node only if it has all the required `docker run` options, and it creates or joins a cluster only
+once.
 """
 
 import os
@@ -13,27 +14,30 @@ from typing import Any
 from node.cli.errors import CliError
 from node.config import Folders
 from node.installation import container
-from node.installation.container import DOCKER_SOCKET, IMAGE, LEFT, missing_options, on_host, run_line
+from node.installation.container import DOCKER_SOCKET, IMAGE, LEFT, docker_run_command, missing_options, on_host
 
 VARIABLES = ("CATTLE_AGENT_IP", "CATTLE_HOST_LABELS")
 _MOUNTED_URL = f"unix://{DOCKER_SOCKET}"
 
 
 def check_container(folders: Folders) -> Mapping[str, Any]:
-    """Return Docker's description of this container; CliError, with the right line, if a node cannot work in it."""
-    from node.engine.own_containers import end_restarts, inspect_self
+    """Check that a node can run in this container, and return its `docker inspect` data.
+
+    Raises CliError otherwise; if options are missing, it shows the correct `docker run` command.
+    """
+    from node.engine.own_containers import disable_own_restart, inspect_self
     from node.ports import EngineError
 
     if not os.path.exists(DOCKER_SOCKET):
-        raise _wrong_line([f"-v {DOCKER_SOCKET}:{DOCKER_SOCKET}"], folders, None)
+        raise _missing_options_error([f"-v {DOCKER_SOCKET}:{DOCKER_SOCKET}"], folders, None)
     try:
         own = inspect_self(_MOUNTED_URL)
     except EngineError as error:
         raise CliError("Docker does not describe this container", str(error), "see `docker info` on the host") from None
     if missing := missing_options(own, folders):
         with suppress(EngineError):
-            end_restarts(_MOUNTED_URL)
-        raise _wrong_line(missing, folders, own)
+            disable_own_restart(_MOUNTED_URL)
+        raise _missing_options_error(missing, folders, own)
     try:
         if not all(os.path.samefile(each, on_host(each)) for each in (folders.data, folders.run) if each.exists()):
             raise OSError("its process 1 has other folders than Docker has mounted")
@@ -44,16 +48,19 @@ def check_container(folders: Folders) -> Mapping[str, Any]:
     return own
 
 
-def _wrong_line(missing: list[str], folders: Folders, own: Mapping[str, Any] | None) -> CliError:
+def _missing_options_error(missing: list[str], folders: Folders, own: Mapping[str, Any] | None) -> CliError:
     words = [re.sub(r"corral1_\w+", "TOKEN", word) for word in sys.argv[1:]]  # This goes to Docker's log.
     variables = [f"{name}={os.environ[name]}" for name in VARIABLES if os.environ.get(name)]
-    line = run_line(words, folders, own["Config"]["Image"] if own else IMAGE, variables)
+    line = docker_run_command(words, folders, own["Config"]["Image"] if own else IMAGE, variables)
     try_ = f"remove this container (`docker rm -f {own['Name'].lstrip('/') if own else 'NAME'}`), then: {line}"
     return CliError("a node cannot work in this container; nothing was written", f"it lacks {' '.join(missing)}", try_)
 
 
-def prepare(folders: Folders, flags: Mapping[str, Any]) -> dict[str, Any]:
-    """Check this container, and return the command's options as they count at this start; raises CliError."""
+def prepare_flags(folders: Folders, flags: Mapping[str, Any]) -> dict[str, Any]:
+    """Check this container, and return the effective options for this start, including CATTLE_* variables.
+
+    Raises CliError if no node may start here.
+    """
     name = check_container(folders)["Name"].lstrip("/")
     chosen = {**flags, "advertise": flags["advertise"] or os.environ.get("CATTLE_AGENT_IP") or None}
     if (folders.data / "identity").exists():
@@ -70,9 +77,12 @@ def prepare(folders: Folders, flags: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def advise_member(folders: Folders) -> str:
-    """Return what to try on a member that cannot join: it has no command but Docker's, and no node to `exec` into."""
+    """Return advice for a failed join on a host that is already a member.
+
+    It uses only Docker commands, since the host has no Corral CLI and no running node to `exec` into.
+    """
     name, image = _name_and_image()
-    start, leave = (run_line(words, folders, image) for words in (["start"], ["leave", "--force"]))
+    start, leave = (docker_run_command(words, folders, image) for words in (["start"], ["leave", "--force"]))
     return f"`docker rm -f {name}`; then, to stay a member: `{start}`; or, to leave that cluster: `{leave}`"
 
 
@@ -87,12 +97,12 @@ def _name_and_image() -> tuple[str, str]:
     return own["Name"].lstrip("/"), own["Config"]["Image"]
 
 
-def keep_welcome(folders: Folders, welcome: str, url: str, token: str) -> str:
-    """Write the welcome of a new cluster where only root reads it, and return one without secrets, for Docker's log."""
+def save_welcome(folders: Folders, welcome: str, url: str, token: str) -> str:
+    """Write a new cluster's welcome message to a root-only file; return one without secrets, for Docker's log."""
     from node.store.files import write_private
 
     name, image = _name_and_image()
-    line = run_line(["join", url, "--token", token], Folders(), image)
+    line = docker_run_command(["join", url, "--token", token], Folders(), image)
     folders.run.mkdir(mode=0o755, parents=True, exist_ok=True)
     write_private(folders.welcome, f"{welcome}or, from the image:\n\n  {line}\n\n".encode())
     return (

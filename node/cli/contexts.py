@@ -26,20 +26,20 @@ class Context:
     session: str | None = field(default=None, repr=False)
     """The session of `login`; it takes precedence over the key."""
     ca: str | None = field(default=None, repr=False)
-    """PEM certificate of the authority to trust for the URL; None: those of this machine."""
+    """PEM certificate of the CA to trust for the URL; None uses the system's trust store."""
 
 
 @dataclass(frozen=True, slots=True)
-class Saved:
-    """The whole file."""
+class SavedContexts:
+    """The contents of the config file: all contexts, and the name of the current one."""
 
     contexts: tuple[Context, ...] = ()
     current: str | None = None
     local_environment: str | None = None
     """The environment for the local socket, when no context is chosen."""
 
-    def put(self, context: Context) -> "Saved":
-        """Return the file with a context added or replaced."""
+    def put(self, context: Context) -> "SavedContexts":
+        """Return a copy with `context` added, replacing any of the same name."""
         others = tuple(each for each in self.contexts if each.name != context.name)
         return replace(self, contexts=(*others, context))
 
@@ -50,14 +50,14 @@ def config_file(variables: Mapping[str, str]) -> Path:
     return Path(home) / "corral" / "config.json"
 
 
-def load(path: Path) -> Saved:
+def load(path: Path) -> SavedContexts:
     """Read the file; a missing one has no contexts."""
     try:
         with path.open("rb") as file:
             mode = stat.S_IMODE(os.fstat(file.fileno()).st_mode)
             content = file.read()
     except (FileNotFoundError, NotADirectoryError):
-        return Saved()
+        return SavedContexts()
     if mode & 0o077:
         raise CliError(
             f"{path} can be read by others", f"it holds keys, and its mode is {mode:04o}", f"chmod 600 {path}"
@@ -68,12 +68,12 @@ def load(path: Path) -> Saved:
         raise CliError(f"{path} is no file of contexts", str(error), "fix it, or move it away") from None
 
 
-def _parse(found: Any) -> Saved:
+def _parse(found: Any) -> SavedContexts:
     contexts = tuple(Context(name=name, **fields) for name, fields in found["contexts"].items())
-    return Saved(contexts, found.get("current"), found.get("local_environment"))
+    return SavedContexts(contexts, found.get("current"), found.get("local_environment"))
 
 
-def save(path: Path, saved: Saved) -> None:
+def save(path: Path, saved: SavedContexts) -> None:
     """Replace the file atomically; only its owner can read it."""
     contexts = {
         context.name: {key: value for key, value in asdict(context).items() if key != "name"}

@@ -1,6 +1,7 @@
-"""Leaves this host's node running in the background, and waits until the host is active.
+"""Starts this host's daemon in the background (--detach), and waits until the host is active.
 
-Where systemd runs, the node becomes its service.  Elsewhere it is a process with a log file, which no boot starts.
+Where systemd runs, the daemon becomes a service. Elsewhere it is a plain process with a log file, and does not survive
+a reboot.
 """
 
 import os
@@ -17,20 +18,20 @@ from node.cli.errors import CliError, Interrupted, NotConverged, say
 from node.cli.output import clean
 from node.config import ACTIVE_STATUS, Folders
 from node.installation import unit
-from node.installation.layout import find_place, installed_by
+from node.installation.layout import find_install_dir, installed_by
 
 ACTIVE_TIMEOUT = 300.0
-TELL_AFTER = 30.0
-"""A host that has no leader, or that the others refuse, is not active for the whole time-out."""
-POLL = 0.25
+HINT_DELAY = 30.0
+"""Seconds before a hint is printed: a leaderless or rejected host would otherwise wait silently until the timeout."""
+POLL_INTERVAL = 0.25
 LOG_LINES = 12
 LOG_FILE = "daemon.log"
 JOURNAL = "journalctl -u corral"
 
 
-def program_line() -> tuple[str, ...]:
-    """Return how a unit calls this program: by absolute paths, which stay the same in an upgrade."""
-    if (place := find_place()) is not None:
+def program_argv() -> tuple[str, ...]:
+    """Return the argv with which a systemd unit runs this program, using absolute paths that survive an upgrade."""
+    if (place := find_install_dir()) is not None:
         return (str(place.program),)
     if installed_by() == "deb":
         return ("/usr/bin/corral",)
@@ -48,14 +49,14 @@ def refuse_other_unit(folders: Folders) -> None:
         raise CliError(f"{unit.UNIT} starts another node", f"its data is in {identity.parent}", try_)
 
 
-def kept_options() -> list[str]:
-    """Return the options with which the unit starts its member; none without a unit, or after that has left."""
+def read_unit_options() -> list[str]:
+    """Return the options in the systemd unit's ExecStart; empty without a unit, or if the host has left its cluster."""
     text = unit.UNIT.read_text() if unit.UNIT.exists() else ""
     identity = unit.identity_of(text)
     try:
         return unit.options_of(text) if identity is not None and identity.exists() else []
     except ValueError as error:
-        raise CliError(f"{unit.UNIT} cannot be read", str(error), "mend its ExecStart, or delete it") from None
+        raise CliError(f"{unit.UNIT} cannot be read", str(error), "fix its ExecStart, or delete it") from None
 
 
 def install_unit(text: str) -> None:
@@ -77,8 +78,8 @@ def start_unit() -> None:
     systemctl("start", "--no-block", unit.NAME)
     runs = set[str]()
 
-    def look() -> str | None:
-        time.sleep(POLL)
+    def poll() -> str | None:
+        time.sleep(POLL_INTERVAL)
         shown = systemctl("show", "--property=ActiveState,SubState,Job,MainPID,StatusText", unit.NAME)
         now = dict(line.partition("=")[::2] for line in shown.splitlines())
         runs.update({now["MainPID"]} - {"0"})
@@ -92,7 +93,7 @@ def start_unit() -> None:
         subprocess.run(["journalctl", "--sync"], capture_output=True, check=False)
         return subprocess.run(words, capture_output=True, text=True, errors="replace", check=False).stdout
 
-    _wait_until_active(look, read_journal, f"`{JOURNAL}`", "systemd starts it again until `systemctl stop corral`")
+    _wait_until_active(poll, read_journal, f"`{JOURNAL}`", "systemd starts it again until `systemctl stop corral`")
     say(f"this host is active; its node is the service corral, which starts at every boot; log: {JOURNAL}")
 
 
@@ -103,32 +104,35 @@ def start_process(argv: Sequence[str], variables: Mapping[str, str], folders: Fo
         log.replace(f"{log}.1")
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager, log.open("ab") as output:
         manager.bind(f"\0{address}")
-        manager.settimeout(POLL)
+        manager.settimeout(POLL_INTERVAL)
         files = [(os.POSIX_SPAWN_OPEN, 0, os.devnull, os.O_RDONLY, 0)]
         copies = [(os.POSIX_SPAWN_DUP2, output.fileno(), number) for number in (1, 2)]
-        told = {**variables, "NOTIFY_SOCKET": f"@{address}"}
-        pid = os.posix_spawn(argv[0], list(argv), told, file_actions=[*files, *copies], setsid=True)
+        environment = {**variables, "NOTIFY_SOCKET": f"@{address}"}
+        pid = os.posix_spawn(argv[0], list(argv), environment, file_actions=[*files, *copies], setsid=True)
 
-        def look() -> str | None:
+        def poll() -> str | None:
             try:
                 return manager.recv(4096).decode(errors="replace").rpartition("STATUS=")[2]
             except TimeoutError:
                 return None if os.waitpid(pid, os.WNOHANG)[0] else ""
 
         again = "`node start --detach` starts it again"
-        _wait_until_active(look, lambda: log.read_text(errors="replace"), str(log), again)
+        _wait_until_active(poll, lambda: log.read_text(errors="replace"), str(log), again)
     say(f"this host is active; its node runs in the background until `kill {pid}`; log: {log}")
     say("warning: it is no systemd service, so it will NOT survive a reboot: `node start --detach` starts it again")
 
 
-def _wait_until_active(look: Callable[[], str | None], read_log: Callable[[], str], log: str, then: str) -> None:
-    """`look` waits a moment, and returns the daemon's status, or None if it has ended."""
-    give_up_at, tell_at = time.monotonic() + ACTIVE_TIMEOUT, time.monotonic() + TELL_AFTER
+def _wait_until_active(poll: Callable[[], str | None], read_log: Callable[[], str], log: str, then: str) -> None:
+    """Wait until the daemon reports that it is active.
+
+    `poll` blocks briefly and returns its status; None if it exited.
+    """
+    give_up_at, hint_at = time.monotonic() + ACTIVE_TIMEOUT, time.monotonic() + HINT_DELAY
     try:
-        while (status := look()) not in (None, ACTIVE_STATUS) and time.monotonic() < give_up_at:
-            if time.monotonic() >= tell_at:
+        while (status := poll()) not in (None, ACTIVE_STATUS) and time.monotonic() < give_up_at:
+            if time.monotonic() >= hint_at:
                 say("this host is not active yet: `node status` says why; Ctrl-C stops only this wait")
-                tell_at = give_up_at
+                hint_at = give_up_at
     except KeyboardInterrupt:
         raise Interrupted("stopped waiting; the node goes on starting", try_=f"see {log}") from None
     if status == ACTIVE_STATUS:

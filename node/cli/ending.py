@@ -1,17 +1,17 @@
-"""Lets a command clean up when it is told to end."""
+"""Turns termination signals into SystemExit, so that a command's cleanup code runs."""
 
 import signal
 from collections.abc import Iterator
 from contextlib import contextmanager
 from types import FrameType
 
-ENDING = (signal.SIGTERM, signal.SIGHUP)
+TERMINATION_SIGNALS = (signal.SIGTERM, signal.SIGHUP)
 
 
 @contextmanager
-def clean_ending() -> Iterator[None]:
-    """Have SIGTERM, and the end of the terminal, leave the block as an exception does; not for code that uses trio."""
-    before = {number: signal.signal(number, _end) for number in ENDING}
+def exit_on_signals() -> Iterator[None]:
+    """Raise SystemExit inside the block on SIGTERM or SIGHUP. Not for code that uses trio."""
+    before = {number: signal.signal(number, _end) for number in TERMINATION_SIGNALS}
     try:
         yield
     finally:

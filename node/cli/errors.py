@@ -9,8 +9,8 @@ from typing import IO, Any
 
 import click
 
-from node.cli.naming import program as program, typed as typed
-from node.cli.output import fold
+from node.cli.naming import program as program, with_program_name as with_program_name
+from node.cli.output import wrap_message
 
 DONE = 0
 FAILED = 1
@@ -18,14 +18,14 @@ USAGE = 2
 NOT_CONVERGED = 3
 HAS_PROBLEMS = 4
 INTERRUPTED = 130
-WHERE_TO_LOOK = "see `node host ls` and `node container ls`"
+LOST_STREAM_ADVICE = "see `node host ls` and `node container ls`"
 """What to try after the stream of a container was cut off."""
 
 
 def say(text: str, file: IO[Any] | None = None) -> None:
-    """Print a message to standard error; on a terminal its lines end between words."""
-    place, text = file or sys.stderr, typed(text)
-    lines = fold(text, shutil.get_terminal_size().columns) if place.isatty() else [text]
+    """Print a message to `file` or standard error, word-wrapped on a terminal."""
+    place, text = file or sys.stderr, with_program_name(text)
+    lines = wrap_message(text, shutil.get_terminal_size().columns) if place.isatty() else [text]
     for line in lines:
         click.echo(line, file=place)
 
@@ -48,7 +48,7 @@ class CliError(click.ClickException):
         found = [f"error: {self.message}"]
         found += [f"  why: {self.why}"] if self.why else []
         found += ["  log:", *(f"    {line}" for line in self.log)] if self.log else []
-        found += [f"  try: {typed(self.try_)}"] if self.try_ else []
+        found += [f"  try: {with_program_name(self.try_)}"] if self.try_ else []
         return tuple(found)
 
     def show(self, file: IO[Any] | None = None) -> None:
@@ -73,5 +73,5 @@ class Interrupted(CliError):
     exit_code = INTERRUPTED
 
     def lines(self) -> tuple[str, ...]:
-        """Return the message, which is no error."""
-        return (f"interrupted: {self.message}", *((f"  try: {typed(self.try_)}",) if self.try_ else ()))
+        """Return the message lines, prefixed with `interrupted:` instead of `error:`."""
+        return (f"interrupted: {self.message}", *((f"  try: {with_program_name(self.try_)}",) if self.try_ else ()))

@@ -1,4 +1,4 @@
-"""Finds what a template or a filter names: a field of the API, or a column of the table.
+"""Implements --format templates and --filter conditions, which name API fields or table columns.
 
 Pure.
 """
@@ -18,14 +18,14 @@ Json = dict[str, Any]
 
 MAX_LISTED = 12
 _FIELD = re.compile(r"\{\{\s*(json\s+)?\.([A-Za-z0-9_./-]*)\s*\}\}")
-_DOCKER = {"names": "name", "status": "state", "ancestor": "image"}
+_DOCKER_ALIASES = {"names": "name", "status": "state", "ancestor": "image"}
 """What Docker calls some columns."""
 
 
 def find_column(columns: Sequence[Column], name: str) -> Column | None:
-    """Return the column that a person means: `host`, `HOST`, `access-key`, or as Docker calls it."""
+    """Return the column with this title or Docker alias, ignoring case and separators (`HOST`, `access-key`)."""
     wanted = re.sub(r"[ _-]+", "", name).lower()
-    wanted = _DOCKER.get(wanted, wanted)
+    wanted = _DOCKER_ALIASES.get(wanted, wanted)
     return next((each for each in columns if each.title.replace(" ", "").lower() == wanted), None)
 
 
@@ -89,7 +89,7 @@ def template_columns(template: str, columns: Sequence[Column]) -> list[Column]:
 
 
 def parse_filters(texts: Iterable[str]) -> tuple[tuple[str, str | None], ...]:
-    """Read `key=value` conditions; `label=key` has no value and wants only that there is one."""
+    """Parse `key=value` filters. `label=key` gets the value None, and only requires that the label exists."""
     found: list[tuple[str, str | None]] = []
     for text in texts:
         key, equals, value = text.partition("=")
@@ -111,7 +111,7 @@ def matches(row: Json, filters: Iterable[tuple[str, str | None]], columns: Seque
 def _matches(row: Json, key: str, value: str | None, column: Column | None) -> bool:
     shown = [] if column is None else _texts(column.value(row))
     if column is not None and column.is_state:
-        return value in shown  # The state that people see counts: a host that is `active` may be out of reach.
+        return value in shown  # Match the displayed state: a host that is `active` in the API may be unreachable.
     try:
         found = pluck(row, key)
     except KeyError:
@@ -128,7 +128,7 @@ def _texts(value: object) -> list[str]:
 
 
 def check_filters(filters: Iterable[tuple[str, str | None]], rows: Sequence[Json], columns: Sequence[Column]) -> None:
-    """Raise CliError for a filter that no column and no row can answer."""
+    """Raise CliError for a filter whose key is neither a column nor a field of any row."""
     for key, _ in filters:
         head = key.partition(".")[0]
         if rows and find_column(columns, key) is None and not any(head in row or key in row for row in rows):

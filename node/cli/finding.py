@@ -1,11 +1,23 @@
-"""Finds containers by the names of containers and services; the containers of a service may change meanwhile."""
+"""Resolves container and service names from the command line to containers, and checks which actions they allow.
+
+The containers of a service are looked up on demand, since they may change.
+"""
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from http import HTTPStatus
 
 from node.cli.errors import CliError
-from node.cli.names import MAX_LISTED, Ambiguous, NamedRow, NoSuch, candidates_of, is_sidekick, pick, pick_serving
+from node.cli.names import (
+    MAX_LISTED,
+    AmbiguousName,
+    NamedRow,
+    NameNotFound,
+    candidates_of,
+    is_sidekick,
+    pick,
+    pick_serving,
+)
 from node.cli.session import ApiSession
 
 
@@ -14,7 +26,7 @@ class Selection:
     """The named containers and services, without duplicates."""
 
     containers: tuple[NamedRow, ...]
-    """Containers that were named themselves."""
+    """Containers that were named directly, not through their service."""
     services: tuple[NamedRow, ...]
 
 
@@ -33,12 +45,12 @@ def find_named(session: ApiSession, texts: Iterable[str]) -> Selection:
 
 
 def _find(session: ApiSession, rows: Sequence[NamedRow], text: str) -> tuple[NamedRow, None] | tuple[None, NamedRow]:
-    """Return the container or the service: whole names go before beginnings, and containers before services."""
+    """Return the matching container or service. Full names win over prefixes, and containers over services."""
     missing: CliError | None = None
     container = None
     try:
         container = pick_serving(rows, text, session.where)
-    except (NoSuch, Ambiguous) as error:
+    except (NameNotFound, AmbiguousName) as error:
         missing = error
     if container is not None and container.is_full(text):
         return container, None
@@ -49,12 +61,12 @@ def _find(session: ApiSession, rows: Sequence[NamedRow], text: str) -> tuple[Nam
         return container, None
     try:
         return None, pick(services, text, "service", session.where)
-    except (NoSuch, Ambiguous) as also_missing:
+    except (NameNotFound, AmbiguousName) as also_missing:
         raise (also_missing if "/" in text or missing is None else missing) from None
 
 
 def find_running(session: ApiSession, text: str, *, or_stopped: bool = False) -> NamedRow:
-    """Return the named container, or a running one of the named service; `or_stopped`, if none runs."""
+    """Return the named container, or a running one of the named service; `or_stopped` falls back to a stopped one."""
     named = find_named(session, [text])
     if named.containers:
         return named.containers[0]
@@ -69,7 +81,10 @@ def find_running(session: ApiSession, text: str, *, or_stopped: bool = False) ->
 
 
 def check_role(session: ApiSession, noun: str, found: NamedRow, action: str) -> None:
-    """Raise the API's refusal if a row offers no change because of the user's role: only the API knows why."""
+    """Raise the API's 403 error if the user's role is why a resource offers no actions but `logs`.
+
+    Only the API knows the reason, so in that case the action is attempted.
+    """
     from node.cli.client import ApiFailure
 
     if set(found.row.get("actions") or ()) <= {"logs"}:
@@ -80,8 +95,8 @@ def check_role(session: ApiSession, noun: str, found: NamedRow, action: str) -> 
                 raise
 
 
-def check_offers(container: NamedRow, action: str, what: str) -> None:
-    """Raise an error that begins with `what` if the container lacks an action of running ones."""
+def require_action(container: NamedRow, action: str, what: str) -> None:
+    """Raise CliError with the message `what` if the container's state does not allow `action`."""
     if action not in (container.row.get("actions") or {}):
         name, state = container.names[0], container.row["state"]
         remedies = {
@@ -103,6 +118,6 @@ def all_containers(session: ApiSession, named: Selection) -> list[NamedRow]:
 
 
 def replaced_among(containers: Sequence[NamedRow]) -> set[str]:
-    """Return the ids of those that an upgrade keeps: they are stopped, and one of the same name runs."""
+    """Return the ids of containers that an upgrade has replaced: stopped, while another of the same name runs."""
     running = {each.names[0] for each in containers if each.row.get("state") == "running"}
     return {each.id for each in containers if each.row.get("state") == "stopped" and each.names[0] in running}

@@ -1,7 +1,7 @@
-"""What `start` and `join` share: options, checks of this host, and the change into the daemon.
+"""Shared code of `start` and `join`: their options, preflight checks of this host, and the exec into the daemon.
 
-The daemon is a separate program.  It gets the text of its first message, which has secrets, through a pipe and never
-through its arguments.
+The daemon is a separate program. Its welcome message contains secrets, so it is passed through a pipe and never as an
+argument.
 """
 
 import os
@@ -26,7 +26,7 @@ from node.installation.unit import SYSTEMD, render_unit
 
 if TYPE_CHECKING:
     from node.cli.joining.leftovers import Leftovers
-    from node.network.addresses import Chosen
+    from node.network.addresses import AdvertiseAddress
     from node.ports import EngineVersion
     from node.store.identity import DataFolder, Identity
     from protocol.join import Finding, KernelFeatures
@@ -37,9 +37,9 @@ AUTO = "auto"
 """For --advertise: the address that the cluster sees a joining host come from."""
 PORT = click.IntRange(1, 65535)
 FOLDER = click.Path(path_type=Path, readable=False)
-"""Our own check reports files that cannot be read, with advice."""
-MAX_WELCOME = 60_000
-"""Less than the capacity of a pipe, so that writing does not block."""
+"""A path type without click's readability check: our own check reports unreadable files, with advice."""
+MAX_WELCOME_BYTES = 60_000
+"""Size limit of the welcome message; below the capacity of a pipe, so that writing does not block."""
 _TYPED = click.core.ParameterSource.COMMANDLINE
 
 
@@ -83,7 +83,7 @@ class HostFlags:
 
 
 def host_options() -> Callable[[F], F]:
-    """The options of both commands."""
+    """Add the host and daemon options that `start` and `join` share."""
     options = [
         click.option(
             "--detach",
@@ -131,22 +131,22 @@ def host_options() -> Callable[[F], F]:
 
 def split_flags(flags: dict[str, Any]) -> tuple[DaemonSettings, HostFlags]:
     """Return the options of `host_options` in two groups; in the image, CliError if no node may start there."""
-    place = _settings(flags)
-    if place.detach and IS_IMAGE:
+    daemon_settings = _settings(flags)
+    if daemon_settings.detach and IS_IMAGE:
         raise click.UsageError("the container would end with this command: leave --detach out, and use `docker run -d`")
-    if place.wants_unit:
-        detaching.refuse_other_unit(place.folders)
-        place = _settings(with_kept(click.get_current_context(), detaching.kept_options()))
+    if daemon_settings.wants_unit:
+        detaching.refuse_other_unit(daemon_settings.folders)
+        daemon_settings = _settings(merge_unit_options(click.get_current_context(), detaching.read_unit_options()))
     if IS_IMAGE:
-        flags = contained.prepare(place.folders, flags)
+        flags = contained.prepare_flags(daemon_settings.folders, flags)
     names = ("name", "advertise", "api_port", "peer_port", "overlay_port", "labels")
     tls = ("api_http", "api_cert", "api_key_file")
-    return place, HostFlags(**{name: flags[name] for name in (*names, *tls)})
+    return daemon_settings, HostFlags(**{name: flags[name] for name in (*names, *tls)})
 
 
-def with_kept(context: click.Context, kept: list[str]) -> dict[str, Any]:
-    """Return a command's options, with those of the unit for all that were not typed: --bind must not get lost."""
-    earlier = context.command.make_context(context.info_name, kept, resilient_parsing=True)
+def merge_unit_options(context: click.Context, unit_options: list[str]) -> dict[str, Any]:
+    """Return the command's options, taking those not given from the systemd unit, so that --bind is not lost."""
+    earlier = context.command.make_context(context.info_name, unit_options, resilient_parsing=True)
     chosen = dict(context.params)
     for each in (earlier, context):
         chosen |= {name: each.params[name] for name in chosen if each.get_parameter_source(name) is _TYPED}
@@ -177,12 +177,12 @@ def choose_api_tls(host: HostFlags, now: ApiTls | None = None) -> ApiTls:
         return replace(chosen, certificate=None, key=None)
     if host.api_cert is None or host.api_key_file is None:
         raise click.UsageError("--api-cert and --api-key-file go together")
-    from node.membership.api_certificate import UnusableError, check_files
+    from node.membership.api_certificate import CertificateFilesError, check_files
 
     certificate, key = host.api_cert.absolute(), host.api_key_file.absolute()
     try:
         check_files(certificate, key, time.time())
-    except UnusableError as error:
+    except CertificateFilesError as error:
         raise CliError("the API cannot use this certificate; nothing was changed", str(error), error.try_) from None
     return replace(chosen, certificate=str(certificate), key=str(key))
 
@@ -195,26 +195,26 @@ def host_name(wanted: str | None) -> str:
         raise click.UsageError(str(error)) from None
 
 
-def load_identity(place: DaemonSettings) -> "Identity | None":
+def load_identity(daemon_settings: DaemonSettings) -> "Identity | None":
     """Return this host's identity; None on a new host."""
     from node.store.files import CorruptFileError
     from node.store.identity import DataFolder
 
     try:
-        return DataFolder(place.folders.data).load()
+        return DataFolder(daemon_settings.folders.data).load()
     except CorruptFileError as error:
         raise CliError(
             "this host's identity cannot be read", str(error), "restore the file, or move the folder away"
         ) from None
     except PermissionError:
-        where = place.folders.data
+        where = daemon_settings.folders.data
         raise CliError(
             f"{where} cannot be read", f"by user {os.geteuid()}", "run this as root, or choose --data-dir"
         ) from None
 
 
 @contextmanager
-def held_folder(place: DaemonSettings) -> "Iterator[DataFolder]":
+def locked_data_folder(daemon_settings: DaemonSettings) -> "Iterator[DataFolder]":
     """Lock the data folder while it may be written; if it was created and remains unused, remove it again.
 
     Create it before contacting a cluster: if the cluster admits this host and it cannot save its identity, that would
@@ -222,12 +222,12 @@ def held_folder(place: DaemonSettings) -> "Iterator[DataFolder]":
     """
     from node.store.identity import DataFolder, FolderInUseError
 
-    folder = DataFolder(place.folders.data)
+    folder = DataFolder(daemon_settings.folders.data)
     existed = folder.path.exists()
     try:
         folder.acquire()
     except FolderInUseError as error:
-        stop = "; to start it with other options, `systemctl stop corral` first" if place.wants_unit else ""
+        stop = "; to start it with other options, `systemctl stop corral` first" if daemon_settings.wants_unit else ""
         raise CliError("a node already uses this folder", str(error), f"see `node status`{stop}") from None
     except OSError as error:
         why = f"{folder.path}: {error.strerror or error}"
@@ -244,16 +244,16 @@ def held_folder(place: DaemonSettings) -> "Iterator[DataFolder]":
                 folder.path.rmdir()
 
 
-def choose_address(wanted: str | None, overlay_network: str) -> "Chosen":
+def choose_address(wanted: str | None, overlay_network: str) -> "AdvertiseAddress":
     """Return the address for the other hosts; never guess between several."""
-    from node.network.addresses import AddressUnclear, local_interfaces, pick_advertise_address
+    from node.network.addresses import AdvertiseAddressError, local_interfaces, pick_advertise_address
 
     if wanted == AUTO:
         why = "only a host that joins can ask the cluster for its address"
         raise CliError(f"--advertise {AUTO} cannot be used here", why, "give the public address: --advertise ADDRESS")
     try:
         return pick_advertise_address(local_interfaces(), wanted, overlay_network=overlay_network)
-    except AddressUnclear as error:
+    except AdvertiseAddressError as error:
         raise CliError(
             "which address should the other hosts use for this host?", str(error), "add --advertise ADDRESS"
         ) from None
@@ -266,14 +266,14 @@ def own_addresses() -> tuple[str, ...]:
     return tuple(address for interface in local_interfaces() for address in interface.addresses)
 
 
-async def look_for_leftovers(place: DaemonSettings) -> "Leftovers | None":
+async def detect_leftovers(daemon_settings: DaemonSettings) -> "Leftovers | None":
     """Return what a former membership left on this host; None with the in-memory engine, which leaves nothing."""
-    if not place.has_overlay:
+    if not daemon_settings.has_overlay:
         return None
     from node.cli.joining.leftovers import LeftoversError, find_leftovers
 
     try:
-        return await find_leftovers(place.folders.dns_socket)
+        return await find_leftovers(daemon_settings.folders.dns_socket)
     except LeftoversError as error:
         try_ = "run this as root, in its own network namespace"
         raise CliError("this host cannot be searched for an earlier node", str(error), try_) from None
@@ -287,10 +287,10 @@ async def clear_leftovers(leftovers: "Leftovers") -> None:
         cleared = await leftovers.remove()
     except LeftoversError as error:
         raise CliError("a former membership of this host is in the way", str(error), "that, then start again") from None
-    say_findings((cleared,) if cleared else ())
+    print_findings((cleared,) if cleared else ())
 
 
-def find_in_use(network: str, leftovers: "Leftovers | None" = None) -> tuple[str, ...]:
+def find_overlapping_routes(network: str, leftovers: "Leftovers | None" = None) -> tuple[str, ...]:
     """Return the routes of this host that overlap with a network, except those of an earlier node."""
     from node.network.addresses import find_overlaps, local_routes
     from node.plan.host.overlay_model import TUNNELS
@@ -298,11 +298,11 @@ def find_in_use(network: str, leftovers: "Leftovers | None" = None) -> tuple[str
     return find_overlaps(local_routes(), network, ours=(*TUNNELS.values(), *(leftovers.links if leftovers else ())))
 
 
-async def look_at_kernel(place: DaemonSettings, network: str, port: int) -> "KernelFeatures":
+async def probe_kernel(daemon_settings: DaemonSettings, network: str, port: int) -> "KernelFeatures":
     """Return which kinds of overlay this host supports."""
     from protocol.join import KernelFeatures
 
-    if not place.has_overlay:
+    if not daemon_settings.has_overlay:
         # An engine in memory needs no overlay, so nothing is missing.
         return KernelFeatures(wireguard_kernel=True, wireguard_go=True, vxlan=True, tun=True, nft=True)
     from node.network.overlay.overlay import FAILURES, Overlay
@@ -321,50 +321,57 @@ async def look_at_kernel(place: DaemonSettings, network: str, port: int) -> "Ker
     )
 
 
-def version_asker(place: DaemonSettings) -> "Callable[[], Awaitable[EngineVersion]]":
+def engine_version_fetcher(daemon_settings: DaemonSettings) -> "Callable[[], Awaitable[EngineVersion]]":
     """Return a function that gets the version of the engine."""
-    if place.engine == "memory":
+    if daemon_settings.engine == "memory":
         from node.engine.memory import MemoryEngine
 
         return MemoryEngine(now_ms=lambda: 0).version
     from node.engine.dockerd import DockerEngine
 
-    return DockerEngine("", resolv_dir=place.folders.data).version
+    return DockerEngine("", resolv_dir=daemon_settings.folders.data).version
 
 
-def say_findings(findings: "Sequence[Finding]", *, file: Any = None) -> None:
-    """Print a line for each finding."""
+def print_findings(findings: "Sequence[Finding]", *, file: Any = None) -> None:
+    """Print one line for each preflight finding."""
     from node.membership.preflight import render_findings
 
     for line in render_findings(findings):
         click.echo(line, err=file is None, file=file)
 
 
-def daemon_argv(place: DaemonSettings, welcome_fd: int | None) -> list[str]:
+def daemon_argv(daemon_settings: DaemonSettings, welcome_fd: int | None) -> list[str]:
     """Return the daemon's command line."""
-    folders = place.folders
+    folders = daemon_settings.folders
     words = [sys.executable, "-P", "-m", "node.daemon", "--data-dir", str(folders.data), "--run-dir", str(folders.run)]
-    words += ["--engine", place.engine, "--log-format", place.log_format, "--log-level", place.log_level]
-    words += ["--bind", place.bind] if place.bind else []
-    words += ["--voters", str(place.voters)] if place.voters else []
-    for each in place.dns_listen:
+    words += [
+        "--engine",
+        daemon_settings.engine,
+        "--log-format",
+        daemon_settings.log_format,
+        "--log-level",
+        daemon_settings.log_level,
+    ]
+    words += ["--bind", daemon_settings.bind] if daemon_settings.bind else []
+    words += ["--voters", str(daemon_settings.voters)] if daemon_settings.voters else []
+    for each in daemon_settings.dns_listen:
         words += ["--dns-listen", each]
     return [*words, *(["--welcome-fd", str(welcome_fd)] if welcome_fd is not None else [])]
 
 
-def unit_command(place: DaemonSettings) -> list[str]:
+def unit_command(daemon_settings: DaemonSettings) -> list[str]:
     """Return the unit's command line, with the settings that are neither defaults nor kept in the identity."""
     settings = (
-        ("--data-dir", place.folders.data, DATA_DIR),
-        ("--run-dir", place.folders.run, RUN_DIR),
-        ("--bind", place.bind, None),
-        ("--voters", place.voters, None),
-        ("--log-format", place.log_format, "text"),
-        ("--log-level", place.log_level, "info"),
-        *(("--dns-listen", each, None) for each in place.dns_listen),
+        ("--data-dir", daemon_settings.folders.data, DATA_DIR),
+        ("--run-dir", daemon_settings.folders.run, RUN_DIR),
+        ("--bind", daemon_settings.bind, None),
+        ("--voters", daemon_settings.voters, None),
+        ("--log-format", daemon_settings.log_format, "text"),
+        ("--log-level", daemon_settings.log_level, "info"),
+        *(("--dns-listen", each, None) for each in daemon_settings.dns_listen),
     )
     chosen = [f"{flag}={value}" for flag, value, default in settings if value != default]
-    return [*detaching.program_line(), "start", *chosen]
+    return [*detaching.program_argv(), "start", *chosen]
 
 
 def daemon_variables(variables: dict[str, str], path: Sequence[str]) -> dict[str, str]:
@@ -381,36 +388,40 @@ def daemon_variables(variables: dict[str, str], path: Sequence[str]) -> dict[str
     return {**variables, "PYTHONPATH": f"{root}{os.pathsep}{inherited}" if inherited else root}
 
 
-def _detach(place: DaemonSettings, welcome: str) -> NoReturn:
-    """The welcome is printed here, so that no log has its secrets; also after a failure, since it comes only once."""
+def _detach(daemon_settings: DaemonSettings, welcome: str) -> NoReturn:
+    """Start the daemon in the background, and exit.
+
+    The welcome message is printed here to keep its secrets out of logs; also after a failure, since it is shown only
+    once.
+    """
     try:
-        if place.wants_unit:
-            detaching.install_unit(render_unit(unit_command(place), place.folders))
+        if daemon_settings.wants_unit:
+            detaching.install_unit(render_unit(unit_command(daemon_settings), daemon_settings.folders))
             detaching.start_unit()
         else:
             variables = daemon_variables(dict(os.environ), sys.path)
             variables.pop("CORRAL_TOKEN", None)
             os.chdir("/")
-            detaching.start_process(daemon_argv(place, None), variables, place.folders)
+            detaching.start_process(daemon_argv(daemon_settings, None), variables, daemon_settings.folders)
     finally:
         click.echo(welcome, nl=False, color=True)
     raise click.exceptions.Exit
 
 
-def become_daemon(place: DaemonSettings, welcome: str) -> NoReturn:
+def become_daemon(daemon_settings: DaemonSettings, welcome: str) -> NoReturn:
     """Replace this process with the daemon, which prints `welcome` when it is ready; or detach the daemon."""
-    if place.detach:
-        _detach(place, welcome)
+    if daemon_settings.detach:
+        _detach(daemon_settings, welcome)
     if IS_IMAGE:
         MEMBERSHIP.write_text(MEMBER)
     welcome_fd = None
     if welcome:
         welcome_fd, writing = os.pipe()
         os.set_inheritable(welcome_fd, True)
-        os.write(writing, welcome.encode()[:MAX_WELCOME])
+        os.write(writing, welcome.encode()[:MAX_WELCOME_BYTES])
         os.close(writing)
     sys.stdout.flush()
     sys.stderr.flush()
-    argv = daemon_argv(place, welcome_fd)
+    argv = daemon_argv(daemon_settings, welcome_fd)
     hold_signals()
     os.execve(argv[0], argv, daemon_variables(dict(os.environ), sys.path))

@@ -1,4 +1,4 @@
-"""Finds the account, person or group that a name means."""
+"""Resolves a name to an identity: a local account, or a user or group of the login provider."""
 
 import re
 from collections.abc import Sequence
@@ -15,7 +15,7 @@ _TYPES = ("rancher_id:", "openldap_", "ldap_", "github_", "oidc_")
 _ANY_NAME = "with OpenID Connect any name may be a group or a person: a person is oidc_user:SUB, by their provider's id"
 
 
-def look_up(session: ApiSession, kind: str, external_id: str) -> Json:
+def fetch_identity(session: ApiSession, kind: str, external_id: str) -> Json:
     """Return an identity; its login is None if nobody knows it, or the provider is down."""
     from node.cli.client import ApiFailure
 
@@ -28,16 +28,17 @@ def look_up(session: ApiSession, kind: str, external_id: str) -> Json:
 
 
 def find_identity(session: ApiSession, text: str, listed: Sequence[Json], *, removes: bool = False) -> Json:
-    """Return who is meant by a whole login, an account's id, `TYPE:ID`, or the id of a row that is `listed`.
+    """Resolve a full login, an account id, `TYPE:ID`, or the id of a row in `listed` to an identity.
 
-    A name gives access only if it means one identity of all, and nobody can choose it for themselves.
+    For granting access, a login must match exactly one identity and must not be one that users can choose themselves,
+    as with OIDC. `removes` says that access is being revoked instead.
     """
     if row := next((row for row in listed if row.get("id") == text), None):
         return {**row, "login": row["login"] or text}
     if _ACCOUNT_ID.match(text):
         return session.client.get(f"/v1/identities/rancher_id:{text}")
     if text.startswith(_TYPES) and ":" in text:
-        found = look_up(session, *text.split(":", 1))
+        found = fetch_identity(session, *text.split(":", 1))
         return {**found, "login": found["login"] or text}
     named = _named(listed, text)
     if not (named and removes):

@@ -1,6 +1,6 @@
-"""Turns options into the API's launchConfig; errors name the option.
+"""Parses and validates container options, and turns them into the API's launchConfig. Errors name the option.
 
-Reads files of variables and this program's own variables, as Docker does.
+Like Docker, it reads env files and this process's environment variables.
 """
 
 import os
@@ -57,7 +57,7 @@ def health_options() -> Callable[[F], F]:
 
 
 def launch_options(*, starts: bool = True) -> Callable[[F], F]:
-    """The options that describe a container, and its command; `starts` False where nothing new is made."""
+    """Add the options that describe a container and its command. With `starts` false, --no-start is left out."""
     options = [
         click.argument("words", nargs=-1, metavar="[-- COMMAND...]", type=click.UNPROCESSED),
         click.option(
@@ -101,7 +101,7 @@ def launch_options(*, starts: bool = True) -> Callable[[F], F]:
 
 
 def read_pairs(texts: Iterable[str], flag: str, known: Mapping[str, str] = MappingProxyType({})) -> dict[str, str]:
-    """Read NAME=VALUE texts; a NAME alone has the value that is `known`."""
+    """Parse NAME=VALUE pairs of the option `flag`; a bare NAME takes its value from `known`."""
     found: dict[str, str] = {}
     for text in texts:
         name, equals, value = text.partition("=")
@@ -115,7 +115,7 @@ def read_pairs(texts: Iterable[str], flag: str, known: Mapping[str, str] = Mappi
 
 
 def check_name(name: str, noun: str) -> str:
-    """Return the name if the cluster would accept it, else raise an error (node/state/rules has the real ones)."""
+    """Return the name if the cluster would accept it, else raise UsageError. node/state/rules is authoritative."""
     pattern, signs = (_CONTAINER, "hyphens and underscores") if noun == "container" else (_NAME, "hyphens")
     if not pattern.match(name) or len(name) > NAME_CHARS:
         raise click.UsageError(
@@ -134,20 +134,20 @@ def check_port(text: str) -> str:
 
 
 def read_secret(text: str) -> Json:
-    """Return the API's secretMount for Docker's way of writing it."""
+    """Parse a --secret value in Docker's syntax into the API's secretMount."""
     first, *others = text.split(",")
-    said = read_pairs((first if "=" in first else f"source={first}", *others), "--secret")
+    fields = read_pairs((first if "=" in first else f"source={first}", *others), "--secret")
     try:
-        name = said.pop("source")
-        target = posixpath.join("/run/secrets", said.pop("target", name))
-        numbers = {key: int(value, {"uid": 10, "gid": 10, "mode": 8}[key]) for key, value in said.items()}
+        name = fields.pop("source")
+        target = posixpath.join("/run/secrets", fields.pop("target", name))
+        numbers = {key: int(value, {"uid": 10, "gid": 10, "mode": 8}[key]) for key, value in fields.items()}
     except (KeyError, ValueError):
         raise click.UsageError("--secret takes NAME, or NAME,target=/etc/key,uid=33,gid=33,mode=400") from None
     return {"name": name, "target": target, **numbers}
 
 
 def read_restart(text: str) -> Json:
-    """Return the API's restartPolicy for Docker's way of writing it."""
+    """Parse a --restart value in Docker's syntax into the API's restartPolicy."""
     if not _RESTART.match(text):
         raise click.UsageError(f"--restart takes no, always, unless-stopped, on-failure or on-failure:3, not {text!r}")
     name, _, count = text.partition(":")
@@ -163,16 +163,16 @@ def read_command(text: str) -> list[str]:
 
 
 def check_image(image: str) -> None:
-    """Refuse what no engine takes for the name of an image."""
+    """Raise UsageError unless `image` is a valid image reference."""
     if not image or any(character.isspace() for character in image):
         raise click.UsageError(f"{image!r} is not an image: use one such as nginx:1.30-alpine")
-    from node.model.images import find_fault, typed_image  # Help does not load the model.
+    from node.model.images import image_from_user_input, image_name_error  # Help does not load the model.
 
-    if (fault := find_fault(typed_image(image))) is not None:
+    if (fault := image_name_error(image_from_user_input(image))) is not None:
         raise click.UsageError(f"{image!r} is not an image: {fault}")
 
 
-def read_file(path: Path) -> list[str]:
+def read_env_file(path: Path) -> list[str]:
     """Return the lines of a file of variables, without comments; they are never quoted, as in Docker."""
     try:
         lines = path.read_text().splitlines()
@@ -221,11 +221,11 @@ def launch_config(
 ) -> Json:
     """Return the launchConfig for these options."""
     check_image(image)
-    from node.model.images import typed_image
+    from node.model.images import image_from_user_input
 
-    made: Json = {"imageUuid": f"docker:{typed_image(image)}"}
+    made: Json = {"imageUuid": f"docker:{image_from_user_input(image)}"}
     made |= {"ports": [check_port(each) for each in ports]} if ports else {}
-    pairs = read_pairs((line for file in files for line in read_file(file)), "--env-file", os.environ)
+    pairs = read_pairs((line for file in files for line in read_env_file(file)), "--env-file", os.environ)
     pairs |= read_pairs(variables, "--env", os.environ)
     made |= {"environment": pairs} if pairs else {}
     made |= {"labels": read_pairs(labels, "--label")} if labels else {}

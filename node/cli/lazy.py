@@ -1,4 +1,4 @@
-"""Commands whose modules are imported when they are called, with examples in every help.
+"""click command and group classes that import commands lazily, and add examples to the help.
 
 The help of a group needs only the table of summaries, so that `node --help` starts fast.
 """
@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from node.cli.errors import typed
+from node.cli.errors import with_program_name
 
 if TYPE_CHECKING:
     from click.shell_completion import CompletionItem
@@ -24,7 +24,7 @@ def _write_examples(examples: Sequence[str], formatter: click.HelpFormatter) -> 
     if examples:
         with formatter.section("Examples"):
             for line in examples:
-                formatter.write(f"{'':>{formatter.current_indent}}{typed(f'`{line}`').strip('`')}\n")
+                formatter.write(f"{'':>{formatter.current_indent}}{with_program_name(f'`{line}`').strip('`')}\n")
 
 
 class CliCommand(click.Command):
@@ -36,8 +36,8 @@ class CliCommand(click.Command):
         self.examples = tuple(examples)
 
     def get_help(self, ctx: click.Context) -> str:
-        """Return the help, with the name that was typed."""
-        return typed(super().get_help(ctx))
+        """Return the help, using the program name that the user invoked."""
+        return with_program_name(super().get_help(ctx))
 
     def format_epilog(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         """Write the examples below the options."""
@@ -46,7 +46,7 @@ class CliCommand(click.Command):
 
 
 class CliGroup(click.Group):
-    """A group of commands with examples, and with `hints`: what to type instead of words that other tools have."""
+    """A command group with examples, and with `hints`: the command to suggest for each name known from other tools."""
 
     command_class = CliCommand
 
@@ -67,7 +67,9 @@ class CliGroup(click.Group):
         """Find the command, or say what to type instead."""
         name = args[0]
         if name in self.hints and not ctx.resilient_parsing:
-            raise click.UsageError(f"No such command {name!r}. Use {typed(f'`node {self.hints[name]}`')}.", ctx)
+            raise click.UsageError(
+                f"No such command {name!r}. Use {with_program_name(f'`node {self.hints[name]}`')}.", ctx
+            )
         return super().resolve_command(ctx, args)
 
     def list_commands(self, ctx: click.Context) -> list[str]:
@@ -75,8 +77,8 @@ class CliGroup(click.Group):
         return list(self.commands)
 
     def get_help(self, ctx: click.Context) -> str:
-        """Return the help, with the name that was typed."""
-        return typed(super().get_help(ctx))
+        """Return the help, using the program name that the user invoked."""
+        return with_program_name(super().get_help(ctx))
 
     def format_epilog(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
         """Write the examples below the commands."""
@@ -86,11 +88,11 @@ class CliGroup(click.Group):
 
 @dataclass(frozen=True, slots=True)
 class LazyCommand:
-    """A command that is known by name and one-liner until it is called."""
+    """A command that is not imported yet: its one-line help and its module."""
 
     help: str
     module: str
-    """Its `command` is the command."""
+    """The dotted name of the module that defines it as `command`."""
 
 
 class LazyGroup(CliGroup):
@@ -104,9 +106,9 @@ class LazyGroup(CliGroup):
         alone: Mapping[str, str] = MappingProxyType({}),
         **kwargs: Any,
     ) -> None:
-        """`verbs` stand for other commands, `alone` is what some of them say without arguments.
+        """`verbs` maps aliases to commands; `alone` has the usage error for an alias that is given no arguments.
 
-        The help lists none of them.
+        The help does not list aliases.
         """
         super().__init__(*args, **kwargs)
         self.entries, self.verbs, self.alone = entries, verbs, alone

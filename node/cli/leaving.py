@@ -1,12 +1,12 @@
-"""Leaving while the daemon is stopped: removes from this host what the daemon would remove.  Tells no other host."""
+"""`leave --force` while the daemon is stopped: does the daemon's local cleanup, without notifying other hosts."""
 
 import click
 import trio
 
-from dns.control import ControlError, end_server, remove_lock
+from dns.control import ControlError, remove_lock, terminate_server
 from node.cli.contained import check_container
-from node.cli.errors import CliError, typed
-from node.cli.hosting import DaemonSettings, held_folder, load_identity, look_for_leftovers, version_asker
+from node.cli.errors import CliError, with_program_name
+from node.cli.hosting import DaemonSettings, detect_leftovers, engine_version_fetcher, load_identity, locked_data_folder
 from node.cli.joining.leftovers import LeftoversError
 from node.cli.session import ApiSession
 from node.config import Folders
@@ -20,28 +20,31 @@ from node.store.identity import Identity
 
 def leave_stopped(session: ApiSession, folders: Folders, engine: str, *, yes: bool) -> None:
     """Ask, then remove containers, overlay, DNS server and data; volumes stay.  CliError says what is in the way."""
-    place = DaemonSettings(folders, engine, bind=None, dns_listen=(), log_format="text", log_level="info")
+    settings = DaemonSettings(folders, engine, bind=None, dns_listen=(), log_format="text", log_level="info")
     if IS_IMAGE:
         check_container(folders)
-    identity = load_identity(place)
+    identity = load_identity(settings)
     if identity is None:
         raise CliError("there is nothing to leave", f"{folders.data} belongs to no cluster", "check --data-dir")
-    with held_folder(place) as folder:
+    with locked_data_folder(settings) as folder:
         what = f"its containers and its copy of the state of cluster {identity.cluster_id[:12]}"
         session.confirm(f"Remove from {identity.name} {what}? If it is the last host, the cluster ends.", yes=yes)
         try:
-            trio.run(_remove_traces, place, identity)
+            trio.run(_remove_traces, settings, identity)
         except (EngineError, LeftoversError, ControlError) as error:
             raise CliError("this host is not clean yet", str(error), "see to that, and run this again") from None
         # The data goes last: until then the command can be repeated.
         folder.wipe()
         folder.discard_if_fresh()
-    then = typed(f"if other hosts still list it, run `node host rm {identity.name}` on one")
+    then = with_program_name(f"if other hosts still list it, run `node host rm {identity.name}` on one")
     click.echo(f"{identity.name} has left; {then}")
 
 
 async def remove_orchestrator(folders: Folders, cluster_id: str = "") -> None:
-    """Take Kubernetes or Swarm off this host before its data folder goes, in which pods may have mounts."""
+    """Remove Kubernetes or Swarm from this host.
+
+    Call it before deleting the data folder, where pods may have mounts.
+    """
     from node.capabilities.orchestrators.part import remove_stopped
     from node.engine.dockerd import DockerEngine
 
@@ -51,16 +54,16 @@ async def remove_orchestrator(folders: Folders, cluster_id: str = "") -> None:
         raise CliError("this host is not clean yet", str(error), "see to that, and run this again") from None
 
 
-async def _remove_traces(place: DaemonSettings, identity: Identity) -> None:
-    folders = place.folders
-    await version_asker(place)()  # Without Docker it would seem that there are no containers.
-    if (leftovers := await look_for_leftovers(place)) is not None:
+async def _remove_traces(settings: DaemonSettings, identity: Identity) -> None:
+    folders = settings.folders
+    await engine_version_fetcher(settings)()  # Without Docker it would seem that there are no containers.
+    if (leftovers := await detect_leftovers(settings)) is not None:
         found = leftovers.check(folders.data, is_joining=True)
         if found is not None and found.level == "fail":
             raise CliError("nothing was removed", found.detail, found.try_)
         await remove_orchestrator(folders, identity.cluster_id)
         await leftovers.remove()
-    await end_server(folders.dns_socket)
+    await terminate_server(folders.dns_socket)
     SecretFolder(folders.secrets).drop(besides=())
     drop_balancers(folders.balancers, besides=())
     folders.api_socket.unlink(missing_ok=True)

@@ -1,4 +1,7 @@
-"""Lists local images, and sends an archive to the host that builds or loads one."""
+"""Lists local images, and uploads an archive to the host that builds or loads one.
+
+A local image was built on a host or pushed to one, and is in no registry.
+"""
 
 import base64
 import codecs
@@ -18,7 +21,7 @@ from node.cli.session import ApiSession
 from node.cli.sockets import ClientSocket, SocketEnded, connect_with
 
 Json = dict[str, Any]
-PIECE_BYTES = 96 * 1024
+CHUNK_BYTES = 96 * 1024
 SHOW_EVERY_BYTES = 8 * 1024 * 1024
 
 
@@ -29,10 +32,11 @@ class ImageInventory:
     images: list[Json]
     hosts: dict[str, Json]
     architectures: dict[str, str]
-    """Of the hosts that have answered."""
+    """The CPU architecture of each host that responded, by host id."""
 
     @classmethod
     def ask(cls, session: ApiSession) -> "ImageInventory":
+        """Fetch the inventory of the session's environment."""
         found = session.client.post(f"{session.scope}/?action=images")
         hosts = {row["id"]: row for row in session.list("host", removed_null="")}
         return cls(found["images"], hosts, found["architectures"])
@@ -45,7 +49,9 @@ class ImageInventory:
         return next((each for each in self.images if each["name"] == name), None)
 
     def pick_host(self, name: str, architecture: str | None = None) -> str:
-        """Return the host that has built this name last, for its cache; else one of the most common architecture."""
+        """Return the id of the host that last built this image, for its cache; else one of the most common
+        architecture.
+        """
         kinds = list(self.architectures.values())
         if architecture is not None and kinds and architecture not in kinds:
             why = f"the image is for {clean(architecture)}, and the hosts are {', '.join(sorted(set(kinds)))}"
@@ -61,10 +67,10 @@ class ImageInventory:
 def add_image(session: ApiSession, host_id: str, action: str, body: Json, pack: Callable[[IO[bytes]], None]) -> str:
     """Send what `pack` writes to a host, print the host's output, and return the reference of the new image."""
     access = session.client.post(f"{session.path('host', host_id)}/?action={action}", body)
-    with closing(connect_with(session.target, access)) as far:
-        upload = _Upload(session, far)
+    with closing(connect_with(session.target, access)) as websocket:
+        upload = _Upload(session, websocket)
         try:
-            with io.BufferedWriter(upload, PIECE_BYTES) as out:
+            with io.BufferedWriter(upload, CHUNK_BYTES) as out:
                 pack(out)
             return upload.finish()
         except SocketEnded as error:
@@ -76,11 +82,11 @@ def add_image(session: ApiSession, host_id: str, action: str, body: Json, pack: 
 
 
 class _Upload(io.RawIOBase):
-    """A file that writes to the websocket, and meanwhile reads what the host says."""
+    """A file object that writes to the websocket, and meanwhile prints the host's output."""
 
-    def __init__(self, session: ApiSession, far: ClientSocket) -> None:
+    def __init__(self, session: ApiSession, websocket: ClientSocket) -> None:
         self._display, self.error = display_for(session), ""
-        self._far, self._sent, self._reference = far, 0, ""
+        self._websocket, self._sent, self._reference = websocket, 0, ""
         self._decoder = codecs.getincrementaldecoder("utf-8")("replace")
         self._is_quiet = session.settings.quiet
 
@@ -88,28 +94,28 @@ class _Upload(io.RawIOBase):
         return True
 
     def write(self, data: Any) -> int:
-        piece = data[:PIECE_BYTES]
-        while self._far.is_behind:
-            select.select([self._far], [self._far], [])
-            self._listen()
-        self._listen()
-        self._far.post(base64.b64encode(piece).decode())
+        piece = data[:CHUNK_BYTES]
+        while self._websocket.is_behind:
+            select.select([self._websocket], [self._websocket], [])
+            self._read_messages()
+        self._read_messages()
+        self._websocket.post(base64.b64encode(piece).decode())
         before, self._sent = self._sent, self._sent + len(piece)
         if before // SHOW_EVERY_BYTES != self._sent // SHOW_EVERY_BYTES:
             self._display.show([Transfer("uploading", self._sent)])
         return len(piece)
 
     def finish(self) -> str:
-        self._far.post(":eof")
+        self._websocket.post(":eof")
         while not self._reference:
-            select.select([self._far], [self._far] if self._far.is_behind else [], [])
-            self._listen()
+            select.select([self._websocket], [self._websocket] if self._websocket.is_behind else [], [])
+            self._read_messages()
         return self._reference
 
-    def _listen(self) -> None:
+    def _read_messages(self) -> None:
         with suppress(TimeoutError):
             while not self._reference:
-                kind, _, text = str(self._far.receive(0)).partition(" ")
+                kind, _, text = str(self._websocket.receive(0)).partition(" ")
                 if kind == ":error":
                     self.error = text
                     raise SocketEnded(1011, text)

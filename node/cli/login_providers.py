@@ -11,7 +11,7 @@ import msgspec
 from node.auth.providers.kinds import DIRECTORIES, KINDS
 from node.cli.errors import CliError
 from node.cli.lazy import CliCommand
-from node.cli.options import all_options, reach_options
+from node.cli.options import all_options, connection_options
 from node.cli.output import clean
 from node.cli.passwords import read_login, read_password
 from node.cli.session import ApiSession, pass_session
@@ -33,9 +33,9 @@ _COMMANDS: dict[ProviderKind, tuple[str, str, str]] = {
     "githubconfig": ("github", "GitHub", _SITE),
     "oidcconfig": ("oidc", "OpenID Connect", f"--issuer https://id.example.org {_SITE}"),
 }
-"""The word, the name, and the options of an example."""
+"""For each provider: its subcommand, its display name, and the options of an example."""
 _FILES = ("certificateAuthority", "authority")
-_NAMES_REALM = ("domain", "hostname", "issuer")
+_REALM_FIELDS = ("domain", "hostname", "issuer")
 _HELP = {
     "server": "Names or addresses of the servers, separated by commas.",
     "domain": "The search base.",
@@ -61,7 +61,7 @@ def _option(setting: msgspec.structs.FieldInfo) -> Callable[[Any], Any]:
 
 
 def _settings(session: ApiSession, kind: ProviderKind, options: Json) -> Json:
-    """Lay the options over the settings that the cluster has."""
+    """Return the provider's current settings, overridden by the given options."""
     old = session.client.get(f"/v1/{kind}s/{kind}")
     body = {name: old.get(name) for name in ("accessMode", "allowedIdentities")}
     for setting in msgspec.structs.fields(KINDS[kind].settings):
@@ -69,7 +69,7 @@ def _settings(session: ApiSession, kind: ProviderKind, options: Json) -> Json:
         body[name] = old.get(name) if given is None else given.read() if name in _FILES else given
         if setting.required and not body[name]:
             raise click.UsageError(f"Missing option '--{setting.name.replace('_', '-')}'.")
-        if name in _NAMES_REALM and body[name] != old.get(name):
+        if name in _REALM_FIELDS and body[name] != old.get(name):
             body["allowedIdentities"] = []  # Another server has other ids.
     return {**body, "accessMode": options["site_access"] or body["accessMode"], "enabled": False}
 
@@ -126,7 +126,7 @@ def _wait_for_browser(session: ApiSession, kind: ProviderKind, draft: Json) -> s
 
 
 def _with_flags(text: str, kind: ProviderKind) -> str:
-    """Put options in the place of the API's fields; a field of one word may be just that word, and stays."""
+    """Replace API field names in a message with their flags. One-word names stay, since they may be ordinary words."""
     names = {each.encode_name: each.name for each in msgspec.structs.fields(KINDS[kind].settings) if "_" in each.name}
     return re.sub(r"\w+", lambda word: f"--{names[word[0]].replace('_', '-')}" if word[0] in names else word[0], text)
 
@@ -147,7 +147,7 @@ def _command(kind: ProviderKind) -> click.Command:
         click.option("--site-access", type=click.Choice(MODES), help=f"At first {KINDS[kind].access_mode}."),
         *([click.option("--login", metavar="LOGIN", help="Your login in the directory.")] * (kind in DIRECTORIES)),
         click.option("--password-stdin", is_flag=True, help=f"Read from standard input: {lines}."),
-        reach_options(),
+        connection_options(),
     ]
     callback: Any = all_options(options)(pass_session(run))
     help_ = (

@@ -1,4 +1,4 @@
-"""Finds a row by its name, its id, or the beginning of either; suggests similar names if none matches.
+"""Resolves a name, an id or a prefix of either to a row (an API resource); suggests similar names if none matches.
 
 Pure.
 """
@@ -12,9 +12,10 @@ from node.cli.errors import CliError
 
 Json = dict[str, Any]
 
-GONE = frozenset({"removed", "purged", "purging"})
-LEAVING = GONE | {"removing"}
-AWAY = frozenset({"reconnecting", "disconnected"})
+REMOVED_STATES = frozenset({"removed", "purged", "purging"})
+REMOVAL_STATES = REMOVED_STATES | {"removing"}
+"""The states of a resource that is removed or being removed."""
+UNREACHABLE_STATES = frozenset({"reconnecting", "disconnected"})
 """The `agentState` of a host that does not answer."""
 MAX_LISTED = 8
 
@@ -26,7 +27,7 @@ class NamedRow:
     row: Json
     names: tuple[str, ...]
     short: str | None = None
-    """The one of its names that leaves something out: that of a service without its stack."""
+    """The entry of `names` that is unqualified: a service's name without its stack."""
 
     @property
     def id(self) -> str:
@@ -34,13 +35,15 @@ class NamedRow:
         return str(self.row["id"])
 
     def is_full(self, text: str) -> bool:
-        """Whether a text is the id or a whole name, so that it can mean nothing else later on."""
+        """Return whether `text` is the id or a fully qualified name, and so cannot match something else later."""
         return text == self.id or (text in self.names and text != self.short)
 
 
 def candidates_of(rows: Iterable[Json]) -> list[NamedRow]:
-    """Return candidates for rows with one name each, without removed ones."""
-    return [NamedRow(row, (str(row.get("name") or row["id"]),)) for row in rows if row.get("state") not in GONE]
+    """Wrap rows as NamedRows for `pick`, skipping removed ones."""
+    return [
+        NamedRow(row, (str(row.get("name") or row["id"]),)) for row in rows if row.get("state") not in REMOVED_STATES
+    ]
 
 
 def service_candidates(services: Iterable[Json], stacks: Iterable[Json]) -> list[NamedRow]:
@@ -48,32 +51,32 @@ def service_candidates(services: Iterable[Json], stacks: Iterable[Json]) -> list
     names = {stack["id"]: str(stack.get("name")) for stack in stacks}
     found = []
     for row in services:
-        if row.get("state") not in GONE:
+        if row.get("state") not in REMOVED_STATES:
             stack, name = names.get(row.get("environmentId"), "?"), str(row["name"])
             found.append(NamedRow(row, (f"{stack}/{name}", f"{name}.{stack}", name), short=name))
     return found
 
 
-class NoSuch(CliError):
-    """Nothing has that name."""
+class NameNotFound(CliError):
+    """No resource matches a name."""
 
     has_suggestion = False
     """Whether `try_` offers similar names."""
 
 
-class Ambiguous(CliError):
-    """Several rows have that name, or names that begin like that."""
+class AmbiguousName(CliError):
+    """Several resources match a name or prefix."""
 
 
 def pick(candidates: Sequence[NamedRow], text: str, noun: str, where: str = "") -> NamedRow:
-    """Return the matching one: by exact id or name, else by a unique beginning.
+    """Return the candidate that matches `text`: by exact id or name, else by a unique prefix.
 
-    One that is being removed gives way to another with its name.
+    A row that is being removed loses to another of the same name. Raises NameNotFound or AmbiguousName.
     """
     named = [each for each in candidates if text in each.names]
     steps = (
         [each for each in candidates if each.id == text],
-        [each for each in named if each.row.get("state") not in LEAVING] or named,
+        [each for each in named if each.row.get("state") not in REMOVAL_STATES] or named,
         [each for each in candidates if each.id.startswith(text) or any(n.startswith(text) for n in each.names)],
     )
     for found in steps if text else ():
@@ -88,15 +91,15 @@ def pick(candidates: Sequence[NamedRow], text: str, noun: str, where: str = "") 
             nouns = f"{noun[:-1]}ies" if noun.endswith("ry") else f"{noun}s"
             are_twins = len({each.names[0] for each in found}) == 1
             hint = "they have the same name: use the id" if are_twins else "write more of the name, or use the id"
-            raise Ambiguous(f"{text!r} fits {len(found)} {nouns}", f"{listed}{more}", hint)
+            raise AmbiguousName(f"{text!r} fits {len(found)} {nouns}", f"{listed}{more}", hint)
     raise _not_found(candidates, text, noun, where)
 
 
 def pick_serving(containers: Sequence[NamedRow], text: str, where: str = "") -> NamedRow:
-    """As `pick`, for commands that only look into a container.
+    """Pick a container like `pick`, but resolve duplicate names; for commands that only look into a container.
 
-    In an upgrade or a move two containers of a service have one name.  It means the one that runs, else the one that is
-    to run, else the newer one.
+    During an upgrade or a move two containers of a service share a name. Prefer the running one, then the one that is
+    about to run, then the newer one.
     """
     twins = [each for each in containers if text in each.names]
     services = {each.row.get("serviceId") for each in twins}
@@ -107,10 +110,10 @@ def pick_serving(containers: Sequence[NamedRow], text: str, where: str = "") -> 
 
 def _rank(container: Json) -> tuple[bool, bool, int]:
     state = container.get("state")
-    return state == "running", state not in (*LEAVING, "stopping", "stopped"), container.get("createIndex") or 0
+    return state == "running", state not in (*REMOVAL_STATES, "stopping", "stopped"), container.get("createIndex") or 0
 
 
-def _not_found(candidates: Sequence[NamedRow], text: str, noun: str, where: str) -> NoSuch:
+def _not_found(candidates: Sequence[NamedRow], text: str, noun: str, where: str) -> NameNotFound:
     shown = {name: each.names[0] for each in candidates for name in each.names}
     near = list(dict.fromkeys(shown[name] for name in difflib.get_close_matches(text, shown, n=3)))
     if near:
@@ -119,12 +122,12 @@ def _not_found(candidates: Sequence[NamedRow], text: str, noun: str, where: str)
         hint = f"see `node {noun} ls`" if noun != "environment" else "see `node env ls`"
     known = ", ".join(each.names[0] for each in candidates[:MAX_LISTED])
     why = f"there are: {known}{', …' if len(candidates) > MAX_LISTED else ''}" if known else f"there is no {noun} yet"
-    error = NoSuch(f"no {noun} {text[:100]!r}{where}", why, hint)
+    error = NameNotFound(f"no {noun} {text[:100]!r}{where}", why, hint)
     error.has_suggestion = bool(near)
     return error
 
 
 def is_sidekick(container: Json) -> bool:
-    """Whether a container runs beside one that the scale counts."""
+    """Return whether a container is a sidekick, which runs next to a primary container of its service."""
     label = (container.get("labels") or {}).get("io.rancher.service.launch.config")
     return label not in (None, "io.rancher.service.primary.launch.config")

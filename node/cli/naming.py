@@ -1,9 +1,9 @@
-"""The name of this program in messages: the one that was typed, since `node` may be Node.js."""
+"""The program name to use in messages: the one that the user invoked, since `node` may be Node.js."""
 
 import os
 import sys
 
-from node.config import renamed
+from node.config import replace_program_name
 
 
 def program() -> str:
@@ -12,6 +12,6 @@ def program() -> str:
     return "python -m node" if name == "__main__.py" else name or "node"
 
 
-def typed(text: str) -> str:
-    """Return a message whose example commands use the name that was typed."""
-    return renamed(text, program()) if "`" in text else text
+def with_program_name(text: str) -> str:
+    """Rewrite the example commands in a message to use the invoked program name."""
+    return replace_program_name(text, program()) if "`" in text else text

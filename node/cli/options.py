@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 F = TypeVar("F", bound=Callable[..., Any])
 
 
-def _note(ctx: click.Context, param: click.Parameter, value: Any) -> Any:
+def _store(ctx: click.Context, param: click.Parameter, value: Any) -> Any:
     if value is not None and value != () and param.name is not None:
         ctx.meta.setdefault(META_KEY, {})[param.name] = value
     return value
@@ -34,13 +34,13 @@ def _flag(*names: str, help: str, **means: Any) -> Callable[[F], F]:
     return click.option(*names, is_flag=True, expose_value=False, callback=note, help=help)
 
 
-def _note_output(ctx: click.Context, param: click.Parameter, value: str | None) -> str | None:
+def _store_output(ctx: click.Context, param: click.Parameter, value: str | None) -> str | None:
     if value is not None:
         ctx.meta.setdefault(META_KEY, {})[value] = True
     return value
 
 
-def _note_template(ctx: click.Context, param: click.Parameter, value: str | None) -> str | None:
+def _store_template(ctx: click.Context, param: click.Parameter, value: str | None) -> str | None:
     """Check a template before anything is sent; `json`, `yaml` and `table` are names of formats, as in Docker."""
     from node.cli.fields import check_template
 
@@ -56,16 +56,16 @@ def _note_template(ctx: click.Context, param: click.Parameter, value: str | None
 
 def _format(what: str) -> Callable[[F], F]:
     help_ = f"Print {what}, such as '{{{{.name}}}} {{{{.state}}}}'; or json, yaml, table."
-    return click.option("--format", metavar="TEMPLATE", callback=_note_template, help=help_, expose_value=False)
+    return click.option("--format", metavar="TEMPLATE", callback=_store_template, help=help_, expose_value=False)
 
 
 def _output(*kinds: str, help: str) -> Callable[[F], F]:
     kind = click.Choice(kinds)
-    return click.option("--output", "-o", type=kind, callback=_note_output, expose_value=False, help=help)
+    return click.option("--output", "-o", type=kind, callback=_store_output, expose_value=False, help=help)
 
 
 def _option(*names: str, **more: Any) -> Callable[[F], F]:
-    return click.option(*names, expose_value=False, callback=_note, default=None, **more)
+    return click.option(*names, expose_value=False, callback=_store, default=None, **more)
 
 
 def all_options(options: Sequence[Callable[[F], F]]) -> Callable[[F], F]:
@@ -88,8 +88,8 @@ def _complete(noun: str) -> Callable[[click.Context, click.Parameter, str], "lis
     return complete
 
 
-def reach_options(*, env: bool = True) -> Callable[[F], F]:
-    """How to reach the API and in which environment; `env` False where --env means something else."""
+def connection_options(*, env: bool = True) -> Callable[[F], F]:
+    """Add the options that select the API, credentials and environment. `env=False` omits the alias --env."""
     names = ("--environment", "--env") if env else ("--environment",)
     return all_options(
         [
@@ -112,8 +112,8 @@ def reach_options(*, env: bool = True) -> Callable[[F], F]:
     )
 
 
-def one_options() -> Callable[[F], F]:
-    """How one resource is printed."""
+def output_options() -> Callable[[F], F]:
+    """Add the output options of a command that prints one resource."""
     return all_options(
         [
             _option("--json", is_flag=True, help="Print JSON, and nothing else."),
@@ -124,7 +124,7 @@ def one_options() -> Callable[[F], F]:
 
 
 def list_options() -> Callable[[F], F]:
-    """How a list is printed."""
+    """Add the output and filter options of a command that prints a list."""
     return all_options(
         [
             _option("--json", is_flag=True, help="Print a JSON array, and nothing else."),
@@ -150,7 +150,7 @@ def timeout_option(default: float, help: str = "How long to wait") -> Callable[[
 
 
 def wait_options(default_timeout: float = WAIT_TIMEOUT) -> Callable[[F], F]:
-    """Whether and how a change is waited for."""
+    """Add the options that control whether and how a command waits for its change."""
     return all_options(
         [
             _option("--wait/--no-wait", help="Wait until it is done (the default), or return once it is accepted."),
@@ -162,7 +162,7 @@ def wait_options(default_timeout: float = WAIT_TIMEOUT) -> Callable[[F], F]:
 
 
 def follow_options(default_timeout: float = WAIT_TIMEOUT) -> Callable[[F], F]:
-    """Whether and how long the work of the cluster itself is followed."""
+    """Add the options that control whether and how long a command follows an operation that the cluster runs."""
     return all_options(
         [
             _option("--wait/--no-wait", help="Wait until it is done (the default), or return once it has begun."),
@@ -173,7 +173,7 @@ def follow_options(default_timeout: float = WAIT_TIMEOUT) -> Callable[[F], F]:
 
 
 def progress_options(timeout: str, *, steady: float, default_timeout: float = WAIT_TIMEOUT) -> Callable[[F], F]:
-    """How a change is waited for; the arguments are for the help."""
+    """Add --wait-timeout, --steady, --progress and --json. The arguments only affect the help text."""
     return all_options(
         [
             timeout_option(default_timeout, timeout),

@@ -1,4 +1,4 @@
-"""What `swarm` and `kubernetes` share: the check of the choice, `status`, and the leaving of a control host."""
+"""Shared code of `swarm` and `kubernetes`: the orchestrator check, `status`, and the handover of a control role."""
 
 import shlex
 from collections.abc import Sequence
@@ -10,8 +10,8 @@ import click
 from node.cli.errors import CliError, NotConverged
 from node.cli.following import PollResult, follow
 from node.cli.lazy import CliCommand
-from node.cli.names import AWAY, GONE
-from node.cli.options import list_options, reach_options, timeout_option
+from node.cli.names import REMOVED_STATES, UNREACHABLE_STATES
+from node.cli.options import connection_options, list_options, timeout_option
 from node.cli.output import Column, clean
 from node.cli.session import ApiSession, pass_session
 
@@ -27,8 +27,8 @@ COLUMNS = (
 )
 
 
-def require_choice(session: ApiSession, name: str) -> None:
-    """Raise CliError unless the environment that commands work in has chosen `name`."""
+def require_orchestrator(session: ApiSession, name: str) -> None:
+    """Raise CliError unless the current environment uses the orchestrator `name`."""
     row = session.environment
     if (chosen := row.get("orchestration", "cattle")) != name:
         try_ = f"name another one with --env, or `node env update {clean(row['name'])} --orchestration {name}`"
@@ -36,15 +36,15 @@ def require_choice(session: ApiSession, name: str) -> None:
 
 
 def host_status(host: Json, name: str) -> Json:
-    """Return a host's row of `status`; what a host that is down has said last is no longer true."""
+    """Return a host's row in the `status` table. An unreachable host is shown as down, not with its stale report."""
     status = host.get("orchestration") or {"phase": "starting", "message": "", "control": False, "api": False}
-    if host.get("agentState") in AWAY:
+    if host.get("agentState") in UNREACHABLE_STATES:
         status = {**status, "phase": "down", "message": host.get("transitioningMessage") or "", "api": False}
     role = ("manager" if name == "swarm" else "control") if status["control"] else "worker"
     return {"id": host["id"], "host": host.get("name") or host["hostname"], "role": role, **status}
 
 
-def lacking(rows: Sequence[Json]) -> str:
+def not_ready_reason(rows: Sequence[Json]) -> str:
     """Return why the orchestrator is not ready; empty if it is."""
     if not rows:
         return "the environment has no hosts"
@@ -61,14 +61,14 @@ def _advice(rows: Sequence[Json], name: str, environment: str) -> str:
     return f"do what the messages say, or `node {name} status {where} --wait`"
 
 
-def _look(session: ApiSession, name: str) -> list[Json]:
-    return [host_status(host, name) for host in session.list("host") if host["state"] not in GONE]
+def _fetch_statuses(session: ApiSession, name: str) -> list[Json]:
+    return [host_status(host, name) for host in session.list("host") if host["state"] not in REMOVED_STATES]
 
 
 def _wait(session: ApiSession, name: str) -> None:
     def poll() -> PollResult[None]:
-        rows = _look(session, name)
-        if not lacking(rows):
+        rows = _fetch_statuses(session, name)
+        if not not_ready_reason(rows):
             return PollResult(None, is_done=True)
         lines = [clean(f"host {row['host']}: {row['message'] or row['phase']}") for row in rows]
         return PollResult(None, False, lines or ["waits for a host to join"])
@@ -79,12 +79,12 @@ def _wait(session: ApiSession, name: str) -> None:
 
 def _others(session: ApiSession, host: Json) -> list[Json]:
     hosts = session.client.list(f"/v1/projects/{host['accountId']}/hosts")
-    others = (each for each in hosts if each["id"] != host["id"] and each["state"] not in GONE)
+    others = (each for each in hosts if each["id"] != host["id"] and each["state"] not in REMOVED_STATES)
     return [host_status(each, "") | {"state": each["state"]} for each in others]
 
 
 def _is_needed(session: ApiSession, host: Json) -> bool:
-    """Whether a host is a manager or a control host, and no two others go on without it."""
+    """Return whether a host is a manager or control host, and fewer than two others serve the orchestrator's API."""
     is_control: bool = host_status(host, "")["control"]
     return is_control and sum(each["control"] and each["api"] for each in _others(session, host)) < 2
 
@@ -121,16 +121,16 @@ def status_command(name: str) -> click.Command:
     @click.option("--wait/--no-wait", "waits", help="Wait until all hosts are ready, and the API is served.")
     @timeout_option(READY_SECONDS)
     @list_options()
-    @reach_options()
+    @connection_options()
     @pass_session
     def status(session: ApiSession, waits: bool) -> None:
         """Show each host's role, and what it waits for or lacks.  Exits with 1 unless all is ready; --wait with 3."""
-        require_choice(session, name)
+        require_orchestrator(session, name)
         if waits:
             _wait(session, name)
-        rows = _look(session, name)
+        rows = _fetch_statuses(session, name)
         session.printer.rows(COLUMNS, rows)
-        if why := lacking(rows):
+        if why := not_ready_reason(rows):
             try_ = _advice(rows, name, clean(session.environment["name"]))
             raise (NotConverged if waits else CliError)(f"{name} is not ready", why, try_)
 

@@ -1,6 +1,6 @@
-"""Tables, sizes and spans for people.
+"""Human-readable formatting of tables, sizes, durations and times.
 
-No I/O.  Control characters never reach the terminal, and commands in texts have the name that was typed.
+No I/O. Control characters never reach the terminal, and example commands use the invoked program name.
 """
 
 import re
@@ -13,14 +13,14 @@ from typing import Any
 
 import click
 
-from node.cli.naming import typed
+from node.cli.naming import with_program_name
 
 Json = dict[str, Any]
 
 MIN_CELL = 8
-"""Characters to which a column may be shortened."""
+"""Minimum width, in characters, to which a column is truncated."""
 _GLUE = "\x1f"
-"""Stands for spaces where no line may end; the text has no control characters."""
+"""Placeholder for non-breaking spaces while wrapping; the text itself has no control characters."""
 _CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069]")
 _COLOURS = {"good": "\x1b[32m", "moving": "\x1b[33m", "bad": "\x1b[31m", "alarm": "\x1b[1;31m"}
 _RESET = "\x1b[0m"
@@ -49,8 +49,8 @@ class Column:
 
 
 def clean(text: str) -> str:
-    """Return text for the terminal: without control characters, and with this program's name."""
-    return _CONTROL.sub("\ufffd", typed(text))
+    """Sanitize text for the terminal: replace control characters, and use the invoked program name in commands."""
+    return _CONTROL.sub("\ufffd", with_program_name(text))
 
 
 def paint(text: str, kind: str) -> str:
@@ -131,7 +131,7 @@ def _move_below(columns: list[Column], table: list[list[str]], width: int) -> li
     for line, more in zip(table, below, strict=True):
         for at in whole:
             if line[at] != "-":
-                more += fold(f"  {columns[at].title.lower()}: {line[at]}", width)
+                more += wrap_message(f"  {columns[at].title.lower()}: {line[at]}", width)
         line[:] = [text for at, text in enumerate(line) if at not in whole]
     columns[:] = [column for column in columns if not column.is_whole]
     return below
@@ -149,8 +149,8 @@ def _shorten(columns: Sequence[Column], table: list[list[str]], width: int) -> N
             line[at] = line[at] if len(line[at]) <= size else f"{line[at][: size - 1]}…"
 
 
-def fold(text: str, width: int) -> list[str]:
-    """Return a message as lines that fit a width; commands in backticks stay whole, to be copied."""
+def wrap_message(text: str, width: int) -> list[str]:
+    """Word-wrap a message. Commands in backticks are never broken, so that they can be copied."""
     glued = re.sub(r"`[^`]*`", lambda match: match[0].replace(" ", _GLUE), text)
     indent = " " * (len(text) - len(text.lstrip()) + 2)
     lines = textwrap.wrap(glued, width, subsequent_indent=indent, break_long_words=False, break_on_hyphens=False)
@@ -165,7 +165,7 @@ def render_age(created_ms: object, now: float) -> str:
 
 
 def render_span(seconds: float) -> str:
-    """Return a span as `42s`, `5m`, `3h` or `12d`."""
+    """Format a duration as `42s`, `5m`, `3h` or `12d`."""
     for size, unit in ((86400, "d"), (3600, "h"), (60, "m")):
         if seconds >= size:
             return f"{int(seconds // size)}{unit}"
@@ -173,19 +173,19 @@ def render_span(seconds: float) -> str:
 
 
 def message_of(row: Json) -> str:
-    """Return what a resource has to say beyond its state, empty if nothing."""
+    """Return a resource's status message; empty if it has none, or only the generic "In Progress"."""
     message = row.get("transitioningMessage")
     return "" if message in (None, "In Progress") else str(message)
 
 
 def render_moment(at: float, now: float, *, is_short: bool = False) -> str:
-    """Return a time here, such as `03:12:04 (5h ago)`, with its date if that is not clear."""
+    """Format a Unix time as local time, such as `03:12:04 (5h ago)`; with the date if it is 12 hours old or more."""
     shown = datetime.fromtimestamp(at).strftime("%H:%M:%S" if now - at < 12 * 3600 else "%Y-%m-%d %H:%M:%S")
     return shown if is_short else f"{shown} ({render_span(max(0.0, now - at))} ago)"
 
 
 def parse_span(text: str) -> float:
-    """Read `90`, `90s`, `15m`, `24h` or `7d` as seconds; CliError for anything else."""
+    """Parse `90`, `90s`, `15m`, `24h` or `7d` into seconds; raise click.BadParameter for an invalid duration."""
     match = re.fullmatch(r"([0-9]{1,9})([smhdw]?)", text.strip())
     if match is None or int(match[1]) == 0:
         raise click.BadParameter(f"{text[:40]!r} is not a duration: write 30m, 24h or 7d")

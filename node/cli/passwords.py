@@ -37,7 +37,7 @@ def read_code(prompt: str = "Code of your authenticator app, or a recovery code"
     return str(code).strip()
 
 
-def post_with_code(client: "Client", path: str, body: dict[str, str]) -> dict[str, Any]:
+def post_with_second_factor(client: "Client", path: str, body: dict[str, str]) -> dict[str, Any]:
     """Send a password; if the account has a second factor, ask for a code and send both."""
     from node.cli.client import ApiFailure
 
@@ -49,8 +49,11 @@ def post_with_code(client: "Client", path: str, body: dict[str, str]) -> dict[st
     return client.post(path, {**body, "secondFactor": read_code()})
 
 
-def post_until_code_fits(client: "Client", path: str, body: dict[str, str]) -> dict[str, Any]:
-    """Send the first code of a new key.  A terminal is asked again after a wrong one: the app has that key already."""
+def post_until_code_accepted(client: "Client", path: str, body: dict[str, str]) -> dict[str, Any]:
+    """POST the first code of a new authenticator key.
+
+    On a terminal, retry a wrong code: the app already has the key.
+    """
     from node.cli.client import ApiFailure
 
     while True:

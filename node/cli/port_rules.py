@@ -1,6 +1,6 @@
-"""Port rules as people type them: `https://shop.example.com/api=shop/api:8000`.
+"""Parses and formats the CLI syntax of load balancer port rules: `https://shop.example.com/api=shop/api:8000`.
 
-Pure.  The API checks names, paths and ranges.
+Pure. The API checks names, paths and ranges.
 """
 
 import re

@@ -7,7 +7,7 @@ from typing import Any
 
 import click
 
-from node.cli.errors import CliError, typed
+from node.cli.errors import CliError, with_program_name
 from node.cli.fields import check_filters, matches, render_template, template_columns
 from node.cli.output import Column, render_table
 
@@ -29,7 +29,7 @@ class Printer:
     wide: bool = False
     """Whether tables have their extra columns."""
     width: int | None = None
-    """Of the terminal, if tables should fit it."""
+    """The terminal width that tables must fit; None for no limit."""
     colour: bool = False
 
     def rows(self, columns: Sequence[Column], rows: Sequence[Json]) -> None:
@@ -56,7 +56,7 @@ class Printer:
         click.echo(render_table(columns, rows, colour=self.colour, width=self.width), color=True)
 
     def one(self, row: Json, text: str | None = None) -> None:
-        """Print one resource, as JSON unless there is a text for people."""
+        """Print one resource in the requested format; by default as `text`, or as JSON if there is no text."""
         if self.template is not None:
             self._fill(self.template, row, text)
         elif self.yaml:
@@ -64,7 +64,7 @@ class Printer:
         elif self.json or text is None:
             click.echo(json.dumps(row, indent=2))
         else:
-            click.echo(row["id"] if self.quiet else typed(text), color=True)
+            click.echo(row["id"] if self.quiet else with_program_name(text), color=True)
 
     def _fill(self, template: str, row: Json, text: str | None) -> None:
         try:

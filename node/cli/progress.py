@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Protocol
 
 import click
 
-from node.cli.output import fold, render_size
+from node.cli.output import render_size, wrap_message
 from node.cli.session import ApiSession, is_coloured
 
 if TYPE_CHECKING:
@@ -75,14 +75,14 @@ class TerminalDisplay:
 
     def _render(self, place: int, line: str | Transfer) -> list[str]:
         if isinstance(line, str):
-            return fold(line, self._width)
+            return wrap_message(line, self._width)
         bars = self._bars
         if place not in self._bar_ids:
             self._bar_ids[place] = bars.add_task("", total=line.total_bytes, completed=line.sent_bytes)
         bars.update(self._bar_ids[place], completed=line.sent_bytes)
         with bars.console.capture() as captured:
             bars.console.print(bars.make_tasks_table([bars.tasks[self._bar_ids[place]]]))
-        return [*fold(line.label, self._width), *captured.get().splitlines()]
+        return [*wrap_message(line.label, self._width), *captured.get().splitlines()]
 
     @cached_property
     def _bars(self) -> "Progress":

@@ -1,6 +1,6 @@
-"""Chooses API and key: from options, then variables, then a saved context, then the socket of this host.
+"""Selects the API endpoint and credentials: from options, environment variables, a saved context, or the local socket.
 
-Pure: reads neither os.environ nor files itself.
+Earlier sources take precedence. Pure: reads neither os.environ nor files itself.
 """
 
 import re
@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from urllib.parse import urlsplit
 
-from node.cli.contexts import Context, Saved
+from node.cli.contexts import Context, SavedContexts
 from node.cli.errors import CliError
 from node.cli.settings import Settings
 from node.config import API_PORT, RUN_DIR
@@ -22,25 +22,25 @@ _EXAMPLE = "give one as http://h1:8080"
 
 @dataclass(frozen=True, slots=True)
 class Target:
-    """One API, and the credentials for it."""
+    """An API endpoint and the credentials for it."""
 
     base: str
-    """`http://h1:8080`; for a socket a name that is never resolved."""
+    """The base URL, such as `http://h1:8080`; for a socket, a placeholder that is never resolved."""
     socket: str | None = None
     access_key: str | None = field(default=None, repr=False)
     secret_key: str | None = field(default=None, repr=False)
     session: str | None = field(default=None, repr=False)
-    """Of `login`; sent instead of a key."""
+    """The session token from `login`, sent instead of a key."""
     environment: str | None = None
-    """As the user named it, from options, variables, context or URL."""
+    """The environment's name or id, as given in the options, variables, context or URL."""
     why: str = ""
     """Where this target comes from, for messages."""
     authority: str | None = field(default=None, repr=False)
-    """The authority to trust for https, in the format of node.cli.trust; None: those of this machine."""
+    """The CA to trust for https, in the format of node.cli.trust; None uses the system's trust store."""
 
     @property
     def place(self) -> str:
-        """Return the target for use in messages."""
+        """The socket path or base URL, for messages."""
         return self.socket or self.base
 
 
@@ -53,7 +53,7 @@ class ApiUrl:
 
 
 MAX_LABEL = 63
-"""RFC 1035 2.3.4."""
+"""Maximum length of a DNS label (RFC 1035 2.3.4)."""
 
 
 def parse_url(text: str) -> ApiUrl:
@@ -81,7 +81,7 @@ def parse_url(text: str) -> ApiUrl:
     return ApiUrl(base, project[1] if project else None)
 
 
-def pick_target(settings: Settings, variables: Mapping[str, str], saved: Saved) -> Target:
+def pick_target(settings: Settings, variables: Mapping[str, str], saved: SavedContexts) -> Target:
     """Return the API from options, variables, the chosen context, or else this host's socket."""
     target = _pick(settings, variables, saved)
     if settings.authority is not None and not target.base.startswith("https:"):
@@ -98,14 +98,14 @@ def pick_target(settings: Settings, variables: Mapping[str, str], saved: Saved) 
 
 
 def _key_variables(variables: Mapping[str, str]) -> str:
-    """Return the beginning of the variables with the key; never combine a half of ours with a half of Rancher's."""
+    """Return the prefix of the variables that hold the API key; CORRAL_* and RANCHER_* are never mixed."""
     for prefix in ("CORRAL", "RANCHER"):
         if variables.get(f"{prefix}_ACCESS_KEY") or variables.get(f"{prefix}_SECRET_KEY"):
             return prefix
     return "CORRAL"
 
 
-def _pick(settings: Settings, variables: Mapping[str, str], saved: Saved) -> Target:
+def _pick(settings: Settings, variables: Mapping[str, str], saved: SavedContexts) -> Target:
 
     def variable(*names: str) -> str | None:
         return next((variables[name] for name in names if variables.get(name)), None)
@@ -138,7 +138,7 @@ def _pick(settings: Settings, variables: Mapping[str, str], saved: Saved) -> Tar
     return Target(parsed.base, None, access, secret, environment=named or parsed.project, why=why, authority=authority)
 
 
-def _context(settings: Settings, variable: str | None, saved: Saved) -> Context | None:
+def _context(settings: Settings, variable: str | None, saved: SavedContexts) -> Context | None:
     name = settings.context or variable or saved.current
     if name is None:
         return None

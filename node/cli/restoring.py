@@ -1,4 +1,4 @@
-"""`backup restore`: looks for the hosts of a backup, shows what will happen, and becomes the new host's daemon.
+"""`backup restore`: probes the hosts in a state backup, shows the plan, restores the cluster and starts the daemon.
 
 Nothing is written, and no host is changed, before the user has agreed and this machine has passed its checks.
 """
@@ -18,7 +18,7 @@ from node.capabilities.state_backups.restore import OpenedBackup, RestoredCluste
 from node.cli.client import STALE_SINCE, Client
 from node.cli.commands.start import check_host, plan_cluster
 from node.cli.errors import CliError
-from node.cli.hosting import DaemonSettings, become_daemon, held_folder, load_identity, split_flags
+from node.cli.hosting import DaemonSettings, become_daemon, load_identity, locked_data_folder, split_flags
 from node.cli.output import clean, render_moment
 from node.cli.reach import Target
 from node.cli.session import ApiSession
@@ -29,24 +29,27 @@ from node.state.secrets import secret_rows
 from node.store.errors import StoreFailedError
 from protocol.pki import certificate_from_der, certificate_to_pem
 
-Sign = Literal["silent", "leaderless", "working", "other CA"]
-ASK_TIMEOUT = 5.0
+ProbeOutcome = Literal["silent", "leaderless", "working", "other CA"]
+"""The result of probing a host that the backup lists."""
+PROBE_TIMEOUT = 5.0
 WELCOME = "The cluster is restored, and paused.  When `node status` shows its hosts, run `node backup resume`.\n"
 
 
 def restore_here(session: ApiSession, open_: Callable[[], OpenedBackup], flags: dict[str, Any]) -> None:
-    """Run the command with its options."""
-    place, chosen = split_flags(flags)
-    _refuse_member(place)
+    """Restore the backup that `open_` returns on this machine; `flags` are the options of `backup restore`."""
+    daemon_settings, chosen = split_flags(flags)
+    _refuse_member(daemon_settings)
     backup = open_()
     state, cluster = backup.state, backup.state.cluster
     hosts = [host for host in state.hosts.values() if host.removed is None and host.address]
     if unknown := {*flags["keep"]} - {host.name for host in hosts}:
         raise CliError(f"the backup has no host {clean(min(unknown))}", clean(", ".join(each.name for each in hosts)))
     with ThreadPoolExecutor(32) as pool:
-        signs = dict(zip((host.id for host in hosts), pool.map(lambda host: _ask(host, cluster), hosts), strict=True))
-    able = (host for host in hosts if CA in backup.keys and signs[host.id] != "other CA")
-    kept = {host.node for host in able if signs[host.id] != "silent" or host.name in flags["keep"]}
+        outcomes = dict(
+            zip((host.id for host in hosts), pool.map(lambda host: _probe_host(host, cluster), hosts), strict=True)
+        )
+    able = (host for host in hosts if CA in backup.keys and outcomes[host.id] != "other CA")
+    kept = {host.node for host in able if outcomes[host.id] != "silent" or host.name in flags["keep"]}
     bits, environment_id = cluster.overlay_subnet_bits, _environment(state, flags["host_env"])
     settings = plan_cluster(chosen, cluster.overlay_mode, cluster.overlay_network, bits, is_open=cluster.open_access)
 
@@ -56,29 +59,29 @@ def restore_here(session: ApiSession, open_: Callable[[], OpenedBackup], flags: 
         except BackupError as error:
             raise CliError("this machine cannot become a host; nothing was changed", clean(str(error))) from None
 
-    lines = [clean(line) for line in _effects(backup, make(settings), signs, kept)]
+    lines = [clean(line) for line in _effects(backup, make(settings), outcomes, kept)]
     if flags["dry_run"]:
         session.printer.one({"dryRun": True, "effects": lines}, "\n".join(lines))
         return
     session.note("\n".join(lines))
-    if "working" in signs.values():
+    if "working" in outcomes.values():
         try_ = "to go back in time all the same, first stop the nodes of a majority of its voters"
         raise CliError("the old cluster still works; nothing was changed", "its hosts have a leader", try_)
     session.confirm("Restore the cluster on this machine?", yes=flags["yes"])
-    _write(place, make(dataclasses.replace(settings, facts=trio.run(check_host, place, settings))))
-    become_daemon(place, "" if session.printer.json else WELCOME)
+    _write(daemon_settings, make(dataclasses.replace(settings, facts=trio.run(check_host, daemon_settings, settings))))
+    become_daemon(daemon_settings, "" if session.printer.json else WELCOME)
 
 
-def _refuse_member(place: DaemonSettings) -> None:
-    if (identity := load_identity(place)) is not None:
+def _refuse_member(daemon_settings: DaemonSettings) -> None:
+    if (identity := load_identity(daemon_settings)) is not None:
         what = f"this host is {identity.name} of cluster {identity.cluster_id[:12]} already; nothing was changed"
         try_ = "restore on a new machine; `node start` starts this host, and `node recover` replaces a lost majority"
-        raise CliError(what, f"{place.folders.data} is in use", try_)
+        raise CliError(what, f"{daemon_settings.folders.data} is in use", try_)
 
 
-def _write(place: DaemonSettings, restored: RestoredCluster) -> None:
-    with held_folder(place) as folder:
-        _refuse_member(place)  # The question may have waited for long.
+def _write(daemon_settings: DaemonSettings, restored: RestoredCluster) -> None:
+    with locked_data_folder(daemon_settings) as folder:
+        _refuse_member(daemon_settings)  # Check again: the prompt may have been open for a long time.
         try:
             restored.write(folder)
         except (OSError, StoreFailedError) as error:
@@ -93,17 +96,17 @@ def _environment(state: State, name: str | None) -> int:
     return min(found)
 
 
-def _ask(host: Host, cluster: Cluster) -> Sign:
-    """Ask as a stranger.  The answer is not proven, and need not be: only a real host can follow the new group."""
+def _probe_host(host: Host, cluster: Cluster) -> ProbeOutcome:
+    """Probe a host without authentication. That is safe, since only a real host can follow the new Raft group."""
     client = Client(Target(f"http://{host.address}:{host.api_port}"))
     try:
-        answer = client.send("GET", "/v1/join", timeout=ASK_TIMEOUT, is_patient=False)
-        said = answer.json()
-        if said["cluster_id"] != cluster.id:
+        response = client.send("GET", "/v1/join", timeout=PROBE_TIMEOUT, is_patient=False)
+        join_info = response.json()
+        if join_info["cluster_id"] != cluster.id:
             return "silent"
-        if STALE_SINCE not in answer.headers:
+        if STALE_SINCE not in response.headers:
             return "working"
-        is_same = certificate_to_pem(certificate_from_der(cluster.ca)).decode() in said["ca"]
+        is_same = certificate_to_pem(certificate_from_der(cluster.ca)).decode() in join_info["ca"]
         return "leaderless" if is_same else "other CA"
     except (CliError, ValueError, KeyError, TypeError):
         return "silent"
@@ -112,7 +115,7 @@ def _ask(host: Host, cluster: Cluster) -> Sign:
 
 
 def _effects(
-    backup: OpenedBackup, restored: RestoredCluster, signs: Mapping[int, Sign], kept: Collection[str]
+    backup: OpenedBackup, restored: RestoredCluster, outcomes: Mapping[int, ProbeOutcome], kept: Collection[str]
 ) -> list[str]:
     state, me = backup.state, restored.identity
     made = render_moment(backup.header.created / 1000, time.time())
@@ -121,9 +124,9 @@ def _effects(
         " removed since count again.",
         f"This machine becomes {me.name} at {me.address}, in {state.environments[me.environment_id].name}.",
     ]
-    for host_id, sign in signs.items():
+    for host_id, outcome in outcomes.items():
         host = state.hosts[host_id]
-        why = "does not answer" if sign == "silent" else "trusts another CA"
+        why = "does not answer" if outcome == "silent" else "trusts another CA"
         data = f"; services wait for its data: {found}" if (found := summarize_data(state, host_id)) else ""
         fate = "rejoins, and its containers keep running" if host.node in kept else f"{why} and is given up{data}"
         lines.append(f"{host.name} at {host.address} {fate}.")
@@ -134,12 +137,12 @@ def _effects(
     for plane in (each for each in state.control_planes.values() if each.uuid in backup.etcd):
         name = state.environments[plane.environment_id].name
         lines.append(f"If the control hosts of {name} are lost, `node kubernetes recover` uses the backup's snapshot.")
-    if "working" in signs.values():
+    if "working" in outcomes.values():
         lines.append("THE OLD CLUSTER STILL WORKS: no restore is possible while it has a leader.")
-    elif "other CA" in signs.values():
+    elif "other CA" in outcomes.values():
         lines.append("THE OLD CLUSTER IS STILL THERE, with a newer CA and state: stop it, or both run the services.")
-    elif "leaderless" in signs.values():
+    elif "leaderless" in outcomes.values():
         lines.append("HOSTS WITH A NEWER STATE ARE ALIVE: `node recover` on one of them would keep it.")
-    if "silent" in signs.values():
+    if "silent" in outcomes.values():
         lines.append("Make sure that the hosts that are given up are off, or two clusters will run the same services.")
     return lines

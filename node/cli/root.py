@@ -1,4 +1,4 @@
-"""The table of commands, and what all of them share: interrupts, broken pipes, exit codes.
+"""The CLI's entry point: the table of commands, and the handling of interrupts, broken pipes and exit codes.
 
 Imports no command; node.cli.lazy does when one is called.
 """
@@ -11,9 +11,9 @@ from typing import NoReturn
 
 import click
 
-from node.cli.errors import DONE, FAILED, INTERRUPTED, CliError, Interrupted, program, typed
+from node.cli.errors import DONE, FAILED, INTERRUPTED, CliError, Interrupted, program, with_program_name
 from node.cli.lazy import LazyCommand, LazyGroup
-from node.cli.options import reach_options
+from node.cli.options import connection_options
 from node.config import VERSION
 
 
@@ -89,13 +89,13 @@ DOCKER_VERBS = {
     "inspect": "container inspect",
     "scale": "service scale",
 }
-"""What people type who know Docker, and the command that does it."""
-BY_DOCKER = (
+"""Docker-style aliases, and the command that each one runs."""
+DOCKER_ONLY_COMMANDS = (
     "attach", "builder", "commit", "diff", "export", "import", "load",
     "network", "pause", "plugin", "port", "rename", "rmi", "save", "search", "system", "tag", "top", "unpause",
     "wait",
 )  # fmt: skip
-"""Commands of Docker that the Docker of each host does by itself."""
+"""Docker commands without an equivalent here; the hint for them is `node docker HOST`."""
 HINTS = {
     "create": "container create NAME IMAGE",
     "build": "compose build",
@@ -119,14 +119,14 @@ HINTS = {
     "user": "account ls",
     "shell": "exec -it NAME sh",
     "ssh": "exec -it NAME sh",
-    **{name: f"docker HOST {name}" for name in BY_DOCKER},
+    **{name: f"docker HOST {name}" for name in DOCKER_ONLY_COMMANDS},
 }
-"""What to type instead of words that other tools have."""
-ALONE = {
+"""The command to suggest for each command name that users know from other tools."""
+NO_ARGUMENT_ERRORS = {
     "stop": "name the containers to stop; the node of this host is stopped with `systemctl stop corral`",
     "restart": "name the containers to restart; the node of this host is restarted with `systemctl restart corral`",
 }
-"""What a verb of Docker says without any argument."""
+"""The usage error for a Docker-style alias that is given no arguments."""
 
 
 @click.group(
@@ -135,7 +135,7 @@ ALONE = {
     entries=ENTRIES,
     verbs=DOCKER_VERBS,
     hints=HINTS,
-    alone=ALONE,
+    alone=NO_ARGUMENT_ERRORS,
     examples=(
         "node start",
         "node join http://h1:8080 --token corral1_…",
@@ -144,7 +144,7 @@ ALONE = {
     epilog="Exit codes: 0 done, 1 failed, 2 usage, 3 accepted but not complete in time, 130 interrupted.",
 )
 @click.version_option(VERSION, "--version", "-v", message="Corral %(version)s")
-@reach_options()
+@connection_options()
 def cli() -> None:
     """Run containers on many Docker hosts, without a server.
 
@@ -189,7 +189,7 @@ def _show(error: click.ClickException) -> None:
         return
     text = io.StringIO()
     error.show(text)
-    click.echo(typed(text.getvalue()), nl=False, err=True)
+    click.echo(with_program_name(text.getvalue()), nl=False, err=True)
 
 
 def _say_interrupted() -> int:

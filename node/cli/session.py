@@ -16,7 +16,15 @@ import click
 from node.cli import contexts
 from node.cli.errors import CliError, say
 from node.cli.fields import parse_filters
-from node.cli.names import GONE, Ambiguous, NamedRow, NoSuch, candidates_of, pick, service_candidates
+from node.cli.names import (
+    REMOVED_STATES,
+    AmbiguousName,
+    NamedRow,
+    NameNotFound,
+    candidates_of,
+    pick,
+    service_candidates,
+)
 from node.cli.output import clean
 from node.cli.printer import Printer
 from node.cli.reach import Target, pick_target
@@ -49,26 +57,26 @@ PLURALS = {
     "repository": "backuprepositories",
     "task": "volumetasks",
 }
-"""Our names, and the names in the API."""
-NAMED = ("service", "stack", "container", "host")
-"""What commands take most, and what is mistaken for one another."""
+"""The API collection for each resource type of the CLI."""
+COMMON_NOUNS = ("service", "stack", "container", "host")
+"""The resource types that commands take most often, and whose names users confuse."""
 CLUSTER = "/v1/clusters/cluster"
 
 
 def own_member(cluster: Json) -> Json:
-    """Return the member that sent the answer, if it knows itself."""
+    """Return the `members` entry of the node that served this cluster resource; empty if it is not listed."""
     members = cluster.get("members") or ()
     return next((dict(each) for each in members if each["nodeId"] == cluster.get("nodeId")), {})
 
 
-def open_alarms(cluster: Json) -> tuple[str, ...]:
+def open_access_alarms(cluster: Json) -> tuple[str, ...]:
     """Return the warnings to show with a cluster if its access control is off."""
     is_open = cluster.get("accessControl") == "open"
     return ("ACCESS CONTROL IS OFF: anyone who can reach the API can administer this cluster",) if is_open else ()
 
 
-def same_command(noun: str) -> str:
-    """Return the running command for another kind of resource; if there is none, the one that shows its fields."""
+def equivalent_command(noun: str) -> str:
+    """Return the equivalent of the current command for another resource type, or else that type's `inspect`."""
     ctx = click.get_current_context()
     group = ctx.find_root().command
     other = group.get_command(ctx, noun) if isinstance(group, click.Group) else None
@@ -87,14 +95,17 @@ def is_coloured(file: Any, chosen: Settings, variables: Mapping[str, str]) -> bo
 
 
 class ApiSession:
-    """The API as a command uses it."""
+    """The state of one CLI invocation: settings, API client, current environment and printer.
+
+    A `noun` is a resource type, as in PLURALS. A row is a resource's JSON object.
+    """
 
     def __init__(self, chosen: Settings, variables: Mapping[str, str]) -> None:
         self.settings = chosen
         self.variables = variables
 
     @cached_property
-    def saved(self) -> contexts.Saved:
+    def saved(self) -> contexts.SavedContexts:
         """The saved contexts."""
         return contexts.load(contexts.config_file(self.variables))
 
@@ -139,7 +150,7 @@ class ApiSession:
     @property
     def environments(self) -> Sequence[Json]:
         """Return all environments that the caller may see."""
-        return [row for row in self.client.list("/v1/projects", all="true") if row.get("state") not in GONE]
+        return [row for row in self.client.list("/v1/projects", all="true") if row.get("state") not in REMOVED_STATES]
 
     @cached_property
     def environment(self) -> Json:
@@ -169,7 +180,7 @@ class ApiSession:
 
     @property
     def where(self) -> str:
-        """Return the environment for use in messages."""
+        """The suffix ` in environment NAME`, for messages."""
         return f" in environment {self.environment.get('name') or self.environment['id']}"
 
     def path(self, noun: str, identity: str | None = None) -> str:
@@ -180,7 +191,7 @@ class ApiSession:
     def list(self, noun: str, **params: str) -> list[Json]:
         """Return the rows of the environment, without removed ones."""
         rows = self.client.list(self.path(noun), **params)
-        return [row for row in rows if row.get("state") not in GONE]
+        return [row for row in rows if row.get("state") not in REMOVED_STATES]
 
     def find(self, noun: str, text: str) -> NamedRow:
         """Return the row with this name or id."""
@@ -193,7 +204,7 @@ class ApiSession:
         for text in texts:
             try:
                 each = pick(known, text, noun, self.where)
-            except (NoSuch, Ambiguous) as missing:
+            except (NameNotFound, AmbiguousName) as missing:
                 self._explain_other_noun(missing, noun, text)
                 raise
             found[each.id] = each
@@ -206,10 +217,10 @@ class ApiSession:
 
     def _explain_other_noun(self, missing: CliError, noun: str, text: str) -> None:
         """Say so if the name is that of another kind of resource, and which command takes it."""
-        for other in NAMED:
+        for other in COMMON_NOUNS:
             if other != noun and any(text in (each.id, *each.names) for each in self.candidates(other)):
                 missing.why = f"{clean(text)} is a {other}"
-                missing.try_ = f"`{same_command(other)} {clean(text)}`"
+                missing.try_ = f"`{equivalent_command(other)} {clean(text)}`"
                 return
 
     def act(self, noun: str, identity: str, action: str, body: Mapping[str, Any] | None = None) -> Json:

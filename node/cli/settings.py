@@ -35,6 +35,7 @@ class Settings:
     wait_timeout: float | None = None
     """None: the default of the command."""
     steady: float | None = None
+    """Seconds that started containers must keep running before a wait succeeds; None: the default."""
     progress: Progress = "auto"
 
 

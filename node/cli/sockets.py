@@ -15,13 +15,13 @@ from urllib.parse import urlsplit
 
 from node.cli.errors import CliError
 from node.cli.reach import Target
-from node.cli.trust import explain
+from node.cli.trust import explain_verify_error
 from node.http.rendering import render_request
 
 CONNECT_TIMEOUT = 10.0
 RECEIVE_BYTES = 64 * 1024
 MAX_MESSAGE = 4 * 1024 * 1024
-_NOT_NOW = (TimeoutError, BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError)
+_WOULD_BLOCK = (TimeoutError, BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError)
 
 
 class SocketEnded(Exception):
@@ -70,20 +70,23 @@ class ClientSocket:
         try:
             while self._outgoing:
                 del self._outgoing[: self._connection.send(self._outgoing)]
-        except _NOT_NOW:
+        except _WOULD_BLOCK:
             return
         except OSError as error:
             raise SocketEnded(1006, str(error)) from None
 
     def receive(self, timeout: float | None = None) -> str | bytes:
-        """Return the next message; TimeoutError when none comes in time (0: is there now), SocketEnded at the end."""
+        """Return the next message; a timeout of 0 does not block.
+
+        Raises TimeoutError if none arrives in time, and SocketEnded if the connection is closed.
+        """
         give_up_at = None if timeout is None else time.monotonic() + timeout
         while (message := self._next_message()) is None:
             self.flush()
             self._connection.settimeout(None if give_up_at is None else max(0.0, give_up_at - time.monotonic()))
             try:
                 chunk = self._connection.recv(RECEIVE_BYTES)
-            except _NOT_NOW:
+            except _WOULD_BLOCK:
                 raise TimeoutError from None
             except OSError as error:
                 raise SocketEnded(1006, str(error)) from None
@@ -125,9 +128,9 @@ class ClientSocket:
         return "".join(parts) if isinstance(parts[0], str) else b"".join(parts)
 
 
-def connect_with(target: Target, access: Mapping[str, Any], more: str = "") -> ClientSocket:
-    """Open the websocket that an action returned, at the same API."""
-    return connect(target, f"{urlsplit(str(access['url'])).path}?token={access['token']}{more}")
+def connect_with(target: Target, access: Mapping[str, Any], extra_query: str = "") -> ClientSocket:
+    """Open the websocket whose URL and token an API action returned in `access`."""
+    return connect(target, f"{urlsplit(str(access['url'])).path}?token={access['token']}{extra_query}")
 
 
 def connect(target: Target, path: str, headers: Mapping[str, str] | None = None) -> ClientSocket:
@@ -186,7 +189,7 @@ def _dial(target: Target) -> socket.socket:
 
         return tls_context(target).wrap_socket(plain, server_hostname=url.hostname)
     except ssl.SSLCertVerificationError as error:
-        raise explain(error, target.place) from None
+        raise explain_verify_error(error, target.place) from None
     except OSError as error:
         raise CliError(f"cannot reach {target.place}", str(error), "check host, port and network") from None
 

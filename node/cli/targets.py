@@ -1,4 +1,4 @@
-"""Options and columns for what a service stands for beyond its own containers: selectors and external targets."""
+"""CLI options and table columns for the selectors of a service and the targets of an external service."""
 
 from collections.abc import Callable, Sequence
 from typing import Any, TypeVar

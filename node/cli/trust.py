@@ -1,7 +1,7 @@
-"""Which certificates a client trusts: those of this machine's authorities, or of exactly one that the user names.
+"""TLS trust of the CLI: the system's CAs, or exactly one CA that the user pins.
 
-An authority is a file or a digest.  With a digest, the certificate is fetched first; every node
-returns it, and it is accepted only if it has that digest.  Joining hosts trust their cluster in the same way.
+The user gives the CA as a file or a digest.  For a digest, the CA certificate is first fetched (every node serves it)
+and accepted only if it matches.  Joining hosts verify their cluster in the same way.
 """
 
 import hashlib
@@ -16,8 +16,8 @@ from node.cli.errors import CliError
 PEM = "-----BEGIN CERTIFICATE-----"
 MAX_FILE_BYTES = 1024 * 1024
 _DIGEST = re.compile(r"sha256:([0-9a-f]{64})\Z")
-_LOOKS_LIKE_ONE = re.compile(r"(sha256:.*|[0-9A-Fa-f:]{64,95})\Z")
-_STRANGE_NAME = (62, 64)
+_DIGEST_LIKE = re.compile(r"(sha256:.*|[0-9A-Fa-f:]{64,95})\Z")
+_NAME_MISMATCH = (62, 64)
 """X509_V_ERR_HOSTNAME_MISMATCH and X509_V_ERR_IP_ADDRESS_MISMATCH."""
 _WRONG_TIME = (9, 10)
 """X509_V_ERR_CERT_NOT_YET_VALID and X509_V_ERR_CERT_HAS_EXPIRED."""
@@ -29,19 +29,19 @@ def read_authority(named: str, fetch: Callable[[], str]) -> str:
         return named
     if (digest := _DIGEST.match(named.strip().lower())) is not None:
         return _check_digest(fetch(), digest[1])
-    if _LOOKS_LIKE_ONE.match(named):
-        raise CliError(f"{named[:100]} is not a digest", "a digest is sha256: and 64 hexadecimal digits", _WHERE)
+    if _DIGEST_LIKE.match(named):
+        raise CliError(f"{named[:100]} is not a digest", "a digest is sha256: and 64 hexadecimal digits", _CA_HINT)
     try:
         with Path(named).open() as file:
             text = file.read(MAX_FILE_BYTES)
     except (OSError, UnicodeDecodeError) as error:
-        raise CliError(f"cannot read the authority from {named[:200]}", str(error), _WHERE) from None
+        raise CliError(f"cannot read the authority from {named[:200]}", str(error), _CA_HINT) from None
     if PEM not in text:
-        raise CliError(f"{named[:200]} has no certificate in PEM format", None, _WHERE)
+        raise CliError(f"{named[:200]} has no certificate in PEM format", None, _CA_HINT)
     return text
 
 
-_WHERE = "use a PEM file, or the digest that `node status` shows on a host of the cluster"
+_CA_HINT = "use a PEM file, or the digest that `node status` shows on a host of the cluster"
 
 
 def _check_digest(pem: str, wanted: str) -> str:
@@ -57,23 +57,23 @@ def _check_digest(pem: str, wanted: str) -> str:
     return ssl.DER_cert_to_PEM_cert(certificate)
 
 
-def trusting(authority: str | None) -> ssl.SSLContext:
-    """Return a context that trusts only that authority; None: those of this machine."""
+def make_trust_context(authority: str | None) -> ssl.SSLContext:
+    """Return a TLS context that trusts only the CA in this PEM text, or the system's CAs for None."""
     try:
         return ssl.create_default_context(cadata=authority)
     except (ssl.SSLError, ValueError) as error:
-        raise CliError("the authority's certificate cannot be read", str(error), _WHERE) from None
+        raise CliError("the authority's certificate cannot be read", str(error), _CA_HINT) from None
 
 
-def has_same_name(one: str, other: str) -> bool:
-    """Whether two texts in PEM have authorities of the same names, as the CAs of one cluster do."""
-    names = [{each["subject"] for each in trusting(pem).get_ca_certs()} for pem in (one, other)]
+def have_same_subjects(one: str, other: str) -> bool:
+    """Whether two PEM texts hold CAs with the same subjects, as all CAs of one cluster do."""
+    names = [{each["subject"] for each in make_trust_context(pem).get_ca_certs()} for pem in (one, other)]
     return names[0] == names[1]
 
 
-def explain(error: ssl.SSLCertVerificationError, base: str) -> CliError:
+def explain_verify_error(error: ssl.SSLCertVerificationError, base: str) -> CliError:
     """Explain why a server's certificate was refused, and what would help."""
-    if error.verify_code in _STRANGE_NAME:
+    if error.verify_code in _NAME_MISMATCH:
         advice = (
             "use a name or address that `node host ls` shows; or add this one to the host's certificate: "
             "`node host label HOST corral.api-names=NAME`"

@@ -25,8 +25,11 @@ def list_volumes(session: ApiSession) -> list[NamedRow]:
     return sorted(found, key=lambda each: (each.row["name"] is None, each.names[::-1]))
 
 
-def find_current(session: ApiSession, text: str) -> Json:
-    """Return a volume of Docker, but none of the copies that moves make and leave."""
+def find_movable_volume(session: ApiSession, text: str) -> Json:
+    """Return the Docker volume named by `text`, ignoring the copies that volume moves create or leave behind.
+
+    Raises CliError for a host folder, or a volume that was never written to.
+    """
     row = pick([each for each in list_volumes(session) if not each.row.get("copy")], text, "volume", session.where).row
     if row["externalId"] is None:
         why = "other programs may use a folder of a host" if row["isHostPath"] else "nothing was written to it"

@@ -9,10 +9,18 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from node.cli.crashes import CrashWatch, cannot_run, describe_crash, describe_end, is_completed, is_ended, last_lines
+from node.cli.crashes import (
+    CrashWatch,
+    cannot_run,
+    describe_crash,
+    describe_exit,
+    has_exited_unexpectedly,
+    is_completed,
+    last_lines,
+)
 from node.cli.errors import CliError, NotConverged
 from node.cli.following import PollResult, follow
-from node.cli.names import GONE, LEAVING, is_sidekick
+from node.cli.names import REMOVAL_STATES, REMOVED_STATES, is_sidekick
 from node.cli.output import clean
 from node.cli.progress import NoDisplay, display_for
 from node.cli.session import ApiSession
@@ -21,9 +29,9 @@ from node.cli.settings import WAIT_TIMEOUT
 Json = dict[str, Any]
 
 GLOBAL_LABEL = "io.rancher.scheduler.global"
-STEADY = 2.0
+MIN_UPTIME = 2.0
 """Seconds that started containers must keep running."""
-_RUNS = ("active", "upgraded", "canceled-upgrade")
+_RUNNING_STATES = ("active", "upgraded", "canceled-upgrade")
 COUNT_EVERY = 1.0
 """Seconds between two counts of a service's containers: they are expensive for the node."""
 
@@ -37,11 +45,11 @@ class Goal:
     id: str
     is_removal: bool = False
     is_new: bool = False
-    """Whether nothing of it had started before."""
-    may_end: bool = False
+    """Whether the resource has never been started before."""
+    may_exit: bool = False
     """Whether its containers need not run afterwards."""
-    undoes_itself: bool = False
-    """Whether a failure takes the upgrade back: then crashes are no reason to stop waiting while it is on its way."""
+    auto_rollback: bool = False
+    """Whether a failed upgrade rolls back automatically; crashes during the upgrade then do not abort the wait."""
     may_be_unhealthy: bool = False
     """Whether it is enough that the containers of a service run: a rollback may bring back unhealthy ones."""
 
@@ -56,16 +64,16 @@ class GoalStatus:
     """Why it is not done."""
     error: str | None = None
     containers: tuple[Json, ...] = ()
-    """Those that should run."""
+    """The containers that are expected to keep running."""
     undo: str = ""
-    """What to add to advice: the command that takes the change back, if there is one."""
+    """Suffix for an error's hint, with the command that undoes the change; empty if there is none."""
     lacks_only_health: bool = False
     """Whether it would be done if its containers were healthy."""
     monitored: float = 0.0
     """Seconds for which its upgrade monitors new containers: a timeout is that much longer."""
 
 
-_BEGUN = {
+_IN_PROGRESS_VERBS = {
     "removed": "removing",
     "started": "starting",
     "stopped": "stopping",
@@ -79,9 +87,9 @@ _BEGUN = {
 }
 
 
-def outcome(session: ApiSession, done: str) -> str:
-    """Return what to say of an accepted change: with --no-wait it has only begun."""
-    return done if session.settings.wait else _BEGUN.get(done, done)
+def outcome_verb(session: ApiSession, done: str) -> str:
+    """Return the verb that reports an accepted change: `done` ("removed"), or with --no-wait "removing"."""
+    return done if session.settings.wait else _IN_PROGRESS_VERBS.get(done, done)
 
 
 def wait_for(
@@ -92,36 +100,36 @@ def wait_for(
     clock: Callable[[], float] = time.monotonic,
     sleep: Callable[[float], None] = time.sleep,
 ) -> None:
-    """Return when every goal is reached, and what was started keeps running.
+    """Wait until every goal is reached and the started containers keep running.
 
-    Raises NotConverged after the timeout, and CliError if a goal has failed or a container ends again and again.
+    Raises NotConverged after the timeout, and CliError if a goal has failed or a container keeps crashing.
     """
     if not session.settings.wait or not goals:
         return
     watches = [CrashWatch({}, is_new=True) if goal.is_new else CrashWatch() for goal in goals]
-    steady = STEADY if session.settings.steady is None else session.settings.steady
-    seen, counted_at = list[GoalStatus](), -math.inf
+    steady = MIN_UPTIME if session.settings.steady is None else session.settings.steady
+    statuses, counted_at = list[GoalStatus](), -math.inf
 
     def poll() -> PollResult[None]:
-        nonlocal seen, counted_at
+        nonlocal statuses, counted_at
         if clock() - counted_at >= COUNT_EVERY:
-            counted_at, seen = clock(), [look(session, goal) for goal in goals]
+            counted_at, statuses = clock(), [poll_goal(session, goal) for goal in goals]
         else:
-            seen = [look(session, goal, each) for goal, each in zip(goals, seen, strict=True)]
-        _raise_failures(goals, seen)
+            statuses = [poll_goal(session, goal, each) for goal, each in zip(goals, statuses, strict=True)]
+        _raise_failures(goals, statuses)
         now = clock()
-        for watch, each in zip(watches, seen, strict=True):
+        for watch, each in zip(watches, statuses, strict=True):
             watch.note(each.containers, now)
-        _raise_crashes(session, goals, seen, watches, now, is_over=False)
-        is_reached = all(each.is_done for each in seen)
+        _raise_crashes(session, goals, statuses, watches, now, is_over=False)
+        is_reached = all(each.is_done for each in statuses)
         return PollResult(
             None,
             is_reached and all(watch.is_steady(now, steady) for watch in watches),
             [
                 f"{goal.noun} {clean(goal.name)}: {each.text}{each.reason}"
-                for goal, each in zip(goals, seen, strict=True)
+                for goal, each in zip(goals, statuses, strict=True)
             ],
-            extra_timeout=max(each.monitored for each in seen),
+            extra_timeout=max(each.monitored for each in statuses),
             min_pause=COUNT_EVERY / 2 if is_reached else 0.0,
         )
 
@@ -129,13 +137,13 @@ def wait_for(
     try:
         follow(session, poll, subject, advice, default_timeout=default_timeout, clock=clock, sleep=sleep)
     except NotConverged as timeout:
-        if not all(each.is_done for each in seen):
-            raise _explain_timeout(session, timeout, goals, seen, watches) from None
-        _raise_crashes(session, goals, seen, watches, clock(), is_over=True)
+        if not all(each.is_done for each in statuses):
+            raise _explain_timeout(session, timeout, goals, statuses, watches) from None
+        _raise_crashes(session, goals, statuses, watches, clock(), is_over=True)
 
 
-def look(session: ApiSession, goal: Goal, before: GoalStatus | None = None) -> GoalStatus:
-    """Return the progress of one goal."""
+def poll_goal(session: ApiSession, goal: Goal, before: GoalStatus | None = None) -> GoalStatus:
+    """Fetch the progress of a goal; an unfinished `before` is reused while the resource is still transitioning."""
     row = _row_of(session, goal)
     if row is not None and before is not None and not before.is_done and row.get("transitioning") == "yes":
         return before
@@ -146,20 +154,20 @@ def look(session: ApiSession, goal: Goal, before: GoalStatus | None = None) -> G
 
 def progress_of(goal: Goal, row: Json | None) -> GoalStatus:
     """Return the progress that a resource shows; a service must include its instances."""
-    if row is None or row.get("state") in GONE:
+    if row is None or row.get("state") in REMOVED_STATES:
         return GoalStatus(goal.is_removal, "removed", error=None if goal.is_removal else "it was removed")
     state = str(row.get("state"))
     count = _count(row) if goal.noun == "service" else ""
     message = str(row.get("transitioningMessage") or "")
     reason = f" ({clean(message)})" if message and message != "In Progress" else ""
-    text, undo = f"{state}{count}", _undo(goal, row)
+    text, undo = f"{state}{count}", _undo_hint(goal, row)
     if row.get("transitioning") == "error" and not goal.is_removal:
         return GoalStatus(False, text, reason, message or state, undo=undo)
     containers = () if goal.is_removal else _containers_in(goal, row)
-    is_stable = not goal.is_removal and row.get("transitioning") == "no" and _has_all(containers, row)
+    is_stable = not goal.is_removal and row.get("transitioning") == "no" and _is_at_scale(containers, row)
     waits = is_stable and _waits_for_health(goal, row)
-    is_dealt_with = goal.undoes_itself and (state == "upgrading" or row.get("upgradeFailure"))
-    staying = () if goal.may_end or is_dealt_with else _staying(containers, row)
+    is_dealt_with = goal.auto_rollback and (state == "upgrading" or row.get("upgradeFailure"))
+    staying = () if goal.may_exit or is_dealt_with else _without_replaced(containers, row)
     return GoalStatus(
         is_stable and not waits,
         text,
@@ -167,15 +175,18 @@ def progress_of(goal: Goal, row: Json | None) -> GoalStatus:
         containers=staying,
         undo=undo,
         lacks_only_health=waits,
-        monitored=_monitored(row),
+        monitored=_monitor_seconds(row),
     )
 
 
 def _waits_for_health(goal: Goal, row: Json) -> bool:
-    """A service is `active` once its containers run.  An upgrade that undoes itself is active only after it failed."""
+    """Whether an active service has yet to become healthy.
+
+    A service is `active` once its containers run.  With automatic rollback, `active` means that the upgrade failed.
+    """
     if goal.noun != "service" or row.get("state") != "active":
         return False
-    if goal.may_be_unhealthy or goal.may_end or goal.undoes_itself:
+    if goal.may_be_unhealthy or goal.may_exit or goal.auto_rollback:
         return False
     running = (each for each in row.get("instances") or () if each.get("state") == "running")
     return row.get("healthState") == "unhealthy" or any(map(lacks_health, running))
@@ -186,7 +197,7 @@ def lacks_health(container: Json) -> bool:
     return container.get("healthState") not in (None, "healthy")
 
 
-def _monitored(row: Json) -> float:
+def _monitor_seconds(row: Json) -> float:
     """Return the seconds for which an upgrade monitors all its batches."""
     strategy = (row.get("upgrade") or {}).get("inServiceStrategy") or {}
     if not strategy.get("monitorMillis"):
@@ -195,7 +206,7 @@ def _monitored(row: Json) -> float:
     return float(batches * strategy["monitorMillis"] / 1000)
 
 
-def _staying(containers: Sequence[Json], row: Json) -> tuple[Json, ...]:
+def _without_replaced(containers: Sequence[Json], row: Json) -> tuple[Json, ...]:
     """Leave out the containers that an upgrade or its rollback replaces: their crashes may be the reason for it."""
     strategy = (row.get("upgrade") or {}).get("inServiceStrategy") or {}
     after, until = strategy.get("newAfterIndex"), strategy.get("newUntilIndex")
@@ -206,19 +217,21 @@ def _staying(containers: Sequence[Json], row: Json) -> tuple[Json, ...]:
     return tuple(each for each in containers if not after < each["createIndex"] <= until)
 
 
-def _has_all(containers: Sequence[Json], row: Json) -> bool:
+def _is_at_scale(containers: Sequence[Json], row: Json) -> bool:
     """Whether no container of a service is missing, too many or on its way.
 
     A service that is `upgraded` is stable for the API, also while its scale changes.
     """
-    if row.get("scale") is None or row.get("state") not in _RUNS or is_global(row):
+    if row.get("scale") is None or row.get("state") not in _RUNNING_STATES or is_global(row):
         return True
     containers = [each for each in containers if not is_sidekick(each)]
     running = sum(each.get("state") == "running" for each in containers)
     if running >= row["scale"]:
         return bool(running == row["scale"])
-    present = [each for each in containers if each.get("state") not in LEAVING]
-    is_moving = any(each.get("state") not in ("running", "stopped") and not is_ended(each) for each in present)
+    present = [each for each in containers if each.get("state") not in REMOVAL_STATES]
+    is_moving = any(
+        each.get("state") not in ("running", "stopped") and not has_exited_unexpectedly(each) for each in present
+    )
     return not is_moving and len({each.get("name") for each in present}) >= row["scale"]
 
 
@@ -228,7 +241,7 @@ def is_global(row: Json) -> bool:
     return str(labels.get(GLOBAL_LABEL)).lower() == "true"
 
 
-def is_taken_back(row: Json) -> bool:
+def is_rolled_back(row: Json) -> bool:
     """Whether a service that has settled after an upgrade has an earlier version again."""
     return row["state"] == "active" or bool(row.get("upgradeFailure"))
 
@@ -238,7 +251,7 @@ def count_running(row: Json) -> int:
     return int(row.get("currentScale") or 0)
 
 
-def _undo(goal: Goal, row: Json) -> str:
+def _undo_hint(goal: Goal, row: Json) -> str:
     if "rollback" in (row.get("actions") or {}):
         return f", and `node service rollback {goal.name}` to roll the upgrade back"
     return f", and `node {goal.noun} rm {goal.name}` to undo it" if goal.is_new else ""
@@ -268,8 +281,8 @@ def _count(row: Json) -> str:
     return f", {count_running(row)} of {row.get('scale')} containers run"
 
 
-def _raise_failures(goals: Sequence[Goal], seen: Sequence[GoalStatus]) -> None:
-    for goal, each in zip(goals, seen, strict=True):
+def _raise_failures(goals: Sequence[Goal], statuses: Sequence[GoalStatus]) -> None:
+    for goal, each in zip(goals, statuses, strict=True):
         if each.error is not None:
             try_ = f"see `node {goal.noun} inspect {goal.name}`{each.undo}"
             raise CliError(f"{goal.noun} {goal.name} failed", each.error, try_)
@@ -278,24 +291,24 @@ def _raise_failures(goals: Sequence[Goal], seen: Sequence[GoalStatus]) -> None:
 def _raise_crashes(
     session: ApiSession,
     goals: Sequence[Goal],
-    seen: Sequence[GoalStatus],
+    statuses: Sequence[GoalStatus],
     watches: Sequence[CrashWatch],
     now: float,
     *,
     is_over: bool,
 ) -> None:
-    for goal, each, watch in zip(goals, seen, watches, strict=True):
+    for goal, each, watch in zip(goals, statuses, watches, strict=True):
         if watch.crashed is not None and (is_over or watch.has_crashed(now)):
             if cannot_run(watch.crashed):
                 try_ = f"name a program that the image has{each.undo}"
-                raise CliError(f"{goal.noun} {goal.name} cannot start", describe_end(watch.crashed), try_)
+                raise CliError(f"{goal.noun} {goal.name} cannot start", describe_exit(watch.crashed), try_)
             what = f"{goal.noun} {goal.name} {describe_crash(watch.crashed)}"
             try_ = f"see `node logs {goal.name}`{each.undo}{_hint_for_jobs(goal, watch.crashed)}"
-            raise CliError(what, describe_end(watch.crashed), try_, log=last_lines(session, watch.crashed))
+            raise CliError(what, describe_exit(watch.crashed), try_, log=last_lines(session, watch.crashed))
 
 
 def _hint_for_jobs(goal: Goal, row: Json) -> str:
-    """Say how to run what ends by itself, such as a migration."""
+    """Return a hint on one-off jobs, such as migrations, if a service's container ran to completion."""
     is_job = goal.noun == "service" and is_completed(row)
     return "; a job that may end needs `--label io.rancher.container.start_once=true`" if is_job else ""
 
@@ -304,12 +317,12 @@ def _explain_timeout(
     session: ApiSession,
     timeout: NotConverged,
     goals: Sequence[Goal],
-    seen: Sequence[GoalStatus],
+    statuses: Sequence[GoalStatus],
     watches: Sequence[CrashWatch],
 ) -> NotConverged:
     """Return the timeout with the goals that are late; their reasons are left out if the progress has shown them."""
     is_shown = not isinstance(display_for(session), NoDisplay)
-    late = [(goal, each) for goal, each in zip(goals, seen, strict=True) if not each.is_done]
+    late = [(goal, each) for goal, each in zip(goals, statuses, strict=True) if not each.is_done]
     why = "; ".join(f"{goal.noun} {goal.name} is {each.text}{'' if is_shown else each.reason}" for goal, each in late)
     goal, status = late[0]
     crashed = next((watch.crashed for watch in watches if watch.crashed is not None), None)

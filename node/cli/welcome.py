@@ -1,6 +1,6 @@
-"""The message of a new node: the URL of its API, the first key, and how other hosts join.
+"""Renders the welcome message of a new node: the URL of its API, the first API key, and the join command.
 
-Pure.  The text has secrets: it is printed, and stored nowhere.
+Pure.  The text contains secrets: it is printed, and never stored.
 """
 
 from dataclasses import dataclass, field
@@ -10,7 +10,7 @@ from node.cli.output import paint
 
 @dataclass(frozen=True, slots=True)
 class ClusterWelcome:
-    """What the first start prints."""
+    """The values in the welcome message of a new cluster."""
 
     name: str
     url: str
@@ -18,12 +18,13 @@ class ClusterWelcome:
     access_key: str
     secret_key: str = field(repr=False)
     is_open: bool
+    """Whether access control is off."""
     is_clear: bool = False
     """Whether keys that are sent to that URL can be read on the network."""
 
 
 def render_join_line(url: str, token: str) -> str:
-    """Return the command for another host, where `node` may be Node.js."""
+    """Return the command that joins another host.  It uses the name `corral`, since `node` may be Node.js there."""
     return f"corral join {url} --token {token} --detach"
 
 

@@ -1,4 +1,4 @@
-"""Holds Ctrl-C back during an import: C code that builds types drops errors, or makes others of them."""
+"""Defers Ctrl-C during imports: C code that builds types swallows a KeyboardInterrupt, or raises another error."""
 
 import builtins
 import signal
@@ -8,12 +8,12 @@ from typing import Any
 _import = builtins.__import__
 
 
-def keep_imports_whole() -> None:
+def defer_sigint_in_imports() -> None:
     """Have every later import statement of this process end before a KeyboardInterrupt is raised."""
-    builtins.__import__ = _import_whole
+    builtins.__import__ = _import_uninterrupted
 
 
-def _import_whole(name: str, *args: Any, **named: Any) -> Any:
+def _import_uninterrupted(name: str, *args: Any, **named: Any) -> Any:
     if name in sys.modules:
         return _import(name, *args, **named)
     before = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT})

@@ -1,7 +1,8 @@
-"""Every change to the state, as frozen records: imperative, versioned by name, refused if a field is unknown.
+"""The commands of the replicated state machine, and their encoding as Raft log entries.
 
-`node.state.apply` defines what each one does.  The code that makes a command also draws its random values (uuids,
-keys), so that every replica applies it alike.  Planner commands carry a `why` for users and logs.
+A command is a frozen record of one change: imperative, versioned by name, and refused if a field is unknown.
+`node.state.apply` defines what each one does.  The sender generates all random values (uuids, keys), so that every
+replica applies a command alike.  Planner commands carry a `why` for users and logs.
 """
 
 from collections.abc import Iterable
@@ -39,8 +40,10 @@ from node.commands.volume_moves import *
 
 MAX_COMMAND_BYTES = 1024 * 1024
 MAX_NESTED_LEVELS = 100
-"""Nesting levels of metadata in a readable entry.  `apply` refuses far fewer; an interpreter's limit depends on its
-stack."""
+"""Maximum nesting depth of metadata that is decoded.
+
+The limit of `apply` is far lower; that of an interpreter depends on its stack.
+"""
 
 
 if TYPE_CHECKING:
@@ -54,7 +57,7 @@ class Batch(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
 
     commands: "tuple[SingleCommand, ...]"
     plan: int | None = None
-    """Only in a leader's plan: its number, by which node.state.plans tells whether it is outdated."""
+    """Number of the leader's plan, by which node.state.plans detects an outdated one; None in other batches."""
 
 
 AnyCommand = SingleCommand | Batch
@@ -68,8 +71,7 @@ class Proposal(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
     """Milliseconds since the epoch by the leader's clock; `node.state.clock` derives the time of the entry from it."""
     command: AnyCommand
     since: int | None = None
-    """How many results the submitter knew before it sent the first copy: the result of this proposal is not among
-    them."""
+    """Number of results in the submitter's state before its first attempt; this proposal's is not among them."""
 
 
 _WITH_METADATA = (Batch, CreateService, UpdateService, CreateStack)
@@ -79,8 +81,8 @@ _proposals = msgspec.msgpack.Decoder(Proposal)
 _commands: msgspec.msgpack.Decoder[AnyCommand] = msgspec.msgpack.Decoder(AnyCommand)
 
 
-class UnfitCommandError(msgspec.ValidationError):
-    """The message is ours and quotes nothing of the command."""
+class CommandLimitError(msgspec.ValidationError):
+    """A command is too large or too deeply nested.  The message never quotes the command."""
 
 
 def encode_proposal(proposal: Proposal) -> bytes:
@@ -104,7 +106,7 @@ def encode_command(command: AnyCommand) -> bytes:
 def decode_command(data: bytes) -> AnyCommand:
     """Read a forwarded command; errors as in decode_proposal, also if it is larger than MAX_COMMAND_BYTES."""
     if len(data) > MAX_COMMAND_BYTES:
-        raise UnfitCommandError(f"a command of {len(data)} bytes; the limit is {MAX_COMMAND_BYTES}")
+        raise CommandLimitError(f"a command of {len(data)} bytes; the limit is {MAX_COMMAND_BYTES}")
     command = _commands.decode(data)
     if isinstance(command, _WITH_METADATA):
         _check_levels(command)
@@ -114,14 +116,14 @@ def decode_command(data: bytes) -> AnyCommand:
 def _check_levels(command: AnyCommand) -> None:
     """Refuse metadata so deep that reading it depends on how much of a replica's stack is in use."""
     for single in command.commands if isinstance(command, Batch) else (command,):
-        if not isinstance(single, Batch) and isinstance(single, _WITH_METADATA) and (said := _metadata_of(single)):
-            level: list[Any] = [said]
+        if not isinstance(single, Batch) and isinstance(single, _WITH_METADATA) and (metadata := _metadata_of(single)):
+            level: list[Any] = [metadata]
             for _ in range(MAX_NESTED_LEVELS):
                 level = [each for value in level for each in _parts(value) if isinstance(each, dict | list | tuple)]
                 if not level:
                     break
             else:
-                raise UnfitCommandError(f"metadata is nested deeper than {MAX_NESTED_LEVELS} levels")
+                raise CommandLimitError(f"metadata is nested deeper than {MAX_NESTED_LEVELS} levels")
 
 
 def _metadata_of(command: CreateService | UpdateService | CreateStack) -> Any:

@@ -116,3 +116,4 @@ class EndSession(Command, frozen=True, kw_only=True, forbid_unknown_fields=True,
     session_id: str
     account_id: int
     ends: int
+    """Time at which the session would have expired."""

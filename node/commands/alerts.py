@@ -6,7 +6,7 @@ from protocol.ids import NodeId
 
 
 class AddAlertReceiver(Command, ReceiverConfig, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Add a webhook or a mailbox."""
+    """Add an alert receiver: a webhook or an email address."""
 
     BY = "people"
     MAKES = "alert_receivers"
@@ -15,7 +15,7 @@ class AddAlertReceiver(Command, ReceiverConfig, frozen=True, kw_only=True, forbi
 
 
 class RemoveAlertReceiver(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Forget a receiver, with what waits for it."""
+    """Remove an alert receiver and its undelivered messages."""
 
     BY = "people"
 
@@ -23,7 +23,7 @@ class RemoveAlertReceiver(Command, frozen=True, kw_only=True, forbid_unknown_fie
 
 
 class AddAlertSilence(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Begin a silence, in place of one for the same problems."""
+    """Silence alerts for a time, replacing any silence for the same problems."""
 
     BY = "people"
     MAKES = "alert_silences"
@@ -45,19 +45,19 @@ class RemoveAlertSilence(Command, frozen=True, kw_only=True, forbid_unknown_fiel
 
 
 class QueueAlerts(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Put messages into a receiver's outbox, and note what it knows after them."""
+    """Add messages to a receiver's outbox, and record which problems it has been notified of (`told`)."""
 
     BY = "leader"
 
     id: int
     revision: int
-    """Of the row from which this was planned."""
+    """Revision of the receiver's row on which this command is based."""
     told: tuple[ToldProblem, ...]
     messages: tuple[AlertMessage, ...]
 
 
 class RecordAlertDelivery(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """The outcome of an attempt to deliver a message."""
+    """Record the outcome of an attempt to deliver an alert message."""
 
     BY = "leader"
 
@@ -68,12 +68,12 @@ class RecordAlertDelivery(Command, frozen=True, kw_only=True, forbid_unknown_fie
 
 
 class ReportOutageAlert(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """A receiver was told that there is no leader, while nothing could be written."""
+    """Record that a receiver got a "no leader" alert, which could not be recorded during the outage."""
 
     BY = "host"
 
     node: NodeId
     id: int
     outages: int
-    """Of the row at that time: several survivors report the same message."""
+    """The receiver's outage count at that time; it deduplicates the reports of several surviving hosts."""
     item: AlertItem

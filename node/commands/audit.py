@@ -6,8 +6,7 @@ from protocol.ids import NodeId
 
 
 class RecordAudit(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Add entries that a host recorded; each is stored once, even if it is sent again.  Without any: drop what is too
-    old."""
+    """Append a host's entries to the audit log, ignoring duplicates.  Without entries, only drop expired ones."""
 
     BY = "host"
 

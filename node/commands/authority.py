@@ -15,7 +15,7 @@ class RotateCa(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, t
 
 
 class AnnounceCa(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Leader: this is the next CA.  It needs no RotateCa if the key of the present one is lost."""
+    """Announce the next CA.  No RotateCa is needed first if the key of the current CA is lost."""
 
     BY = "leader"
 
@@ -24,7 +24,7 @@ class AnnounceCa(Command, frozen=True, kw_only=True, forbid_unknown_fields=True,
 
 
 class ReportCaStep(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """A host has done what a step of the rotation asks, and has that on its disk."""
+    """Report that a host has completed a step of the CA rotation and saved the result to disk."""
 
     BY = "host"
 
@@ -35,7 +35,7 @@ class ReportCaStep(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tru
 
 
 class FinishCaStep(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Leader: go on to the next phase; refused while it waits for a host."""
+    """Advance the CA rotation to its next phase; refused while it waits for a host."""
 
     BY = "leader"
 
@@ -43,7 +43,7 @@ class FinishCaStep(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tru
 
 
 class ReadmitHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """For a while, a host may get a certificate without showing a valid one."""
+    """Allow a host, for a limited time, to get a new certificate without presenting a valid one."""
 
     BY = "people"
 

@@ -34,7 +34,7 @@ class RemoveCatalogSource(Command, frozen=True, kw_only=True, forbid_unknown_fie
 
 
 class ReportCatalogRefresh(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """The outcome of a refresh; the leader sends it too, for its schedule."""
+    """Record the outcome of fetching a source again; the leader also sends it, for scheduled refreshes."""
 
     BY = "people"
     CHANGES = "catalog_sources"
@@ -43,5 +43,5 @@ class ReportCatalogRefresh(Command, frozen=True, kw_only=True, forbid_unknown_fi
     after: int
     """The row's `fetched` when the refresh began: a slow one must not undo a later one, or a new URL."""
     copy: CatalogCopy | None = None
-    """None: the last one stays."""
+    """The newly fetched copy of the repository; None keeps the previous one."""
     error: str = ""

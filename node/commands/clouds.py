@@ -5,7 +5,7 @@ from node.model import MachineInstance, MachineSpec, MachineState, SealedSecret
 
 
 class CreateMachine(Command, MachineSpec, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Note the wish; the leader calls the provider."""
+    """Request a cloud machine; the leader then creates it at the provider."""
 
     BY = "people"
     MAKES = "machines"
@@ -30,11 +30,11 @@ class RemoveMachine(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tr
 
     id: int
     keeps_instance: bool = False
-    """Only forget it: what is at the provider is the administrator's from now on."""
+    """Whether to remove only the record, and leave the provider's instance to the administrator."""
 
 
 class ClaimMachine(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Take the one right to call `create`, and make the machine's join token."""
+    """Claim the exclusive right to call the provider's `create` for a machine, and add its join token."""
 
     BY = "leader"
 
@@ -44,11 +44,11 @@ class ClaimMachine(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     secret_hash: bytes
     expires: int
     quiet_ms: int
-    """How long the call may be on its way."""
+    """How long the `create` call may be in flight."""
 
 
 class ReportMachine(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """What has become of a machine; refused if its state is not `before` any more."""
+    """Record the new state of a machine; refused if its state is no longer `before`."""
 
     BY = "leader"
 
@@ -57,4 +57,5 @@ class ReportMachine(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     state: MachineState
     message: str = ""
     quiet_after: int = 0
+    """Time from which an empty instance list of the provider is trusted."""
     instance: MachineInstance | None = None

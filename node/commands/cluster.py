@@ -22,7 +22,7 @@ class InitCluster(Command, frozen=True, kw_only=True, forbid_unknown_fields=True
 
 
 class RaiseFeatureLevel(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Leader: every host has reported that it knows a higher level."""
+    """Raise the cluster's feature level, once every host has reported that it supports the new one."""
 
     BY = "leader"
 
@@ -50,7 +50,7 @@ class PurgeRows(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, 
 
 
 class SealCaKey(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Planner: keep a copy of the CA key that only `node` can open, or drop it (`sealed` None)."""
+    """Store a copy of the CA key that only `node` can decrypt, or delete it (`sealed` None)."""
 
     BY = "host"
 

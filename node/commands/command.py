@@ -1,4 +1,4 @@
-"""What all commands have in common."""
+"""The base class of commands, which are the changes of the cluster state that the Raft log records."""
 
 import sys
 from typing import TYPE_CHECKING, Any, ClassVar, Literal
@@ -9,7 +9,7 @@ from node.model import Table
 
 
 class CommandType(msgspec.StructMeta):
-    """Gives each command the fields `who` and `is_restricted`.
+    """Metaclass that adds the fields `who` and `is_restricted` to each command.
 
     Command itself cannot have them: many commands inherit the fields of a second struct, and Python allows slots from
     one base class only.
@@ -44,10 +44,13 @@ class Command(
     """Base of all commands except Batch.  Its subclasses are the complete list."""
 
     BY: ClassVar[Literal["people", "host", "leader"]]
-    """Who may send it: any node for an API client, a host about itself, or the leader's planners and admission.
-    node.plan.authorization refuses all others."""
+    """Who may submit the command, as enforced by node.plan.authorization.
+
+    `people`: any node, for an API client.  `host`: a host, about itself.  `leader`: the leader's planners and
+    admission.
+    """
     SINCE: ClassVar[int] = 1
-    """The lowest feature level at which all hosts know it."""
+    """The feature level that introduced the command."""
     MAKES: ClassVar[Table | None] = None
     """The table to which it adds one row, if that row has only the command's fields and planners add nothing."""
     CHANGES: ClassVar[Table | None] = None
@@ -56,6 +59,6 @@ class Command(
 
     if TYPE_CHECKING:
         who: str = ""
-        """Who asked for it, for the history of what it changes; empty: the cluster itself."""
+        """The requester, as shown in the history of the changed resources; empty: the cluster itself."""
         is_restricted: bool = False
-        """Whether a restricted member asked for it: then node.state.protection judges what it writes."""
+        """Whether the requester is a restricted member; node.state.protection then checks what is written."""

@@ -32,7 +32,7 @@ class Placement(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
     address: str | None
     ports: tuple[PortBinding, ...] = ()
     sidekicks: tuple[Seat, ...] = ()
-    """Those of its service, in order."""
+    """The addresses and ports of the service's sidekicks, in their order."""
 
 
 class AddContainer(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
@@ -47,7 +47,7 @@ class AddContainer(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     number: int
     placement: Placement
     replaces: int | None = None
-    """The container that has the slot and is to leave its host: both run until the new one has settled."""
+    """Id of the slot's current container, if that is moving off its host; both run until the new one has settled."""
     why: str
 
 
@@ -61,7 +61,7 @@ class MoveContainer(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tr
 
 
 class DelayMove(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Planner: a container has no other place.  On a drained host it waits for one; else it does not move."""
+    """Record that no other host fits a container.  On a drained host it waits for one; otherwise it does not move."""
 
     BY = "leader"
 
@@ -88,7 +88,7 @@ class SetContainerDesired(Command, frozen=True, kw_only=True, forbid_unknown_fie
     desired: Literal["running", "stopped", "removed"]
     why: str
     kills: bool = False
-    """Whether its current run ends at once, even if it is being stopped already."""
+    """Whether to kill the container immediately, even if it is already being stopped."""
 
 
 class RestartContainer(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
@@ -111,14 +111,14 @@ class UpdateContainer(Command, frozen=True, kw_only=True, forbid_unknown_fields=
 
 
 class Observation(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
-    """What an agent saw of one container."""
+    """The status of one container, as observed by its host's agent."""
 
     container_id: int
     seen: ContainerStatus
 
 
 class ReportContainers(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """A host's agent reports what it saw, changes only."""
+    """Report the container statuses that have changed on a host."""
 
     BY = "host"
 
@@ -127,14 +127,14 @@ class ReportContainers(Command, frozen=True, kw_only=True, forbid_unknown_fields
 
 
 class HealthVerdict(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
-    """What a host finds of a container that it checks."""
+    """The result of one host's health checks of a container."""
 
     container_id: int
     starts: int
-    """The start of the container that this is about."""
+    """The container's start count, which identifies the run that was checked."""
     is_healthy: bool
     why: str = ""
-    """Why not."""
+    """Why the container is unhealthy."""
 
 
 class ReportHealth(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):

@@ -1,4 +1,4 @@
-"""Commands by which the hosts of an environment keep its control plane of Kubernetes."""
+"""Commands with which the hosts of an environment manage its Kubernetes control plane."""
 
 from node.commands.command import Command
 from node.model import ControlHost, LaunchConfig, SealedSecret
@@ -6,7 +6,7 @@ from protocol.ids import NodeId
 
 
 class AddControlPlane(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """A host has made the authorities; if two do so at once, the second is refused."""
+    """Store the CAs that a host generated for Kubernetes; if two hosts race, the second is refused."""
 
     BY = "host"
 
@@ -16,34 +16,35 @@ class AddControlPlane(Command, frozen=True, kw_only=True, forbid_unknown_fields=
 
 
 class SetControlHosts(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """A host changes the control hosts; refused if another was faster."""
+    """Replace the list of hosts that run etcd and the control plane; refused if `revision` is outdated."""
 
     BY = "host"
 
     id: int
     revision: int
-    """The one that the host has seen."""
+    """Revision of the row on which this change is based."""
     hosts: tuple[ControlHost, ...]
 
 
 class RecoverEtcd(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Name the host that becomes the only control host, and its source."""
+    """Recover etcd, optionally from a snapshot, on one host, which becomes the only control host."""
 
     BY = "people"
 
     host_id: int
     epoch: int
-    """The one that the sender has seen."""
+    """The epoch of the control plane as the sender last saw it."""
     snapshot: str = ""
     holder_id: int = 0
+    """Id of the host that has the snapshot."""
 
 
 class KeepSystemServices(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """A host says which services of the system stack it runs, once their files are there."""
+    """Declare which services of the system stack a host runs; sent once their files are in place."""
 
     BY = "host"
 
     uuid: str
-    """For the stack, if that is missing; those of new services are derived from it."""
+    """Uuid for the stack if it must be created; the uuids of new services are derived from it."""
     node: NodeId
     services: dict[str, LaunchConfig] = {}

@@ -7,7 +7,7 @@ from node.model import SealedSecret
 
 
 class AddDomainIssuer(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """A host makes its environment's authority and ACME account; if two do so at once, the second is refused."""
+    """Store an environment's own CA and ACME account; if two hosts race, the second is refused."""
 
     BY = "host"
 
@@ -19,16 +19,16 @@ class AddDomainIssuer(Command, frozen=True, kw_only=True, forbid_unknown_fields=
 
 
 class StoreDomainCertificate(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """A host has the first or the next certificate for a name."""
+    """Store a new or renewed certificate for a domain name."""
 
     BY = "host"
 
     uuid: str
-    """For the row, if the name has none."""
+    """Used if a new row is needed."""
     environment_id: int
     name: str
     revision: int = 0
-    """Ignored for a certificate from an ACME server, which is too dear to refuse."""
+    """Expected revision of the row.  Ignored for a certificate from an ACME server, which is too costly to discard."""
     chain: str
     secret: SealedSecret
     begins: int
@@ -37,7 +37,7 @@ class StoreDomainCertificate(Command, frozen=True, kw_only=True, forbid_unknown_
 
 
 class ClaimDomainOrder(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """A host is about to order.  The order counts from here on, also if the host dies and never says how it ended."""
+    """Claim the next ACME order for a domain.  It counts as placed even if the host dies before reporting a result."""
 
     BY = "host"
 
@@ -51,7 +51,7 @@ class ClaimDomainOrder(Command, frozen=True, kw_only=True, forbid_unknown_fields
 
 
 class ReportDomainProblem(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """A host says why a check or an order failed."""
+    """Record why the check or the ACME order for a domain failed."""
 
     BY = "host"
 
@@ -65,7 +65,7 @@ class ReportDomainProblem(Command, frozen=True, kw_only=True, forbid_unknown_fie
 
 
 class DropDomainCertificate(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """A host drops the certificate of a name that no service has any more."""
+    """Delete the certificate of a domain that no service uses any more."""
 
     BY = "host"
 

@@ -28,7 +28,7 @@ class AdmitHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, 
     feature_level: int = 1
     """The feature level of its release; refused if the cluster uses a higher one."""
     counted_token: int | None = None
-    """The join token of which a new host takes a use; refused if it has none left."""
+    """Id of the join token of which a new host consumes one use; refused if none is left."""
     ca_step: int = 0
     """`Cluster.ca_step` when its certificate was signed."""
 
@@ -50,7 +50,7 @@ class ReportHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True,
 
 
 class ReportOrchestrator(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """A host reports how Kubernetes or Swarm stands on it; None: it has neither."""
+    """Report the status of Kubernetes or Swarm on a host; None if it runs neither."""
 
     BY = "host"
 
@@ -68,7 +68,7 @@ class ReportAlarms(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tru
 
 
 class NoteOnsets(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Replace `Cluster.onsets`; a problem that is noted there keeps its time."""
+    """Replace the start times of current problems (`Cluster.onsets`); a problem already listed keeps its time."""
 
     BY = "leader"
 
@@ -114,7 +114,7 @@ class DrainHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, 
 
     id: int
     deadline_ms: int | None = None
-    """From now; then the containers that are still there stop.  None: no deadline, or the one that it has."""
+    """Time from now after which the remaining containers are stopped; None keeps the current deadline, if any."""
 
 
 class StopDrainedHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
@@ -133,13 +133,13 @@ class RemoveHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True,
 
     id: int
     lose_data: bool = False
-    """Without it, a host that holds data is not removed."""
+    """Whether to remove the host even if it holds data."""
     machine: Literal["", "destroy", "keep"] = ""
     """What becomes of its machine at a cloud provider; empty: that stays, and is reported."""
 
 
 class ForgetVolume(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """A person has removed a volume from a host, or given up a folder there: it draws no containers any more."""
+    """Record that a user removed a host's volume or abandoned a folder, so it no longer affects placement."""
 
     BY = "people"
 
@@ -148,7 +148,7 @@ class ForgetVolume(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tru
 
 
 class MarkHostDown(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Planner: gossip has declared the host dead for long enough."""
+    """Mark a host as down, after gossip has considered it dead for long enough."""
 
     BY = "leader"
 
@@ -157,7 +157,7 @@ class MarkHostDown(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tru
 
 
 class MarkHostUp(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Planner: the host answers again."""
+    """Mark a host as reachable again."""
 
     BY = "leader"
 

@@ -21,15 +21,16 @@ class InstallKeys(Command, frozen=True, kw_only=True, forbid_unknown_fields=True
     BY = "leader"
 
     node: NodeId
-    """The leader, which has drawn the keys."""
+    """The leader that generated the keys."""
     number: int
     cause: KeyCause
     copies: dict[NodeId, bytes]
     box: bytes
+    """The other keys, sealed with the new gossip key."""
 
 
 class ConfirmKeyStep(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """A host has taken a step of a rotation."""
+    """Report that a host has completed a step of a key rotation."""
 
     BY = "host"
 
@@ -39,7 +40,7 @@ class ConfirmKeyStep(Command, frozen=True, kw_only=True, forbid_unknown_fields=T
 
 
 class EndKeyStep(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Planner: no host is waited for any more, so the next step begins."""
+    """Advance a key rotation to its next step, once it waits for no more hosts."""
 
     BY = "leader"
 

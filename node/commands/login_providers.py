@@ -5,7 +5,7 @@ from node.model import AccessMode, ExternalIdentity, ProviderConfig, SealedSecre
 
 
 class DraftProvider(Command, ProviderConfig, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Save settings in place of the earlier draft.  They have no effect before an administrator logs in with them."""
+    """Save a login provider's settings as the new draft.  They take effect when an administrator logs in with them."""
 
     BY = "people"
     MAKES = "login_providers"
@@ -14,7 +14,7 @@ class DraftProvider(Command, ProviderConfig, frozen=True, kw_only=True, forbid_u
 
 
 class SetSiteAccess(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Say who of the provider's people may log in."""
+    """Set which of the provider's users may log in."""
 
     BY = "people"
     CHANGES = "login_providers"
@@ -42,11 +42,11 @@ class AdmitPerson(Command, frozen=True, kw_only=True, forbid_unknown_fields=True
     secret: SealedSecret | None = None
     valid_ms: int
     sets_up: bool = False
-    """An administrator has tried the draft: it becomes active, and the account an administrator."""
+    """Whether this is an administrator's test of the draft, which activates it and makes the account an admin."""
 
 
 class ConfirmPerson(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Record what the provider says of an account now; ignored if it was confirmed or has logged in meanwhile."""
+    """Record an account's revalidation by its provider; ignored if it was confirmed or has logged in meanwhile."""
 
     BY = "leader"
 
@@ -56,13 +56,13 @@ class ConfirmPerson(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     identity: ExternalIdentity
     groups: tuple[ExternalIdentity, ...] = ()
     secret: SealedSecret | None = None
-    """None keeps the token."""
+    """The provider's new token for the account; None keeps the current one."""
     valid_ms: int
-    """0: the provider has refused it, and its sessions end."""
+    """How long the confirmation is valid; 0 if the provider rejected the account, which revokes its sessions."""
 
 
 class EndAllSessions(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Log an account without a password out everywhere."""
+    """Revoke all sessions of an account that has no password."""
 
     BY = "people"
 

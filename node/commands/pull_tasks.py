@@ -14,7 +14,7 @@ class CreatePullTask(Command, PullTaskConfig, frozen=True, kw_only=True, forbid_
 
 
 class ReportPull(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """A host has the image, or could not pull it (`error`)."""
+    """Report that a host has the image, or could not pull it (`error`)."""
 
     BY = "host"
 

@@ -5,7 +5,7 @@ from node.model import LoginApproval, SealedSecret, SparedSession
 
 
 class AddSecondFactor(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Require codes of an account, and end all its sessions but one."""
+    """Enable two-factor authentication for an account, and revoke all its sessions except `spared_session`."""
 
     BY = "people"
     MAKES = "second_factors"
@@ -19,7 +19,7 @@ class AddSecondFactor(Command, frozen=True, kw_only=True, forbid_unknown_fields=
 
 
 class RemoveSecondFactor(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """The account's password is enough again."""
+    """Disable two-factor authentication for an account."""
 
     BY = "people"
 
@@ -33,13 +33,13 @@ class TrySecondFactor(Command, frozen=True, kw_only=True, forbid_unknown_fields=
 
     id: int
     failures: int
-    """As the node saw them when it allowed this attempt.  Refused if outdated, so parallel guesses gain nothing."""
+    """The failure count when the node allowed this attempt.  Refused if outdated, so parallel guesses gain nothing."""
     step: int | None = None
     recovery_hash: bytes | None = None
 
 
 class ApproveLogin(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Replace the account's approval."""
+    """Store an account's approval of a login request, replacing any earlier approval."""
 
     BY = "people"
 
@@ -48,7 +48,7 @@ class ApproveLogin(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tru
 
 
 class UseLoginApproval(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Drop the account's approval; refused unless it is for this request."""
+    """Consume an account's login approval; refused unless it is for this request."""
 
     BY = "people"
 

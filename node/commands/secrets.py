@@ -132,7 +132,7 @@ class RemoveSecret(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tru
 
 
 class AddEnvironmentKey(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """A host makes its environment's first key, or a new one because a host has the key that should not."""
+    """Add an environment's first encryption key, or a new one because a host that should not have the key has it."""
 
     BY = "host"
 
@@ -145,7 +145,7 @@ class AddEnvironmentKey(Command, frozen=True, kw_only=True, forbid_unknown_field
 
 
 class ShareEnvironmentKey(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """A host with the key gives it to hosts that should have it."""
+    """Add sealed copies of an environment key for the hosts that should have it."""
 
     BY = "host"
 
@@ -160,11 +160,11 @@ class Resealed(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
     id: int
     before: SealedSecret
     secret: SealedSecret | None
-    """None: a host with the key could not open it, so no one can."""
+    """The re-encrypted secret; None if a host with the key could not decrypt it, so nobody can."""
 
 
 class ResealSecrets(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """A host moves secrets from an old key of its environment to the one in use."""
+    """Replace secrets sealed to an old environment key by versions sealed to the current one."""
 
     BY = "host"
 

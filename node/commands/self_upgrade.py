@@ -23,13 +23,13 @@ class RollBackClusterUpgrade(Command, frozen=True, kw_only=True, forbid_unknown_
 
 
 class FinishClusterUpgrade(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Give up the way back, so that the feature level may rise."""
+    """Confirm the upgrade: it can no longer be rolled back, and the feature level may rise."""
 
     BY = "people"
 
 
 class ReportHostUpgrade(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """A host says how far it is."""
+    """Report a host's progress in the upgrade."""
 
     BY = "host"
 
@@ -42,7 +42,7 @@ class ReportHostUpgrade(Command, frozen=True, kw_only=True, forbid_unknown_field
 
 
 class GiveUpgradeTurn(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Planner: this host restarts now."""
+    """Select the host that restarts next."""
 
     BY = "leader"
 
@@ -51,7 +51,7 @@ class GiveUpgradeTurn(Command, frozen=True, kw_only=True, forbid_unknown_fields=
 
 
 class EndClusterUpgrade(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Planner: no host is left, or it cannot go on (`error`)."""
+    """End the rollout, because no host remains or because it cannot continue (`error`)."""
 
     BY = "leader"
 

@@ -34,7 +34,7 @@ class StackRoutes(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
 
     link_ports: dict[str, tuple[str, ...]] = {}
     port_rules: tuple[tuple[str, PortRule], ...] | None = None
-    """Each with its target, which is empty if it has a selector.  None: they stay."""
+    """Pairs of target name and rule; the name is empty for a rule with a selector.  None keeps the current rules."""
 
 
 class StackSecret(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
@@ -81,7 +81,7 @@ class RemoveStack(Command, frozen=True, kw_only=True, forbid_unknown_fields=True
 
 
 class FinishStackRemoval(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Planner: nothing of the stack is left."""
+    """Complete the removal of a stack, once nothing of it is left."""
 
     BY = "leader"
 
@@ -117,7 +117,7 @@ class UpdateService(Command, ServiceChange, frozen=True, kw_only=True, forbid_un
 
     id: int
     skip_dependencies: tuple[str, ...] | None = None
-    """For the start or the upgrade that is on its way."""
+    """Names in `depends_on` that the start or upgrade in progress does not wait for."""
 
 
 class SetServiceLinks(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):

@@ -5,7 +5,7 @@ from protocol.ids import NodeId
 
 
 class RecordBackup(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """A host has made a backup, or has tried to; the fields are those of StateBackup."""
+    """Record a successful or failed backup of the cluster state; the fields are those of StateBackup."""
 
     BY = "host"
 

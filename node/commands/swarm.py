@@ -5,18 +5,19 @@ from protocol.ids import NodeId
 
 
 class ClaimSwarm(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """A host asks to found the swarm; refused once there is one."""
+    """Claim the right to initialise an environment's swarm; refused once a swarm exists."""
 
     BY = "host"
 
     node: NodeId
     chosen_at: int
+    """When the environment's orchestration last changed."""
     epoch: int
-    """0: it has seen no record."""
+    """The swarm's epoch as the sender last saw it; 0 if it saw no record."""
 
 
 class RecordSwarm(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """The founder has made the swarm, or has recovered it."""
+    """Record that the founding host has created or recovered the swarm."""
 
     BY = "host"
 
@@ -27,7 +28,7 @@ class RecordSwarm(Command, frozen=True, kw_only=True, forbid_unknown_fields=True
 
 
 class RecoverSwarm(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Name the host that becomes the only manager; all other managers give up their data."""
+    """Recover a swarm on one host, which becomes the only manager; all other managers discard their data."""
 
     BY = "people"
 

@@ -1,4 +1,4 @@
-"""Commands that replace a service's containers by new ones, and take that back."""
+"""Commands for rolling upgrades, restarts and rollbacks of services and stacks."""
 
 from typing import Literal
 
@@ -22,17 +22,17 @@ class UpgradeService(Command, UpgradePace, frozen=True, kw_only=True, forbid_unk
     id: int
     launch: LaunchConfig
     sidekicks: tuple[Sidekick, ...] = ()
-    """Those that change; the others stay as they are."""
+    """The sidekicks that change; the others stay as they are."""
     roll_back_after_ms: int | None = None
-    """As in `Upgrade`."""
+    """How long new containers may take to run and be healthy before an automatic rollback; None disables it."""
     builds: dict[str, ImageBuild] = {}
-    """By the name of the image; all other images are resolved again."""
+    """Pinned builds by image name; all other images are resolved again."""
     monitor_ms: int = 0
-    """As in `Upgrade`."""
+    """How long the new containers of each batch must keep running before the upgrade continues."""
     abandon_data: bool = False
-    """A person accepts that the new containers lack volumes or folders that the old ones write to."""
+    """Whether the user accepts that the new containers lack volumes or folders that the old ones write to."""
     skip_dependencies: tuple[str, ...] = ()
-    """As in `Service`."""
+    """Names in `depends_on` that this upgrade does not wait for."""
 
 
 class UpgradeToService(Command, UpgradePace, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
@@ -72,9 +72,9 @@ class RollBackUpgrade(Command, frozen=True, kw_only=True, forbid_unknown_fields=
 
 
 class RollBackFailedUpgrade(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Planner: an upgrade has failed, and was to roll back then or has made no container (upgrading → rolling-back).
+    """Roll back a failed upgrade that has automatic rollback or created no container (upgrading → rolling-back).
 
-    One that has made none gives its place back to the upgrade that it has superseded, if that one has containers.
+    If it created none, the upgrade that it superseded is reinstated, provided that one has containers.
     """
 
     BY = "leader"
@@ -107,7 +107,7 @@ class UpgradeStack(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     id: int
     files: StackFiles
     services: tuple[StackService, ...] = ()
-    """New ones."""
+    """The services to create."""
     changes: tuple[UpdateService | UpgradeService, ...] = ()
     links: StackLinks = {}
     routes: dict[str, StackRoutes] = {}

@@ -47,7 +47,7 @@ class CancelVolumeTask(Command, frozen=True, kw_only=True, forbid_unknown_fields
 
 
 class ReportVolumeTask(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """A host says how far it is with a backup or a restore."""
+    """Report a host's progress with a backup or a restore."""
 
     BY = "host"
 

@@ -28,7 +28,7 @@ class CancelVolumeMove(Command, frozen=True, kw_only=True, forbid_unknown_fields
 
 
 class ReportVolumeMove(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """The source takes a step.  `done` is the point of no return; `progress` changes only `sent_bytes`."""
+    """Report the source host's progress.  `done` is the point of no return; `progress` changes only `sent_bytes`."""
 
     BY = "host"
 
@@ -40,7 +40,7 @@ class ReportVolumeMove(Command, frozen=True, kw_only=True, forbid_unknown_fields
 
 
 class ReleaseVolumes(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """The target of a move that has failed has deleted what it had received."""
+    """Report that the target host of a failed move has deleted the data that it received."""
 
     BY = "host"
 

@@ -1,1 +1,1 @@
-"""Compose files to services and back.  Pure: callers hand in files and variables.  See docs/compose.md."""
+"""Converts compose files to services and back.  Pure: callers supply files and variables.  See docs/compose.md."""

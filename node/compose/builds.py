@@ -1,4 +1,4 @@
-"""Reads `build`: how the image of a service is made.  Only `node compose` builds, since the API has no folder."""
+"""Parses the `build` key of compose services.  Only `node compose` builds, since the API has no project folder."""
 
 import re
 from collections.abc import Iterable, Mapping
@@ -8,7 +8,7 @@ import msgspec
 from node.compose import values
 from node.compose.document import Value
 from node.compose.entry import LAUNCH_KEYS, ServiceEntry, is_built
-from node.compose.keys import known
+from node.compose.keys import read_keys
 from node.compose.project import ComposeBuild
 from node.model.local_images import BuildOptions, local_reference
 
@@ -16,7 +16,7 @@ _URL = re.compile(r"(?:https?|git|ssh)://|git@|github\.com/")
 
 
 def read_builds(stack: str, entries: Iterable[ServiceEntry]) -> dict[str, ComposeBuild]:
-    """Return the builds by the image that their entries have; an entry that names none gets its name here."""
+    """Return the builds by image reference.  An entry without `image` is assigned a generated name."""
     found: dict[str, ComposeBuild] = {}
     for entry in (each for each in entries if is_built(each.said)):
         name = re.sub(r"[^a-z0-9]+", "-", f"{stack}-{entry.name}".lower()).strip("-")
@@ -28,23 +28,23 @@ def read_builds(stack: str, entries: Iterable[ServiceEntry]) -> dict[str, Compos
 
 def _read(name: str, service: Mapping[str, Value]) -> ComposeBuild:
     value = service["build"]
-    said = {"context": value} if isinstance(value.content, str) else known(value, "service.build")
+    settings = {"context": value} if isinstance(value.content, str) else read_keys(value, "service.build")
     if "dockerfile" in service:
-        said.setdefault("dockerfile", service["dockerfile"])
-    context = said.get("context", value.holding("."))
+        settings.setdefault("dockerfile", service["dockerfile"])
+    context = settings.get("context", value.holding("."))
     is_remote = _URL.match(context.text()) is not None
-    inline = said.get("dockerfile_inline")
-    if inline is not None and (is_remote or "dockerfile" in said):
+    inline = settings.get("dockerfile_inline")
+    if inline is not None and (is_remote or "dockerfile" in settings):
         raise inline.key_error("dockerfile_inline goes with neither `dockerfile` nor a URL as context")
     options = BuildOptions(
         remote=context.text() if is_remote else "",
-        args=_arguments(said["args"]) if "args" in said else {},
-        labels=values.mapping(said["labels"]) if "labels" in said else {},
-        network=values.one_of("default", "host", "none")(said["network"]) if "network" in said else "",
-        extra_hosts=LAUNCH_KEYS["extra_hosts"][1](said["extra_hosts"]) if "extra_hosts" in said else (),
+        args=_arguments(settings["args"]) if "args" in settings else {},
+        labels=values.mapping(settings["labels"]) if "labels" in settings else {},
+        network=values.one_of("default", "host", "none")(settings["network"]) if "network" in settings else "",
+        extra_hosts=LAUNCH_KEYS["extra_hosts"][1](settings["extra_hosts"]) if "extra_hosts" in settings else (),
     )
-    texts = {key: said[key].text() for key in ("dockerfile", "target") if key in said}
-    flags = {key: values.boolean(said[key]) for key in ("no_cache", "pull") if key in said}
+    texts = {key: settings[key].text() for key in ("dockerfile", "target") if key in settings}
+    flags = {key: values.boolean(settings[key]) for key in ("no_cache", "pull") if key in settings}
     return ComposeBuild(
         name,
         msgspec.structs.replace(options, **texts, **flags),
@@ -55,7 +55,7 @@ def _read(name: str, service: Mapping[str, Value]) -> ComposeBuild:
 
 
 def _arguments(value: Value) -> dict[str, str]:
-    """A name without a value has that of the variable, if there is one."""
+    """Return the build arguments; one without a value takes that of the variable of the same name, if set."""
     pairs, variables = values.pairs(value), value.source.variables
-    unsaid = {name: variables[name] for name, each in pairs.items() if each.content is None and name in variables}
-    return unsaid | {name: values.scalar(each) for name, each in pairs.items() if each.content is not None}
+    inherited = {name: variables[name] for name, each in pairs.items() if each.content is None and name in variables}
+    return inherited | {name: values.scalar(each) for name, each in pairs.items() if each.content is not None}

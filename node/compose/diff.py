@@ -1,6 +1,6 @@
-"""Compares a service of the files with the one in the cluster, field by field.
+"""Diffs a service in compose files against the deployed service, field by field.
 
-Two ways to say the same are no difference: the order of ports, `/tcp`, or a public port that the cluster has chosen.
+Equivalent notations are not reported: the order of ports, `/tcp`, or a public port that the cluster has chosen.
 """
 
 from collections.abc import Iterator, Mapping
@@ -9,7 +9,7 @@ from typing import Any, Literal
 import msgspec
 
 from node.compose.project import HASH, ComposeService
-from node.compose.write import UNSAID, launch_keys, rancher_keys, routing_keys
+from node.compose.write import FIELDS_WITHOUT_KEY, launch_keys, rancher_keys, routing_keys
 from node.model import LaunchConfig, ServiceConfig
 from node.state.resources.service_ports import keep_public_ports
 from node.state.rules.affinity import is_global
@@ -23,7 +23,7 @@ _SETS = ("ports", "expose", "volumes", "cap_add", "cap_drop", "devices", "extra_
 
 
 class Difference(msgspec.Struct, frozen=True):
-    """One field, named by its keys in compose files; None: it is not set."""
+    """A field that differs, named by its key path in compose files.  A value of None means unset."""
 
     field: str
     old: Any
@@ -32,28 +32,30 @@ class Difference(msgspec.Struct, frozen=True):
 
 
 def compare(current: ComposeService, wanted: ComposeService) -> list[Difference]:
-    """Return what the files change."""
+    """Return the differences between the deployed service and the one in the compose files."""
     old, new = current.config, wanted.config
-    found = list(_differences(_fixed(old), _fixed(new), "recreate"))
+    found = list(_differences(_immutable_fields(old), _immutable_fields(new), "recreate"))
     before = _launches(old)
     effect: Effect = "recreate" if has_no_image(old.launch) or has_no_image(new.launch) else "upgrade"
     for name, launch in _launches(new).items():
         if name in before and old.kind == new.kind:
             after = _keys(new, keep_public_ports(launch, before[name]))
             found += _differences(_keys(old, before[name]), after, effect, f"sidekicks.{name}." if name else "")
-    found += _differences(_changeable(old, new), _changeable(new, new), "update")
+    found += _differences(_updatable_fields(old, new), _updatable_fields(new, new), "update")
     if wanted.sets_scale and old.scale != new.scale and not is_global(new.launch.labels):
         found.append(Difference("scale", old.scale, new.scale, "scale"))
     found += _differences(_routing(current), _routing(wanted), "route")
     return [*found, *_differences(_links(current), _links(wanted), "links")]
 
 
-def upgraded(current: ServiceConfig, wanted: ServiceConfig) -> ServiceConfig:
-    """Return the service of the files with the settings of the current one that the files do not give."""
+def merge_for_upgrade(current: ServiceConfig, wanted: ServiceConfig) -> ServiceConfig:
+    """Return `wanted`, completed with the settings of `current` that the compose files do not specify."""
     before = _launches(current)
 
     def completed(name: str, launch: LaunchConfig) -> LaunchConfig:
-        return msgspec.structs.replace(launch, **{field: getattr(before.get(name, launch), field) for field in UNSAID})
+        return msgspec.structs.replace(
+            launch, **{field: getattr(before.get(name, launch), field) for field in FIELDS_WITHOUT_KEY}
+        )
 
     sidekicks = (
         msgspec.structs.replace(each, launch=completed(each.name.lower(), each.launch)) for each in wanted.sidekicks
@@ -66,13 +68,13 @@ def _launches(config: ServiceConfig) -> dict[str, LaunchConfig]:
     return {"": config.launch, **{each.name.lower(): each.launch for each in config.sidekicks}}
 
 
-def _fixed(config: ServiceConfig) -> dict[str, Any]:
+def _immutable_fields(config: ServiceConfig) -> dict[str, Any]:
     sidekicks = sorted(each.name.lower() for each in config.sidekicks)
     return {"kind": config.kind, "retain_ip": config.retain_ip, "sidekicks": sidekicks}
 
 
-def _changeable(config: ServiceConfig, wanted: ServiceConfig) -> dict[str, Any]:
-    """A description that people have added stays, unless the files have one."""
+def _updatable_fields(config: ServiceConfig, wanted: ServiceConfig) -> dict[str, Any]:
+    """Return the fields that change in place.  A description added by a user stays, unless the files have one."""
     return {
         "metadata": {key: value for key, value in config.metadata.items() if key != HASH},
         "depends_on": config.depends_on,

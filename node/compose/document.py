@@ -16,14 +16,14 @@ from node.state.rules.secret_references import PLACES, references_in
 
 MAX_FILE_BYTES = 4 << 20
 MAX_VALUES = 1_000_000
-"""Of all files of a project; what an alias or `extends` repeats counts each time."""
+"""Maximum number of values in all files of a project; each repetition by an alias or `extends` counts."""
 CHARACTERS_PER_VALUE = 64
 """A long text counts as several values."""
 MAX_WARNINGS = 100
 
-_UNFIT = re.compile("[\0\ud800-\udfff]")
+_INVALID_CHARACTER = re.compile("[\0\ud800-\udfff]")
 _WITHOUT_BLANKS = frozenset({"volumes", "volumes_from", "links", "external_links", "depends_on"})
-"""Lists in which a question without an answer leaves no item."""
+"""Keys of lists from which empty items, left by unanswered catalog questions, are dropped."""
 
 ReadFile = Callable[[str], bytes]
 """Returns the file at an absolute path, or its first MAX_FILE_BYTES + 1 bytes; raises OSError."""
@@ -38,37 +38,37 @@ class ComposeError(Exception):
 
 
 @dataclass(slots=True)
-class Reading:
-    """What all files of one project share."""
+class ParseContext:
+    """Parser state shared by all files of one project: file access, work budget and warnings."""
 
     read_file: ReadFile | None
-    """None: there are no other files, as in the API."""
+    """Reads referenced files; None where there is no file access, as in the API."""
     budget: int = MAX_VALUES
     spent: int = 0
     warnings: dict[str, str] = field(default_factory=dict)
-    """Each message with the first place that it is about."""
+    """The first `file:line:column` of each warning, by its message."""
     references: set[str] = field(default_factory=set)
     """The secrets that the files or their variables refer to; `$${secret:NAME}` refers to none."""
     is_lenient: bool = False
-    """Whether the files are a catalog's: their user is not their author, and cannot mend what Rancher let pass."""
+    """Whether errors that Rancher tolerated are only warnings: set for catalog templates, which users cannot fix."""
 
 
 @dataclass(slots=True, eq=False)
-class Source:
-    """One file."""
+class SourceFile:
+    """A compose file that is being parsed, with the variables that apply to it."""
 
     name: str
     folder: str
-    """Where its relative paths begin."""
+    """The folder against which the file's relative paths are resolved."""
     variables: Mapping[str, str]
-    reading: Reading
+    reading: ParseContext
     is_legacy: bool = False
     """Whether it has version 1, with services at its top."""
     lines: Sequence[int] = ()
-    """Of a Go template: the line in the file for each line of its output."""
+    """For a Go template, the source line of each rendered line."""
 
     def line_of(self, line: int) -> int:
-        """Return the line in the file for one of the text that is parsed."""
+        """Map a line number of the parsed text to the line number in the original file."""
         return self.lines[min(line, len(self.lines)) - 1] if self.lines else line
 
 
@@ -77,14 +77,14 @@ class Value:
     """A scalar, list or mapping of a file; None is YAML's null.  Its methods raise ComposeError."""
 
     content: "str | list[Value] | dict[str, Value] | None"
-    source: Source
+    source: SourceFile
     at: tuple[int, int]
     """Line and column, from 1."""
     is_plain: bool = False
     """Whether it is a scalar without quotes."""
     tag: str | None = None
     weight: int = 1
-    """How many values it stands for."""
+    """Cost of this value and its children in the work budget."""
     key: str = ""
     key_at: tuple[int, int] | None = None
     is_expanded: bool = False
@@ -98,7 +98,7 @@ class Value:
         return ComposeError(self.source.name, *(self.key_at or self.at), message)
 
     def expected(self, what: str) -> ComposeError:
-        """Return an error that says what is there instead, as it is written: a variable may hold a secret."""
+        """Return an "expected X, got Y" error.  The value is quoted unexpanded, since a variable may hold a secret."""
         kinds = {list: "a list", dict: "a mapping", type(None): "nothing"}
         got = kinds.get(type(self.content)) or repr(str(self.content)[:60])
         if isinstance(self.content, str) and any(references_in(self.text())):
@@ -114,14 +114,14 @@ class Value:
         warnings.setdefault(message[:400], f"{self.source.name}:{line}:{column}")
 
     def tolerate(self, error: ComposeError, outcome: str = "it is ignored") -> None:
-        """Raise an error, or in a catalog's files warn of it."""
+        """Raise `error`, or only warn of it in a catalog template."""
         if not self.source.reading.is_lenient or PLACES in error.message:  # Rancher would have used the password.
             raise error
         self.warn(f"{error.message} ({outcome})")
 
     @contextmanager
     def optional(self) -> Iterator[None]:
-        """Read a setting that a catalog's service does without if it is wrong."""
+        """In a catalog template, turn a ComposeError in the block into a warning, and so skip the invalid setting."""
         try:
             yield
         except ComposeError as error:
@@ -136,7 +136,7 @@ class Value:
             raise self.error(f"the files expand to more than {reading.budget} values: use fewer aliases, or split them")
 
     def holding(self, text: str | None) -> "Value":
-        """Return a scalar at the same place whose dollar signs have no meaning."""
+        """Return a scalar with this text and the same source position; variables in it are not expanded."""
         return replace(self, content=text, is_expanded=True)
 
     def text(self) -> str:
@@ -153,7 +153,7 @@ class Value:
                     raise self.error(str(error)) from None
                 self.tolerate(self.error(str(error)), "the text stays as it is")
             self.spend(len(text) // CHARACTERS_PER_VALUE)
-        if _UNFIT.search(text):
+        if _INVALID_CHARACTER.search(text):
             raise self.error("expected UTF-8 text without NUL characters")
         return text
 
@@ -177,7 +177,7 @@ class Value:
         return self.content or {}
 
     def is_mapping(self) -> bool:
-        """Whether it has `entries`; if not, that is an error which a catalog's files may have."""
+        """Return True for a mapping or null.  Otherwise raise, or in a catalog template warn and return False."""
         if not (fits := isinstance(self.content, dict | None)):
             self.tolerate(self.expected("a mapping"))
         return fits
@@ -236,6 +236,6 @@ def error_at_byte(name: str, content: bytes, offset: int, message: str) -> Compo
 
 
 def suggest(word: str, known: Iterable[str]) -> str:
-    """Return the end of a message on an unknown word: the nearest known one, if there is any."""
+    """Return the suffix ": did you mean X?" with the closest known word, or "" if none is close."""
     near = difflib.get_close_matches(word[:80].lower(), list(known), n=1)
     return f": did you mean {near[0]}?" if near else ""

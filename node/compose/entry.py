@@ -1,6 +1,6 @@
-"""Reads one entry under `services`, with its part of rancher-compose.yml.
+"""Parses one entry under `services` of a compose file, together with its section of rancher-compose.yml.
 
-Names of other entries stay unresolved: node.compose.units puts entries together.
+References to other entries stay unresolved: node.compose.units combines the entries into services.
 """
 
 import re
@@ -10,9 +10,9 @@ from typing import Any
 
 from node.compose import values
 from node.compose.document import CHARACTERS_PER_VALUE, Value, decode, suggest
-from node.compose.keys import known, required
+from node.compose.keys import read_keys, required
 from node.compose.merging import host_entries
-from node.compose.mounts import Mounts, read_devices, read_driver, read_gpus
+from node.compose.mounts import MountParser, read_devices, read_driver, read_gpus
 from node.compose.ports import read_exposed, read_ports
 from node.compose.project import HASH, IMAGES, SELECTORS, service_name
 from node.compose.traffic import read_kind, read_selector
@@ -57,8 +57,10 @@ def _extra_hosts(value: Value) -> tuple[str, ...]:
 def _ulimits(value: Value) -> tuple[Ulimit, ...]:
     found = []
     for name, each in sorted(value.entries().items()):
-        said = known(each, "service.ulimits") if isinstance(each.content, dict) else {"soft": each, "hard": each}
-        soft, hard = (values.integer(required(each, said, key)) for key in ("soft", "hard"))
+        settings = (
+            read_keys(each, "service.ulimits") if isinstance(each.content, dict) else {"soft": each, "hard": each}
+        )
+        soft, hard = (values.integer(required(each, settings, key)) for key in ("soft", "hard"))
         found.append(Ulimit(name=name, soft=soft, hard=hard))
     return tuple(found)
 
@@ -83,39 +85,39 @@ def _health_test(value: Value) -> tuple[str, ...]:
 
 
 def _health_check(value: Value) -> HealthCheck:
-    said = known(value, "health_check")
-    required(value, said, "port")
+    settings = read_keys(value, "health_check")
+    required(value, settings, "port")
     special: Mapping[str, Callable[[Value], Any]] = {
         "request_line": values.text,
         "name": values.text,
         "strategy": values.one_of("none", "recreate", "recreateOnQuorum"),
         "recreate_on_quorum_strategy_config": _quorum,
     }
-    fields: dict[str, Any] = {key: special.get(key, values.integer)(each) for key, each in said.items()}
+    fields: dict[str, Any] = {key: special.get(key, values.integer)(each) for key, each in settings.items()}
     return HealthCheck(**fields)
 
 
 def _quorum(value: Value) -> Quorum:
-    said = known(value, "health_check.recreate_on_quorum_strategy_config")
-    return Quorum(**{key: values.integer(each) for key, each in said.items()})
+    settings = read_keys(value, "health_check.recreate_on_quorum_strategy_config")
+    return Quorum(**{key: values.integer(each) for key, each in settings.items()})
 
 
 def _metadata(value: Value) -> dict[str, Any]:
     return {key: values.json_value(each) for key, each in value.entries().items() if key != HASH}
 
 
-def _same(names: str, convert: Callable[[Value], Any]) -> Converters:
+def _same_name_keys(names: str, convert: Callable[[Value], Any]) -> Converters:
     return {name: (name, convert) for name in names.split()}
 
 
 LAUNCH_KEYS: Converters = {
     "command": ("command", lambda value: values.words(value) or None),
     "entrypoint": ("entry_point", values.words),
-    **_same("working_dir user hostname", values.text),
+    **_same_name_keys("working_dir user hostname", values.text),
     "domainname": ("domain_name", values.text),
     "ports": ("ports", read_ports),
     "expose": ("expose", read_exposed),
-    **_same("dns dns_search dns_opt group_add device_cgroup_rules", values.texts),
+    **_same_name_keys("dns dns_search dns_opt group_add device_cgroup_rules", values.texts),
     "extra_hosts": ("extra_hosts", _extra_hosts),
     "devices": ("devices", read_devices),
     "gpus": ("device_requests", read_gpus),
@@ -124,20 +126,20 @@ LAUNCH_KEYS: Converters = {
     "memswap_limit": ("memory_swap", values.size),
     "mem_swappiness": ("memory_swappiness", values.integer),
     "shm_size": ("shm_size", values.size),
-    **_same("cpu_shares pids_limit oom_score_adj", values.integer),
-    **_same("cpu_quota cpu_period", values.microseconds),
+    **_same_name_keys("cpu_shares pids_limit oom_score_adj", values.integer),
+    **_same_name_keys("cpu_quota cpu_period", values.microseconds),
     "cpuset": ("cpu_set", values.text),
     "ulimits": ("ulimits", _ulimits),
-    **_same("sysctls storage_opt", values.mapping),
-    **_same("privileged read_only stdin_open tty oom_kill_disable", values.boolean),
+    **_same_name_keys("sysctls storage_opt", values.mapping),
+    **_same_name_keys("privileged read_only stdin_open tty oom_kill_disable", values.boolean),
     "init": ("run_init", values.boolean),
-    **_same("cap_add cap_drop", _capabilities),
+    **_same_name_keys("cap_add cap_drop", _capabilities),
     "security_opt": ("security_opt", _security_options),
     "pid": ("pid_mode", values.one_of("host")),
     "ipc": ("ipc_mode", values.one_of("host", "private", "shareable", "none")),
-    **_same("uts userns_mode", values.one_of("host")),
-    **_same("volume_driver", read_driver),
-    **_same("cgroup_parent runtime platform stop_signal log_driver", values.text),
+    **_same_name_keys("uts userns_mode", values.one_of("host")),
+    **_same_name_keys("volume_driver", read_driver),
+    **_same_name_keys("cgroup_parent runtime platform stop_signal log_driver", values.text),
     "log_opt": ("log_options", values.mapping),
     "stop_grace_period": ("stop_timeout", values.seconds),
 }
@@ -150,18 +152,18 @@ HEALTHCHECK_KEYS: Converters = {
     "retries": ("health_retries", values.integer),
 }
 RANCHER_LAUNCH_KEYS: Converters = {
-    **_same("health_check", _health_check),
-    **_same("start_on_create", values.boolean),
-    **_same("milli_cpu_reservation", values.integer),
+    **_same_name_keys("health_check", _health_check),
+    **_same_name_keys("start_on_create", values.boolean),
+    **_same_name_keys("milli_cpu_reservation", values.integer),
 }
 SERVICE_KEYS: Converters = {
-    **_same("scale", values.integer),
-    **_same("description", values.text),
-    **_same("retain_ip", values.boolean),
-    **_same("metadata", _metadata),
+    **_same_name_keys("scale", values.integer),
+    **_same_name_keys("description", values.text),
+    **_same_name_keys("retain_ip", values.boolean),
+    **_same_name_keys("metadata", _metadata),
 }
-_BALANCER_KEYS: Converters = {**LAUNCH_KEYS, **_same("ports expose", lambda value: read_ports(value, ""))}
-"""Both are listeners, and one without a protocol is for HTTP."""
+_BALANCER_KEYS: Converters = {**LAUNCH_KEYS, **_same_name_keys("ports expose", lambda value: read_ports(value, ""))}
+"""Launch keys of a balancer: `ports` and `expose` both define listeners, which default to HTTP."""
 _LOGGING: Converters = {"driver": LAUNCH_KEYS["log_driver"], "options": LAUNCH_KEYS["log_opt"]}
 _LIMITS: Converters = {"memory": LAUNCH_KEYS["mem_limit"], "pids": LAUNCH_KEYS["pids_limit"]}
 _RESERVATIONS: Converters = {
@@ -171,8 +173,8 @@ _RESERVATIONS: Converters = {
 }
 _ENDPOINT_MODE: Converters = {"endpoint_mode": ("has_vip", lambda value: values.one_of("vip", "dnsrr")(value) == "vip")}
 _STRATEGY: Converters = {
-    **_same("start_first", values.boolean),
-    **_same("batch_size", values.integer),
+    **_same_name_keys("start_first", values.boolean),
+    **_same_name_keys("batch_size", values.integer),
     "interval_millis": ("interval_ms", values.integer),
     "parallelism": ("batch_size", lambda value: values.integer(value) or MAX_SCALE),
     "delay": ("interval_ms", values.milliseconds),
@@ -183,15 +185,16 @@ _STRATEGY: Converters = {
 
 @dataclass(slots=True, eq=False)
 class ServiceEntry:
-    """One entry while it is read: it becomes a service or a sidekick."""
+    """A partly parsed entry under `services`; it becomes a service or a sidekick."""
 
     value: Value
     said: dict[str, Value]
+    """The keys that the entry sets in both files, with their values."""
     name: str
-    """In the stack; `value.key` is the one in the file."""
+    """The name in the stack; `value.key` is the name in the file."""
     kind: ServiceKind = "service"
     launch: dict[str, Any] = field(default_factory=dict)
-    """Fields of LaunchConfig, but for the next two."""
+    """Fields of LaunchConfig, except for labels and aliases."""
     labels: dict[str, str] = field(default_factory=dict)
     aliases: set[str] = field(default_factory=set)
     service: dict[str, Any] = field(default_factory=dict)
@@ -201,17 +204,17 @@ class ServiceEntry:
     places: dict[str, Value] = field(default_factory=dict)
     """Where each field is set, for errors."""
     sets_scale: bool = False
-    says_restart: bool = False
+    sets_restart: bool = False
     networks: frozenset[str] = frozenset({"default"})
     addresses: set[str] = field(default_factory=set)
-    """The fixed ones that it asks for."""
+    """The static IPv4 addresses that the entry requests."""
     own_volumes: dict[str, Value] = field(default_factory=dict)
     """The names of its `per_container` volumes, by their paths."""
     network_of: Value | None = None
     """Names the entry whose network it shares."""
 
     def take(self, fields: dict[str, Any], said: Mapping[str, Value], converters: Converters) -> None:
-        """Set `fields` from those of the keys that have a converter."""
+        """Convert each key of `said` that has a converter, and store the result in `fields`."""
         for key, value in said.items():
             if key in converters:
                 name, convert = converters[key]
@@ -227,30 +230,30 @@ class ServiceEntry:
 
 
 def name_of(value: Value) -> str:
-    """Return the name of an entry in the stack; the user of a catalog cannot mend two hyphens in a row."""
+    """Return an entry's name in the stack.  In catalog templates, which users cannot fix, `--` becomes `-`."""
     name = service_name(value.key)
     return re.sub("--+", "-", name) if value.source.reading.is_lenient else name
 
 
-def read_entry(value: Value, rancher: Value | None, mounts: Mounts) -> ServiceEntry:
-    """Read what both files say about a name.  Raises ComposeError."""
-    own, of_rancher = known(value, "service"), known(rancher, "rancher-compose.yml")
-    said = own | of_rancher
-    entry = ServiceEntry(value, said, name_of(value), places=dict(said), sets_scale="scale" in own)
+def read_entry(value: Value, rancher: Value | None, mounts: MountParser) -> ServiceEntry:
+    """Parse a service's entries in the compose file and in rancher-compose.yml.  Raises ComposeError."""
+    own, of_rancher = read_keys(value, "service"), read_keys(rancher, "rancher-compose.yml")
+    settings = own | of_rancher
+    entry = ServiceEntry(value, settings, name_of(value), places=dict(settings), sets_scale="scale" in own)
     if value.source.is_legacy:
         entry.strategy["batch_size"] = LEGACY_BATCH_SIZE
     _read_image(entry)
-    entry.kind = read_kind(said["image"].text(), said, of_rancher)
+    entry.kind = read_kind(settings["image"].text(), settings, of_rancher)
     if entry.kind in IMAGES:
         entry.launch["image_uuid"] = f"docker:{IMAGES[entry.kind]}"
-    entry.take(entry.launch, said, _BALANCER_KEYS if entry.kind == "loadBalancerService" else LAUNCH_KEYS)
-    entry.take(entry.launch, said, RANCHER_LAUNCH_KEYS)
-    entry.take(entry.launch, known(said.get("logging"), "service.logging"), _LOGGING)
-    entry.take(entry.service, said, SERVICE_KEYS)
-    entry.take(entry.strategy, known(said.get("upgrade_strategy"), "upgrade_strategy"), _STRATEGY)
-    entry.launch |= mounts.read(said)
-    entry.own_volumes = mounts.per_container(said)
-    entry.places.setdefault("secrets", said.get("configs", value))
+    entry.take(entry.launch, settings, _BALANCER_KEYS if entry.kind == "loadBalancerService" else LAUNCH_KEYS)
+    entry.take(entry.launch, settings, RANCHER_LAUNCH_KEYS)
+    entry.take(entry.launch, read_keys(settings.get("logging"), "service.logging"), _LOGGING)
+    entry.take(entry.service, settings, SERVICE_KEYS)
+    entry.take(entry.strategy, read_keys(settings.get("upgrade_strategy"), "upgrade_strategy"), _STRATEGY)
+    entry.launch |= mounts.read(settings)
+    entry.own_volumes = mounts.per_container(settings)
+    entry.places.setdefault("secrets", settings.get("configs", value))
     for step in (_read_labels, _read_environment, _read_healthcheck, _read_network_mode, _read_names, _read_deploy):
         step(entry)
     _read_selectors(entry)
@@ -258,31 +261,31 @@ def read_entry(value: Value, rancher: Value | None, mounts: Mounts) -> ServiceEn
     return entry
 
 
-def is_built(said: Mapping[str, Value]) -> bool:
+def is_built(settings: Mapping[str, Value]) -> bool:
     """Whether the image of an entry is built: with `build` it comes from a registry only if the files ask for that."""
-    is_named = "image" in said and said["image"].content != local_reference("")
-    pulls = is_named and "pull_policy" in said and said["pull_policy"].text() in _PULLS
-    return "build" in said and said["build"].source.reading.read_file is not None and not pulls
+    is_named = "image" in settings and settings["image"].content != local_reference("")
+    pulls = is_named and "pull_policy" in settings and settings["pull_policy"].text() in _PULLS
+    return "build" in settings and settings["build"].source.reading.read_file is not None and not pulls
 
 
 def _read_image(entry: ServiceEntry) -> None:
-    said = entry.said
-    if is_built(said):
-        said.setdefault("image", said["build"].holding(local_reference("")))
-    elif "build" in said and entry.value.source.reading.read_file is None:
+    settings = entry.said
+    if is_built(settings):
+        settings.setdefault("image", settings["build"].holding(local_reference("")))
+    elif "build" in settings and entry.value.source.reading.read_file is None:
         why = "the API builds no images: use `node compose up` in the project's folder"
-        if "image" not in said:
-            raise said["build"].key_error(f"build is not supported: {why}")
-        said["build"].warn(f"build is ignored: {why}")
-    image = entry.places["image_uuid"] = required(entry.value, said, "image")
+        if "image" not in settings:
+            raise settings["build"].key_error(f"build is not supported: {why}")
+        settings["build"].warn(f"build is ignored: {why}")
+    image = entry.places["image_uuid"] = required(entry.value, settings, "image")
     entry.launch["image_uuid"] = f"docker:{image.text()}"
-    if "type" in said:
-        values.one_of("container")(said["type"])
-    policy = said["pull_policy"].text() if "pull_policy" in said else "missing"
+    if "type" in settings:
+        values.one_of("container")(settings["type"])
+    policy = settings["pull_policy"].text() if "pull_policy" in settings else "missing"
     if policy == "always":
         entry.labels["io.rancher.container.pull_image"] = "always"
-    elif policy not in _PULLS and not is_built(said):
-        said["pull_policy"].warn(f"pull_policy {policy} is ignored: a host pulls an image if it lacks it")
+    elif policy not in _PULLS and not is_built(settings):
+        settings["pull_policy"].warn(f"pull_policy {policy} is ignored: a host pulls an image if it lacks it")
 
 
 def _read_labels(entry: ServiceEntry) -> None:
@@ -292,8 +295,8 @@ def _read_labels(entry: ServiceEntry) -> None:
         for name, each in values.pairs(entry.said["labels"]).items():
             with each.optional():
                 entry.labels[name] = "" if each.content is None else values.scalar(each)
-    if (backup := known(entry.said.get("x-corral"), "service.x-corral").get("backup")) is not None:
-        for key, each in known(backup, "service.x-corral.backup").items():
+    if (backup := read_keys(entry.said.get("x-corral"), "service.x-corral").get("backup")) is not None:
+        for key, each in read_keys(backup, "service.x-corral.backup").items():
             entry.labels[BACKUP_LABEL if key == "every" else f"{BACKUP_LABEL}.{key}"] = each.text()
         if entry.labels.get(BACKUP_LABEL) == "never":
             del entry.labels[BACKUP_LABEL]
@@ -304,7 +307,7 @@ def _read_labels(entry: ServiceEntry) -> None:
 
 
 def _read_selectors(entry: ServiceEntry) -> None:
-    """Selectors leave the labels: so they can change without new containers."""
+    """Move selector labels to fields of the service, so that they can change without new containers."""
     for label, name in SELECTORS.items():
         if text := entry.labels.pop(label, ""):
             where = entry.places[name] = entry.said.get("labels", entry.value)
@@ -314,11 +317,12 @@ def _read_selectors(entry: ServiceEntry) -> None:
 def _read_environment(entry: ServiceEntry) -> None:
     found: dict[str, str] = {}
     for each in entry.items("env_file"):
-        said = known(each, "service.env_file") if isinstance(each.content, dict) else {"path": each}
+        settings = read_keys(each, "service.env_file") if isinstance(each.content, dict) else {"path": each}
         with each.optional():
-            found |= required(each, said, "path").read_variables(
-                is_required="required" not in said or values.boolean(said["required"]),
-                is_raw=each.source.is_legacy or ("format" in said and bool(values.one_of("raw")(said["format"]))),
+            found |= required(each, settings, "path").read_variables(
+                is_required="required" not in settings or values.boolean(settings["required"]),
+                is_raw=each.source.is_legacy
+                or ("format" in settings and bool(values.one_of("raw")(settings["format"]))),
             )
     for name, each in (values.pairs(entry.said["environment"]) if "environment" in entry.said else {}).items():
         if each.content is not None:
@@ -331,7 +335,7 @@ def _read_environment(entry: ServiceEntry) -> None:
 
 
 def _warn_of_templates(entry: ServiceEntry) -> None:
-    """Swarm fills in `{{.Task.Slot}}` and the like in these keys."""
+    """Warn that Swarm's placeholders, such as `{{.Task.Slot}}`, are not expanded."""
     launch = entry.launch
     mounted = (
         *launch["data_volumes"],
@@ -347,11 +351,11 @@ def _warn_of_templates(entry: ServiceEntry) -> None:
 
 
 def _read_healthcheck(entry: ServiceEntry) -> None:
-    said = known(entry.said.get("healthcheck"), "service.healthcheck")
-    if "disable" in said and values.boolean(said["disable"]):
+    settings = read_keys(entry.said.get("healthcheck"), "service.healthcheck")
+    if "disable" in settings and values.boolean(settings["disable"]):
         entry.launch["health_cmd"] = ("NONE",)
     else:
-        entry.take(entry.launch, said, HEALTHCHECK_KEYS)
+        entry.take(entry.launch, settings, HEALTHCHECK_KEYS)
 
 
 def _read_network_mode(entry: ServiceEntry) -> None:
@@ -371,17 +375,17 @@ def _read_network_mode(entry: ServiceEntry) -> None:
 
 def _read_names(entry: ServiceEntry) -> None:
     """Collect the names under which Docker's own DNS would answer for the container."""
-    said, names = entry.said, {entry.value.key}
-    if "container_name" in said:
-        names.update(_aliases(said["container_name"]))
-    is_wanted = values.boolean(said["x-hostname-alias"]) if "x-hostname-alias" in said else True
-    if "hostname" in said and is_wanted and not said["hostname"].source.is_legacy:
-        names.update(_aliases(said["hostname"]))
+    settings, names = entry.said, {entry.value.key}
+    if "container_name" in settings:
+        names.update(_aliases(settings["container_name"]))
+    is_wanted = values.boolean(settings["x-hostname-alias"]) if "x-hostname-alias" in settings else True
+    if "hostname" in settings and is_wanted and not settings["hostname"].source.is_legacy:
+        names.update(_aliases(settings["hostname"]))
     entry.aliases |= names - {entry.name}
-    networks = values.pairs(said["networks"]) if "networks" in said else {}
+    networks = values.pairs(settings["networks"]) if "networks" in settings else {}
     entry.networks = frozenset(networks) or entry.networks
     for each in networks.values():
-        more = known(each, "service.networks")
+        more = read_keys(each, "service.networks")
         entry.aliases.update(_aliases(more["aliases"]) if "aliases" in more else ())
         if "ipv4_address" in more:
             entry.service.setdefault("retain_ip", True)
@@ -393,7 +397,7 @@ def _read_names(entry: ServiceEntry) -> None:
 
 
 def _aliases(value: Value) -> Iterator[str]:
-    """Docker takes any text as a name, also one that no query can ask for."""
+    """Yield the aliases that are valid DNS names, and warn of the others, which Docker would accept."""
     for each in value.items():
         name = each.text().removeprefix("/").removesuffix(".")
         if is_alias(name):
@@ -403,19 +407,25 @@ def _aliases(value: Value) -> Iterator[str]:
 
 
 def _read_deploy(entry: ServiceEntry) -> None:
-    said = known(entry.said.get("deploy"), "service.deploy")
-    entry.take(entry.service, said, {"replicas": SERVICE_KEYS["scale"]})
-    entry.take(entry.service, said, _ENDPOINT_MODE)
-    entry.sets_scale |= "replicas" in said
-    if "labels" in said:
-        entry.labels = values.mapping(said["labels"]) | entry.labels
-    mode = values.one_of("replicated", "global", "replicated-job", "global-job")(said["mode"]) if "mode" in said else ""
+    settings = read_keys(entry.said.get("deploy"), "service.deploy")
+    entry.take(entry.service, settings, {"replicas": SERVICE_KEYS["scale"]})
+    entry.take(entry.service, settings, _ENDPOINT_MODE)
+    entry.sets_scale |= "replicas" in settings
+    if "labels" in settings:
+        entry.labels = values.mapping(settings["labels"]) | entry.labels
+    mode = (
+        values.one_of("replicated", "global", "replicated-job", "global-job")(settings["mode"])
+        if "mode" in settings
+        else ""
+    )
     if mode.startswith("global"):
         entry.labels[GLOBAL_LABEL] = "true"
-    _read_restart(entry, known(said.get("restart_policy"), "service.deploy.restart_policy"), is_job="job" in mode)
-    _read_resources(entry, known(said.get("resources"), "service.deploy.resources"))
-    _read_placement(entry, known(said.get("placement"), "service.deploy.placement"))
-    update = known(said.get("update_config"), "service.deploy.update_config")
+    _read_restart(
+        entry, read_keys(settings.get("restart_policy"), "service.deploy.restart_policy"), is_job="job" in mode
+    )
+    _read_resources(entry, read_keys(settings.get("resources"), "service.deploy.resources"))
+    _read_placement(entry, read_keys(settings.get("placement"), "service.deploy.placement"))
+    update = read_keys(settings.get("update_config"), "service.deploy.update_config")
     entry.take(entry.strategy, update, _STRATEGY)
     if "failure_action" in update:
         action = values.one_of("pause", "rollback", "continue")(update["failure_action"])
@@ -426,7 +436,7 @@ def _read_deploy(entry: ServiceEntry) -> None:
 
 def _read_restart(entry: ServiceEntry, deploy: Mapping[str, Value], *, is_job: bool) -> None:
     value = entry.said.get("restart")
-    entry.says_restart = value is not None or "condition" in deploy
+    entry.sets_restart = value is not None or "condition" in deploy
     policy = value.text() if value is not None else "on-failure" if is_job else "always"
     if value is not None and not re.fullmatch(r"no|false|always|unless-stopped|on-failure(:[0-9]{1,9})?", policy):
         value.tolerate(value.expected("no, always, unless-stopped or on-failure[:TIMES]"))
@@ -445,18 +455,20 @@ def _read_restart(entry: ServiceEntry, deploy: Mapping[str, Value], *, is_job: b
         entry.launch["restart_policy"] = policy
 
 
-def _read_resources(entry: ServiceEntry, said: Mapping[str, Value]) -> None:
-    limits = known(said.get("limits"), "service.deploy.resources.limits")
+def _read_resources(entry: ServiceEntry, settings: Mapping[str, Value]) -> None:
+    limits = read_keys(settings.get("limits"), "service.deploy.resources.limits")
     entry.take(entry.launch, limits, _LIMITS)
-    entry.take(entry.launch, known(said.get("reservations"), "service.deploy.resources.reservations"), _RESERVATIONS)
+    entry.take(
+        entry.launch, read_keys(settings.get("reservations"), "service.deploy.resources.reservations"), _RESERVATIONS
+    )
     cpus = limits.get("cpus") or entry.said.get("cpus")
     if cpus is not None and values.thousandths(cpus):
         entry.launch |= {"cpu_period": CPU_PERIOD, "cpu_quota": values.thousandths(cpus) * CPU_PERIOD // 1000}
         entry.places["cpu_quota"] = cpus
 
 
-def _read_placement(entry: ServiceEntry, said: Mapping[str, Value]) -> None:
-    for each in said["constraints"].items() if "constraints" in said else ():
+def _read_placement(entry: ServiceEntry, settings: Mapping[str, Value]) -> None:
+    for each in settings["constraints"].items() if "constraints" in settings else ():
         match = _CONSTRAINT.match(each.text())
         subject = "" if match is None else match[1].strip()
         subject = f"node.labels.{NAME_LABEL}" if subject == "node.hostname" else subject
@@ -467,8 +479,8 @@ def _read_placement(entry: ServiceEntry, said: Mapping[str, Value]) -> None:
             each.warn(f"constraints on {subject} are ignored: all hosts are equal in that")
         else:
             raise each.expected("node.hostname == HOST, or node.labels.NAME == VALUE (`node host label` sets them)")
-    if "max_replicas_per_node" in said:
-        values.one_of("1")(said["max_replicas_per_node"])
+    if "max_replicas_per_node" in settings:
+        values.one_of("1")(settings["max_replicas_per_node"])
         _add_rule(entry, "container_label_ne", "io.rancher.stack_service.name=${stack_name}/${service_name}")
 
 

@@ -26,7 +26,7 @@ def to_text(value: object) -> str:
 
 
 def _to_number(value: object) -> int:
-    """As in Sprig, what is no number is 0."""
+    """Convert a value to an integer; as in Sprig, anything non-numeric is 0."""
     return int(text) if re.fullmatch(r"[-+]?[0-9]{1,18}", text := to_text(value)) else 0
 
 
@@ -138,12 +138,12 @@ FUNCTIONS: Mapping[str, tuple[str, Callable[..., object]]] = {
     "max": ("nn*", max),
     "min": ("nn*", min),
 }
-"""With the arguments: `t` text, `n` number, `a` anything; `*` repeats the last one."""
+"""Signature and implementation by name.  Argument types: `t` text, `n` number, `a` any; `*` repeats the last."""
 _CONVERTERS: Mapping[str, Callable[[object], object]] = {"t": to_text, "n": _to_number, "a": lambda value: value}
 
 
 def call(name: str, arguments: Sequence[object]) -> object:
-    """Return what a function makes of its arguments."""
+    """Call a template function, after checking and converting its arguments."""
     signature, function = FUNCTIONS[name]
     kinds = signature.rstrip("*")
     if len(arguments) < len(kinds) or (len(arguments) > len(kinds) and kinds == signature):

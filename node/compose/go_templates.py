@@ -1,7 +1,7 @@
-"""Go templates in a catalog's compose files: `if`, `range`, `with`, variables and pipelines (docs/catalog.md).
+"""Interpreter for Go templates in catalog compose files: `if`, `range`, `with`, variables and pipelines.
 
-The rules are those of Go's package text/template.  A template is a stranger's program: its steps, depth and output are
-bounded, and it sees only the values that it is given.
+It follows Go's package text/template; see docs/catalog.md.  A template is untrusted code: its steps, depth and output
+are bounded, and it sees only the values that it is given.
 """
 
 import json
@@ -16,7 +16,7 @@ from node.compose.go_functions import FUNCTIONS, MAX_TEXT, call, to_text
 MAX_STEPS = 100_000
 MAX_DEPTH = 32
 
-_SIGN = re.compile(r"""\{\{(?:[^{}]*?\.(?:Values|Stack|Release)\b|-? ?["`]\{\{)""")
+_TEMPLATE_MARKER = re.compile(r"""\{\{(?:[^{}]*?\.(?:Values|Stack|Release)\b|-? ?["`]\{\{)""")
 _OPT_OUT = re.compile(r"\s*# ?notemplating")
 _OPEN = re.compile(r"(?<!%)\{\{(-\s)?|(?<=%)\{\{(?!\w+\}\})(-\s)?")
 """`%{{stack_name}}` is a macro of Rancher's, and no action."""
@@ -45,12 +45,12 @@ class _Node:
 
 
 def is_go_template(text: str) -> bool:
-    """Whether a file of a catalog is one.  The name cannot tell: the API gets only the text."""
-    return bool(_SIGN.search(text)) and not _OPT_OUT.match(text)
+    """Whether a catalog file is a Go template, judged by its content: the API does not get the file name."""
+    return bool(_TEMPLATE_MARKER.search(text)) and not _OPT_OUT.match(text)
 
 
 def render(text: str, name: str, values: Mapping[str, object]) -> tuple[str, list[int]]:
-    """Return the output, and for each of its lines the line of the template.  Raises ComposeError."""
+    """Render a template; return the output and the source line of each output line.  Raises ComposeError."""
     template = _Template()
     try:
         nodes, end = template.parse(template.scan(text), 0)
@@ -63,7 +63,7 @@ def render(text: str, name: str, values: Mapping[str, object]) -> tuple[str, lis
 
 
 class _Template:
-    """One run.  Its methods raise ValueError, which is about `line`."""
+    """The state of one rendering.  Its methods raise ValueError; `line` is then the position of the error."""
 
     def __init__(self) -> None:
         self.line = 1
@@ -176,7 +176,7 @@ class _Template:
         return self._charged(piped[0])
 
     def _charged(self, value: object) -> object:
-        """Each use of a value costs by its size, so that no loop can double one for long."""
+        """Charge a value's size to the step budget and return it, so that no loop can keep doubling a value."""
         items = value.values() if isinstance(value, dict) else value if isinstance(value, list) else [value]
         self._spend(1 + sum(1 + len(each) // CHARACTERS_PER_VALUE if isinstance(each, str) else 1 for each in items))
         return value

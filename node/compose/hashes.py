@@ -1,8 +1,8 @@
-"""The hashes by which rancher-compose 0.7 knows that it has nothing to do (docs/compose.md).
+"""Computes the config hashes by which rancher-compose 0.7 detects unchanged services (docs/compose.md).
 
-We store them for that program, and compare field by field ourselves.  It hashes its Go structs as YAML would name them:
-keys in order, every key and value followed by a zero byte, empty values left out.  A launch config has what
-`POST scripts/transform` answers, so fields that the program does not know do not count.
+They are stored for that program; Corral compares field by field.  It hashes its Go structs under their YAML names:
+sorted keys, a zero byte after every key and value, empty values omitted.  A launch config is hashed as `POST
+scripts/transform` returns it, so fields unknown to the program do not count.
 """
 
 import hashlib
@@ -17,8 +17,8 @@ from node.state.rules.published import parse_port
 from node.state.service_kinds import KINDS
 
 _UNHASHED = frozenset({HASH, "links", "scale", "selector_container", "selector_link", "environment_id"})
-"""Keys that count at no depth."""
-_AS_THEY_ARE = (
+"""Keys that are excluded from the hash at any depth."""
+_VERBATIM_FIELDS = (
     "cap_add", "cap_drop", "command", "cpu_set", "cpu_shares", "data_volumes_from_launch_configs", "devices", "dns",
     "dns_search", "domain_name", "entry_point", "environment", "extra_hosts", "hostname", "image_uuid", "labels",
     "memory", "memory_swap", "network_launch_config", "network_mode", "pid_mode", "privileged", "read_only",
@@ -27,7 +27,7 @@ _AS_THEY_ARE = (
 
 
 def with_hashes(config: ServiceConfig, health_checks: Mapping[str, Mapping[str, Any]]) -> ServiceConfig:
-    """Return a service with its hashes; `health_checks` has for it and its sidekicks the keys that the file has."""
+    """Return a service with hashes added.  `health_checks` has the keys set in the file, by service or sidekick."""
     own = health_checks.get(config.name)
     service = _struct({"name": config.name, "metadata": config.metadata, "retain_ip": config.retain_ip})
     metadata = {**config.metadata, HASH: _digest({"service": service, **_health_check(own)})}
@@ -49,7 +49,7 @@ def _hashed(launch: LaunchConfig, **more: Any) -> LaunchConfig:
     volumes = launch.data_volumes
     ports = sorted(launch.ports, key=lambda text: (parse_port(text).private, parse_port(text).protocol))
     fields = {
-        **{name: getattr(launch, name) for name in _AS_THEY_ARE},
+        **{name: getattr(launch, name) for name in _VERBATIM_FIELDS},
         "data_volumes": sorted(each for each in volumes if ":" not in each) + [each for each in volumes if ":" in each],
         "ports": [each.removeprefix("0.0.0.0:").removeprefix(":") for each in ports],
         "log_config": _struct({"driver": launch.log_driver, "config": launch.log_options}),
@@ -58,13 +58,13 @@ def _hashed(launch: LaunchConfig, **more: Any) -> LaunchConfig:
     return msgspec.structs.replace(launch, labels={**launch.labels, HASH: _digest(_struct(fields, "container"))})
 
 
-def _health_check(said: Mapping[str, Any] | None) -> dict[str, Any]:
-    if said is None:
+def _health_check(settings: Mapping[str, Any] | None) -> dict[str, Any]:
+    if settings is None:
         return {}
     nested = {
-        key: _struct(msgspec.structs.asdict(each)) for key, each in said.items() if isinstance(each, msgspec.Struct)
+        key: _struct(msgspec.structs.asdict(each)) for key, each in settings.items() if isinstance(each, msgspec.Struct)
     }
-    return {"health_check": _struct({**said, **nested})}
+    return {"health_check": _struct({**settings, **nested})}
 
 
 def _struct(fields: Mapping[str, Any], type_: str = "") -> dict[str, Any]:

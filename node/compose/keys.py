@@ -1,6 +1,6 @@
-"""Every key of compose files, and what becomes of it.  The table in docs/compose.md is written from here.
+"""The table of all compose keys, and how each is supported.  The table in docs/compose.md is generated from it.
 
-Readers see a mapping only through `known`, so no key is dropped in silence.
+Parsers access mappings only through `read_keys`, so no key is dropped silently.
 """
 
 from collections.abc import Mapping
@@ -10,37 +10,37 @@ import msgspec
 
 from node.compose.document import Value, suggest
 
-Fate = Literal["honoured", "translated", "ignored", "refused"]
+SupportLevel = Literal["honoured", "translated", "ignored", "refused"]
 
 
-class Key(msgspec.Struct, frozen=True):
-    """What becomes of a key, and how or why."""
+class KeySupport(msgspec.Struct, frozen=True):
+    """How a compose key is supported, with an explanation for users."""
 
-    fate: Fate
+    fate: SupportLevel
     note: str = ""
 
 
-def _honoured(names: str, note: str = "") -> dict[str, Key]:
-    return dict.fromkeys(names.split(), Key("honoured", note))
+def _honoured(names: str, note: str = "") -> dict[str, KeySupport]:
+    return dict.fromkeys(names.split(), KeySupport("honoured", note))
 
 
-def _translated(names: str, how: str) -> dict[str, Key]:
-    return dict.fromkeys(names.split(), Key("translated", how))
+def _translated(names: str, how: str) -> dict[str, KeySupport]:
+    return dict.fromkeys(names.split(), KeySupport("translated", how))
 
 
-def _ignored(names: str, why: str) -> dict[str, Key]:
-    return dict.fromkeys(names.split(), Key("ignored", why))
+def _ignored(names: str, why: str) -> dict[str, KeySupport]:
+    return dict.fromkeys(names.split(), KeySupport("ignored", why))
 
 
-def _refused(names: str, why: str) -> dict[str, Key]:
-    return dict.fromkeys(names.split(), Key("refused", why))
+def _refused(names: str, why: str) -> dict[str, KeySupport]:
+    return dict.fromkeys(names.split(), KeySupport("refused", why))
 
 
 _BY_HAND = "use `docker build` and `node image push`"
 _ONE_NETWORK = "all services of an environment share one network"
 _NO_MODELS = "run it as a service with an image"
 
-_OF_RANCHER = {
+_RANCHER_KEYS = {
     **_honoured("health_check metadata retain_ip upgrade_strategy description start_on_create milli_cpu_reservation"),
     **_honoured("load_balancer_config certs default_cert", "of a load balancer"),
     **_honoured("lb_config", "of a load balancer; with the image `rancher/lb-service-haproxy`, links lead nowhere"),
@@ -83,10 +83,10 @@ _SERVICE = {
     **_honoured("gpus", "on hosts that have such cards: docs/projects.md"),
     **_refused("use_api_socket", "mount /var/run/docker.sock in `volumes`"),
     **_refused("models provider", _NO_MODELS),
-    **_OF_RANCHER,
+    **_RANCHER_KEYS,
 }
 
-KEYS: Mapping[str, Mapping[str, Key]] = {
+KEYS: Mapping[str, Mapping[str, KeySupport]] = {
     "file": {
         **_honoured("version name include services volumes networks secrets configs"),
         **_translated(".catalog catalog", "the files are a template: docs/catalog.md"),
@@ -213,7 +213,7 @@ KEYS: Mapping[str, Mapping[str, Key]] = {
     "external": _honoured("name", "of a volume, secret or config"),
     "rancher-compose.yml": {
         **_honoured("scale", "of a new service; later use `node compose scale`"),
-        **_OF_RANCHER,
+        **_RANCHER_KEYS,
         **_honoured("hostname", "of an external service"),
     },
     "health_check": _honoured(
@@ -241,14 +241,14 @@ KEYS: Mapping[str, Mapping[str, Key]] = {
         "name cookie domain mode indirect nocache postonly", "the same for `lb_cookie_stickiness_policy`"
     ),
 }
-"""By the mapping that has them.  Other keys that begin with `x-` are the user's own, everywhere."""
+"""The known keys of each section.  Other keys that begin with `x-` are allowed everywhere as user extensions."""
 
 _RANCHER_ONLY = frozenset({"config", "memory", "vcpu", "disks", "userdata"})
 """Refused keys that a catalog's containers can do without."""
 _MAY_BE_EMPTY = frozenset({"entrypoint", "content"})
 
 
-def known(value: Value | None, section: str) -> dict[str, Value]:
+def read_keys(value: Value | None, section: str) -> dict[str, Value]:
     """Return the entries of a mapping that have an effect; null and empty texts count as not set.
 
     Warns of ignored keys, and raises ComposeError for refused ones, and outside of a catalog for unknown ones.

@@ -1,6 +1,6 @@
-"""What Rancher ran, and Corral would refuse: a catalog's entries are changed until they fit, with a warning each.
+"""Repairs catalog templates that Rancher accepted and Corral would reject, with a warning for each change.
 
-Images, data and secrets are never left out: a mistake in them stops the template.
+Images, data and secrets are never dropped: an error in them fails the template.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -13,13 +13,13 @@ from node.compose.project import SIDEKICKS
 
 T = TypeVar("T")
 
-_NEEDED = ("image_uuid", "volume_options", "secret", "data_volumes_from", "network_")
-"""How the names of those fields begin."""
-_WHOLE = ("command", "entry_point", "health_cmd")
+_ESSENTIAL_PREFIXES = ("image_uuid", "volume_options", "secret", "data_volumes_from", "network_")
+"""Prefixes of the fields that are never dropped."""
+_INDIVISIBLE_FIELDS = ("command", "entry_point", "health_cmd")
 
 
-def without_refused(unit: Sequence[ServiceEntry], build: Callable[[], T]) -> T:
-    """Return what `build` makes of a unit.  In a catalog's files, the settings that it refuses are left out."""
+def build_leniently(unit: Sequence[ServiceEntry], build: Callable[[], T]) -> T:
+    """Return `build()` for a service and its sidekicks.  In a catalog template, drop rejected settings and retry."""
     where, outcome = unit[0].value, _attempt(build)
     while isinstance(error := outcome, ComposeError):
         for entry, settings, key, less in _omissions(unit, error) if where.source.reading.is_lenient else ():
@@ -47,15 +47,15 @@ def _attempt(build: Callable[[], T]) -> T | ComposeError:
 def _omissions(
     unit: Sequence[ServiceEntry], error: ComposeError
 ) -> Iterator[tuple[ServiceEntry, dict[str, Any], str, object]]:
-    """Yield each way to leave one thing out: a key, and what remains of its value.  Those that are named come first."""
+    """Yield each way to drop one setting: its key and the remaining value.  Keys named in the error come first."""
     keys = [(each, own, key) for each in unit for own in (each.labels, each.strategy, each.launch) for key in own]
     for entry, settings, key in sorted(keys, key=lambda each: each[2] not in error.message):
         value = settings[key]
-        if key.startswith(_NEEDED):
+        if key.startswith(_ESSENTIAL_PREFIXES):
             continue
         if isinstance(value, dict):
             yield from ((entry, settings, key, {a: b for a, b in value.items() if a != one}) for one in value)
-        elif isinstance(value, tuple) and key not in _WHOLE:
+        elif isinstance(value, tuple) and key not in _INDIVISIBLE_FIELDS:
             spare = (each for each in value if key != "data_volumes" or ":/etc/resolv.conf" in each)
             yield from ((entry, settings, key, tuple(each for each in value if each != one)) for one in spare)
         else:

@@ -7,22 +7,22 @@ import posixpath
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 
-from node.compose.document import Source, Value, suggest
-from node.compose.keys import KEYS, known, required
+from node.compose.document import SourceFile, Value, suggest
+from node.compose.keys import KEYS, read_keys, required
 from node.compose.syntax import MAX_DEPTH, OVERRIDE, RESET, parse_yaml
 from node.compose.values import pairs
 from node.compose.variables import layered
 
 MAX_FILES = 1000
 MAX_CHAIN = 128
-"""Of files that include, or services that extend, each the next."""
+"""Maximum length of a chain of `include` or `extends`."""
 SECTIONS = ("services", "volumes", "networks", "secrets", "configs")
 
 _REPLACED = frozenset({"command", "entrypoint", "test"})
 _PAIRS = frozenset({"environment", "labels", "sysctls", "depends_on", "networks", "annotations"})
 _LISTS = frozenset({"dns", "dns_search", "env_file", "label_file", "tmpfs"})
 _NOT_INHERITED = ("links", "volumes_from")
-"""By `extends` in version 1."""
+"""Keys that `extends` does not inherit in version 1."""
 
 Tree = dict[str, dict[str, Value]]
 """Services, volumes and the other SECTIONS, each by name."""
@@ -38,14 +38,14 @@ def top_level(document: Value) -> dict[str, Value]:
         services = {name: each for name, each in entries.items() if name != ".catalog"}
         catalog = {name: each for name, each in entries.items() if name == ".catalog"}
         return {"services": replace(document, content=services), **catalog}
-    found = known(document, "file")
+    found = read_keys(document, "file")
     if "version" in found and found["version"].text().partition(".")[0] not in ("1", "2", "3"):
         raise found["version"].expected("2 or 3, or no version")
     return found
 
 
 def is_legacy(entries: Mapping[str, Value]) -> bool:
-    """In version 1 a service may have any name, also that of a top-level key."""
+    """Whether top-level entries are those of a version 1 file, where a service may be named like a top-level key."""
     for name in entries.keys() & KEYS["file"].keys() - {".catalog", "catalog"}:
         content = entries[name].content
         if not isinstance(content, dict) or not any(
@@ -56,14 +56,14 @@ def is_legacy(entries: Mapping[str, Value]) -> bool:
 
 
 def merge(base: Value | None, over: Value, depth: int = 0) -> Value:
-    """Return a service, or another entry of a section, with what a later file says about it."""
+    """Merge a later file's value `over` onto `base`, which is a service or another entry of a section."""
     if base is not None and over.content is None and depth < (1 if over.key in _REPLACED else 2):
         return base
     if depth > MAX_DEPTH:
         raise over.error(f"values are nested deeper than {MAX_DEPTH} levels")
     if base is None or over.tag == OVERRIDE or (depth == 1 and _changes_log_driver(base, over)):
         base = over.holding(None)
-    earlier, later = _in_one_form(base, over, depth)
+    earlier, later = _normalize_pair(base, over, depth)
     if isinstance(later, dict):
         return replace(over, content=_merge_entries(earlier if isinstance(earlier, dict) else {}, later, depth + 1))
     if isinstance(earlier, list) and isinstance(later, list) and over.key not in _REPLACED:
@@ -73,15 +73,15 @@ def merge(base: Value | None, over: Value, depth: int = 0) -> Value:
 
 
 def _changes_log_driver(base: Value, over: Value) -> bool:
-    """The options of one driver mean nothing to another."""
+    """Whether `over` selects another log driver, to which the earlier options would not apply."""
     if over.key != "logging":
         return False
     one, other = (each.entries().get("driver") for each in (base, over))
     return bool(one and one.content and other and other.content and one.text() != other.text())
 
 
-def _in_one_form(base: Value, over: Value, depth: int) -> tuple[object, object]:
-    """Return the contents of two values, where a key has several forms in the same one."""
+def _normalize_pair(base: Value, over: Value, depth: int) -> tuple[object, object]:
+    """Return the contents of both values, converted to the same notation if the key allows several."""
     is_text = isinstance(base.content, str) or isinstance(over.content, str)
     if base.content is not None and over.content is not None and depth > 0:
         if over.key == "build" and depth == 1:
@@ -130,7 +130,7 @@ class Merger:
         self._folder = folder
         self._opened = 0
         self._included: dict[tuple[str, ...], Tree] = {}
-        self._extended: dict[tuple[str, int], tuple[Source, dict[str, Value]]] = {}
+        self._extended: dict[tuple[str, int], tuple[SourceFile, dict[str, Value]]] = {}
 
     def tree(self, documents: Iterable[Mapping[str, Value]], chain: tuple[str, ...] = ()) -> Tree:
         """Merge the top levels of documents, later ones over earlier ones; `chain` are the files that include them."""
@@ -152,23 +152,27 @@ class Merger:
         self._opened += 1
         if self._opened > MAX_FILES:
             raise path.error(f"a project has at most {MAX_FILES} files")
-        source = Source(self._name(path), folder, variables, path.source.reading)
+        source = SourceFile(self._name(path), folder, variables, path.source.reading)
         return [top_level(each) for each in parse_yaml(path.read(), source)]
 
     def _name(self, path: Value) -> str:
         return path.path().removeprefix(f"{self._folder}/")
 
     def _include(self, value: Value, chain: tuple[str, ...]) -> Tree:
-        said = known(value, "include") if isinstance(value.content, dict) else {"path": value}
-        paths = required(value, said, "path").items()
+        settings = read_keys(value, "include") if isinstance(value.content, dict) else {"path": value}
+        paths = required(value, settings, "path").items()
         if not paths:
             raise value.expected("the path of a compose file")
-        chain = _lengthen(chain, self._name(paths[0]), value, "files include")
-        folder = said["project_directory"].path() if "project_directory" in said else posixpath.dirname(paths[0].path())
-        env_files = said["env_file"].items() if "env_file" in said else [value.holding(f"{folder}/.env")]
+        chain = _extend_chain(chain, self._name(paths[0]), value, "files include")
+        folder = (
+            settings["project_directory"].path()
+            if "project_directory" in settings
+            else posixpath.dirname(paths[0].path())
+        )
+        env_files = settings["env_file"].items() if "env_file" in settings else [value.holding(f"{folder}/.env")]
         key = (folder, *(each.path() for each in (*paths, *env_files)))
         if key not in self._included:
-            defaults = [each.read_variables(is_required="env_file" in said) for each in reversed(env_files)]
+            defaults = [each.read_variables(is_required="env_file" in settings) for each in reversed(env_files)]
             variables = layered(value.source.variables, *defaults)
             self._included[key] = self.tree(
                 [top for each in paths for top in self._open(each, folder, variables)], chain
@@ -180,11 +184,11 @@ class Merger:
         value = own.get("extends")
         if value is None or value.content is None:
             return service
-        chain = _lengthen(chain, f"{service.key} of {service.source.name}", value, "services extend")
-        said = known(value, "service.extends") if isinstance(value.content, dict) else {"service": value}
-        name = required(value, said, "service")
-        if "file" in said:
-            neighbours = self._services_of(said["file"])
+        chain = _extend_chain(chain, f"{service.key} of {service.source.name}", value, "services extend")
+        settings = read_keys(value, "service.extends") if isinstance(value.content, dict) else {"service": value}
+        name = required(value, settings, "service")
+        if "file" in settings:
+            neighbours = self._services_of(settings["file"])
         if name.text() not in neighbours:
             raise name.error(f"there is no service {name.text()[:60]} to extend{suggest(name.text(), neighbours)}")
         value.spend(neighbours[name.text()].weight)
@@ -206,7 +210,7 @@ class Merger:
         return self._extended[key][1]
 
 
-def _lengthen(chain: tuple[str, ...], name: str, value: Value, what: str) -> tuple[str, ...]:
+def _extend_chain(chain: tuple[str, ...], name: str, value: Value, what: str) -> tuple[str, ...]:
     if name in chain:
         raise value.error(f"{what} each other in a cycle: {' → '.join((*chain[chain.index(name) :], name))}")
     if len(chain) >= MAX_CHAIN:

@@ -1,6 +1,6 @@
-"""What compose files mount into containers: volumes, folders of the host, tmpfs, devices, secrets and configs.
+"""Parses the mounts of compose services: volumes, bind mounts, tmpfs, devices, secrets and configs.
 
-Of two mounts at one path the later one counts: that is how a later file changes a mount.
+If two mounts have the same target, the later one wins: that is how an override file changes a mount.
 """
 
 import posixpath
@@ -10,7 +10,7 @@ from typing import Any
 
 from node.compose import values
 from node.compose.document import Value, suggest
-from node.compose.keys import known, required
+from node.compose.keys import read_keys, required
 from node.compose.merging import Tree
 from node.model import DeviceRequest, SecretMount, VolumeOptions
 from node.state.rules.secret_references import references_in
@@ -20,7 +20,7 @@ _BELOW_PWD = re.compile(r"\$(?:PWD|\{PWD\})[/:]")
 _FOLDERS = {"secrets": "/run/secrets", "configs": "/"}
 
 
-class Mounts:
+class MountParser:
     """Reads the mounts of a project's services, and collects the values of the secrets that they use."""
 
     def __init__(self, stack: str, tree: Tree, in_use: Collection[str]) -> None:
@@ -28,13 +28,13 @@ class Mounts:
         self._stack = stack
         self._in_use = in_use
         self._tree = tree
-        self._said = {
-            section: {name: known(each, keys) for name, each in tree[section].items()}
+        self._declared = {
+            section: {name: read_keys(each, keys) for name, each in tree[section].items()}
             for section, keys in (("volumes", "volumes"), ("secrets", "secrets"), ("configs", "secrets"))
         }
         self._secret_names: dict[tuple[str, str], str] = {}
         self.secrets: dict[str, bytes | None] = {}
-        self.beside: set[str] = set()
+        self.relative_mounts: set[str] = set()
 
     def read(self, said: Mapping[str, Value]) -> dict[str, Any]:
         """Return the fields of a launch config for a service's `volumes`, `tmpfs`, `secrets` and `configs`."""
@@ -48,7 +48,7 @@ class Mounts:
             elif source is None or self._is_per_container(source):
                 volumes.append(target)
             else:
-                name, own = (self._bound(source), None) if kind == "bind" else self._volume(source)
+                name, own = (self._bind_path(source), None) if kind == "bind" else self._volume(source)
                 volumes.append(f"{name}:{target}:{flags}".removesuffix(":"))
                 options |= {} if own is None else {name: own}
         files = [
@@ -57,80 +57,82 @@ class Mounts:
         secrets = tuple({each.target: each for each in files}.values())
         return {"data_volumes": tuple(volumes), "volume_options": options, "tmpfs": tmpfs, "secrets": secrets}
 
-    def per_container(self, said: Mapping[str, Value]) -> dict[str, Value]:
+    def per_container(self, settings: Mapping[str, Value]) -> dict[str, Value]:
         """Return the names of the volumes that each container of a service has for itself, by their paths."""
-        mounts = map(_parse_mount, said["volumes"].items()) if "volumes" in said else ()
+        mounts = map(_parse_mount, settings["volumes"].items()) if "volumes" in settings else ()
         return {target: source for _, source, target, _ in mounts if source and self._is_per_container(source)}
 
     def _is_per_container(self, source: Value) -> bool:
-        said = self._said["volumes"].get(source.text(), {})
-        if "per_container" not in said or not values.boolean(said["per_container"]):
+        settings = self._declared["volumes"].get(source.text(), {})
+        if "per_container" not in settings or not values.boolean(settings["per_container"]):
             return False
-        if "driver" in said and said["driver"].text() != "local":
-            said["driver"].warn(f"driver {said['driver'].text()} is ignored: a per_container volume is on its host")
+        if "driver" in settings and settings["driver"].text() != "local":
+            settings["driver"].warn(
+                f"driver {settings['driver'].text()} is ignored: a per_container volume is on its host"
+            )
         return True
 
-    def _bound(self, source: Value) -> str:
+    def _bind_path(self, source: Value) -> str:
         """Return the path of a bind mount, and note those that are relative to the project's folder."""
         if source.text().startswith(("/", "~")):
             return _host_path(source)
-        self.beside.add(path := source.path())
+        self.relative_mounts.add(path := source.path())
         return path
 
     def _volume(self, source: Value) -> tuple[str, VolumeOptions | None]:
         key = source.text()
-        said = self._said["volumes"].get(key)
-        if said is None:
+        settings = self._declared["volumes"].get(key)
+        if settings is None:
             return key if source.source.is_legacy else self._undeclared(source), None
-        if _is_external(said):
-            said["external"].warn(
+        if _is_external(settings):
+            settings["external"].warn(
                 "a host that lacks an external volume makes an empty one: place its service by labels"
             )
-        driver = read_driver(said["driver"]) if "driver" in said else "local"
-        options = values.mapping(said["driver_opts"]) if "driver_opts" in said and driver else {}
+        driver = read_driver(settings["driver"]) if "driver" in settings else "local"
+        options = values.mapping(settings["driver_opts"]) if "driver_opts" in settings and driver else {}
         if driver == "local" and {"bind", "rbind"} & set(options.get("o", "").split(",")) and options.get("device"):
-            options["device"] = _host_path(values.pairs(said["driver_opts"])["device"])
+            options["device"] = _host_path(values.pairs(settings["driver_opts"])["device"])
         own = VolumeOptions(driver=None if driver == "local" else driver, options=options)
-        return self._name(key, said), None if own == VolumeOptions() else own
+        return self._name(key, settings), None if own == VolumeOptions() else own
 
     def _undeclared(self, source: Value) -> str:
         """Return the name with the stack's prefix, unless the stack has its data in the volume without it."""
         key = source.text()
         own, shared = f"{self._stack}_{key}", f"`{key}: {{name: {key}}}`"
-        said = f"volume {key} is not declared under `volumes`"
+        problem = f"volume {key} is not declared under `volumes`"
         if key in self._in_use and own not in self._in_use:
-            source.warn(f"{said}: the stack keeps its {key}, which other stacks may share; declare it as {shared}")
+            source.warn(f"{problem}: the stack keeps its {key}, which other stacks may share; declare it as {shared}")
             return key
-        source.warn(f"{said}: it is called {own}; for the data in a volume {key}, declare {shared}")
+        source.warn(f"{problem}: it is called {own}; for the data in a volume {key}, declare {shared}")
         return own
 
-    def _name(self, key: str, said: Mapping[str, Value]) -> str:
-        if "external" in said and isinstance(said["external"].content, dict):
-            said = {**said, **known(said["external"], "external")}
-        if "name" in said:
-            return said["name"].text()
-        return key if _is_external(said) else f"{self._stack}_{key}"
+    def _name(self, key: str, settings: Mapping[str, Value]) -> str:
+        if "external" in settings and isinstance(settings["external"].content, dict):
+            settings = {**settings, **read_keys(settings["external"], "external")}
+        if "name" in settings:
+            return settings["name"].text()
+        return key if _is_external(settings) else f"{self._stack}_{key}"
 
     def _secret(self, value: Value, section: str) -> SecretMount:
-        said = known(value, "service.secrets") if isinstance(value.content, dict) else {"source": value}
-        source = required(value, said, "source")
+        settings = read_keys(value, "service.secrets") if isinstance(value.content, dict) else {"source": value}
+        source = required(value, settings, "source")
         key = source.text()
-        if key not in self._said[section]:
-            raise source.error(f"{key[:60]} is not declared under `{section}`{suggest(key, self._said[section])}")
+        if key not in self._declared[section]:
+            raise source.error(f"{key[:60]} is not declared under `{section}`{suggest(key, self._declared[section])}")
         if (section, key) not in self._secret_names:
             self._secret_names[section, key] = self._load(section, key)
-        numbers: dict[str, Any] = {name: values.integer(said[name]) for name in ("uid", "gid") if name in said}
-        numbers |= {"mode": values.file_mode(said["mode"])} if "mode" in said else {}
-        numbers |= {"kind": values.one_of("folder", "seed")(said["x-kind"])} if "x-kind" in said else {}
-        target = posixpath.normpath(posixpath.join(_FOLDERS[section], said.get("target", source).text()))
+        numbers: dict[str, Any] = {name: values.integer(settings[name]) for name in ("uid", "gid") if name in settings}
+        numbers |= {"mode": values.file_mode(settings["mode"])} if "mode" in settings else {}
+        numbers |= {"kind": values.one_of("folder", "seed")(settings["x-kind"])} if "x-kind" in settings else {}
+        target = posixpath.normpath(posixpath.join(_FOLDERS[section], settings.get("target", source).text()))
         return SecretMount(name=self._secret_names[section, key], target=target, **numbers)
 
     def _load(self, section: str, key: str) -> str:
         """Note the value of a secret, and return its name in the environment."""
-        said, where = self._said[section][key], self._tree[section][key]
-        is_twin = section == "configs" and key in self._said["secrets"] and not _is_external(said)
-        name = self._name(f"{key}.config" if is_twin else key, said)
-        content = None if _is_external(said) else _content(where, said, section)
+        settings, where = self._declared[section][key], self._tree[section][key]
+        is_twin = section == "configs" and key in self._declared["secrets"] and not _is_external(settings)
+        name = self._name(f"{key}.config" if is_twin else key, settings)
+        content = None if _is_external(settings) else _content(where, settings, section)
         if len(content or b"") > MAX_VALUE_BYTES:
             raise where.key_error(f"{key[:60]} has more than {MAX_VALUE_BYTES >> 10} KiB: put it into the image")
         if self.secrets.setdefault(name, content) != content:
@@ -139,23 +141,25 @@ class Mounts:
 
 
 def read_driver(value: Value) -> str | None:
-    """Return a volume driver; None for one that was a part of Rancher, where the user cannot change the files."""
+    """Return the name of a volume driver; None, with a warning, for Rancher's own drivers in a catalog template."""
     if value.text().startswith(("rancher-", "convoy-")) and value.source.reading.is_lenient:
         value.warn(f"the volume driver {value.text()} needs Rancher: the volume is on the host of its container")
         return None
     return value.text()
 
 
-def _is_external(said: Mapping[str, Value]) -> bool:
-    return "external" in said and (isinstance(said["external"].content, dict) or values.boolean(said["external"]))
+def _is_external(settings: Mapping[str, Value]) -> bool:
+    return "external" in settings and (
+        isinstance(settings["external"].content, dict) or values.boolean(settings["external"])
+    )
 
 
-def _content(where: Value, said: Mapping[str, Value], section: str) -> bytes:
-    if len(said.keys() & {"file", "environment", "content"}) != 1:
+def _content(where: Value, settings: Mapping[str, Value], section: str) -> bytes:
+    if len(settings.keys() & {"file", "environment", "content"}) != 1:
         raise where.error("expected one of file, environment, content and external")
-    if "file" in said:
-        return said["file"].read()
-    text = said["content"].text() if "content" in said else _variable(said["environment"])
+    if "file" in settings:
+        return settings["file"].read()
+    text = settings["content"].text() if "content" in settings else _variable(settings["environment"])
     if where.source.reading.read_file is None and section == "secrets" and not any(references_in(text)):
         raise where.error(
             "the API shows a stack's files and variables: make the secret first, and say `external: true`"
@@ -175,7 +179,7 @@ def _parse_mount(value: Value) -> tuple[str, Value | None, str, str]:
         return _long_form(value)
     parts = value.text().split(":")
     if parts[1:] and not parts[0] and parts[1].startswith("/") and value.source.reading.is_lenient:
-        parts = parts[1:2]  # The question for its source has no answer.
+        parts = parts[1:2]  # The source is an unanswered catalog question.
     if len(parts) > 3 or not all(parts) or not parts[:2][-1].startswith("/"):
         raise value.expected("/in/container, or SOURCE:/in/container[:ro]")
     if len(parts) == 1:
@@ -190,17 +194,17 @@ def _kind_of(source: str) -> str:
 
 
 def _long_form(value: Value) -> tuple[str, Value | None, str, str]:
-    said = known(value, "service.volumes")
-    kind = values.one_of("volume", "bind", "tmpfs")(required(value, said, "type"))
-    source = required(value, said, "source") if kind == "bind" else said.get("source")
-    target = required(value, said, "target")
-    for other in said.keys() & {"volume", "bind", "tmpfs"} - {kind}:
-        raise said[other].key_error(f"{other} is not for a mount of type {kind}")
+    settings = read_keys(value, "service.volumes")
+    kind = values.one_of("volume", "bind", "tmpfs")(required(value, settings, "type"))
+    source = required(value, settings, "source") if kind == "bind" else settings.get("source")
+    target = required(value, settings, "target")
+    for other in settings.keys() & {"volume", "bind", "tmpfs"} - {kind}:
+        raise settings[other].key_error(f"{other} is not for a mount of type {kind}")
     for path in (source, target):
         if path is not None and ":" in path.text():
             raise path.expected("a path without a colon")
-    more = known(said.get(kind), f"service.volumes.{kind}")
-    flags = ["ro"] if "read_only" in said and values.boolean(said["read_only"]) else []
+    more = read_keys(settings.get(kind), f"service.volumes.{kind}")
+    flags = ["ro"] if "read_only" in settings and values.boolean(settings["read_only"]) else []
     flags += [more[key].text() for key in ("propagation", "selinux") if key in more]
     flags += ["nocopy"] if "nocopy" in more and values.boolean(more["nocopy"]) else []
     flags += [f"size={values.size(more['size'])}"] if "size" in more else []
@@ -226,10 +230,10 @@ def read_devices(value: Value) -> tuple[str, ...]:
     found = {}
     for each in value.items():
         if isinstance(each.content, dict):
-            said = known(each, "service.devices")
-            source = required(each, said, "source")
+            settings = read_keys(each, "service.devices")
+            source = required(each, settings, "source")
             text = ":".join(
-                part.text() for part in (source, said.get("target", source), said.get("permissions")) if part
+                part.text() for part in (source, settings.get("target", source), settings.get("permissions")) if part
             )
         else:
             text = each.text()
@@ -241,25 +245,25 @@ def read_gpus(value: Value, implied: tuple[str, ...] = ("gpu",)) -> tuple[Device
     """Return `gpus` or the `devices` of reservations; the `implied` capabilities stand for missing ones."""
     found = []
     for each in value.items():
-        said = known(each, "service.gpus") if isinstance(each.content, dict) else {"count": each}
-        is_all = "count" not in said or said["count"].text() in ("all", "-1")
-        capabilities = values.texts(said["capabilities"]) if "capabilities" in said else implied
-        driver = said["driver"].text() if "driver" in said else ""
+        settings = read_keys(each, "service.gpus") if isinstance(each.content, dict) else {"count": each}
+        is_all = "count" not in settings or settings["count"].text() in ("all", "-1")
+        capabilities = values.texts(settings["capabilities"]) if "capabilities" in settings else implied
+        driver = settings["driver"].text() if "driver" in settings else ""
         if not capabilities and not driver:
             raise each.error("expected capabilities, such as [gpu]")
         request = DeviceRequest(
             driver=driver,
-            count=0 if is_all else values.integer(said["count"]),
-            device_ids=values.texts(said["device_ids"]) if "device_ids" in said else (),
+            count=0 if is_all else values.integer(settings["count"]),
+            device_ids=values.texts(settings["device_ids"]) if "device_ids" in settings else (),
             capabilities=capabilities,
-            options=values.mapping(said["options"]) if "options" in said else {},
+            options=values.mapping(settings["options"]) if "options" in settings else {},
         )
         found += [request] if is_all or request.count or request.device_ids else []
     return tuple(found)
 
 
 def full_device(text: str) -> str:
-    """Return a device with the parts that Docker adds."""
+    """Return a device as `source:target:permissions`, filling in Docker's defaults."""
     source, _, rest = text.partition(":")
     if not rest.startswith("/"):
         return f"{source}:{source}:{rest or 'rwm'}"

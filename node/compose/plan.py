@@ -1,7 +1,7 @@
-"""Decides what compose files mean for a running stack, for `node compose` and for the API.
+"""Plans the steps that make a running stack match its compose files, for `node compose` and for the API.
 
-Callers describe the stack, and carry the steps out or print them.  Carrying a plan out and planning again gives no
-steps, unless the options force some.
+Callers describe the stack, and execute or print the steps.  Planning again after execution yields no steps, unless the
+options force some.
 """
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -11,7 +11,7 @@ from typing import Literal, NamedTuple
 
 import msgspec
 
-from node.compose.diff import Difference, compare, upgraded
+from node.compose.diff import Difference, compare, merge_for_upgrade
 from node.compose.project import HASH, ComposeService, Project
 from node.model import ServiceConfig
 from node.state.resources.volumes import why_old_stops_first
@@ -33,16 +33,16 @@ class RunningService(NamedTuple):
     state: str
     actions: Collection[str]
     anonymous_volumes: Collection[str] = ()
-    """Where its containers have data in such volumes."""
+    """Mount paths of the anonymous volumes in which its containers have data."""
 
 
 @dataclass(frozen=True, slots=True)
 class RunningStack:
-    """What the cluster has; names of services are in lower case."""
+    """The deployed state of a stack, as input for planning.  Service names are in lower case."""
 
     services: Mapping[str, RunningService] = field(default_factory=dict)
     secrets: Mapping[str, bool] = field(default_factory=dict)
-    """Those of `secrets_of` that exist; False if the files give it another value."""
+    """For each secret of `secrets_of` that exists: False if the files give it another value, else True."""
     link_targets: Collection[str] = ()
     """The environment's services, as `stack/service`."""
     certificates: Collection[str] = ()
@@ -55,7 +55,7 @@ class PlanOptions:
 
     command: Literal["up", "create", "start", "diff"] = "up"
     services: Sequence[str] = ()
-    """Empty: all.  Those that they need are created and started too, unless `no_deps` is set, but not upgraded."""
+    """The selected services; empty: all.  Unless `no_deps`, dependencies are created and started, but not upgraded."""
     no_deps: bool = False
     upgrade: bool = False
     force_upgrade: bool = False
@@ -71,12 +71,15 @@ class PlanOptions:
     upgrade_unhashed: bool = True
     """As in rancher-compose, a service that was not made from files counts as changed."""
     is_atomic: bool = False
-    """One command has all steps: they need no order, and the state does the refusing, but for `immutable`."""
+    """Whether all steps are submitted as one command.
+
+    They then need no order, and validation is left to the state machine, except for `immutable`.
+    """
 
 
 @dataclass(slots=True)
-class Planned:
-    """What happens to one service or secret; `steps` has the reason for each step."""
+class PlanEntry:
+    """The planned steps for one service or secret; `steps` maps each to its reason."""
 
     kind: Literal["service", "secret"]
     name: str
@@ -84,7 +87,7 @@ class Planned:
     differences: Sequence[Difference] = ()
     warning: str = ""
     note: str = ""
-    """What a step does that the files do not say."""
+    """A note for the user on effects that are not evident from the files."""
     abandons_data: bool = False
     wanted: ComposeService | None = None
     """The values for the steps; None unless the files describe the service.  `create` includes its links."""
@@ -104,8 +107,8 @@ class PlanError(Exception):
     why: str = ""
 
 
-def plan_project(project: Project, stack: RunningStack, options: PlanOptions) -> list[Planned]:
-    """Return the secrets, the chosen services and the removals, also entries without steps.  Raises PlanError."""
+def plan_project(project: Project, stack: RunningStack, options: PlanOptions) -> list[PlanEntry]:
+    """Return plan entries, even without steps, for secrets, selected services and removals.  Raises PlanError."""
     names = _chosen(project, options)
     if options.rollback:
         return _plan_rollback(stack, names)
@@ -118,7 +121,7 @@ def plan_project(project: Project, stack: RunningStack, options: PlanOptions) ->
     order = {} if options.is_atomic else _order(project, upgrades=any("upgrade" in each.steps for each in services))
     known = {name.lower() for name in project.names.values()}
     orphans = [each.service.config.name for key, each in stack.services.items() if options.prune and key not in known]
-    removals = [Planned("service", name, {"remove": "the files have it in no profile"}) for name in orphans]
+    removals = [PlanEntry("service", name, {"remove": "the files have it in no profile"}) for name in orphans]
     return [*secrets, *(replace(each, after=order.get(each.name, ())) for each in services), *removals]
 
 
@@ -153,25 +156,25 @@ def _described(project: Project, names: Sequence[str]) -> Iterator[ComposeServic
     return (project.services[name] for name in names if name in project.services)
 
 
-def _plan_rollback(stack: RunningStack, names: Sequence[str]) -> list[Planned]:
+def _plan_rollback(stack: RunningStack, names: Sequence[str]) -> list[PlanEntry]:
     able = [name for name in names if (each := stack.services.get(name.lower())) and "rollback" in each.actions]
     if not able:
         raise PlanError("no upgrade")
-    return [Planned("service", name, {"rollback": "its upgrade is not confirmed"}) for name in able]
+    return [PlanEntry("service", name, {"rollback": "its upgrade is not confirmed"}) for name in able]
 
 
-def _plan_secret(name: str, project: Project, stack: RunningStack, options: PlanOptions) -> Planned:
+def _plan_secret(name: str, project: Project, stack: RunningStack, options: PlanOptions) -> PlanEntry:
     if name in stack.secrets:
         stays = stack.secrets[name] or options.command == "create"
-        return Planned("secret", name, {} if stays else {"update": "its value differs"})
+        return PlanEntry("secret", name, {} if stays else {"update": "its value differs"})
     if project.secrets.get(name) is None:
         raise PlanError("no secret", name)
-    return Planned("secret", name, {"create": "the environment lacks it"})
+    return PlanEntry("secret", name, {"create": "the environment lacks it"})
 
 
-def _plan_service(name: str, project: Project, stack: RunningStack, options: PlanOptions) -> Planned:
+def _plan_service(name: str, project: Project, stack: RunningStack, options: PlanOptions) -> PlanEntry:
     running = stack.services.get(name.lower())
-    planned = Planned("service", name, wanted=None if options.command == "start" else project.services.get(name))
+    planned = PlanEntry("service", name, wanted=None if options.command == "start" else project.services.get(name))
     if running is None:
         if planned.wanted is None:
             raise PlanError("no service", name)
@@ -182,9 +185,9 @@ def _plan_service(name: str, project: Project, stack: RunningStack, options: Pla
     elif running.state == "removing" and options.command in ("up", "create"):
         raise PlanError("removing", name)
     elif planned.wanted is not None:
-        said = planned.wanted
-        _plan_changes(planned, running, _with_unsaid(said, running.service.config, project), options)
-        planned.note = "; ".join(filter(None, (planned.note, _note_on_domains(said, planned.wanted))))
+        declared = planned.wanted
+        _plan_changes(planned, running, _keep_unspecified(declared, running.service.config, project), options)
+        planned.note = "; ".join(filter(None, (planned.note, _note_on_domains(declared, planned.wanted))))
     state = "new" if running is None else running.state
     is_upgraded = state in ("upgrading", "upgraded") or ("upgrade" in planned.steps and state != "inactive")
     if options.confirm_upgrade and is_upgraded:
@@ -194,8 +197,8 @@ def _plan_service(name: str, project: Project, stack: RunningStack, options: Pla
     return planned
 
 
-def _with_unsaid(wanted: ComposeService, old: ServiceConfig, project: Project) -> ComposeService:
-    """Silence in the files takes no site away: only a domain goes that they give to another service."""
+def _keep_unspecified(wanted: ComposeService, old: ServiceConfig, project: Project) -> ComposeService:
+    """Keep the domains and stable address if the files omit them, except domains that they give to another service."""
     config = wanted.config
     if wanted.keeps_domains and old.domains:
         given = {route_of(domain) for each in project.services.values() for domain in each.config.domains}
@@ -204,18 +207,18 @@ def _with_unsaid(wanted: ComposeService, old: ServiceConfig, project: Project) -
     return replace(wanted, config=msgspec.structs.replace(config, has_vip=old.has_vip) if wanted.keeps_vip else config)
 
 
-def _note_on_domains(said: ComposeService, planned: ComposeService) -> str:
-    names = ", ".join(each.name + each.path for each in planned.config.domains if said.keeps_domains)
+def _note_on_domains(declared: ComposeService, planned: ComposeService) -> str:
+    names = ", ".join(each.name + each.path for each in planned.config.domains if declared.keeps_domains)
     return names and f"it keeps {names}, which the files do not name: `x-corral: {{domains: []}}` removes its domains"
 
 
-def _plan_changes(planned: Planned, running: RunningService, wanted: ComposeService, options: PlanOptions) -> None:
+def _plan_changes(planned: PlanEntry, running: RunningService, wanted: ComposeService, options: PlanOptions) -> None:
     old, pace = running.service.config, wanted.strategy
     planned.differences = found = compare(running.service, wanted)
     interval_ms = pace.interval_ms if options.interval_ms is None else options.interval_ms
     pace = replace(pace, batch_size=options.batch_size or pace.batch_size, interval_ms=interval_ms)
-    planned.wanted = replace(wanted, config=upgraded(old, wanted.config), strategy=pace)
-    # Rancher's pages gave every service a terminal, so its files say that of services which were made by hand.
+    planned.wanted = replace(wanted, config=merge_for_upgrade(old, wanted.config), strategy=pace)
+    # Rancher's UI gave every service a terminal, so its files set these keys for services created by hand.
     ignored = () if HASH in old.metadata else ("tty", "stdin_open")
     unapplied = [each for each in found if each.effect not in _BY_EVERY_UP and each.field not in ignored]
     if options.upgrade or options.force_upgrade:
@@ -227,7 +230,7 @@ def _plan_changes(planned: Planned, running: RunningService, wanted: ComposeServ
             planned.steps[step] = why
 
 
-def _plan_upgrade(planned: Planned, running: RunningService, wanted: ComposeService, options: PlanOptions) -> None:
+def _plan_upgrade(planned: PlanEntry, running: RunningService, wanted: ComposeService, options: PlanOptions) -> None:
     old, new, found = running.service.config, wanted.config, planned.differences
     if fixed := [each for each in found if each.effect == "recreate"]:
         why = "; ".join(f"an upgrade cannot change {each.field} from {each.old} to {each.new}" for each in fixed)

@@ -1,16 +1,16 @@
-"""`ports` and `expose` of compose files, as the API writes them: `[bind:][public:]private/protocol`."""
+"""Parses `ports` and `expose` of compose files into the API's notation: `[bind:][public:]private/protocol`."""
 
 import re
 from collections.abc import Iterator
 
 from node.compose.document import Value
-from node.compose.keys import known, required
+from node.compose.keys import read_keys, required
 from node.compose.values import one_of
 from node.state.resources.ports import LAST_PORT
 from node.state.rules.configs import MAX_PORTS
 
 PORT_WEIGHT = 16
-"""A port counts as so many values: every replica checks it against those of others."""
+"""Cost of one port in the parser's work budget: every replica checks it for conflicts."""
 
 _RANGE = re.compile(r"([0-9]{1,5})(?:-([0-9]{1,5}))?\Z")
 
@@ -65,11 +65,15 @@ def _short_form(value: Value) -> tuple[str, str, str, str]:
 
 
 def _long_form(value: Value) -> tuple[str, str, str, str]:
-    said = known(value, "service.ports")
-    if "mode" in said and one_of("host", "ingress")(said["mode"]) == "ingress":
-        said["mode"].warn("there is no routing mesh: a port is open on the hosts that run a container of its service")
-    bind, outside, protocol = (said[key].text() if key in said else "" for key in ("host_ip", "published", "protocol"))
-    return bind, outside, required(value, said, "target").text(), protocol.lower()
+    settings = read_keys(value, "service.ports")
+    if "mode" in settings and one_of("host", "ingress")(settings["mode"]) == "ingress":
+        settings["mode"].warn(
+            "there is no routing mesh: a port is open on the hosts that run a container of its service"
+        )
+    bind, outside, protocol = (
+        settings[key].text() if key in settings else "" for key in ("host_ip", "published", "protocol")
+    )
+    return bind, outside, required(value, settings, "target").text(), protocol.lower()
 
 
 def _range(value: Value, text: str, most: int = MAX_PORTS) -> range:

@@ -1,4 +1,4 @@
-"""What compose files ask for, after reading: a stack's services and secrets."""
+"""The data model of a parsed compose project: the services and secrets of one stack."""
 
 import re
 from collections.abc import Callable, Iterable, Mapping
@@ -33,18 +33,18 @@ IMAGES: Mapping[ServiceKind, str] = {
     "externalService": "rancher/external-service",
     "loadBalancerService": "rancher/load-balancer-service",
 }
-"""What stands for the image of the kinds that have none of their own."""
+"""The placeholder image that marks each kind of service without an image of its own."""
 SELECTORS = {
     "io.rancher.service.selector.link": "selector_link",
     "io.rancher.service.selector.container": "selector_container",
 }
 """Labels that are fields of the service."""
 TARGET_LABEL = "io.rancher.loadbalancer.target."
-"""With the name of a balancer's target behind it: the label that has the `ports` of that link."""
+"""Prefix of the label that holds the `ports` of a balancer's link; the target's name follows it."""
 ROUTING = ("has_vip", "domains", "selector_link", "selector_container", "balancer", "external")
 """The fields of a service that say how traffic reaches it or where it goes on; every `up` sets them."""
 
-Namer = Callable[[int], str | None]
+NameLookup = Callable[[int], str | None]
 
 
 class NamedLink(NamedTuple):
@@ -64,7 +64,7 @@ class NamedRule(NamedTuple):
 
 
 class NamedRoutes(NamedTuple):
-    """What a balancer refers to by ids, by names."""
+    """The port rules and certificates of a balancer, with names instead of ids."""
 
     rules: tuple[NamedRule, ...] = ()
     certificates: tuple[str, ...] = ()
@@ -76,7 +76,7 @@ class NamedRoutes(NamedTuple):
 
 
 class ComposeFiles(msgspec.Struct, frozen=True):
-    """The text of both files, or a piece of it."""
+    """The text of docker-compose.yml and rancher-compose.yml, or a chunk of each."""
 
     docker: str = ""
     rancher: str = ""
@@ -93,8 +93,8 @@ class UpgradeStrategy:
     monitor_ms: int = 0
 
     @property
-    def as_usual(self) -> UsualPace | None:
-        """What a new service keeps of it; None if that is the default."""
+    def default_pace(self) -> UsualPace | None:
+        """The strategy as a new service stores it; None if it has only default values."""
         return None if self == UpgradeStrategy() else UsualPace(**asdict(self))
 
 
@@ -106,15 +106,15 @@ class ComposeService:
     links: tuple[NamedLink, ...] = ()
     strategy: UpgradeStrategy = field(default_factory=UpgradeStrategy)
     sets_scale: bool = False
-    """Whether its scale also applies if it exists already."""
-    says_restart: bool = field(default=True, compare=False)
-    """Whether the files say what happens when its container ends."""
+    """Whether the scale also applies to an existing service."""
+    sets_restart: bool = field(default=True, compare=False)
+    """Whether the files specify a restart policy."""
     routes: NamedRoutes = field(default_factory=NamedRoutes)
-    """They stand for the rules and certificates in `config.balancer`."""
+    """The rules and certificates of `config.balancer`, by name."""
     keeps_domains: bool = field(default=False, compare=False)
-    """Whether the files say nothing of its domains, so that those stay which it has."""
+    """Whether the files omit domains, so that an existing service keeps its own."""
     keeps_vip: bool = field(default=False, compare=False)
-    """The same for its stable address."""
+    """Whether an existing service keeps its `has_vip`, because the files do not specify it."""
 
     @property
     def targets(self) -> set[str]:
@@ -133,15 +133,16 @@ class ComposeBuild:
     inline: str | None = None
     """The text of the Dockerfile, if the compose file has it."""
     is_always: bool = False
+    """Whether every `up` rebuilds the image (`pull_policy: build`)."""
 
 
 @dataclass(frozen=True, slots=True)
 class Project:
-    """One stack."""
+    """A parsed compose project, which describes one stack."""
 
     name: str
     services: Mapping[str, ComposeService]
-    """Those of the active profiles, by their name in the stack."""
+    """The services of the active profiles, by their name in the stack."""
     names: Mapping[str, str]
     """The service in the stack for each name in the files or in the stack: also for sidekicks, and other profiles."""
     placeholders: tuple[str, ...] = ()
@@ -152,15 +153,15 @@ class Project:
     from_stack: tuple[str, ...] = ()
     """The names of the variables that came from the stack in the cluster."""
     folder: str = "/"
-    beside: Mapping[str, str] = field(default_factory=dict)
-    """The mounted paths that the files give as relative ones, each with `copy` or `data` if they say which it is."""
+    relative_mounts: Mapping[str, str] = field(default_factory=dict)
+    """The source paths of relative bind mounts, each mapped to its declared `copy` or `data`, or to an empty string."""
     host: str = ""
-    """The host on which the files keep the stack."""
+    """The host to which the files pin the stack, if any."""
     builds: Mapping[str, ComposeBuild] = field(default_factory=dict, repr=False)
-    """By the image that stands for the result in the services."""
+    """The image builds, by the image reference that the services use for the result."""
 
 
-def described(state: State, service: Service) -> ComposeService:
+def to_compose_service(state: State, service: Service) -> ComposeService:
     """Return a service of the cluster with names for what it refers to."""
 
     def target_name(service_id: int) -> str | None:
@@ -177,11 +178,11 @@ def described(state: State, service: Service) -> ComposeService:
 
 
 def with_names(
-    config: ServiceConfig, links: Iterable[ServiceLink], target: Namer, certificate: Namer
+    config: ServiceConfig, links: Iterable[ServiceLink], target: NameLookup, certificate: NameLookup
 ) -> ComposeService:
-    """Return a service with names in place of ids; what has no name is gone, and left out.
+    """Return a service with names instead of ids, omitting references to removed resources.
 
-    So are the links that its selector has made: they are not for files to set.
+    Links created by its selector are omitted too: compose files do not set them.
     """
     named = tuple(
         NamedLink(name, (config.balancer is None and link.name) or name.rpartition("/")[2], link.ports)
@@ -232,11 +233,11 @@ def privileged_services(services: Iterable[ServiceConfig]) -> list[str]:
 
 
 def service_name(name: str) -> str:
-    """Return a name of the files as a DNS label."""
+    """Convert a service's name in a compose file to a DNS label."""
     return re.sub(r"[^a-zA-Z0-9-]", "-", name).strip("-")
 
 
 def stack_name(name: str) -> str:
-    """Return the name of a project or its folder as that of a stack."""
+    """Convert the name of a project or its folder to a stack name."""
     name = re.sub(r"[^a-z0-9-]", "-", name.lower())
     return (f"x{name}" if name.startswith("-") else name).rstrip("-")

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from itertools import islice
 
 from node.compose import values
-from node.compose.document import Reading, Source, Value
+from node.compose.document import ParseContext, SourceFile, Value
 from node.compose.project import DOCKER_FILE, RANCHER_FILE, ComposeFiles
 from node.compose.syntax import parse_yaml
 
@@ -20,12 +20,12 @@ TYPES = (
 )
 MAX_QUESTIONS = 500
 MAX_VALUES = 20_000
-"""Of a `.catalog`, or of a config.yml."""
+"""Maximum number of YAML values in a `.catalog` section or a config.yml."""
 
 _INDENT = re.compile(r"^( *+)(?!---)[\w.\"']", re.MULTILINE)
 _SECTION = r"""^{0}(["']?)(\.?)catalog\1[ \t]*:(?=\s).*\n(?:(?:{0}[ \t].*|[ \t]*+(?:#.*|\r)?)\n)*+"""
 _OWN_KEY = re.compile(r"\b(?:questions|version)[\"']? *:")
-_OTHER_NAMES = {"integer": "int", "number": "float", "bool": "boolean"}
+_TYPE_ALIASES = {"integer": "int", "number": "float", "bool": "boolean"}
 _LABEL = r"[A-Za-z0-9](?:[A-Za-z0-9-]{0,61}[A-Za-z0-9])?"
 _FORMS = {
     "int": (r"[-+]?[0-9]{1,18}", "a whole number"),
@@ -47,7 +47,7 @@ class AnswerError(Exception):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Question:
-    """Its answer is the value of a variable."""
+    """An input parameter of a catalog template; the user's answer becomes the value of `variable`."""
 
     variable: str
     label: str = ""
@@ -70,14 +70,14 @@ class Question:
 
 def read_mapping(content: bytes, name: str, warnings: dict[str, str] | None = None) -> dict[str, Value]:
     """Return the top of a YAML file that describes a template.  Raises ComposeError."""
-    reading = Reading(None, MAX_VALUES, warnings={} if warnings is None else warnings, is_lenient=True)
-    source = Source(name, "/", {}, reading)
+    reading = ParseContext(None, MAX_VALUES, warnings={} if warnings is None else warnings, is_lenient=True)
+    source = SourceFile(name, "/", {}, reading)
     return {key: each for document in parse_yaml(content, source) for key, each in document.entries().items()}
 
 
-def text_of(said: Mapping[str, Value], key: str) -> str:
-    """Return a scalar as it is written; anything else is empty."""
-    value = said.get(key)
+def text_of(settings: Mapping[str, Value], key: str) -> str:
+    """Return the scalar at `key` without expanding variables; an empty string if it is missing or not a scalar."""
+    value = settings.get(key)
     return value.holding(value.content).text() if value is not None and isinstance(value.content, str) else ""
 
 
@@ -88,9 +88,11 @@ def split_catalog(text: str, name: str, warnings: dict[str, str] | None = None) 
     # In version 1, `catalog` without the dot may be a service.
     for match in islice((each for each in matches if each[2] or _OWN_KEY.search(each[0])), 2):
         above = "\n" * text.count("\n", 0, match.start())
-        said = next(iter(read_mapping((above + match[0]).encode(errors="replace"), name, warnings).values())).entries()
-        if match[2] or not said.keys() & {"image", "build", "scale", "extends"}:
-            return said, text[: match.start()] + "\n" * match[0].count("\n") + text[match.end() :]
+        settings = next(
+            iter(read_mapping((above + match[0]).encode(errors="replace"), name, warnings).values())
+        ).entries()
+        if match[2] or not settings.keys() & {"image", "build", "scale", "extends"}:
+            return settings, text[: match.start()] + "\n" * match[0].count("\n") + text[match.end() :]
     return None, text
 
 
@@ -114,46 +116,48 @@ def questions_of(catalog: Mapping[str, Value]) -> tuple[Question, ...]:
     return tuple({each.variable: each for each in found if each.variable}.values())
 
 
-def _question(said: Mapping[str, Value]) -> Question:
-    kind = text_of(said, "type").strip().lower()
-    kind, default = _OTHER_NAMES.get(kind, kind), text_of(said, "default")
-    listed = said["options"].content if "options" in said else None
+def _question(settings: Mapping[str, Value]) -> Question:
+    kind = text_of(settings, "type").strip().lower()
+    kind, default = _TYPE_ALIASES.get(kind, kind), text_of(settings, "default")
+    listed = settings["options"].content if "options" in settings else None
     options = tuple(text_of({"": each}, "") for each in listed) if isinstance(listed, list) else ()
     if kind and kind not in TYPES:
-        said["type"].warn(f"there is no type {kind[:40]}: the answer is a string")
+        settings["type"].warn(f"there is no type {kind[:40]}: the answer is a string")
     if kind == "boolean":
         default = "true" if default.lower() in ("true", "yes", "on") else "false"
 
     def number(*keys: str) -> int | None:
-        return next((values.integer(said[key]) for key in keys if re.fullmatch(r"-?[0-9]+", text_of(said, key))), None)
+        return next(
+            (values.integer(settings[key]) for key in keys if re.fullmatch(r"-?[0-9]+", text_of(settings, key))), None
+        )
 
     return Question(
-        variable=text_of(said, "variable").strip(),
-        label=text_of(said, "label") or text_of(said, "variable"),
-        description=text_of(said, "description").strip(),
+        variable=text_of(settings, "variable").strip(),
+        label=text_of(settings, "label") or text_of(settings, "variable"),
+        description=text_of(settings, "description").strip(),
         type=kind if kind in TYPES and (options or kind != "enum") else "string",
-        required=text_of(said, "required").lower() in ("true", "yes", "on"),
+        required=text_of(settings, "required").lower() in ("true", "yes", "on"),
         default=default,
         options=options,
         min=number("min"),
         max=number("max"),
         min_length=number("min_length", "minLength"),
         max_length=number("max_length", "maxLength"),
-        valid_chars=text_of(said, "valid_chars") or text_of(said, "validChars"),
-        invalid_chars=text_of(said, "invalid_chars") or text_of(said, "invalidChars"),
-        generate=text_of(said, "generate"),
+        valid_chars=text_of(settings, "valid_chars") or text_of(settings, "validChars"),
+        invalid_chars=text_of(settings, "invalid_chars") or text_of(settings, "invalidChars"),
+        generate=text_of(settings, "generate"),
     )
 
 
 def defaults(questions: Iterable[Question]) -> dict[str, str]:
-    """Return what the variables are without answers."""
+    """Return the default value of each question's variable."""
     return {each.variable: each.default for each in questions}
 
 
 def check_answers(questions: Iterable[Question], answers: Mapping[str, str]) -> None:
-    """Raise AnswerError for the first question whose answer, or else default, does not fit.
+    """Raise AnswerError for the first question whose answer is invalid, or required and missing.
 
-    A default is the author's word, and always fits.  Leave out the questions whose answers are sealed.
+    A missing answer takes the default, which is not validated.  Callers must omit questions whose answers are sealed.
     """
     for each in questions:
         answer = answers.get(each.variable, each.default)
@@ -184,7 +188,7 @@ def _find_expected(question: Question, answer: str) -> str | None:
 
 
 def _one_of(characters: str) -> str:
-    """Return a character class in which only ranges have a meaning: the text is a stranger's."""
+    """Return a regex character class for untrusted text, in which everything but ranges is escaped."""
     pieces = re.findall(r"(.)(?:-(.))?", characters[:200], re.DOTALL)
     return "[{}]".format(
         "".join(("-" if a < b else r"\-").join(map(re.escape, filter(None, (a, b)))) for a, b in pieces)

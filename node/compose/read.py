@@ -14,22 +14,22 @@ import msgspec
 
 from node.compose import values
 from node.compose.builds import read_builds
-from node.compose.document import MAX_VALUES, ComposeError, ReadFile, Reading, Source, Value, suggest
+from node.compose.document import MAX_VALUES, ComposeError, ParseContext, ReadFile, SourceFile, Value, suggest
 from node.compose.entry import ServiceEntry, name_of, read_entry
-from node.compose.keys import known
+from node.compose.keys import read_keys
 from node.compose.mending import copy_shared_sidekicks
 from node.compose.merging import Merger, Tree
-from node.compose.mounts import Mounts
+from node.compose.mounts import MountParser
 from node.compose.pinning import with_settings
 from node.compose.project import RANCHER_FILE, SIDEKICKS, Project, service_name, stack_name
 from node.compose.references import check_services, mark_references
 from node.compose.templated import ProjectFiles
-from node.compose.units import Units
+from node.compose.units import UnitResolver
 from node.state.rules.secret_references import references_in
 
 MAX_SERVICES = 5000
 MAX_COMPARED = 100_000
-"""Pairs of services whose networks are compared."""
+"""Maximum number of pairs of services whose networks are compared."""
 
 _ADDRESS = re.compile(r"(?<![0-9.])[0-9]{1,3}(?:\.[0-9]{1,3}){3}(?![0-9])")
 
@@ -42,59 +42,59 @@ class ComposeFile(msgspec.Struct, frozen=True):
 
 
 class ComposeInput(msgspec.Struct, frozen=True, kw_only=True):
-    """All that a project depends on."""
+    """The inputs of `read_project`: files, variables, profiles and limits."""
 
     files: Sequence[ComposeFile]
-    """At least one; later ones change earlier ones."""
+    """The compose files, at least one; later files override earlier ones."""
     rancher_file: ComposeFile | None = None
     name: str | None = None
-    """Of the stack; None: COMPOSE_PROJECT_NAME, else the files' `name`, else that of the folder."""
+    """The stack's name; None: COMPOSE_PROJECT_NAME, else the files' `name`, else the folder's name."""
     folder: str = "/"
     read_file: ReadFile | None = None
     variables: Mapping[str, str] = msgspec.field(default_factory=dict)
     env_files: Sequence[str] = ()
     """Absolute paths of files with more variables; without any, `.env` in the folder counts if it is there."""
     stack_variables: Callable[[str], Mapping[str, str]] = lambda name: {}
-    """Returns the variables that the stack of this name has in the cluster; they count least."""
+    """Returns the variables stored with the deployed stack of this name; they have the lowest precedence."""
     stack_volumes: Callable[[], Collection[str]] = tuple
     """Returns the named volumes of that stack's services; it is called after `stack_variables`."""
     profiles: Collection[str] = ()
     named: Collection[str] = ()
-    """Services that the user asks for: they count, with what they need, whatever their profiles are."""
+    """Services that the user named: they and their dependencies are active regardless of profiles."""
     max_values: int = MAX_VALUES
     max_services: int = MAX_SERVICES
 
 
-class _Watched(dict[str, str]):
+class _TrackedVariables(dict[str, str]):
     """Variables that note which of them a ChainMap has looked up, also if only to see whether they are set."""
 
     def __init__(self, variables: Mapping[str, str]) -> None:
         super().__init__(variables)
-        self.asked: set[object] = set()
+        self.accessed: set[object] = set()
 
     def __contains__(self, name: object) -> bool:
-        self.asked.add(name)
+        self.accessed.add(name)
         return super().__contains__(name)
 
     def __getitem__(self, name: str) -> str:
-        self.asked.add(name)
+        self.accessed.add(name)
         return super().__getitem__(name)
 
 
 def read_project(given: ComposeInput) -> Project:
-    """Return what the files ask for.  Raises ComposeError."""
-    reading = Reading(given.read_file, given.max_values)
+    """Parse, merge and validate compose files into a Project.  Raises ComposeError."""
+    reading = ParseContext(given.read_file, given.max_values)
     variables = ChainMap(dict(given.variables))
 
     for path in given.env_files or ([".env"] if given.read_file else []):
-        named = Value(path, Source(path, given.folder, variables, reading), (1, 1), is_expanded=True)
+        named = Value(path, SourceFile(path, given.folder, variables, reading), (1, 1), is_expanded=True)
         variables.maps.insert(1, named.read_variables(is_required=bool(given.env_files)))
     all_files = (*given.files, given.rancher_file or ComposeFile(RANCHER_FILE, b""))
     files = ProjectFiles(((each.name, each.content) for each in all_files), given.folder, reading)
     # A Go template needs the stack's variables, so it cannot name the stack.
     parsed = [] if files.has_go_template else files.parse(variables)
     name = _project_name(given, variables, [top for tops in parsed[:-1] for top in tops])
-    of_stack = _Watched(given.stack_variables(name))
+    of_stack = _TrackedVariables(given.stack_variables(name))
     variables.maps += [of_stack, files.defaults()]
     variables["COMPOSE_PROJECT_NAME"] = name
     *documents, of_rancher = parsed or files.parse(variables)
@@ -108,13 +108,13 @@ def read_project(given: ComposeInput) -> Project:
     rancher, active = merger.tree(of_rancher), _active(tree["services"], profiles, given.named)
     project = _project(name, tree, rancher, active, reading, in_use=given.stack_volumes())
     project = with_settings(replace(project, folder=given.folder), [top for tops in documents for top in tops])
-    return replace(project, from_stack=tuple(sorted(each for each in of_stack if each in of_stack.asked)))
+    return replace(project, from_stack=tuple(sorted(each for each in of_stack if each in of_stack.accessed)))
 
 
 def _project_name(given: ComposeInput, variables: Mapping[str, str], documents: Sequence[Mapping[str, Value]]) -> str:
-    said = (top["name"].text() for top in reversed(documents) if "name" in top)
+    names = (top["name"].text() for top in reversed(documents) if "name" in top)
     return stack_name(
-        given.name or variables.get("COMPOSE_PROJECT_NAME") or next(said, posixpath.basename(given.folder))
+        given.name or variables.get("COMPOSE_PROJECT_NAME") or next(names, posixpath.basename(given.folder))
     )
 
 
@@ -132,22 +132,22 @@ def _active(services: Mapping[str, Value], profiles: Collection[str], named: Col
     return found
 
 
-def _needed_by(said: Mapping[str, Value]) -> set[str]:
-    """Return the words that may name services which an entry cannot do without."""
-    keys = said.keys() & {"links", "volumes_from", "net", "network_mode"}
-    found = {word for key in keys for text in values.texts(said[key]) for word in text.split(":")}
-    if "labels" in said:
-        found.update(map(str.strip, values.mapping(said["labels"]).get(SIDEKICKS, "").split(",")))
-    for name, each in (values.pairs(said["depends_on"]) if "depends_on" in said else {}).items():
+def _needed_by(settings: Mapping[str, Value]) -> set[str]:
+    """Return the strings in an entry that may be names of services that it requires."""
+    keys = settings.keys() & {"links", "volumes_from", "net", "network_mode"}
+    found = {word for key in keys for text in values.texts(settings[key]) for word in text.split(":")}
+    if "labels" in settings:
+        found.update(map(str.strip, values.mapping(settings["labels"]).get(SIDEKICKS, "").split(",")))
+    for name, each in (values.pairs(settings["depends_on"]) if "depends_on" in settings else {}).items():
         if "required" not in each.entries() or values.boolean(each.entries()["required"]):
             found.add(name)
     return found
 
 
 def _project(
-    name: str, tree: Tree, rancher: Tree, active: Collection[str], reading: Reading, *, in_use: Collection[str]
+    name: str, tree: Tree, rancher: Tree, active: Collection[str], reading: ParseContext, *, in_use: Collection[str]
 ) -> Project:
-    services, mounts = tree["services"], Mounts(name, tree, in_use)
+    services, mounts = tree["services"], MountParser(name, tree, in_use)
     _check_names(services)
     for section, declared in rancher.items():
         for key, each in declared.items():
@@ -166,7 +166,7 @@ def _project(
     _check_networks(entries, tree["networks"])
     _check_addresses(entries)
     builds = read_builds(name, entries)
-    units = Units(name, entries, set(placeholders), services.keys() - active)
+    units = UnitResolver(name, entries, set(placeholders), services.keys() - active)
     names = {key: service_name(key) for key in services} | {
         each.value.key: units.primary[each].name for each in entries
     }
@@ -181,7 +181,7 @@ def _project(
         tuple(map(service_name, placeholders)),
         mounts.secrets,
         warnings,
-        beside=dict.fromkeys(mounts.beside, ""),
+        relative_mounts=dict.fromkeys(mounts.relative_mounts, ""),
         builds=builds,
     )
 
@@ -200,7 +200,7 @@ def _check_names(services: Mapping[str, Value]) -> None:
 
 def _check_networks(entries: Sequence[ServiceEntry], declared: Mapping[str, Value]) -> None:
     for each in declared.values():
-        known(each, "networks")
+        read_keys(each, "networks")
     for entry in entries:
         for name in sorted(entry.networks - declared.keys() - {"default"}):
             where = entry.said["networks"]
@@ -220,8 +220,8 @@ def _check_addresses(entries: Sequence[ServiceEntry]) -> None:
     owners = {address: each for each in entries for address in each.addresses}
     for entry in entries if owners else ():
         for key in ("dns", "extra_hosts", "environment", "command"):
-            said = entry.launch.get(key) or ()
-            text = " ".join(said.values() if isinstance(said, dict) else said)
+            setting = entry.launch.get(key) or ()
+            text = " ".join(setting.values() if isinstance(setting, dict) else setting)
             for address in sorted(owners.keys() & _ADDRESS.findall(text)):
                 advice = "leave it out" if key == "dns" else f"use the name {owners[address].name}"
                 entry.said.get(key, entry.value).warn(f"{key} has {address}, where nothing will answer: {advice}")

@@ -5,16 +5,18 @@ from collections.abc import Iterable, Mapping, Sequence
 import msgspec
 
 from node.compose import values
-from node.compose.document import Reading
+from node.compose.document import ParseContext
 from node.compose.entry import ServiceEntry
-from node.compose.keys import known
+from node.compose.keys import read_keys
 from node.compose.project import ComposeService
 from node.model import RefusedError
-from node.state.rules.secret_references import reference_to, references_in, referred_by, refuse_references
+from node.state.rules.secret_references import parse_reference, reference_to, references_in, refuse_references
 from node.state.service_kinds import NO_LAUNCH, runs_containers
 
 
-def mark_references(entries: Sequence[ServiceEntry], contents: Mapping[str, bytes | None], reading: Reading) -> None:
+def mark_references(
+    entries: Sequence[ServiceEntry], contents: Mapping[str, bytes | None], reading: ParseContext
+) -> None:
     """Give each entry its `secret_references`; `contents` are those of the project's secrets and configs."""
     in_files = {
         name: set(references_in(content.decode(errors="replace")))
@@ -29,14 +31,14 @@ def mark_references(entries: Sequence[ServiceEntry], contents: Mapping[str, byte
 
 
 def _listed(entry: ServiceEntry) -> set[str]:
-    listed = known(entry.said.get("x-corral"), "service.x-corral").get("secrets")
+    listed = read_keys(entry.said.get("x-corral"), "service.x-corral").get("secrets")
     for each in listed.items() if listed else ():
-        if referred_by(reference_to(each.text())) is None:
+        if parse_reference(reference_to(each.text())) is None:
             raise each.expected("the name of a secret")
     return set(values.texts(listed)) if listed else set()
 
 
-def check_services(services: Iterable[ComposeService], entries: Sequence[ServiceEntry], reading: Reading) -> None:
+def check_services(services: Iterable[ComposeService], entries: Sequence[ServiceEntry], reading: ParseContext) -> None:
     """Refuse references outside of launch configs and their metadata, as in the configuration of a load balancer."""
     places = {each.name: each.value for each in entries}
     for service in services if reading.references else ():

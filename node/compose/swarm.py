@@ -1,7 +1,7 @@
-"""Makes a stranger's compose file safe to hand to `docker stack deploy`, which runs as root on a manager.
+"""Sanitises an untrusted compose file for `docker stack deploy`, which runs as root on a Swarm manager.
 
-Docker judges and converts it.  It gets a text that is written here, so that the two parsers cannot disagree.  In that
-text every file and every variable has a name of ours: a user's could be /etc/shadow, or LD_PRELOAD.
+Docker validates and converts the file.  It gets YAML that is generated here, so that the two parsers cannot disagree.
+All files and variables in it have generated names: a user's could be /etc/shadow, or LD_PRELOAD.
 """
 
 import posixpath
@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from node.compose.document import ComposeError, Reading, Source, Value
+from node.compose.document import ComposeError, ParseContext, SourceFile, Value
 from node.compose.merging import is_legacy
 from node.compose.project import DOCKER_FILE, RANCHER_FILE, ComposeFiles
 from node.compose.questions import check_answers, defaults, read_questions, split_catalog
@@ -19,7 +19,7 @@ from node.compose.syntax import parse_yaml, render_yaml
 EXTERNAL_ID = "io.corral.external_id"
 """The label of a service that names the template of its stack."""
 VERSION = "3.8"
-"""For files without a later one: the latest that Docker 19.03 knows."""
+"""The file format version used unless a file names 3.1 or later: the latest that Docker 19.03 supports."""
 MAX_FILES = 64
 
 _INTEGER = re.compile(r"0|-?[1-9][0-9]{0,17}")
@@ -30,7 +30,7 @@ _REFUSED = ("extends", "include", "label_file", "<<")
 
 @dataclass(frozen=True, slots=True)
 class SwarmFiles:
-    """All that Docker's program may see."""
+    """The sanitised files and environment variables for `docker stack deploy`."""
 
     files: Mapping[str, str] = field(repr=False)
     """DOCKER_FILE, and those that it names."""
@@ -44,7 +44,7 @@ def prepare_stack(name: str, templates: Mapping[str, str], answers: Mapping[str,
     questions = read_questions(ComposeFiles(text, templates.get(RANCHER_FILE, "")))
     check_answers(questions, answers)
     variables = {"COMPOSE_PROJECT_NAME": name, **defaults(questions), **answers}
-    source = Source(DOCKER_FILE, "/", variables, Reading(None))
+    source = SourceFile(DOCKER_FILE, "/", variables, ParseContext(None))
     documents = parse_yaml(split_catalog(text, DOCKER_FILE)[1].encode(errors="replace"), source)
     if len(documents) != 1:
         raise ComposeError(DOCKER_FILE, 1, 1, "expected a file of this name, with one YAML document")
@@ -61,27 +61,27 @@ class _SwarmWriter:
         self.variables: dict[str, str] = {}
 
     def top(self, document: Value) -> dict[str, Any]:
-        said = {"services": document} if is_legacy(document.entries()) else _entries(document)
-        if not said.get("services", document.holding(None)).entries():
+        settings = {"services": document} if is_legacy(document.entries()) else _entries(document)
+        if not settings.get("services", document.holding(None)).entries():
             raise document.error("expected the key services, with at least one service")
         writers = {"services": self._service, "secrets": self._secret, "configs": self._secret}
-        found = {key: self._plain(each) for key, each in said.items() if key not in writers}
-        for key in (each for each in writers if each in said):
-            found[key] = {name: writers[key](each) for name, each in _entries(said[key]).items()}
-        version = said["version"].text() if "version" in said else ""
+        found = {key: self._plain(each) for key, each in settings.items() if key not in writers}
+        for key in (each for each in writers if each in settings):
+            found[key] = {name: writers[key](each) for name, each in _entries(settings[key]).items()}
+        version = settings["version"].text() if "version" in settings else ""
         return found | {"version": version if re.fullmatch(r"3\.[1-9][0-9]?", version) else VERSION}
 
     def _service(self, service: Value) -> dict[str, Any]:
-        said = _entries(service)
-        found = {key: self._plain(each) for key, each in said.items()}
-        for each in said["volumes"].items() if "volumes" in said else ():
+        settings = _entries(service)
+        found = {key: self._plain(each) for key, each in settings.items()}
+        for each in settings["volumes"].items() if "volumes" in settings else ():
             _check_mount(each)
-        if "env_file" in said:
-            found["env_file"] = [self._file(each, self._sent(each)) for each in said["env_file"].items()]
-        if "environment" in said:
-            found["environment"] = self._pairs(said["environment"], service.source.variables)
+        if "env_file" in settings:
+            found["env_file"] = [self._file(each, self._uploaded_file(each)) for each in settings["env_file"].items()]
+        if "environment" in settings:
+            found["environment"] = self._pairs(settings["environment"], service.source.variables)
         if self._external_id:
-            deploy = said["deploy"].entries() if "deploy" in said else {}
+            deploy = settings["deploy"].entries() if "deploy" in settings else {}
             labels = self._pairs(deploy["labels"], {}) if "labels" in deploy else {}
             labels[EXTERNAL_ID] = self._variable(self._external_id)
             found["deploy"] = {**(found.get("deploy") or {}), "labels": labels}
@@ -92,7 +92,7 @@ class _SwarmWriter:
         found = {}
         for key, each in _entries(secret).items():
             if key == "file":
-                found["file"] = self._file(each, self._sent(each))
+                found["file"] = self._file(each, self._uploaded_file(each))
             elif key == "content":
                 found["file"] = self._file(each, each.text())
             elif key == "environment":
@@ -110,11 +110,11 @@ class _SwarmWriter:
             parts = (each.text().partition("=") for each in value.content)
             pairs = {name: text if sign else known.get(name) for name, sign, text in parts}
         else:
-            said = value.entries().items()
-            pairs = {name: known.get(name) if each.content is None else each.text() for name, each in said}
+            settings = value.entries().items()
+            pairs = {name: known.get(name) if each.content is None else each.text() for name, each in settings}
         return {name: text and self._variable(text) for name, text in pairs.items()}
 
-    def _sent(self, path: Value) -> str:
+    def _uploaded_file(self, path: Value) -> str:
         name = posixpath.normpath(path.text())
         if name not in self._templates:
             raise path.error(f"{name[:80]} is not among the files that were sent, and those of hosts are not read")
@@ -128,7 +128,7 @@ class _SwarmWriter:
         return name
 
     def _variable(self, text: str) -> str:
-        """Docker takes a text for a number or a boolean only if it comes from a variable."""
+        """Return a reference to a new variable with this text: Docker coerces only such text to numbers or booleans."""
         name = f"V{len(self.variables)}"
         self.variables[name] = text
         return f"${{{name}}}"
@@ -147,14 +147,14 @@ class _SwarmWriter:
 
 
 def _entries(value: Value) -> dict[str, Value]:
-    """Docker refuses most of these keys itself, but a later release may read the files that they name."""
+    """Return a mapping's entries, rejecting _REFUSED.  Docker rejects most too, but may one day read their files."""
     for key in (each for each in _REFUSED if each in value.entries()):
         raise value.entries()[key].key_error(f"{key} is not supported in a stack of Swarm: put all into one file")
     return value.entries()
 
 
 def _check_mount(mount: Value) -> None:
-    """Docker would take a relative path from its own folder, which is gone when the task starts."""
+    """Reject a relative source: Docker would resolve it in its working folder, which is deleted before tasks start."""
     source = mount.content.get("source") if isinstance(mount.content, dict) else mount
     if source is not None and source.text().startswith((".", "~")):
         raise replace(source, key="volumes").error("a stack has no folder: use a volume, a config or an absolute path")

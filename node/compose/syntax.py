@@ -1,7 +1,7 @@
-"""YAML text to values and back: the one home of PyYAML.
+"""Parses and renders YAML; the only module that uses PyYAML.
 
-Only its events are used.  Its loaders forget places, keep the last of two equal keys, guess types, and overflow the C
-stack on deep nesting.
+Compose files use only its event API: its loaders drop source positions, keep the last of duplicate keys, guess types,
+and overflow the C stack on deep nesting.
 """
 
 import re
@@ -12,7 +12,7 @@ from typing import Any
 import msgspec
 import yaml
 
-from node.compose.document import CHARACTERS_PER_VALUE, ComposeError, Source, Value, decode, error_at_byte
+from node.compose.document import CHARACTERS_PER_VALUE, ComposeError, SourceFile, Value, decode, error_at_byte
 
 MAX_DEPTH = 48
 RESET, OVERRIDE = "!reset", "!override"
@@ -27,7 +27,7 @@ _WORD = re.compile(r"-{0,2}[A-Za-z/$]")
 _TYPED_WORDS = frozenset({"y", "n", "yes", "no", "on", "off", "true", "false", "null"})
 
 
-def parse_yaml(content: bytes, source: Source) -> list[Value]:
+def parse_yaml(content: bytes, source: SourceFile) -> list[Value]:
     """Return the documents of a file, with aliases and merge keys resolved.  Raises ComposeError."""
     text = decode(content, source.name)
     try:
@@ -44,12 +44,12 @@ def parse_yaml(content: bytes, source: Source) -> list[Value]:
         raise ComposeError(source.name, 1, 1, "invalid YAML: a tag is not UTF-8") from None
 
 
-def _place(mark: Any, source: Source) -> tuple[int, int]:
+def _place(mark: Any, source: SourceFile) -> tuple[int, int]:
     return source.line_of(mark.line + 1), mark.column + 1
 
 
 class _Parser:
-    def __init__(self, text: str, source: Source) -> None:
+    def __init__(self, text: str, source: SourceFile) -> None:
         self._events: Iterator[Any] = iter(yaml.CSafeLoader(text).get_event, None)
         self._source = source
         self._anchors: dict[str, Value] = {}
@@ -157,7 +157,7 @@ def _events(value: Any) -> Iterator[yaml.Event]:
 
 
 def _style(text: str) -> str | None:
-    """Quote all that is no word: YAML 1.1 and 1.2 disagree on what a number is."""
+    """Return a scalar's quoting style.  Only words stay plain: YAML 1.1 and 1.2 disagree on what a number is."""
     if not text.isprintable():
         # A block that keeps empty lines at its end would also keep those between two services.
         is_block = "\n" in text.strip() and not text.endswith("\n\n") and text.replace("\n", "").isprintable()

@@ -1,8 +1,8 @@
-"""Opens the files of a project.  If one has a `.catalog`, all are a catalog's: they may be Go templates."""
+"""Loads a project's compose files.  If one has a `.catalog` section, all may be Go templates, and are rendered."""
 
 from collections.abc import Iterable, Mapping
 
-from node.compose.document import Reading, Source, Value, decode
+from node.compose.document import ParseContext, SourceFile, Value, decode
 from node.compose.go_templates import is_go_template, render
 from node.compose.merging import top_level
 from node.compose.questions import questions_of, split_catalog, text_of
@@ -13,15 +13,15 @@ from node.compose.variables import layered
 class ProjectFiles:
     """The texts of the files, without their `.catalog`.  Raises ComposeError."""
 
-    def __init__(self, files: Iterable[tuple[str, bytes]], folder: str, reading: Reading) -> None:
+    def __init__(self, files: Iterable[tuple[str, bytes]], folder: str, reading: ParseContext) -> None:
         self._folder, self._reading = folder, reading
         self._catalog: Mapping[str, Value] = {}
         self._texts: list[tuple[str, str]] = []
         for name, content in files:
-            said, text = split_catalog(decode(content, name), name, reading.warnings)
+            catalog, text = split_catalog(decode(content, name), name, reading.warnings)
             self._texts.append((name, text))
-            if said is not None:
-                self._catalog, reading.is_lenient = said, True
+            if catalog is not None:
+                self._catalog, reading.is_lenient = catalog, True
         self.has_go_template = reading.is_lenient and any(is_go_template(text) for _, text in self._texts)
 
     def defaults(self) -> dict[str, str]:
@@ -34,7 +34,7 @@ class ProjectFiles:
         """Return the top levels of the documents of each file."""
         found = []
         for name, text in self._texts:
-            source, output = Source(name, self._folder, variables, self._reading), text
+            source, output = SourceFile(name, self._folder, variables, self._reading), text
             if self.has_go_template and is_go_template(text):
                 output, source.lines = render(text, name, self._values(variables))
             found.append([top_level(each) for each in parse_yaml(output.encode(errors="replace"), source)])

@@ -1,7 +1,7 @@
-"""Puts the entries of compose files together to services: sidekicks, links and dependencies.
+"""Combines parsed compose entries into services, resolving sidekicks, links and dependencies.
 
-Entries that share volumes or a network must run on one host, so they become one service with sidekicks.  The result is
-checked with the rules of node.state, so that errors have a line and come before anything is changed.
+Entries that share volumes or a network must run on one host, so they form a *unit*: a primary with its sidekicks.  The
+result is validated with the rules of node.state, so that errors have a line number and precede any change.
 """
 
 import re
@@ -15,8 +15,8 @@ from node.compose import values
 from node.compose.document import Value, suggest
 from node.compose.entry import ServiceEntry
 from node.compose.hashes import with_hashes
-from node.compose.keys import known
-from node.compose.mending import without_refused
+from node.compose.keys import read_keys
+from node.compose.mending import build_leniently
 from node.compose.project import (
     HASH,
     SIDEKICKS,
@@ -27,7 +27,14 @@ from node.compose.project import (
     UpgradeStrategy,
     service_name,
 )
-from node.compose.traffic import is_later_balancer, read_balancer, read_domains, read_external, refused_at, says_domains
+from node.compose.traffic import (
+    declares_domains,
+    is_haproxy_image,
+    locate_errors,
+    read_balancer,
+    read_domains,
+    read_external,
+)
 from node.model import LaunchConfig, RefusedError, ServiceConfig, ServiceKind, Sidekick, UpgradePace
 from node.state.jobs import START_ONCE
 from node.state.rules.clashes import check_start_first, find_shared_port
@@ -62,11 +69,11 @@ _KEYS_OF_KIND: Mapping[ServiceKind, tuple[str, ...]] = {
     "dnsService": (*_WITHOUT_CONTAINERS, "links", "external_links"),
     "externalService": (*_WITHOUT_CONTAINERS, "external_ips", "hostname", "health_check"),
 }
-"""Those that count where a service has no containers."""
+"""The keys that have an effect on a service without containers, by its kind."""
 
 
-class Units:
-    """The entries of a project, each with its primary.  Raises ComposeError."""
+class UnitResolver:
+    """Groups a project's entries into units, and builds a service from each.  Raises ComposeError."""
 
     def __init__(
         self, stack: str, entries: Sequence[ServiceEntry], placeholders: Collection[str], off: Collection[str]
@@ -86,7 +93,7 @@ class Units:
         """Return the services by name."""
         # Both change other entries, so they come before any launch config is made.
         links = {unit[0]: sorted({link for each in unit for link in self._links(each)}) for unit in self._units}
-        needs = {unit[0]: dict(need for each in unit for need in self._needs(each)) for unit in self._units}
+        needs = {unit[0]: dict(need for each in unit for need in self._dependencies(each)) for unit in self._units}
         primaries = {each.name: primary.name for each, primary in self.primary.items()}
         if cycle := _find_cycle({each: [primaries.get(name, name) for name in own] for each, own in needs.items()}):
             where = cycle[0].said.get("depends_on", cycle[0].value)
@@ -108,13 +115,13 @@ class Units:
         if primary.kind == "loadBalancerService":
             primary.service["balancer"], routes = read_balancer(primary.said, self._target)
             # Since Rancher 1.2 only rules lead to services.
-            links = [] if is_later_balancer(primary.said["image"].text()) else self._with_rules(primary, links)
+            links = [] if is_haproxy_image(primary.said["image"].text()) else self._with_rules(primary, links)
         elif primary.kind == "externalService":
             primary.service["external"], links = read_external(primary.said, primary.launch), []
         fields = {"name": primary.name, "kind": primary.kind, "depends_on": needs, **primary.service}
         is_legacy = primary.value.source.is_legacy
-        service = without_refused(unit, lambda: _service(unit, {"has_vip": not is_legacy, **fields}))
-        service = replace(service, keeps_domains=not says_domains(primary.said), links=tuple(links), routes=routes)
+        service = build_leniently(unit, lambda: _service(unit, {"has_vip": not is_legacy, **fields}))
+        service = replace(service, keeps_domains=not declares_domains(primary.said), links=tuple(links), routes=routes)
         return replace(service, keeps_vip=is_legacy and "has_vip" not in fields)
 
     def _with_rules(self, entry: ServiceEntry, links: Iterable[NamedLink]) -> list[NamedLink]:
@@ -123,7 +130,7 @@ class Units:
         found = {each.target.lower(): NamedLink(each.target, each.target.rpartition("/")[2]) for each in links}
         for label in [name for name in entry.labels if name.startswith(TARGET_LABEL)]:
             rules = tuple(filter(None, map(str.strip, entry.labels.pop(label).split(","))))
-            with refused_at(where):
+            with locate_errors(where):
                 check_link_rules(rules)
             target = self._target(where.holding(label.removeprefix(TARGET_LABEL))).lower()
             if target in found:
@@ -148,7 +155,7 @@ class Units:
             raise where.error(f"the files have no service {name[:60]}{suggest(name, self._named)}")
         return self._named[name]
 
-    def _lacks(self, name: str, where: Value) -> bool:
+    def _is_missing(self, name: str, where: Value) -> bool:
         """Whether a catalog's files name a service that they do not have: a condition may have left it out."""
         with where.optional():
             self._find(name, where)
@@ -160,7 +167,7 @@ class Units:
         for entry in entries:
             where = entry.said.get("labels", entry.value)
             for name in filter(None, map(str.strip, entry.labels.get(SIDEKICKS, "").split(","))):
-                if self._lacks(name, where):
+                if self._is_missing(name, where):
                     continue
                 if (other := found.setdefault(self._find(name, where), entry)) is not entry:
                     raise where.error(f"{name} is a sidekick of {other.name} already: copy it under another name")
@@ -175,7 +182,7 @@ class Units:
             name, _, mode = each.text().removeprefix("container:").removeprefix("service:").partition(":")
             if mode and values.one_of("ro", "rw")(each.holding(mode)) == "ro":
                 each.warn("volumes_from ignores :ro, so the volumes can be written: name them in `volumes` instead")
-            found += [] if self._lacks(name, each) else [self._find(name, each)]
+            found += [] if self._is_missing(name, each) else [self._find(name, each)]
         entry.launch["data_volumes_from_launch_configs"] = tuple(dict.fromkeys(each.name for each in found))
         if entry.network_of is not None:
             found.append(self._find(entry.network_of.text(), entry.network_of))
@@ -214,7 +221,7 @@ class Units:
         return [primary, *sidekicks]
 
     def _share_own_volumes(self, unit: Sequence[ServiceEntry]) -> None:
-        """A `per_container` volume is one for a container and its sidekicks: the one that starts first lends it."""
+        """Share each `per_container` volume within a unit: the container that starts first lends it to the others."""
         before = TopologicalSorter({each: self._uses[each] for each in unit})
         owners: dict[str, tuple[ServiceEntry, str]] = {}
         with suppress(CycleError):  # The check of the unit reports it.
@@ -231,7 +238,7 @@ class Units:
     def _links(self, entry: ServiceEntry) -> Iterator[NamedLink]:
         for each in entry.items("links"):
             name, _, alias = map(str.strip, each.text().partition(":"))
-            if name not in self._placeholders and self._lacks(name, each):
+            if name not in self._placeholders and self._is_missing(name, each):
                 continue
             other = None if name in self._placeholders else self._find(name, each)
             if other is None or self.primary[other] is other:
@@ -247,16 +254,18 @@ class Units:
             prefix = "" if stack.lower() in ("", self._stack.lower()) else f"{stack}/"
             yield NamedLink(prefix + service_name(name), alias or name)
 
-    def _needs(self, entry: ServiceEntry) -> Iterator[tuple[str, str]]:
+    def _dependencies(self, entry: ServiceEntry) -> Iterator[tuple[str, str]]:
         for name, each in (values.pairs(entry.said["depends_on"]) if "depends_on" in entry.said else {}).items():
-            said = known(each, "service.depends_on")
-            condition = CONDITIONS[values.one_of(*CONDITIONS)(said["condition"])] if "condition" in said else "started"
+            settings = read_keys(each, "service.depends_on")
+            condition = (
+                CONDITIONS[values.one_of(*CONDITIONS)(settings["condition"])] if "condition" in settings else "started"
+            )
             if name in self._placeholders:
                 yield service_name(name), condition
                 continue
-            if "required" in said and not values.boolean(said["required"]) and name not in self._named:
+            if "required" in settings and not values.boolean(settings["required"]) and name not in self._named:
                 continue
-            if self._lacks(name, each):
+            if self._is_missing(name, each):
                 continue
             other = self._find(name, each)
             if condition == "completed":
@@ -289,7 +298,7 @@ def _selects_only(entry: ServiceEntry) -> bool:
 def _service(unit: Sequence[ServiceEntry], fields: dict[str, Any]) -> ComposeService:
     primary, *others = unit
     strategy = UpgradeStrategy(**primary.strategy)
-    with _placed(primary):
+    with _locate_refusal(primary):
         check_name(primary.name, "service")
         _check_selectors(primary)
         if not KINDS[primary.kind].has_containers or _selects_only(primary):
@@ -302,7 +311,7 @@ def _service(unit: Sequence[ServiceEntry], fields: dict[str, Any]) -> ComposeSer
         check_metadata(config.metadata)
         _check_strategy(config, strategy)
     checks = {each.name: _health_keys(each) for each in unit if "health_check" in each.launch}
-    return ComposeService(with_hashes(config, checks), (), strategy, primary.sets_scale, primary.says_restart)
+    return ComposeService(with_hashes(config, checks), (), strategy, primary.sets_scale, primary.sets_restart)
 
 
 def _check_selectors(entry: ServiceEntry) -> None:
@@ -314,7 +323,7 @@ def _check_selectors(entry: ServiceEntry) -> None:
 
 
 def _warn_of_traefik(configs: Mapping[ServiceEntry, ServiceConfig]) -> None:
-    """Where Traefik runs, its labels are its own business."""
+    """Warn of problems in Traefik labels, unless the project runs Traefik itself."""
     if not any(is_traefik(each.launch) for each in configs.values()):
         for entry, config in configs.items():
             for warning in read_labels(config.launch).warnings:
@@ -341,7 +350,7 @@ def _check_shared_ports(configs: Mapping[ServiceEntry, ServiceConfig]) -> None:
 
 def _health_keys(entry: ServiceEntry) -> dict[str, Any]:
     return {
-        key: getattr(entry.launch["health_check"], key) for key in known(entry.said["health_check"], "health_check")
+        key: getattr(entry.launch["health_check"], key) for key in read_keys(entry.said["health_check"], "health_check")
     }
 
 
@@ -361,7 +370,7 @@ def _launch(entry: ServiceEntry) -> LaunchConfig:
     has_names = entry.launch.get("network_mode", "managed") in ("managed", "container")
     labels = {name: value for name, value in entry.labels.items() if name != HASH}
     launch = LaunchConfig(labels=labels, net_alias=tuple(sorted(entry.aliases)) if has_names else (), **entry.launch)
-    with _placed(entry):
+    with _locate_refusal(entry):
         if entry.kind == "loadBalancerService":
             launch = _for_balancer(entry, launch)
         check_references(launch)
@@ -375,7 +384,7 @@ def _launch(entry: ServiceEntry) -> LaunchConfig:
 
 
 def _for_balancer(entry: ServiceEntry, given: LaunchConfig) -> LaunchConfig:
-    """The cluster puts its own image in the place of the one that the files have."""
+    """Return a balancer's launch config, and warn of ignored keys: the cluster substitutes its own image."""
     launch = balancer_launch(given.image, given)
     for name in ("command", "entry_point", "health_check"):
         if getattr(given, name) not in (None, getattr(launch, name)):
@@ -385,8 +394,8 @@ def _for_balancer(entry: ServiceEntry, given: LaunchConfig) -> LaunchConfig:
 
 
 @contextmanager
-def _placed(entry: ServiceEntry) -> Iterator[None]:
-    """Give a refusal the place of the key that it is about."""
+def _locate_refusal(entry: ServiceEntry) -> Iterator[None]:
+    """Convert a RefusedError in the block to a ComposeError at the key of the refused field."""
     try:
         yield
     except RefusedError as error:

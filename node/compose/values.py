@@ -13,7 +13,7 @@ from node.compose.document import Value
 
 MAX_JSON_DEPTH = 24
 MAX_COMMAND = 64 * 1024
-"""Characters of a command that is one text."""
+"""Maximum length of a command given as one string, in characters."""
 
 _BOOLEANS = dict.fromkeys(("true", "yes", "on", "y"), True) | dict.fromkeys(("false", "no", "off", "n"), False)
 _INTEGER = re.compile(r"[-+]?[0-9]{1,18}\Z")
@@ -62,7 +62,7 @@ def thousandths(value: Value) -> int:
 
 
 def size(value: Value) -> int:
-    """Return bytes; -1 is no limit."""
+    """Parse a size such as `512m` into bytes; -1 means unlimited."""
     if _word(value) == "-1":
         return -1
     match = _SIZE.match(_word(value))
@@ -72,6 +72,7 @@ def size(value: Value) -> int:
 
 
 def milliseconds(value: Value) -> int:
+    """Parse a duration such as `1m30s` into milliseconds, rounded up."""
     word = _word(value)
     if word != "0" and (not 0 < len(word) < 60 or _SPAN.sub("", word)):
         raise value.expected("a duration such as 10s or 1m30s")
@@ -84,7 +85,7 @@ def seconds(value: Value) -> int:
 
 
 def microseconds(value: Value) -> int:
-    """Return a number of microseconds, or a duration."""
+    """Parse a duration into microseconds; a plain integer already has that unit."""
     return integer(value) if _INTEGER.match(_word(value)) else _bounded(value, Decimal(milliseconds(value) * 1000))
 
 

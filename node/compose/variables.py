@@ -12,7 +12,7 @@ from node.state.rules.secret_references import REFERENCE
 
 MAX_NESTING = 16
 MAX_EXPANDED = 1 << 20
-"""Characters of one value after its variables are replaced."""
+"""Maximum length of one value after expansion, in characters."""
 
 _MARK = re.compile(r"\$(?:\$|\{|[A-Za-z_][A-Za-z0-9_]*+)")
 _BRACED = re.compile(r"([A-Za-z_][A-Za-z0-9_]*+)(\}|:?[-+?])")
@@ -22,8 +22,8 @@ _QUOTED = re.compile(r"""[ \t]*+(?:"((?:[^"\\]|\\.)*+)"|'((?:\\'|[^'])*+)')""", 
 _ESCAPE = re.compile(r"\\(.)")
 _ESCAPES = {"n": "\n", "r": "\r", "t": "\t", '"': '"', "\\": "\\", "$": "$$"}
 
-Missing = Callable[[str], None]
-"""Is told the name of each variable that has neither a value nor a default."""
+MissingCallback = Callable[[str], None]
+"""Called with the name of each variable that has neither a value nor a default."""
 
 
 class VariableError(ValueError):
@@ -32,7 +32,7 @@ class VariableError(ValueError):
     line = 1
 
 
-def expand(text: str, variables: Mapping[str, str], missing: Missing, depth: int = 0) -> str:
+def expand(text: str, variables: Mapping[str, str], missing: MissingCallback, depth: int = 0) -> str:
     """Return the text with its variables replaced; a `$` that begins none stays, and so does `${secret:NAME}`.
 
     Raises VariableError.
@@ -53,13 +53,13 @@ def expand(text: str, variables: Mapping[str, str], missing: Missing, depth: int
     return "".join(parts) + text[at:]
 
 
-def _value(name: str, variables: Mapping[str, str], missing: Missing) -> str:
+def _value(name: str, variables: Mapping[str, str], missing: MissingCallback) -> str:
     if name not in variables:
         missing(name)
     return variables.get(name, "")
 
 
-def _braced(text: str, at: int, variables: Mapping[str, str], missing: Missing, depth: int) -> tuple[str, int]:
+def _braced(text: str, at: int, variables: Mapping[str, str], missing: MissingCallback, depth: int) -> tuple[str, int]:
     """Return the value of the variable whose name begins at `at`, and the place behind its closing brace."""
     if reference := REFERENCE.match(text, at - 2):
         return reference[0], reference.end()
@@ -89,11 +89,13 @@ def _closing_brace(text: str, at: int) -> int:
 
 
 def layered(*maps: Mapping[str, str]) -> Mapping[str, str]:
-    """Return a view in which earlier maps count more.  It copies none: a map may note which names are looked up."""
+    """Return a view in which earlier maps take precedence.  None is copied, since a map may track its lookups."""
     return ChainMap(*cast("tuple[dict[str, str], ...]", maps))
 
 
-def parse_env_file(text: str, outer: Mapping[str, str], missing: Missing, *, is_raw: bool = False) -> dict[str, str]:
+def parse_env_file(
+    text: str, outer: Mapping[str, str], missing: MissingCallback, *, is_raw: bool = False
+) -> dict[str, str]:
     """Return the variables of an env file.  Raises VariableError, whose text never quotes a value.
 
     Values may use earlier lines and `outer`; a name without `=` takes its value from `outer`.  With `is_raw`, quotes
@@ -120,7 +122,7 @@ def parse_env_file(text: str, outer: Mapping[str, str], missing: Missing, *, is_
 
 
 def _assignment(
-    text: str, at: int, known: Mapping[str, str], missing: Missing, *, is_raw: bool
+    text: str, at: int, known: Mapping[str, str], missing: MissingCallback, *, is_raw: bool
 ) -> tuple[str, str | None, int]:
     """Return the name, the value, and the end of the last line of the value."""
     head, end = _ASSIGNMENT.match(text, at), text.index("\n", at)

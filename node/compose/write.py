@@ -1,7 +1,7 @@
-"""Services as compose files: docker-compose.yml for Docker's fields, rancher-compose.yml for the rest.
+"""Exports services as compose files: docker-compose.yml for Docker's fields, rancher-compose.yml for the rest.
 
-The files have version 1, which rancher-compose reads, unless a service needs a later key.  Equal services give equal
-text, and node.compose.read gives them back.  `$` is doubled, because compose files replace variables.
+The files have version 1, which rancher-compose reads, unless a service needs a later key.  The output is deterministic,
+and node.compose.read parses it into the same services.  `$` is doubled to escape interpolation.
 """
 
 import re
@@ -30,9 +30,9 @@ from node.model import DeviceRequest, LaunchConfig, SecretMount, ServiceConfig, 
 from node.state.jobs import START_ONCE
 from node.state.service_kinds import KINDS, NO_LAUNCH, runs_containers
 from node.state.traffic.domains import format_domain
-from node.state.units import launches_of, part_named
+from node.state.units import launches_of, resolve_sidekick_name
 
-UNSAID = {
+FIELDS_WITHOUT_KEY = {
     "is_system": "the mark of a system service",
     "publish_all_ports": "publishAllPorts",
     "registry_credential_id": "registryCredentialId",
@@ -74,8 +74,8 @@ def write_files(stack: str, services: Sequence[ComposeService]) -> Iterator[Comp
         yield ComposeFiles("\n" + _render(declared))
 
 
-def resolved(stack: str, services: Collection[ComposeService]) -> Keys:
-    """Return one compose file that says what both files say."""
+def merged_config(stack: str, services: Collection[ComposeService]) -> Keys:
+    """Return one compose document that combines the contents of docker-compose.yml and rancher-compose.yml."""
     names = _names(services)
     found: dict[str, Keys] = {"services": {}}
     for each in services:
@@ -122,10 +122,14 @@ def _entries(stack: str, service: ComposeService, together: Collection[str]) -> 
 
 
 def launch_keys(config: ServiceConfig, launch: LaunchConfig) -> Keys:
-    """Return what docker-compose.yml says of one launch config of a service, in the words of version 1."""
+    """Return the docker-compose.yml keys for one launch config of a service, in the syntax of version 1."""
     sidekicks = [each.name for each in config.sidekicks]
     shared = launch.network_launch_config
-    mode = launch.network_mode if shared is None else f"container:{part_named(shared, sidekicks) or config.name}"
+    mode = (
+        launch.network_mode
+        if shared is None
+        else f"container:{resolve_sidekick_name(shared, sidekicks) or config.name}"
+    )
     retries = launch.labels.get(START_ONCE) == "true" and (launch.restart_policy or "").startswith("on-failure")
     health = _set_keys(launch, HEALTHCHECK_KEYS)
     special = {
@@ -134,7 +138,7 @@ def launch_keys(config: ServiceConfig, launch: LaunchConfig) -> Keys:
         "networks": launch.net_alias and {"default": {"aliases": sorted(launch.net_alias)}},
         "volumes": launch.data_volumes,
         "volumes_from": [
-            part_named(each, sidekicks) or config.name for each in launch.data_volumes_from_launch_configs
+            resolve_sidekick_name(each, sidekicks) or config.name for each in launch.data_volumes_from_launch_configs
         ],
         "tmpfs": [f"{path}:{options}" if options else path for path, options in sorted(launch.tmpfs.items())],
         "devices": [full_device(each) for each in launch.devices],
@@ -148,11 +152,11 @@ def launch_keys(config: ServiceConfig, launch: LaunchConfig) -> Keys:
         "labels": {name: value for name, value in sorted(launch.labels.items()) if _is_plain(name, launch)},
     }
     image = IMAGES.get(config.kind, launch.image)
-    return {"image": image, **_set_keys(launch, LAUNCH_KEYS), **_said(special)}
+    return {"image": image, **_set_keys(launch, LAUNCH_KEYS), **_non_empty(special)}
 
 
 def _is_plain(label: str, launch: LaunchConfig) -> bool:
-    """The others stand for something else, and are written from that; rancher-compose leaves them among the labels."""
+    """Whether a label is exported verbatim.  The others, which rancher-compose leaves behind, are derived data."""
     return label not in (HASH, SIDEKICKS, *SELECTORS) and not (launch.is_balancer and label.startswith(TARGET_LABEL))
 
 
@@ -164,28 +168,28 @@ def routing_keys(service: ComposeService) -> Keys:
         check = None if external.health_check is None else _sorted(external.health_check)
         keys = {"external_ips": list(external.addresses), "hostname": external.hostname, "health_check": check}
     if balancer is not None:
-        config = _said(
-            {"haproxy_config": _said({"global": balancer.custom_global, "defaults": balancer.custom_defaults})}
+        config = _non_empty(
+            {"haproxy_config": _non_empty({"global": balancer.custom_global, "defaults": balancer.custom_defaults})}
         )
         if balancer.stickiness is not None:
             config["lb_cookie_stickiness_policy"] = {
                 "mode": balancer.stickiness.mode,
-                **_said(_sorted(balancer.stickiness)),
+                **_non_empty(_sorted(balancer.stickiness)),
             }
         keys = {
             "default_cert": routes.default_certificate,
             "certs": list(routes.certificates),
             "load_balancer_config": config,
-            "lb_config": _said({"port_rules": [_rule(each) for each in routes.rules]}),
+            "lb_config": _non_empty({"port_rules": [_rule(each) for each in routes.rules]}),
         }
-    return _said(keys)
+    return _non_empty(keys)
 
 
 def _rule(named: NamedRule) -> Keys:
-    return {"protocol": named.rule.protocol, **_sorted(named.rule), **_said({"service": named.target})}
+    return {"protocol": named.rule.protocol, **_sorted(named.rule), **_non_empty({"service": named.target})}
 
 
-def _said(keys: Keys) -> Keys:
+def _non_empty(keys: Keys) -> Keys:
     return {key: each for key, each in keys.items() if each}
 
 
@@ -195,7 +199,7 @@ def rancher_keys(launch: LaunchConfig) -> Keys:
 
 
 def _set_keys(launch: LaunchConfig, converters: Converters) -> Keys:
-    """An empty text or command is the same as none; an empty entrypoint takes that of the image away."""
+    """Return the keys that are set.  An empty string or command is unset; an empty entrypoint clears the image's."""
     fields = ((key, getattr(launch, field), getattr(NO_LAUNCH, field)) for key, (field, _) in converters.items())
     return {
         key: _sorted(each) for key, each, unset in fields if each not in (unset, "") and (key, each) != ("command", ())
@@ -207,7 +211,7 @@ def _duration(milliseconds: int) -> str:
 
 
 def _gpu(request: DeviceRequest) -> Keys:
-    return {**_said(_sorted(request)), "capabilities": request.capabilities}
+    return {**_non_empty(_sorted(request)), "capabilities": request.capabilities}
 
 
 def _secret(mount: SecretMount) -> Keys:
@@ -217,7 +221,7 @@ def _secret(mount: SecretMount) -> Keys:
 
 
 def _modern_entries(config: ServiceConfig, entries: Mapping[str, Keys]) -> dict[str, Keys]:
-    """After version 1 a service has a stable address unless it says otherwise."""
+    """Convert entries to the current syntax, in which a service without a stable address must specify `dnsrr`."""
     found = {name: _modern(keys) for name, keys in entries.items()}
     if KINDS[config.kind].has_containers and not config.has_vip:
         found[config.name]["deploy"] = {"endpoint_mode": "dnsrr"}
@@ -241,9 +245,9 @@ def _declare(config: ServiceConfig, sections: dict[str, Keys]) -> None:
     for launch in launches_of(config.launch, config.sidekicks):
         for name in (each.partition(":")[0] for each in launch.data_volumes if not each.startswith("/")):
             own = launch.volume_options.get(name, VolumeOptions())
-            said = {"name": name, "driver": own.driver, "driver_opts": _sorted(own.options)}
+            values = {"name": name, "driver": own.driver, "driver_opts": _sorted(own.options)}
             sections.setdefault("volumes", {}).setdefault(name, {}).update(
-                {key: said[key] for key in said if said[key]}
+                {key: values[key] for key in values if values[key]}
             )
         for each in launch.secrets:
             sections.setdefault("secrets", {})[each.name] = {"external": True}
@@ -251,9 +255,9 @@ def _declare(config: ServiceConfig, sections: dict[str, Keys]) -> None:
 
 def _rancher_entries(service: ComposeService) -> dict[str, Keys]:
     config = service.config
-    said = {key: getattr(config, field) for key, (field, _) in SERVICE_KEYS.items()}
-    said["metadata"] = _sorted({key: each for key, each in config.metadata.items() if key != HASH})
-    own = {key: each for key, each in said.items() if each or (key == "scale" and runs_containers(config))}
+    values = {key: getattr(config, field) for key, (field, _) in SERVICE_KEYS.items()}
+    values["metadata"] = _sorted({key: each for key, each in config.metadata.items() if key != HASH})
+    own = {key: each for key, each in values.items() if each or (key == "scale" and runs_containers(config))}
     others = {each.name: keys for each in config.sidekicks if (keys := rancher_keys(each.launch))}
     return {config.name: own | rancher_keys(config.launch) | routing_keys(service), **others}
 
@@ -264,7 +268,7 @@ def _remarks(config: ServiceConfig) -> str:
 
 
 def _remark(name: str, launch: LaunchConfig) -> str:
-    names = [name for field, name in UNSAID.items() if getattr(launch, field) != getattr(NO_LAUNCH, field)]
+    names = [name for field, name in FIELDS_WITHOUT_KEY.items() if getattr(launch, field) != getattr(NO_LAUNCH, field)]
     return f"# {name} also has {' and '.join(names)}, for which compose files have no key\n" if names else ""
 
 

@@ -12,31 +12,31 @@ from protocol.raft.messages import AppendRequest, RaftMessage, Relayed
 
 
 @dataclass(slots=True, eq=False)
-class CaughtUp:
-    """`is_current` never becomes False again."""
+class CatchUpTracker:
+    """Tracks whether this node has caught up with the leader since its start.  Once True, `is_current` stays True."""
 
     is_current: bool = False
-    _heard: tuple[Term, Index] = (Term(0), Index(0))
-    """A leader's term, and the commit index that it told."""
-    _guessed: tuple[Term, Index] = (Term(0), Index(0))
-    """The same without the leader's word.  Any member can pose as a relay, so it lasts until the next message."""
+    _reported: tuple[Term, Index] = (Term(0), Index(0))
+    """The highest term and commit index that a leader has sent."""
+    _estimated: tuple[Term, Index] = (Term(0), Index(0))
+    """An unconfirmed term and commit index.  Any member can pose as a relay, so the next message replaces them."""
 
     def note_heard(self, raft: Raft, sender: NodeId, message: RaftMessage) -> None:
-        """Remember the commit index of our leader; the core's own ends with the entries that it has.
+        """Record the leader's commit index from a message; the core caps its own at the end of the local log.
 
         Earlier terms do not matter: an entry of this term follows everything that was committed before.
         """
-        # A relay's word may be older than what an earlier run was told, and a keepalive has none; but the log has that.
+        # A relay's commit index may be older than an earlier run's, and a keepalive has none; the log covers both.
         own = raft.last_index if raft.last_term == raft.term else Index(0)
         if isinstance(message, AppendRequest) and (message.term, sender) == (raft.term, raft.leader):
-            self._heard = max(self._heard, (message.term, message.commit))
-            self._guessed = (message.term, message.commit or own)
+            self._reported = max(self._reported, (message.term, message.commit))
+            self._estimated = (message.term, message.commit or own)
         elif isinstance(message, Relayed) and (message.term, message.leader) == (raft.term, raft.leader):
-            self._guessed = (message.term, max(message.commit, own))
+            self._estimated = (message.term, max(message.commit, own))
 
     def note_applied(self, raft: Raft, applied: Index) -> None:
-        """This node has applied the entry `applied`."""
+        """Update `is_current` after this node has applied the log up to `applied`."""
         if not self.is_current and raft.leader is not None:
-            term, commit = max(self._heard, self._guessed)
+            term, commit = max(self._reported, self._estimated)
             has_all = applied >= max(raft.commit_index, commit if term == raft.term else 0)
             self.is_current = has_all and raft.term_at(applied) == raft.term

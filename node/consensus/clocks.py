@@ -13,30 +13,30 @@ import msgspec
 from protocol.ids import NodeId
 from protocol.raft.messages import AppendReply, RaftMessage, VoteReply
 
-APART_MS = 30_000
+MAX_SKEW_MS = 30_000
 """A clock that differs by more is wrong; a host with such a clock cannot join."""
-VALID_FOR = 60.0
-"""Seconds for which the time that a voter told counts."""
+SAMPLE_TTL = 60.0
+"""Seconds for which a voter's reported time is used."""
 
 
 def with_time(message: RaftMessage, now_ms: int) -> RaftMessage:
-    """Return the message with this host's time, if it is a reply that tells it."""
+    """Return an append or vote reply stamped with this host's time, and any other message unchanged."""
     if isinstance(message, AppendReply | VoteReply):
         return msgspec.structs.replace(message, clock=max(0, now_ms))
     return message
 
 
 @dataclass(slots=True, eq=False)
-class Clocks:
-    """The latest time that each voter told."""
+class VoterClocks:
+    """Derives the cluster's time from the latest time that each voter reported."""
 
-    _heard: dict[NodeId, tuple[int, float]] = field(default_factory=dict)
-    """By node: what its clock showed when the loop's clock was 0, and when it told that."""
+    _samples: dict[NodeId, tuple[int, float]] = field(default_factory=dict)
+    """By node: the offset of its clock from the event loop's in milliseconds, and when it was reported."""
 
     def note(self, sender: NodeId, message: RaftMessage, now: float) -> None:
         """Take the time from a reply that has one."""
         if isinstance(message, AppendReply | VoteReply) and message.clock:
-            self._heard[sender] = (message.clock - _ms(now), now)
+            self._samples[sender] = (message.clock - _ms(now), now)
 
     def time(self, own_ms: int, now: float, voters: Collection[NodeId], last_ms: int) -> int:
         """Return the time of our clock, or the median if ours is far from it.
@@ -45,15 +45,15 @@ class Clocks:
         clocks have jumped.
         """
         own = own_ms - _ms(now)
-        for origin, _ in self._heard.values():
-            if abs(origin - own) > APART_MS:
+        for origin, _ in self._samples.values():
+            if abs(origin - own) > MAX_SKEW_MS:
                 break
         else:
             return own_ms  # Whatever the median is, ours is close to it.
         origins = sorted([own, *self._origins(voters, now).values()])
         middle = {origins[(len(origins) - 1) // 2], origins[len(origins) // 2]}
         theirs = min(middle, key=lambda origin: abs(origin + _ms(now) - last_ms)) + _ms(now)
-        return own_ms if abs(theirs - own_ms) <= APART_MS else theirs
+        return own_ms if abs(theirs - own_ms) <= MAX_SKEW_MS else theirs
 
     def alarms(self, me: NodeId, own_ms: int, now: float, voters: Collection[NodeId], last_ms: int) -> tuple[str, ...]:
         """Return an alarm for each clock that is wrong."""
@@ -63,11 +63,13 @@ class Clocks:
             f"the clock of node {node[:8]} is {(clock - right) / 1000:+.0f} s from that of most voters: run a time "
             "service there (chrony, systemd-timesyncd)"
             for node, clock in sorted(clocks.items())
-            if abs(clock - right) > APART_MS
+            if abs(clock - right) > MAX_SKEW_MS
         )
 
     def _origins(self, voters: Collection[NodeId], now: float) -> dict[NodeId, int]:
-        return {node: origin for node, (origin, at) in self._heard.items() if node in voters and now - at < VALID_FOR}
+        return {
+            node: origin for node, (origin, at) in self._samples.items() if node in voters and now - at < SAMPLE_TTL
+        }
 
 
 def _ms(now: float) -> int:

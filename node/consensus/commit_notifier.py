@@ -12,17 +12,17 @@ from protocol.ids import Index, NodeId
 from protocol.raft.messages import AppendRequest
 from protocol.raft.vocabulary import Envelope
 
-HOLD = 0.01
+MAX_NOTICE_DELAY = 0.01
 """Seconds after which a notice is sent by itself; so followers apply other nodes' changes at most this much later."""
 
 
 class CommitNotifier:
-    """Holds at most one notice for each follower."""
+    """Delays commit notices (append requests with only a new commit index), keeping the latest for each follower."""
 
     def __init__(self) -> None:
         self._held: dict[NodeId, Envelope] = {}
-        self._told: dict[NodeId, Index] = {}
-        """The commit index that each follower was told."""
+        self._sent_commit: dict[NodeId, Index] = {}
+        """The last commit index sent to each follower."""
         self._awaited: dict[NodeId, Index] = {}
         """The last entry that a client on each follower waits for."""
         self.due = inf
@@ -38,19 +38,19 @@ class CommitNotifier:
 
     def pass_or_hold(self, envelopes: Sequence[Envelope], now: float) -> list[Envelope]:
         """Return the messages to send now, and hold the others."""
-        leaving: list[Envelope] = []
+        outgoing: list[Envelope] = []
         for each in envelopes:
             message = each.message
             if isinstance(message, AppendRequest):
                 self._held.pop(each.to, None)
-                told = self._told.get(each.to, 0)
-                if message.commit > told >= self._awaited.get(each.to, 0) and not message.entries:
+                sent_commit = self._sent_commit.get(each.to, 0)
+                if message.commit > sent_commit >= self._awaited.get(each.to, 0) and not message.entries:
                     self._held[each.to] = each
                     continue
-                self._told[each.to] = message.commit
-            leaving.append(each)
-        self.due = min(self.due, now + HOLD) if self._held else inf
-        return leaving
+                self._sent_commit[each.to] = message.commit
+            outgoing.append(each)
+        self.due = min(self.due, now + MAX_NOTICE_DELAY) if self._held else inf
+        return outgoing
 
     def take_due(self, now: float) -> Sequence[Envelope]:
         """Return the notices that were held long enough."""
@@ -59,5 +59,5 @@ class CommitNotifier:
         held, self._held, self.due = tuple(self._held.values()), {}, inf
         for each in held:
             if isinstance(each.message, AppendRequest):
-                self._told[each.to] = each.message.commit
+                self._sent_commit[each.to] = each.message.commit
         return held

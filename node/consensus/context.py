@@ -15,7 +15,10 @@ Call = Callable[[Callable[[Raft, float], None]], None]
 
 @dataclass(slots=True, eq=False)
 class ConsensusContext:
-    """Only the driver sets `raft` and calls methods that change it; the other parts read it and use `call`."""
+    """The objects shared by the components of consensus.
+
+    Only the driver sets or mutates `raft`; the others read it and use `call`.
+    """
 
     me: NodeId
     transport: Transport

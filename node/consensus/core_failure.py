@@ -1,7 +1,7 @@
-"""What a member does after an unexpected error in its Raft core: whom it ignores, and when it starts a new core.
+"""Restart policy after an unexpected exception in the Raft core: back-off, and which senders to ignore.
 
-Pure.  The error may leave the core half changed, so the driver drops it and makes another from the disk, as after a
-crash.  The sender of a message that broke the core is ignored for a while: it must not keep this member busy.
+Pure.  The exception may leave the core inconsistent, so the driver rebuilds it from disk, as after a crash.  The sender
+of a message that broke the core is ignored for a while, so that it cannot keep this member busy.
 """
 
 from dataclasses import dataclass, field
@@ -13,17 +13,17 @@ FIRST_IGNORED, LAST_IGNORED = 60.0, 3600.0
 """Seconds for which the sender of such a message is ignored: the first time, and at most."""
 FIRST_PAUSE, LAST_PAUSE = 0.5, 10.0
 """Seconds before the next core starts when no message was the cause."""
-STEADY = 60.0
+BACKOFF_RESET_AFTER = 60.0
 """Seconds for which a core must have worked before its next failure counts as the first."""
 
 
 class BrokenCoreError(Exception):
-    """The core may be half changed; its last output was neither saved nor sent."""
+    """The Raft core raised an unexpected error and may be inconsistent; its last output was neither saved nor sent."""
 
 
 @dataclass(slots=True, eq=False)
-class CoreFailure:
-    """The failures so far."""
+class CoreFailureTracker:
+    """Counts failures of the Raft core, and derives the restart delay and the senders to ignore."""
 
     failures: int = 0
     pause: float = 0.0
@@ -35,7 +35,7 @@ class CoreFailure:
 
     @property
     def alarms(self) -> tuple[str, ...]:
-        """What a person has to know."""
+        """Alarm messages for the operator."""
         if not self.failures:
             return ()
         return (f"the Raft core failed {self.failures} times and was started again: report the errors in the log",)
@@ -44,14 +44,14 @@ class CoreFailure:
         return sender in self._ignored and now < self._ignored[sender][0]
 
     def note_message(self, sender: NodeId, now: float) -> None:
-        """A message of `sender` broke the core."""
+        """Record that a message broke the core, and ignore its sender for a while."""
         _, earlier = self._ignored.get(sender, (0.0, 0))
         self._ignored[sender] = (now + backoff(earlier + 1, FIRST_IGNORED, LAST_IGNORED), earlier + 1)
         self.failures, self.pause = self.failures + 1, 0.0
 
     def note_other(self, now: float) -> None:
-        """The core broke without a message; the same data on the disk may break the next one."""
-        is_first = self.pause == 0.0 or now - self._failed_at >= STEADY
+        """Record a failure not caused by a message, and back off: the same data on disk may break the next core."""
+        is_first = self.pause == 0.0 or now - self._failed_at >= BACKOFF_RESET_AFTER
         self._consecutive_failures = 1 if is_first else self._consecutive_failures + 1
         self.pause = backoff(self._consecutive_failures, FIRST_PAUSE, LAST_PAUSE)
         self.failures, self._failed_at = self.failures + 1, now

@@ -14,19 +14,19 @@ from protocol.raft.messages import SnapshotMeta, TimeoutNow
 from protocol.raft.vocabulary import HardState, SavedState
 
 FIRST_RETRY, LAST_RETRY = 0.5, 10.0
-STEADY = 60.0
+BACKOFF_RESET_AFTER = 60.0
 """Seconds for which a disk must have worked before its next failure counts as the first."""
 
 
 @dataclass(slots=True, eq=False)
-class DiskFailure:
-    """Whether the disk works, and when to try it again if not."""
+class DiskFailureTracker:
+    """Tracks whether the disk works, and the retry back-off while it does not."""
 
     reason: str | None = None
     """Why the disk fails, and what to do; None while it works."""
     failures: int = 0
     """How often the disk has stopped working since the start."""
-    _mended_at: float = 0.0
+    _recovered_at: float = 0.0
     _failed_attempts: int = 1
 
     @property
@@ -36,16 +36,16 @@ class DiskFailure:
 
     @property
     def alarms(self) -> tuple[str, ...]:
-        """What a person has to know."""
+        """Alarm messages for the operator."""
         if self.reason is None:
             return ()
         effect = "until then this host takes no changes and does not vote, and answers with what it knew"
         return (f"THE DISK FAILS: {self.reason}; {effect}; it goes on by itself",)
 
     def note_failed(self, reason: str, now: float) -> None:
-        """The disk has just failed a write."""
+        """Record a failed write."""
         self.failures += 1
-        if self.failures == 1 or now - self._mended_at >= STEADY:
+        if self.failures == 1 or now - self._recovered_at >= BACKOFF_RESET_AFTER:
             self._failed_attempts = 1
         else:
             # The disk keeps failing after short recoveries, and each time the group suddenly loses a member.
@@ -57,7 +57,7 @@ class DiskFailure:
         self._failed_attempts += 1
 
     def note_mended(self, now: float) -> None:
-        self.reason, self._mended_at = None, now
+        self.reason, self._recovered_at = None, now
 
 
 def transfer_on_failure(raft: Raft, now: float) -> tuple[tuple[NodeId, TimeoutNow], ...]:
@@ -74,7 +74,7 @@ def transfer_on_failure(raft: Raft, now: float) -> tuple[tuple[NodeId, TimeoutNo
     return ((transferee, TimeoutNow(raft.term)),)
 
 
-def stand_in(raft: Raft, applied: Index, rng: Random, now: float) -> Raft:
+def make_idle_core(raft: Raft, applied: Index, rng: Random, now: float) -> Raft:
     """Return a core for readers until the disk works: a follower without a leader, which never runs."""
     meta = SnapshotMeta(applied, raft.term_at(applied) or raft.term, raft.config)
     return Raft(raft.me, saved=SavedState(HardState(raft.term), meta, ()), rng=rng, now=now)

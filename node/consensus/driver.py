@@ -16,19 +16,19 @@ from random import Random
 import trio
 
 from node.commands import AnyCommand, Command, RemoveHost
-from node.consensus.caught_up import CaughtUp
-from node.consensus.clocks import Clocks, with_time
+from node.consensus.caught_up import CatchUpTracker
+from node.consensus.clocks import VoterClocks, with_time
 from node.consensus.commit_notifier import CommitNotifier
 from node.consensus.context import ConsensusContext
-from node.consensus.core_failure import BrokenCoreError, CoreFailure
+from node.consensus.core_failure import BrokenCoreError, CoreFailureTracker
 from node.consensus.crash_loop import CrashLoopError, CrashLoopGuard
-from node.consensus.disk_failure import DiskFailure, stand_in, transfer_on_failure
+from node.consensus.disk_failure import DiskFailureTracker, make_idle_core, transfer_on_failure
 from node.consensus.generations import GenerationFence
-from node.consensus.group import Group
+from node.consensus.group import GroupProtocols
 from node.consensus.inbox import Inbox
 from node.consensus.keepalives import Keepalives
 from node.consensus.local_replica import LocalReplica
-from node.consensus.output_order import durable_before, is_durable, split_sends
+from node.consensus.output_order import durable_before, needs_write, split_sends
 from node.consensus.pause_detector import PauseDetector
 from node.consensus.ports import Storage, StoreFailedError, Transport as Transport
 from node.consensus.proposals import SUBMIT, Proposals, Verdicts
@@ -41,7 +41,7 @@ from node.peers.rpc import RpcHandler
 from node.plan.host.problems import Problem
 from node.plan.leader.features import explain_needed_level
 from node.ports import MemberView, Offload, Unavailable
-from node.runtime.alarm import Alarm
+from node.runtime.alarm import DeadlineTimer
 from node.runtime.error_groups import first_error
 from node.runtime.failpoints import failpoint
 from node.runtime.logs import describe_error
@@ -73,8 +73,8 @@ SNAPSHOT_EVERY = 4096
 """Entries applied since the last snapshot after which a new one is made."""
 COPY_RETRY = 1.0
 
-KeepOld = Callable[[int, SavedState, Snapshot], None]
-"""Keeps a copy of the log from before a generation; blocks, and raises StoreFailedError or OSError."""
+BackUpLog = Callable[[int, SavedState, Snapshot], None]
+"""Backs up the log before a new generation replaces it; blocks, and raises StoreFailedError or OSError."""
 
 log = logging.getLogger("corral.consensus")
 
@@ -82,10 +82,10 @@ log = logging.getLogger("corral.consensus")
 class Consensus(LocalReplica):
     """This node's member of the Raft group, and the state it has applied."""
 
-    _resting: Raft | None = None
+    _idle_core: Raft | None = None
     """The core while it leads or relays, has committed everything, and the driver waits for input."""
     _founding: tuple[Snapshot, trio.Event] | None = None
-    """The first snapshot of a new group while it is not on the disk, and what to set then."""
+    """The first snapshot of a new group until it is saved, and the event that signals completion."""
 
     def __init__(
         self,
@@ -104,7 +104,7 @@ class Consensus(LocalReplica):
         supervisor: Supervisor | None = None,
         on_unreadable: Callable[[NodeId, str], None] = lambda node, why: None,
         before_part: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint,
-        keep_old: KeepOld = lambda generation, saved, snapshot: None,
+        keep_old: BackUpLog = lambda generation, saved, snapshot: None,
     ) -> None:
         """`before_part` is awaited once, with the state from the disk, before this node sends or answers anything."""
         self._me, self._on_unreadable, self._before_part = me, on_unreadable, before_part
@@ -112,7 +112,7 @@ class Consensus(LocalReplica):
         self._timing, self._limits = timing or Timing(), limits
         self._offload, self._keep_old = offload, keep_old
         self.crash_loop = crash_loop or CrashLoopGuard()
-        self._wake, self._alarm = trio.Event(), Alarm(self._wake_up)
+        self._wake, self._alarm = trio.Event(), DeadlineTimer(self._wake_up)
         self._inbox, self._steps_without_timer = Inbox(), 0
         self._notifier, self._pauses = CommitNotifier(), PauseDetector(self._timing.heartbeat_interval)
         self._calls: list[Callable[[Raft, float], None]] = []
@@ -138,17 +138,17 @@ class Consensus(LocalReplica):
         self._snapshots = Snapshots(
             self._context, storage, offload, now_ms, every=snapshot_every, guard=self.crash_loop
         )
-        self._group: Group = Group(self._context, offload=offload, make_snapshot=self._snapshots.make)
+        self._group: GroupProtocols = GroupProtocols(self._context, offload=offload, make_snapshot=self._snapshots.make)
         self.quotas, self.supervisor = machine.quotas, supervisor or Supervisor()
         self._group_listeners: list[Callable[[], None]] = []
-        self._commit_on_disk, self._caught_up = Index(0), CaughtUp()
+        self._commit_on_disk, self._caught_up = Index(0), CatchUpTracker()
         self._keepalives = Keepalives(self._timing.heartbeat_interval)
         self._stale_since: int | None = None
-        self._disk, self._core, self._clocks = DiskFailure(), CoreFailure(), Clocks()
+        self._disk, self._core, self._clocks = DiskFailureTracker(), CoreFailureTracker(), VoterClocks()
 
     @property
     def handlers(self) -> Mapping[Kind, RpcHandler]:
-        """What answers the other members, by kind of request."""
+        """The RPC handlers for requests of other members, by kind."""
         return SUBMIT.serve(self._proposals.answer) | self._group.handlers
 
     @property
@@ -165,7 +165,7 @@ class Consensus(LocalReplica):
 
     @property
     def alarms(self) -> tuple[str, ...]:
-        """Problems of this node that need a person, each with what to do."""
+        """Alarm messages for the operator, each with its remedy."""
         parts = (self._disk, self.crash_loop, self._core, self._snapshots, self._group, self._machine)
         clocks = self._clocks.alarms(self._me, *self._times())
         return (*(alarm for part in parts for alarm in part.alarms), *clocks)
@@ -178,7 +178,7 @@ class Consensus(LocalReplica):
     @property
     def problem(self) -> Problem | None:
         """Why this node is no full member of the group; gossip tells the others."""
-        if self.crash_loop.bars():
+        if self.crash_loop.is_blocking():
             return "release" if self.crash_loop.barred is None else "log-entry"
         return "disk" if self._disk.reason is not None else self._snapshots.problem
 
@@ -197,17 +197,17 @@ class Consensus(LocalReplica):
     @property
     def _takes_part(self) -> bool:
         """Whether the driver runs a core."""
-        return self._disk.reason is None and not self.crash_loop.bars()
+        return self._disk.reason is None and not self.crash_loop.is_blocking()
 
     def deliver(self, sender: NodeId, payload: bytes) -> None:
         """Queue a Raft message from the peer link."""
-        is_heard = self._takes_part and not self._core.ignores(sender, trio.current_time())
-        if is_heard and not self._takes_at_once(sender, payload) and self._inbox.put(sender, payload):
+        is_accepted = self._takes_part and not self._core.ignores(sender, trio.current_time())
+        if is_accepted and not self._handle_idle_reply(sender, payload) and self._inbox.put(sender, payload):
             self._wake.set()
 
-    def _takes_at_once(self, sender: NodeId, payload: bytes) -> bool:
+    def _handle_idle_reply(self, sender: NodeId, payload: bytes) -> bool:
         """Give an idle core the reply to a heartbeat without waking the driver; return whether it was one."""
-        raft, now = self._resting, trio.current_time()
+        raft, now = self._idle_core, trio.current_time()
         if raft is None or self._wake.is_set():
             return False
         with suppress(Exception):  # The driver then gets the message, and deals with the error.
@@ -232,7 +232,7 @@ class Consensus(LocalReplica):
 
         self._call(propose)
 
-    async def keep_old_data(self, generation: int) -> None:
+    async def back_up_old_data(self, generation: int) -> None:
         """Keep a copy of the state and the log before a later group replaces them; Unavailable if that fails."""
         if (state := self._machine.state) is None:
             return
@@ -272,15 +272,15 @@ class Consensus(LocalReplica):
         await self._before_part()
         if trio.current_time() - began > self._timing.election_timeout:
             self._inbox = Inbox()  # A heartbeat that has waited so long would pass for proof that there is a leader.
-        if self.crash_loop.bars():
+        if self.crash_loop.is_blocking():
             self._stay_read_only(raft)
         task_status.started()
-        while not self.crash_loop.bars():
+        while not self.crash_loop.is_blocking():
             failed = await self._drive(raft)
-            if self.crash_loop.bars():
+            if self.crash_loop.is_blocking():
                 self._stay_read_only(raft)
             else:
-                raft = await (self._begin_again(raft) if failed is None else self._recover(raft, failed))
+                raft = await (self._restart_core(raft) if failed is None else self._recover(raft, failed))
         await trio.sleep_forever()
 
     async def _make_core(self) -> Raft:
@@ -303,14 +303,14 @@ class Consensus(LocalReplica):
         member = self.members.get(node)
         return member is not None and member.status != "alive"
 
-    async def _begin_again(self, raft: Raft) -> Raft:
+    async def _restart_core(self, raft: Raft) -> Raft:
         """Replace the core by one made from the disk: it is broken, or this node founds a new group."""
         self._group.read_index.fail()
         await trio.sleep(self._core.pause)
         founding = self._founding
         try:
             if founding is not None:
-                await self._storage.write(replacing_all(founding[0]), founding[0].meta.index)
+                await self._storage.write(output_replacing_all(founding[0]), founding[0].meta.index)
             raft = await self._make_core()
         except StoreFailedError as error:
             raft = await self._recover(raft, error)
@@ -333,7 +333,7 @@ class Consensus(LocalReplica):
                 keep_alive = partial(self._keepalives.run, partial(self._send_keepalives, raft))
                 nursery.start_soon(self.supervisor.run, "keepalive", keep_alive)
                 nursery.start_soon(self.supervisor.run, "timer", self._alarm.run)
-                while not self.crash_loop.bars() and self._founding is None:
+                while not self.crash_loop.is_blocking() and self._founding is None:
                     await self._wait_for_input()
                     await self._obey(raft, self._step(raft), nursery)
                     if self.fence.invited_to is not None:
@@ -348,12 +348,12 @@ class Consensus(LocalReplica):
         return failed
 
     async def _follow_later_group(self) -> None:
-        """Listen to the group that has called from now on; its leader then sends its snapshot."""
+        """Switch to the later generation whose leader has contacted this node; that leader then sends its snapshot."""
         later, self.fence.invited_to = self.fence.invited_to, None
         if later is None or self._founding is not None:
             return
         try:
-            await self.keep_old_data(later.number)
+            await self.back_up_old_data(later.number)
         except Unavailable as error:
             log.error("this host does not follow the recovered cluster yet: %s", error)
             await trio.sleep(COPY_RETRY)
@@ -380,7 +380,7 @@ class Consensus(LocalReplica):
         for to, message in transfer_on_failure(raft, now):
             self._transmit(to, message)
         self._disk.note_failed(str(error), now)
-        self._step_aside(raft, str(error))
+        self._enter_read_only(raft, str(error))
 
     def _stay_read_only(self, raft: Raft) -> None:
         """Serve the state from before the entry that this release does not apply; CrashLoopError if there is none."""
@@ -388,11 +388,11 @@ class Consensus(LocalReplica):
         if not self.has_state:
             raise CrashLoopError(f"{guard.detail}, and there is no state from before it; {guard.advice}")
         log.error("%s", guard.alarms[0])
-        self._step_aside(raft, f"{guard.detail}; {guard.advice}")
+        self._enter_read_only(raft, f"{guard.detail}; {guard.advice}")
 
-    def _step_aside(self, raft: Raft, why: str) -> None:
+    def _enter_read_only(self, raft: Raft, why: str) -> None:
         """Refuse changes, and show readers a core that never runs."""
-        self._context.raft = stand_in(raft, self._machine.index, self._rng, trio.current_time())
+        self._context.raft = make_idle_core(raft, self._machine.index, self._rng, trio.current_time())
         self._inbox, self._calls, self._founding = Inbox(), [], None
         self._stale_since = self._stale_since or self._now_ms()
         self._proposals.block(why)
@@ -428,11 +428,11 @@ class Consensus(LocalReplica):
         await self._group.leadership.step_down(to)
 
     async def submit(self, command: AnyCommand, *, timeout: float = 10.0) -> Done:
-        if isinstance(command, Command) and command.BY == "host" and self._why_not_yet(command) is not None:
+        if isinstance(command, Command) and command.BY == "host" and self._check_feature_level(command) is not None:
             # A host's report cannot wait for the upgrade of the others.
             command = without_new_fields(command, self.state.feature_level)
         # The leader checks this too.  But one of an earlier release cannot read the command, nor name hosts to upgrade.
-        if (refused := self._why_not_yet(command)) is not None:
+        if (refused := self._check_feature_level(command)) is not None:
             if not self.is_current:
                 raise Unavailable("this host has just started and is still catching up; try again shortly")
             raise RefusedError(refused.code, refused.message)
@@ -446,7 +446,7 @@ class Consensus(LocalReplica):
         leads, state = self.leads_currently, self._machine.state
         refused: dict[str, Refused | None] = {}
         if state is not None and any(needed_level(command) > state.feature_level for command in commands.values()):
-            whys = {each: self._why_not_yet(command) for each, command in commands.items()}
+            whys = {each: self._check_feature_level(command) for each, command in commands.items()}
             # An earlier leader may have raised the level and ordered the same change: then a refusal would be wrong.
             refused = {each: why if leads else None for each, why in whys.items() if why is not None}
         if leads and self._snapshots.is_log_full:
@@ -456,7 +456,7 @@ class Consensus(LocalReplica):
         known = {each: command for each, command in commands.items() if each not in refused}
         return {**self._machine.judge(known, at, leads=leads), **refused}
 
-    def _why_not_yet(self, command: AnyCommand) -> Refused | None:
+    def _check_feature_level(self, command: AnyCommand) -> Refused | None:
         """Return which upgrade a command has to wait for; None if all hosts can read it."""
         state = self._machine.state
         if state is None or (level := needed_level(command)) <= state.feature_level:
@@ -477,11 +477,11 @@ class Consensus(LocalReplica):
             await trio.lowlevel.checkpoint()
         else:
             self._alarm.set(min(self._pauses.time_of(raft.wake_at), self._notifier.due))
-            self._resting = raft if raft.is_replicating and raft.commit_index == raft.last_index else None
+            self._idle_core = raft if raft.is_replicating and raft.commit_index == raft.last_index else None
             try:
                 await self._wake.wait()
             finally:
-                self._resting = None
+                self._idle_core = None
         self._wake = trio.Event()
 
     def _step(self, raft: Raft) -> Output:
@@ -563,7 +563,7 @@ class Consensus(LocalReplica):
 
     async def _save(self, output: Output, late: Sequence[Envelope], commit: Index) -> None:
         """Write the output to the disk if it has anything to save; then send the messages that had to wait."""
-        if is_durable(output) or commit >= self._commit_on_disk + self._snapshots.every:
+        if needs_write(output) or commit >= self._commit_on_disk + self._snapshots.every:
             await self._write(output, commit)
             failpoint("consensus.before-send")
         self._send(late)
@@ -584,7 +584,7 @@ class Consensus(LocalReplica):
         if output.hard is None:  # Until a term or a vote is saved, nothing may be sent.
             self._keepalives.begin_write()
         try:
-            await (beside(write, partial(self._machine.apply, ready)) if len(ready) > 1 else write())
+            await (write_concurrently(write, partial(self._machine.apply, ready)) if len(ready) > 1 else write())
         finally:
             self._keepalives.end_write()
         self._commit_on_disk = commit
@@ -613,20 +613,23 @@ class Consensus(LocalReplica):
         self._commit_on_disk = commit
 
     def _install(self, index: Index, state: State, *, replaces: bool = False) -> None:
-        """Only a wrong state goes back.  After a start the core does not know how much has been applied."""
+        """Install a snapshot's state.  An older one is installed only if it `replaces` a diverged state.
+
+        After a start the core does not know how much has been applied.
+        """
         self._snapshots.note_installed(index)
         if replaces or index >= self._machine.index:
             self._machine.install(index, state)
             self._proposals.note_installed(state)
 
 
-def replacing_all(snapshot: Snapshot) -> Output:
+def output_replacing_all(snapshot: Snapshot) -> Output:
     """Return the write after which a disk holds nothing but `snapshot`."""
     return Output(HardState(snapshot.meta.term), snapshot, Index(1), None, (), (), (), False, (), 0.0)
 
 
-async def beside(write: Callable[[], Awaitable[None]], work: Callable[[], Awaitable[None]]) -> None:
-    """Run both to their end; then raise the error of `write` if the disk failed."""
+async def write_concurrently(write: Callable[[], Awaitable[None]], work: Callable[[], Awaitable[None]]) -> None:
+    """Run `write` and `work` concurrently to completion; then raise the StoreFailedError of `write`, if any."""
     failures: list[StoreFailedError] = []
 
     async def guarded() -> None:

@@ -10,7 +10,7 @@ MAX_KNOWN = 1000
 
 
 class ErrorLog:
-    """The latest error for each thing that could not be planned on this node."""
+    """Logs a planning error only if it differs from the previous error for the same subject."""
 
     def __init__(self, log: logging.Logger) -> None:
         self._log = log

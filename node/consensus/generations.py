@@ -12,7 +12,7 @@ from typing import NamedTuple
 from node.model import State
 from protocol.errors import DecodeError
 from protocol.ids import NodeId
-from protocol.raft.following import FREE_INDEXES
+from protocol.raft.following import MAX_NATURAL_INDEX
 from protocol.raft.messages import (
     AppendReply,
     AppendRequest,
@@ -25,10 +25,10 @@ from protocol.raft.messages import (
 )
 
 MARK = b"\xc1"
-"""No MessagePack value begins with it."""
+"""First byte of a generation tag; no MessagePack value begins with it."""
 _TAG = struct.Struct(">cQ16s")
 MOVE_TIMEOUT = 10.0
-"""Seconds without a message of the later group, after which a member that lacks its snapshot is in its old one."""
+"""Seconds of silence from the later group after which a member without its snapshot returns to the old group."""
 
 
 class Generation(NamedTuple):
@@ -54,7 +54,7 @@ def split_tag(payload: bytes) -> tuple[Generation, RaftMessage]:
         return ORIGINAL, decode_message(payload)
     message = decode_message(payload[_TAG.size :])
     _, number, founder = _TAG.unpack_from(payload)
-    if number > FREE_INDEXES:
+    if number > MAX_NATURAL_INDEX:
         raise DecodeError(f"a group whose log begins at {number}, from where no log could go on")
     return Generation(number, NodeId(founder.hex())), message
 
@@ -69,9 +69,9 @@ class GenerationFence:
 
     state: Callable[[], State | None]
     invited_to: Generation | None = None
-    """A later group whose leader has called; the driver keeps a copy of the old data and then calls `move`."""
+    """A later group whose leader has sent a message; the driver backs up the old data and then calls `move`."""
     _moving_to: Generation = ORIGINAL
-    _heard_at: float = 0.0
+    _last_message_at: float = 0.0
 
     @property
     def current(self) -> Generation:
@@ -84,31 +84,35 @@ class GenerationFence:
         return self._moving_to > generation_of(self.state())
 
     def move(self, to: Generation, now: float) -> None:
-        self._moving_to, self._heard_at = to, now
+        """Begin to follow the later generation `to`."""
+        self._moving_to, self._last_message_at = to, now
 
     def expire(self, now: float) -> None:
         """Give up a move if the later group has fallen silent: it may be lost, too."""
-        if now - self._heard_at > MOVE_TIMEOUT:
+        if now - self._last_message_at > MOVE_TIMEOUT:
             self._moving_to = ORIGINAL
 
     def read(self, payload: bytes, last_index: int, now: float) -> RaftMessage | None:
-        """Return the message if it is for the core, whose log ends at `last_index`; DecodeError if it is none."""
+        """Decode a message; return None if it is fenced off from the core, whose log ends at `last_index`.
+
+        Raises DecodeError for an invalid payload.
+        """
         generation, message = split_tag(payload)
         is_from_leader = isinstance(unwrap(message), AppendRequest | SnapshotChunk)
         if generation == self.current and (is_from_leader or not self.is_moving):
-            self._heard_at = now
+            self._last_message_at = now
             return message
         if is_from_leader and generation > self.current and self._may_follow(generation, last_index):
             self.invited_to = generation
         return None
 
     def _may_follow(self, generation: Generation, last_index: int) -> bool:
-        """A host that was removed or given up cannot take the others along by a recovery of its own."""
+        """Whether to follow a later group.  A removed or abandoned host cannot win the others by its own recovery."""
         state = self.state()
         return generation.number > last_index and (state is None or generation.founder not in state.removed_nodes)
 
     def write(self, message: RaftMessage) -> bytes | None:
-        """Return the bytes to send; None if a member that is moving must not say this."""
+        """Encode a message with its generation; return None if it must not be sent during a move."""
         current = self.current
         if not current.number:
             return encode_message(message)

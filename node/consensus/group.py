@@ -19,7 +19,7 @@ from protocol.raft.core import Raft
 from protocol.raft.vocabulary import ConfigChanged, LeaderChanged, LogLost, Output
 
 VOTE_TIMEOUT = 3.0
-"""Seconds that the answer to a removal waits for the host to lose its vote; it keeps it while others are dead."""
+"""Seconds that a host's removal waits for it to lose its vote, which it keeps while other hosts are dead."""
 VOTE_POLL = 0.02
 
 log = logging.getLogger("corral.group")
@@ -64,8 +64,8 @@ def may_speak(node: NodeId, state: State | None, raft: Raft | None) -> bool:
     return host_of_node(state, node) is not None or (node not in state.removed_nodes and raft.leader is None)
 
 
-class Group:
-    """The parts that talk to other members, apart from proposals."""
+class GroupProtocols:
+    """Bundles the protocols between members other than proposals: ReadIndex, leadership transfer, state check."""
 
     def __init__(
         self, context: ConsensusContext, *, offload: Offload, make_snapshot: Callable[[], Awaitable[object]]
@@ -107,7 +107,7 @@ class Group:
                     pass
 
     def note_applied(self) -> None:
-        """Entries were applied here."""
+        """Notify waiting reads and the state check that entries were applied."""
         self.read_index.note_progress()
         self.state_check.note_applied()
 

@@ -1,4 +1,4 @@
-"""Lets the others hear from this node while a write takes long, so that a slow disk causes no election."""
+"""Sends Raft keepalives during long disk writes, so that a slow disk causes no election."""
 
 from collections.abc import Callable
 from math import inf
@@ -10,7 +10,7 @@ DISK_TIMEOUT = 2.0
 
 
 class Keepalives:
-    """The timer for them; it sleeps while nothing is saved, so that an idle node does not wake up for it."""
+    """The keepalive timer.  It is parked between writes, so that it does not wake an idle node."""
 
     def __init__(self, heartbeat_interval: float) -> None:
         self._interval = heartbeat_interval / 2

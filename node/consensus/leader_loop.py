@@ -21,7 +21,7 @@ from node.plan.leader.builder import Failure
 from node.plan.leader.features import plan_feature_level
 from node.plan.leader.hosts import next_down_in
 from node.plan.leader.members import drained_nodes, plan_members
-from node.plan.leader.quotas.limits import fitting
+from node.plan.leader.quotas.limits import commands_within_quota
 from node.plan.leader.rounds import ClusterView, Planner, Round
 from node.plan.leader.self_upgrade import plan_cluster_upgrade
 from node.ports import Unavailable
@@ -33,32 +33,32 @@ from protocol.raft.messages import Config
 from protocol.raft.vocabulary import PeerStatus
 from protocol.raft.voters import HostView, plan_voters
 
-SETTLE = 0.01
+DEBOUNCE_DELAY = 0.01
 """Seconds after the first change of a burst; then the leader plans once for all of them."""
-APART = 0.05
+MIN_INTERVAL = 0.05
 """Least seconds between two rounds while changes keep coming."""
-AT_LEAST_EVERY = 1.0
-AT_REST_EVERY = 5.0
-"""Seconds between two rounds while all hosts are well and nothing waits for a time."""
+BUSY_INTERVAL = 1.0
+IDLE_INTERVAL = 5.0
+"""Seconds between two rounds while all hosts are healthy and no timer is pending."""
 RETRY_AFTER = 0.5
 SEAL_TIMEOUT = 2.0
 VOTE_LABEL = "corral.vote"
 """A host's label: `yes` prefers it as a voter, `no` takes its vote as soon as another can have it."""
-TRANSFER_AGAIN = 10.0
+TRANSFER_RETRY_INTERVAL = 10.0
 """Seconds between a drained leader's attempts to transfer leadership; during each it takes no changes."""
-FAREWELL = 1.0
+REMOVAL_GRACE = 1.0
 """Seconds for which a removed host stays in the group as a learner, so that it learns of its removal."""
 
-JOINING = 5.0
+JOIN_GRACE = 5.0
 """Seconds that a host may take from its admission to its first gossip before it counts as dead."""
-SILENT = 2.0
+SILENCE_TIMEOUT = 2.0
 """Seconds without a reply after which a member counts as missing; heartbeats are much more frequent."""
 
 log = logging.getLogger("corral.leader")
 
 
 class LeaderLoop:
-    """The leader's loop on this node."""
+    """Runs the planners and reconciles Raft membership while this node is the leader."""
 
     def __init__(
         self,
@@ -85,10 +85,10 @@ class LeaderLoop:
         """Hosts that gossip does not know, and since when this leader misses them."""
         self._read_only_since: dict[NodeId, float] = {}
         """Hosts that report to be read-only, and since when this leader knows."""
-        self._gone_since: dict[NodeId, float] = {}
+        self._removed_since: dict[NodeId, float] = {}
         self._transfer_at = -inf
-        self._rests_on: object = None
-        self._rests_until = -inf
+        self._idle_inputs: object = None
+        self._idle_until = -inf
         self._planner = Planner()
         self._errors = ErrorLog(log)
         self.wakeup = Wakeup()
@@ -106,29 +106,29 @@ class LeaderLoop:
             if pause == 0:
                 await trio.lowlevel.checkpoint()
             else:
-                await self.wakeup.wait(at_most=pause, settle=SETTLE, apart=APART)
+                await self.wakeup.wait(at_most=pause, settle=DEBOUNCE_DELAY, apart=MIN_INTERVAL)
 
     async def _follow_once(self) -> float:
         """Forget what this node knew as a leader; return the seconds until it looks again."""
         self._absent_since.clear()
         self._read_only_since.clear()
-        self._transfer_at = self._rests_until = -inf
+        self._transfer_at = self._idle_until = -inf
         self._planner = Planner()
         is_following = self._consensus.is_current and not self._consensus.is_leader
         has_sealed = await self._seal_for_the_leader()
-        return AT_REST_EVERY if is_following and not has_sealed else AT_LEAST_EVERY
+        return IDLE_INTERVAL if is_following and not has_sealed else BUSY_INTERVAL
 
     async def _plan_once(self) -> float:
         """Run one round; return the seconds until the next, if nothing happens meanwhile."""
         state, now = self._consensus.state, trio.current_time()
         dead_since = self._find_dead(state, now)
-        is_group_at_rest = await self._look_at_members(state, dead_since, now)
-        ages = {node: now - since - JOINING for node, since in self._absent_since.items()}
+        is_group_at_rest = await self._reconcile_members(state, dead_since, now)
+        ages = {node: now - since - JOIN_GRACE for node, since in self._absent_since.items()}
         ages |= {node: now - since for node, since in dead_since.items()}
         lost = frozenset(ages if self._lost is None else {*self._lost(), *self._absent_since})
         planned = await self._plan_state(state, ClusterView(dead_for=ages, lost=lost))
         own = (*self._plan_seals(state), *self._plan_upgrade(state))
-        commands = fitting(self._consensus.quotas.usage, state, (*own, *planned.commands))
+        commands = commands_within_quota(self._consensus.quotas.usage, state, (*own, *planned.commands))
         if commands:
             await self._submit_round(commands, plan_number(state))
             self.wakeup.set()
@@ -137,8 +137,8 @@ class LeaderLoop:
         is_upgrading = state.cluster.upgrade is not None and state.cluster.upgrade.is_moving
         is_busy = is_upgrading or planned.commands or planned.failures or commands
         if is_group_at_rest and not is_busy and self._planner.is_at_rest(state, ages, self._now_ms()):
-            return AT_REST_EVERY
-        return min(AT_LEAST_EVERY, max(APART, now + next_down_in(ages, lost) - trio.current_time()))
+            return IDLE_INTERVAL
+        return min(BUSY_INTERVAL, max(MIN_INTERVAL, now + next_down_in(ages, lost) - trio.current_time()))
 
     def _find_dead(self, state: State, now: float) -> Mapping[NodeId, float]:
         """Return the dead nodes, and since when.
@@ -160,25 +160,25 @@ class LeaderLoop:
             log.warning("the planned changes were not accepted: %s", error)
             await trio.sleep(RETRY_AFTER)
 
-    async def _look_at_members(self, state: State, dead_since: Mapping[NodeId, float], now: float) -> bool:
-        """Keep the group and the feature level right; return whether both are at rest.
+    async def _reconcile_members(self, state: State, dead_since: Mapping[NodeId, float], now: float) -> bool:
+        """Reconcile Raft membership and the feature level; return whether neither has work pending.
 
-        This reads every host.  So a large cluster does it for changes of other rows only as often as for none.
+        This reads every host, so a large, stable cluster does it only every IDLE_INTERVAL unless its inputs change.
         """
         consensus, raft = self._consensus, self._consensus.raft
         rows = state.hosts, state.environments, state.cluster, state.sealed_ca_keys
         facts = *rows, consensus.members, consensus.problem, raft.config
-        if consensus.is_large and now < self._rests_until and facts == self._rests_on:
+        if consensus.is_large and now < self._idle_until and facts == self._idle_inputs:
             return True
         peers = raft.peers(now) if consensus.is_large or host_of_node(state, self._me) is None else {}
-        self._note_absent(state, now, heard=peers.keys() - missed_since(peers, {}, now).keys())
+        self._note_absent(state, now, responsive=peers.keys() - missed_since(peers, {}, now).keys())
         self._note_read_only(now)
-        is_at_rest = await self._keep_group(state, dead_since, now)
+        is_at_rest = await self._reconcile_group(state, dead_since, now)
         is_at_rest &= not await self._raise_feature_level(state)
-        self._rests_on, self._rests_until = facts, now + AT_REST_EVERY if is_at_rest else -inf
+        self._idle_inputs, self._idle_until = facts, now + IDLE_INTERVAL if is_at_rest else -inf
         return is_at_rest
 
-    async def _keep_group(self, state: State, dead_since: Mapping[NodeId, float], now: float) -> bool:
+    async def _reconcile_group(self, state: State, dead_since: Mapping[NodeId, float], now: float) -> bool:
         """Change the Raft group or its leader if needed; return whether the group is at rest."""
         was_at_rest = self._is_group_at_rest(now)
         try:
@@ -186,7 +186,7 @@ class LeaderLoop:
         except Exception as error:
             self._errors.note((Failure("who belongs to the Raft group", error),))
             return False
-        return was_at_rest and not has_changed and not self._gone_since
+        return was_at_rest and not has_changed and not self._removed_since
 
     def _is_group_at_rest(self, now: float) -> bool:
         """Whether all members keep up, and no change of the group or of its leader waits for a time."""
@@ -216,8 +216,8 @@ class LeaderLoop:
             return ()
         peers = consensus.raft.peers(now)
         missing = missed_since(peers, self._dead_since(), now).keys() | self._read_only_since.keys()
-        well = {self._me, *(node for node, peer in peers.items() if peer.is_caught_up and node not in missing)}
-        return plan_cluster_upgrade(state, consensus.consensus, consensus.members, well, self._now_ms())
+        healthy = {self._me, *(node for node, peer in peers.items() if peer.is_caught_up and node not in missing)}
+        return plan_cluster_upgrade(state, consensus.consensus, consensus.members, healthy, self._now_ms())
 
     async def _plan_state(self, state: State, view: ClusterView) -> Round:
         """Run the planner; after an unexpected error log it and use a new planner."""
@@ -244,9 +244,9 @@ class LeaderLoop:
 
     def _lately_removed(self, config: Config, hosts: Collection[NodeId], now: float) -> set[NodeId]:
         """Return members whose host was just removed: they stay in the group until they know that themselves."""
-        gone = [node for node in config.members if node not in hosts and node != self._me]
-        self._gone_since = {node: self._gone_since.get(node, now) for node in gone}
-        return {node for node, since in self._gone_since.items() if now - since < FAREWELL}
+        removed = [node for node in config.members if node not in hosts and node != self._me]
+        self._removed_since = {node: self._removed_since.get(node, now) for node in removed}
+        return {node for node, since in self._removed_since.items() if now - since < REMOVAL_GRACE}
 
     async def _seal_for_the_leader(self) -> bool:
         """Give voters their copies of the CA key, since the leader may have none; return whether one was missing."""
@@ -258,13 +258,13 @@ class LeaderLoop:
                 log.debug("could not give a voter its copy of the CA key yet: %s", error)
         return bool(seals)
 
-    def _note_absent(self, state: State, now: float, heard: Collection[NodeId] = ()) -> None:
-        """Note hosts that were admitted and never started: they count as dead, so nothing is placed on them.
+    def _note_absent(self, state: State, now: float, responsive: Collection[NodeId] = ()) -> None:
+        """Record hosts that were admitted but never started: they count as dead, so nothing is placed on them.
 
-        Not those `heard` by Raft: after a start, gossip takes a minute to learn the last of 1,000 members, and on a
-        removed host it learns none.
+        Nodes that are `responsive` in Raft are exempt: after a start, gossip takes a minute to discover the last of
+        1,000 members, and on a removed host it discovers none.
         """
-        known = {*self._consensus.members, *heard}
+        known = {*self._consensus.members, *responsive}
         absent = [h.node for h in state.hosts.values() if h.state != "removed" and h.node not in known]
         self._absent_since = {node: self._absent_since.get(node, now) for node in absent}
 
@@ -294,7 +294,7 @@ class LeaderLoop:
         if (self._me in drained or has_problem) and transferees and now >= self._transfer_at:
             # 3.10: a drained leader lets another voter lead, which then takes its vote.  A leader without room for
             # snapshots does so too, before its log is full and it has to refuse changes.
-            self._transfer_at = now + TRANSFER_AGAIN
+            self._transfer_at = now + TRANSFER_RETRY_INTERVAL
             await self._consensus.step_down(max(transferees, key=lambda v: peers[v].match))
             return True
         missed = missed_since(peers, self._absent_since | dict(dead_since), now)
@@ -337,5 +337,5 @@ def missed_since(
     These are dead hosts and members that have not replied lately: a leader that has just started knows few hosts
     through gossip.  Silence alone never costs a member its vote, because its time starts again at each call.
     """
-    silent = {node for node, peer in peers.items() if peer.match == 0 or now - peer.heard_at >= SILENT}
+    silent = {node for node, peer in peers.items() if peer.match == 0 or now - peer.heard_at >= SILENCE_TIMEOUT}
     return dict.fromkeys(silent, now) | dict(dead_since)

@@ -21,14 +21,14 @@ from protocol.raft.vocabulary import NotLeader, TransferRefused
 TRANSFER_TIMEOUT = 3.0
 """Seconds; longer than the core tries, so that the caller sees the core give up."""
 POLL = 0.05
-CANNOT_BE = "Conflict"
-"""The code of a refusal by any node."""
+REFUSAL_CODE = "Conflict"
+"""The error code of a refused transfer."""
 
 log = logging.getLogger("corral.transfer")
 
 
 @dataclass(slots=True, eq=False)
-class Begun:
+class TransferAttempt:
     """The core's answer to a request for a transfer."""
 
     transferee: NodeId | None = None
@@ -41,7 +41,7 @@ TRANSFER = Rpc(Kind.TRANSFER, BYTES, msgpack_codec(TransferReply), timeout=TRANS
 
 @dataclass(slots=True, eq=False)
 class LeadershipTransfer:
-    """Both ends: requests of this node, and requests of others to this node as the leader."""
+    """Requests leadership transfers, and serves such requests while this node is the leader."""
 
     context: ConsensusContext
 
@@ -57,7 +57,7 @@ class LeadershipTransfer:
         if leader == to:
             return leader
         if leader != self.context.me:
-            return await self._ask_there(leader, to)
+            return await self._request_from_leader(leader, to)
         return await self._transfer_here(to)
 
     async def step_down(self, to: NodeId | None = None) -> None:
@@ -80,36 +80,36 @@ class LeadershipTransfer:
         except RefusedError as refused:
             return TransferReply(None, str(refused))
 
-    async def _ask_there(self, leader: NodeId, to: NodeId | None) -> NodeId:
+    async def _request_from_leader(self, leader: NodeId, to: NodeId | None) -> NodeId:
         try:
             reply = await TRANSFER.call(self.context.transport, leader, (to or "").encode())
         except RpcError as error:
             raise OutcomeUnknown(f"the leader {leader[:8]} did not transfer leadership: {error}") from None
         if reply.leader is None:
-            raise RefusedError(CANNOT_BE, reply.refusal)
+            raise RefusedError(REFUSAL_CODE, reply.refusal)
         return reply.leader
 
     async def _transfer_here(self, to: NodeId | None) -> NodeId:
-        begun = Begun()
+        attempt = TransferAttempt()
 
         def begin(raft: Raft, now: float) -> None:
             try:
-                begun.transferee = raft.transfer(to, now)
+                attempt.transferee = raft.transfer(to, now)
             except ProtocolError as error:
-                begun.refusal = error
-            begun.answered.set()
+                attempt.refusal = error
+            attempt.answered.set()
 
         with trio.move_on_after(TRANSFER_TIMEOUT):
             self.context.call(begin)
-            await begun.answered.wait()
-            if isinstance(begun.refusal, TransferRefused):
-                raise RefusedError(CANNOT_BE, f"leadership cannot be transferred: {begun.refusal}")
-            if begun.refusal is None or isinstance(begun.refusal, NotLeader):
-                return await self._wait_for_another(begun.transferee)
+            await attempt.answered.wait()
+            if isinstance(attempt.refusal, TransferRefused):
+                raise RefusedError(REFUSAL_CODE, f"leadership cannot be transferred: {attempt.refusal}")
+            if attempt.refusal is None or isinstance(attempt.refusal, NotLeader):
+                return await self._wait_for_another(attempt.transferee)
         raise Unavailable("no other voter has taken over in time; this node still leads, see `node cluster status`")
 
     async def _wait_for_another(self, transferee: NodeId | None) -> NodeId:
-        """Look until another member leads, or the core has given up."""
+        """Poll until another member leads, or the core has given up."""
         while True:
             raft = self.context.raft
             if raft is None or (raft.is_leader and raft.transferee is None):

@@ -7,10 +7,10 @@ from collections.abc import Collection, Mapping
 
 import trio
 
-from node.consensus.caught_up import CaughtUp
+from node.consensus.caught_up import CatchUpTracker
 from node.consensus.context import ConsensusContext
 from node.consensus.group import followers_of, may_speak, view_of
-from node.consensus.ports import Applied
+from node.consensus.ports import StateListener
 from node.consensus.snapshots import Snapshots
 from node.consensus.state_machine import StateMachine
 from node.model import Host, State
@@ -21,11 +21,11 @@ from protocol.raft.vocabulary import Role
 
 
 class LocalReplica:
-    """The reading half of node.ports.Replica, and more questions that the daemon's parts ask."""
+    """Read-only access to this node's state and Raft status; implements the read side of node.ports.Replica."""
 
     _machine: StateMachine
     _context: ConsensusContext
-    _caught_up: CaughtUp
+    _caught_up: CatchUpTracker
     _snapshots: Snapshots
     _stale_since: int | None
     _hosts: Mapping[int, Host] | None = None
@@ -84,6 +84,7 @@ class LocalReplica:
 
     @property
     def stale_since(self) -> int | None:
+        """Since when no leader is known, in milliseconds since the epoch; None while one is."""
         return self._stale_since
 
     @property
@@ -113,7 +114,7 @@ class LocalReplica:
             self._host_nodes = {host.node for host in state.hosts.values() if host.state != "removed"}
         return node in self._host_nodes
 
-    def listen(self, listener: Applied) -> None:
+    def listen(self, listener: StateListener) -> None:
         """Call `listener` with each new state, in order; it must not block."""
         self._machine.listen(listener)
 

@@ -1,4 +1,4 @@
-"""Decides what of an output has to wait for the disk, and how many entries are applied at one time.  Pure."""
+"""Ordering rules for the Raft core's output: what must wait for the disk write, and the size of batches.  Pure."""
 
 from collections.abc import Sequence
 
@@ -9,12 +9,12 @@ APPLY_PER_STEP, APPLY_BYTES_PER_STEP = 128, 64 * 1024
 """Entries and bytes applied at one time, so that other tasks do not wait long."""
 
 
-def is_durable(output: Output) -> bool:
+def needs_write(output: Output) -> bool:
     """Whether the output has anything to save."""
     return bool(output.hard or output.install or output.truncate_from is not None or output.compact_to or output.append)
 
 
-def cut_piece(entries: Sequence[Entry]) -> Sequence[Entry]:
+def next_apply_batch(entries: Sequence[Entry]) -> Sequence[Entry]:
     """Return the first entries, as many as may be applied at one time."""
     size = 0
     for count, entry in enumerate(entries[:APPLY_PER_STEP], 1):

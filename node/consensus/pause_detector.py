@@ -19,15 +19,15 @@ class PauseDetector:
     def __init__(self, grace: float) -> None:
         """`grace` is how long to wait for the leader after a pause."""
         self._grace = grace
-        self._put_off = -inf
+        self._postponed_due = -inf
         """When the timer that was postponed last was due."""
         self._until = -inf
 
     def note(self, due: float, now: float) -> None:
-        """A timer that was due at `due` is checked now."""
-        if now - due >= LATE and due != self._put_off:
-            self._put_off, self._until = due, now + self._grace
+        """Postpone the timer that was due at `due`, if it is late and has not been postponed yet."""
+        if now - due >= LATE and due != self._postponed_due:
+            self._postponed_due, self._until = due, now + self._grace
 
     def time_of(self, due: float) -> float:
         """Return when a timer that is due at `due` has to run."""
-        return self._until if due == self._put_off else due
+        return self._until if due == self._postponed_due else due

@@ -7,7 +7,7 @@ from node.model import Change, State
 from node.peers.rpc import PeerClient
 from node.store.errors import (
     CorruptStoreError as CorruptStoreError,
-    NoRoomError as NoRoomError,
+    DiskSpaceError as DiskSpaceError,
     StoreFailedError as StoreFailedError,
 )
 from protocol.ids import Index, NodeId
@@ -38,7 +38,7 @@ class Storage(Protocol):
     async def save_snapshot(self, snapshot: Snapshot) -> None:
         """Replace the snapshot by a newer one; an older one changes nothing.
 
-        NoRoomError means that the disk has too little room: nothing was written, and all other calls still work.
+        DiskSpaceError means that the disk has too little room: nothing was written, and all other calls still work.
         """
 
 
@@ -48,5 +48,5 @@ class Transport(PeerClient, Protocol):
     def send(self, node: NodeId, payload: bytes) -> None: ...
 
 
-Applied = Callable[[State, Sequence[Change]], None]
+StateListener = Callable[[State, Sequence[Change]], None]
 """Gets each new state with the rows that changed.  After a snapshot there are no rows: read everything."""

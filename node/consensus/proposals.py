@@ -32,15 +32,15 @@ from protocol.messages import (
 )
 from protocol.raft.core import Raft
 from protocol.raft.messages import MAX_BATCH_ENTRIES, MAX_ENTRY_BYTES
-from protocol.raft.vocabulary import HandingOver, NotLeader, ProposalsFull
+from protocol.raft.vocabulary import NotLeader, ProposalsFull, TransferInProgress
 
 MAX_WAITING = 4096
 MAX_OFFERED_BYTES = 64 * 1024 * 1024
-"""Size of all commands that wait for the core."""
+"""Maximum total size of the commands queued for the core."""
 PROPOSED_BYTES_PER_STEP = 256 * 1024
 """Size of the commands that the leader checks in one step; those with the most ports take half a millisecond."""
 MAX_PROPOSED_BYTES = MAX_ENTRY_BYTES - 1024
-"""Size of one command; the rest of a log entry is for the proposal around it."""
+"""Maximum size of one command; the rest of a log entry is reserved for its Proposal envelope."""
 BLOCKED_RETRY = 5.0
 SUBMIT_TIMEOUT = 2.0
 """Seconds after which a request to the leader is repeated."""
@@ -69,7 +69,7 @@ def _decode_refusal(data: bytes) -> Refused:
 
 Verdicts = Mapping[str, AnyCommand | Refused | None]
 """By proposal id: the command to propose, or why it is refused; None if the leader cannot tell yet."""
-Judge = Callable[[Mapping[str, AnyCommand], int], Verdicts]
+ProposalValidator = Callable[[Mapping[str, AnyCommand], int], Verdicts]
 """Decides at a given time what a leader may propose of each submitted command."""
 
 
@@ -82,13 +82,13 @@ class ChangeRefusedError(ProtocolError):
 
 
 @dataclass(slots=True, eq=False)
-class Waiting:
+class PendingProposal:
     """A proposal of this node that a caller waits for."""
 
     submit: Submit
     done: trio.Event = field(default_factory=trio.Event)
     result: Result | None = None
-    is_out: bool = False
+    may_be_logged: bool = False
     """Whether a copy may be in a log: a leader took one, or may have."""
 
     def end(self, result: Result) -> None:
@@ -97,13 +97,13 @@ class Waiting:
 
 
 @dataclass(slots=True, eq=False)
-class Offered:
+class QueuedProposal:
     """A proposal for this node's core.  Set `refusal` if the core does not take it; then call `settle`."""
 
     proposal: str
     command: AnyCommand
     size: int
-    settled: Callable[["Offered"], None]
+    settled: Callable[["QueuedProposal"], None]
     since: int | None = None
     asker: NodeId | None = None
     """The node on which a caller waits until it is applied there."""
@@ -120,7 +120,7 @@ SUBMIT = Rpc(
 
 @dataclass(slots=True, eq=False)
 class Proposals:
-    """Both ends: callers that wait on this node, and proposals offered to this node as the leader."""
+    """Submits this node's commands to the leader and, on the leader, queues those of all nodes for the Raft core."""
 
     me: NodeId
     transport: Transport
@@ -130,12 +130,13 @@ class Proposals:
     """Wakes the driver after a proposal was offered."""
     rng: Random
     retry_interval: float
-    judge: Judge = lambda commands, at: commands
+    judge: ProposalValidator = lambda commands, at: commands
     result_of: Callable[[str], Result | None] = lambda proposal: None
     """Returns the result of a proposal that was applied here recently."""
-    offered: list[Offered] = field(default_factory=list)
+    offered: list[QueuedProposal] = field(default_factory=list)
+    """The proposals queued for this node's core, oldest first."""
     _offered_bytes: int = 0
-    _waiting: dict[str, Waiting] = field(default_factory=dict)
+    _waiting: dict[str, PendingProposal] = field(default_factory=dict)
     _leader_changed: trio.Event = field(default_factory=trio.Event)
     _blocked: str | None = None
 
@@ -149,7 +150,7 @@ class Proposals:
         if self._blocked is not None:
             raise Unavailable(f"this host takes no changes now, others may: {self._blocked}", retry_after=BLOCKED_RETRY)
         proposal = f"{self.rng.getrandbits(128):032x}"
-        waiting = self._waiting[proposal] = Waiting(Submit(proposal, encoded))
+        waiting = self._waiting[proposal] = PendingProposal(Submit(proposal, encoded))
         detail = "no leader is known"
         try:
             with trio.move_on_after(timeout):
@@ -159,14 +160,14 @@ class Proposals:
             del self._waiting[proposal]
         return self._result_of(waiting, detail, timeout)
 
-    def _result_of(self, waiting: Waiting, detail: str, timeout: float) -> Done:
+    def _result_of(self, waiting: PendingProposal, detail: str, timeout: float) -> Done:
         """Return the result of a proposal after the wait; raise if it was refused or is unknown."""
         match waiting.result:
             case Done() as done:
                 return done
             case Refused(code=TOO_OLD.code):
                 raise OutcomeUnknown(f"the change was not confirmed: {TOO_OLD.message}; look whether it did")
-            case Refused(code="Service Unavailable", message=why) if waiting.is_out:
+            case Refused(code="Service Unavailable", message=why) if waiting.may_be_logged:
                 # The leader refuses changes now, but it may have taken an earlier copy.
                 raise OutcomeUnknown(f"the change was not confirmed: {why}; an earlier attempt may still happen")
             case Refused() as refused:
@@ -178,7 +179,7 @@ class Proposals:
                     f"the change was not confirmed within {timeout:g} s: {detail}; it may still happen"
                 )
 
-    def _seen(self) -> int | None:
+    def _result_count(self) -> int | None:
         """Return how many results the state here has counted."""
         state = self.state()
         return None if state is None else count_results(state)
@@ -199,7 +200,7 @@ class Proposals:
             raise AuthenticityError(why)
         return command
 
-    def take_offered(self) -> list[Offered]:
+    def take_offered(self) -> list[QueuedProposal]:
         """Remove and return the oldest proposals, as many as one step takes."""
         first = self.offered[:MAX_BATCH_ENTRIES]
         most = next((place for place, each in enumerate(first, 1) if is_sweeping(each.command)), len(first))
@@ -215,23 +216,23 @@ class Proposals:
     def propose(self, raft: Raft, at: int, now: float) -> set[NodeId]:
         """Propose the next offers to the core, dated `at`; return the other nodes that wait for them."""
         offered = self.take_offered()
-        fitting: list[tuple[Offered, bytes]] = []
-        for each in self._judged(offered, at):
+        fitting: list[tuple[QueuedProposal, bytes]] = []
+        for each in self._validated(offered, at):
             entry = encode_proposal(Proposal(id=each.proposal, at=at, command=each.command, since=each.since))
-            each.refusal = _why_no_entry(entry)
+            each.refusal = _check_entry(entry)
             if each.refusal is None:
                 fitting.append((each, entry))
         try:
             if fitting:
                 raft.propose(tuple(entry for _, entry in fitting), now)
-        except (NotLeader, ProposalsFull, HandingOver) as error:
+        except (NotLeader, ProposalsFull, TransferInProgress) as error:
             for each, _ in fitting:
                 each.refusal = error
         for each in offered:
             each.settle()
         return {each.asker for each in offered if each.asker is not None and each.refusal is None}
 
-    def _judged(self, offered: Sequence[Offered], at: int) -> list[Offered]:
+    def _validated(self, offered: Sequence[QueuedProposal], at: int) -> list[QueuedProposal]:
         """Return the offers that may be proposed, and set `refusal` on the others."""
         sound = []
         verdicts = self.judge({each.proposal: each.command for each in offered}, at)
@@ -250,18 +251,18 @@ class Proposals:
         return sound
 
     def note_applied(self, proposal: str, result: Result) -> None:
-        """The proposal was applied here."""
+        """Deliver the result of an applied proposal to its caller, if one waits on this node."""
         if waiting := self._waiting.get(proposal):
             waiting.end(result)
 
     def note_installed(self, state: State) -> None:
-        """A snapshot was installed; it may include proposals that callers wait for."""
+        """Deliver the results that an installed snapshot contains to the waiting callers."""
         for proposal in self._waiting:
             if (result := find_result(state.recent, proposal)) is not None:
                 self.note_applied(proposal, result)
 
     def block(self, why: str | None) -> None:
-        """Refuse all proposals and release their callers; None ends that."""
+        """Reject all proposals with the reason `why`, and wake their callers; None unblocks."""
         self._blocked = why
         if why is not None:
             while self.offered:
@@ -275,11 +276,11 @@ class Proposals:
         self._leader_changed.set()
         self._leader_changed = trio.Event()
 
-    async def _attempt(self, waiting: Waiting, command: AnyCommand) -> str:
+    async def _attempt(self, waiting: PendingProposal, command: AnyCommand) -> str:
         """Offer the proposal to the leader once, and wait for its result until it is time to offer it again."""
         leader_changed = self._leader_changed
-        if not waiting.is_out:  # So none of the results until now is its own.
-            waiting.submit = msgspec.structs.replace(waiting.submit, since=self._seen())
+        if not waiting.may_be_logged:  # So none of the results until now is its own.
+            waiting.submit = msgspec.structs.replace(waiting.submit, since=self._result_count())
         reply = await self._offer(waiting, command)
         with trio.move_on_after(SUBMIT_TIMEOUT if reply.accepted else self.retry_interval):
             async with trio.open_nursery() as nursery:
@@ -287,31 +288,33 @@ class Proposals:
                     nursery.start_soon(_cancel_after, event, nursery.cancel_scope)
         return reply.detail or "the leader took it, and a majority has not confirmed it"
 
-    async def _offer(self, waiting: Waiting, command: AnyCommand) -> SubmitReply:
+    async def _offer(self, waiting: PendingProposal, command: AnyCommand) -> SubmitReply:
         submit, leader = waiting.submit, self.leader()
         if leader == self.me:
             reply = await self._offer_here(submit, command, waiting=waiting)
-            waiting.is_out |= reply.accepted
+            waiting.may_be_logged |= reply.accepted
             return reply
         if leader is None:
             return SubmitReply(False, None, NO_LEADER)
         try:
             reply = await SUBMIT.call(self.transport, leader, submit)
-            waiting.is_out |= reply.accepted
+            waiting.may_be_logged |= reply.accepted
             if reply.refused is not None:
                 waiting.end(_decode_refusal(reply.refused))
             return reply
         except (RpcError, DecodeError) as error:
-            waiting.is_out = True  # The leader may have it, and only the reply was lost.
+            waiting.may_be_logged = True  # The leader may have it, and only the reply was lost.
             return SubmitReply(False, None, f"the leader {leader[:8]} did not take it: {error}")
 
     async def _offer_here(
-        self, submit: Submit, command: AnyCommand, asker: NodeId | None = None, waiting: Waiting | None = None
+        self, submit: Submit, command: AnyCommand, asker: NodeId | None = None, waiting: PendingProposal | None = None
     ) -> SubmitReply:
         if (why := self._why_not_here(len(submit.command))) is not None:
             return SubmitReply(False, self.leader(), why)
         taken = trio.Event()
-        offered = Offered(submit.proposal, command, len(submit.command), lambda _: taken.set(), submit.since, asker)
+        offered = QueuedProposal(
+            submit.proposal, command, len(submit.command), lambda _: taken.set(), submit.since, asker
+        )
         self._put(offered)
         await taken.wait()
         if offered.refusal is None:
@@ -330,13 +333,13 @@ class Proposals:
             return "the leader has too many changes waiting"
         return None
 
-    def _put(self, offered: Offered) -> None:
+    def _put(self, offered: QueuedProposal) -> None:
         self.offered.append(offered)
         self._offered_bytes += offered.size
         self.wake()
 
 
-def _why_no_entry(entry: bytes) -> ProtocolError | None:
+def _check_entry(entry: bytes) -> ProtocolError | None:
     """Return why these bytes may not enter the log.  An entry that no replica can read would stop them all."""
     if len(entry) > MAX_ENTRY_BYTES:
         return DecodeError(f"the change is {len(entry)} bytes, more than a log entry holds")

@@ -16,7 +16,7 @@ COUNT_AFTER = 5.0
 
 
 class QuotaWatch:
-    """The usage of this node's state.  Every member keeps it, so that a new leader knows it at once."""
+    """Tracks the quota usage of the local state.  It runs on every member, so that a new leader is ready at once."""
 
     def __init__(self) -> None:
         self.usage = QuotaUsage()
@@ -29,7 +29,7 @@ class QuotaWatch:
         return alarms(self.usage)
 
     def note(self, state: State, changes: Sequence[Change]) -> None:
-        """Listener of the state machine."""
+        """Record a state change for later counting; called by the state machine."""
         self.usage.follow(state, changes)
         self._behind.set()
         if self.usage.is_far_behind:

@@ -18,7 +18,7 @@ from protocol.raft.core import Raft
 from protocol.raft.vocabulary import NotLeader, ReadAnswer
 
 MAX_WAITING = 4096
-ASK_TIMEOUT = 2.0
+REQUEST_TIMEOUT = 2.0
 """Seconds after which a request to the leader is repeated."""
 
 
@@ -34,18 +34,18 @@ class PendingRead:
         self.answered.set()
 
 
-READ_INDEX = Rpc(Kind.READ_INDEX, EMPTY, Codec(encode_index, decode_index), timeout=ASK_TIMEOUT)
+READ_INDEX = Rpc(Kind.READ_INDEX, EMPTY, Codec(encode_index, decode_index), timeout=REQUEST_TIMEOUT)
 
 
 @dataclass(slots=True, eq=False)
 class ReadIndex:
-    """Both ends: reads on this node, and requests of followers to this node as the leader."""
+    """Makes local reads linearizable, and serves followers' ReadIndex requests while this node is the leader."""
 
     context: ConsensusContext
     _waiting: int = 0
-    _gathered: list[PendingRead] = field(default_factory=list)
-    """Questions for the core's next read index; they share one."""
-    _asked: dict[int, list[PendingRead]] = field(default_factory=dict)
+    _next_batch: list[PendingRead] = field(default_factory=list)
+    """The reads that will share the core's next read index."""
+    _in_flight: dict[int, list[PendingRead]] = field(default_factory=dict)
     _progressed: trio.Event = field(default_factory=trio.Event)
     """Set when an entry was applied or the leader has changed."""
 
@@ -69,28 +69,28 @@ class ReadIndex:
 
     async def answer(self, caller: PeerCaller, _: None) -> Index:
         """Answer a READ_INDEX request."""
-        index = await self._ask_here() if self.context.leader() == self.context.me else None
+        index = await self._request_locally() if self.context.leader() == self.context.me else None
         if index is None:
             raise Unavailable("this node does not lead")
         return index
 
     def note_reads(self, reads: Iterable[ReadAnswer]) -> None:
-        """Pass on the core's answers."""
+        """Complete the pending reads for which the core has returned a result."""
         for read in reads:
-            for question in self._asked.pop(read.number, ()):
-                question.answer(read.index)
+            for pending in self._in_flight.pop(read.number, ()):
+                pending.answer(read.index)
 
     def note_progress(self) -> None:
-        """An entry was applied here, or the leader has changed."""
+        """Wake waiting reads, after an entry was applied or the leader changed."""
         self._progressed.set()
         self._progressed = trio.Event()
 
     def fail(self) -> None:
-        """Answer all questions with None: the core that was asked is gone."""
-        questions = [*self._gathered, *(each for asked in self._asked.values() for each in asked)]
-        self._gathered, self._asked = [], {}
-        for question in questions:
-            question.answer(None)
+        """Complete all pending reads with None, because the core has been discarded."""
+        reads = [*self._next_batch, *(each for asked in self._in_flight.values() for each in asked)]
+        self._next_batch, self._in_flight = [], {}
+        for pending in reads:
+            pending.answer(None)
 
     async def _find_index(self) -> Index:
         while True:
@@ -98,31 +98,31 @@ class ReadIndex:
             leader = self.context.leader()
             index = None
             if leader == self.context.me:
-                index = await self._ask_here()
+                index = await self._request_locally()
             elif leader is not None:
-                index = await self._ask_there(leader)
+                index = await self._request_from_leader(leader)
             if index is not None:
                 return index
             with trio.move_on_after(self.context.retry_interval):
                 await progressed.wait()
 
-    async def _ask_here(self) -> Index | None:
-        question = PendingRead()
-        if not self._gathered:
-            self.context.call(self._ask_core)
-        self._gathered.append(question)
-        await question.answered.wait()
-        return question.index
+    async def _request_locally(self) -> Index | None:
+        pending = PendingRead()
+        if not self._next_batch:
+            self.context.call(self._submit_batch)
+        self._next_batch.append(pending)
+        await pending.answered.wait()
+        return pending.index
 
-    def _ask_core(self, raft: Raft, now: float) -> None:
-        gathered, self._gathered = self._gathered, []
+    def _submit_batch(self, raft: Raft, now: float) -> None:
+        gathered, self._next_batch = self._next_batch, []
         try:
-            self._asked[raft.read_index(now)] = gathered
+            self._in_flight[raft.read_index(now)] = gathered
         except NotLeader:
-            for question in gathered:
-                question.answer(None)
+            for pending in gathered:
+                pending.answer(None)
 
-    async def _ask_there(self, leader: NodeId) -> Index | None:
+    async def _request_from_leader(self, leader: NodeId) -> Index | None:
         try:
             return await READ_INDEX.call(self.context.transport, leader, None)
         except RpcError:

@@ -18,7 +18,7 @@ import trio
 from node.commands import AnyCommand
 from node.consensus.context import ConsensusContext
 from node.consensus.crash_loop import CrashLoopGuard
-from node.consensus.ports import NoRoomError, Storage, StoreFailedError
+from node.consensus.ports import DiskSpaceError, Storage, StoreFailedError
 from node.consensus.state_machine import check_level_supported
 from node.model import Refused, State
 from node.plan.host.problems import Problem
@@ -43,7 +43,7 @@ class UnreadableSnapshotError(Exception):
     """This release cannot read a leader's snapshot; nothing of it was saved."""
 
 
-class Unreadable(msgspec.Struct, frozen=True):
+class UnreadableSnapshot(msgspec.Struct, frozen=True):
     """The last snapshot that this release could not read."""
 
     meta: SnapshotMeta
@@ -56,7 +56,7 @@ class Unreadable(msgspec.Struct, frozen=True):
 
 @dataclass(slots=True, eq=False)
 class Snapshots:
-    """The snapshot on this node's disk, and the next one."""
+    """Creates, loads and decodes the Raft snapshots of this node."""
 
     context: ConsensusContext
     storage: Storage
@@ -74,12 +74,12 @@ class Snapshots:
     """What `applied_bytes` was at the last snapshot."""
     _is_begun: bool = False
     _is_loading: bool = False
-    _unreadable: Unreadable | None = None
+    _unreadable: UnreadableSnapshot | None = None
     _limit: LogLimit = field(default_factory=LogLimit)
 
     @property
     def alarms(self) -> tuple[str, ...]:
-        """What a person has to know; it ends once this node has applied later entries or another snapshot."""
+        """Alarm messages for the operator; they clear once this node has applied later entries or another snapshot."""
         stuck = (self._unreadable.alarm,) if self._unreadable is not None and self._is_stuck else ()
         return (*stuck, *self._limit.alarms(self.log_bytes))
 
@@ -125,7 +125,7 @@ class Snapshots:
                 f"({describe_error(error)}): give this host the release that the leader runs; until then it stays at "
                 f"entry {applied} and answers with that, and nothing of what it has is lost"
             )
-            self._unreadable = Unreadable(snapshot.meta, len(snapshot.state), snapshot.checksum, applied, alarm)
+            self._unreadable = UnreadableSnapshot(snapshot.meta, len(snapshot.state), snapshot.checksum, applied, alarm)
             raise UnreadableSnapshotError(alarm) from None
         check_level_supported(state.feature_level)  # Before it is saved: the leader may have a newer one next time.
         self._unreadable = None
@@ -154,7 +154,7 @@ class Snapshots:
         return (message.meta, message.size, message.crc) == (known.meta, known.size, known.crc)
 
     def note_installed(self, index: Index) -> None:
-        """A snapshot was installed, and replaces the state and the snapshot before."""
+        """Record that an installed snapshot has replaced the state and the previous snapshot."""
         self.index, self._bytes = index, self.context.machine.applied_bytes
         self._limit.note_made()
 
@@ -182,7 +182,7 @@ class Snapshots:
         """Make a snapshot of the present state; return False if the disk has too little room."""
         try:
             await self._make()
-        except NoRoomError as error:
+        except DiskSpaceError as error:
             self._limit.note_no_room(error.needed, error.free)
             log.warning("no snapshot can be made: %s", error)
             return False

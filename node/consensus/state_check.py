@@ -25,12 +25,12 @@ from protocol.raft.core import Raft
 from protocol.raft.messages import Config, Entry
 
 EVERY_ENTRIES = 4096
-EVERY = 60.0
-LOOK_EVERY = 5.0
-ANSWER_TIMEOUT = 20.0
+COMPARE_INTERVAL = 60.0
+POLL_INTERVAL = 5.0
+DIGEST_TIMEOUT = 20.0
 LEARNERS_AT_ONCE = 10
 MAX_WANTED = 16
-"""Indexes at which digests may be awaited at one time."""
+"""Maximum number of log indexes with pending digest requests."""
 
 _DIGEST = re.compile(DIGEST_FORMAT.encode() + b":[0-9a-f]{64}")
 """The answer of a member whose release compares the same fields."""
@@ -40,7 +40,7 @@ log = logging.getLogger("corral.statecheck")
 
 @dataclass(slots=True, eq=False)
 class PendingDigest:
-    """Waits until this node has applied exactly up to an index, for the digest of that state."""
+    """A digest request that waits until this node has applied the log exactly up to a given index."""
 
     state: State | None = None
     reached: trio.Event = field(default_factory=trio.Event)
@@ -55,12 +55,12 @@ def pick_diverged(digests: Mapping[NodeId, str]) -> tuple[frozenset[NodeId], boo
     return (diverged, True) if 2 * count > len(digests) else (frozenset(digests), False)
 
 
-DIGEST = Rpc(Kind.DIGEST, Codec(encode_index, decode_index), BYTES, timeout=ANSWER_TIMEOUT)
+DIGEST = Rpc(Kind.DIGEST, Codec(encode_index, decode_index), BYTES, timeout=DIGEST_TIMEOUT)
 
 
 @dataclass(slots=True, eq=False)
 class StateCheck:
-    """Both ends: digests of this node's state, and the comparison on the leader."""
+    """Detects diverged replicas: serves digests of the local state, and compares all digests on the leader."""
 
     context: ConsensusContext
     offload: Offload
@@ -89,13 +89,13 @@ class StateCheck:
 
     async def answer(self, caller: PeerCaller, index: Index) -> bytes:
         """Answer a DIGEST request."""
-        return (await self._take(index) or "").encode()
+        return (await self._local_digest(index) or "").encode()
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Compare regularly while this node leads, until cancelled."""
         task_status.started()
         while True:
-            await trio.sleep(LOOK_EVERY)
+            await trio.sleep(POLL_INTERVAL)
             raft = self.context.raft
             if raft is None or not raft.is_leader:
                 self.alarms.clear()
@@ -104,7 +104,7 @@ class StateCheck:
 
     def _is_due(self, raft: Raft) -> bool:
         entries = raft.last_index - self.compared
-        return entries >= EVERY_ENTRIES or (entries > 0 and trio.current_time() - self._compared_at >= EVERY)
+        return entries >= EVERY_ENTRIES or (entries > 0 and trio.current_time() - self._compared_at >= COMPARE_INTERVAL)
 
     async def _compare(self, raft: Raft) -> None:
         """Ask members for their digest at the end of the log, which they are about to reach."""
@@ -130,21 +130,21 @@ class StateCheck:
         return sorted({*config.voters, *learners, *(self.alarms.keys() & config.learners)})
 
     async def _judge(self, index: Index, digests: Mapping[NodeId, str]) -> None:
-        diverged, is_clear = pick_diverged(digests)
+        diverged, has_majority = pick_diverged(digests)
         if not diverged:
             self.compared = index
             self.alarms = {node: text for node, text in self.alarms.items() if node not in digests}
             return
         for node in sorted(diverged):
-            advice = "it is given a snapshot" if is_clear else "no majority agrees on what is right"
+            advice = "it is given a snapshot" if has_majority else "no majority agrees on what is right"
             self.alarms[node] = f"the state of {node[:8]} differs from the others' at entry {index}: {advice}"
             log.error("%s", self.alarms[node])
-        for node in sorted(diverged) if is_clear else ():
+        for node in sorted(diverged) if has_majority else ():
             await self.replace(node)
 
     async def _ask(self, node: NodeId, index: Index) -> str | None:
         if node == self.context.me:
-            return await self._take(index)
+            return await self._local_digest(index)
         try:
             reply = await DIGEST.call(self.context.transport, node, index)
         except RpcError:
@@ -152,13 +152,13 @@ class StateCheck:
         # Ignore replies that are not a digest of this format: another release's cannot be compared.
         return reply.decode() if _DIGEST.fullmatch(reply) else None
 
-    async def _take(self, index: Index) -> str | None:
+    async def _local_digest(self, index: Index) -> str | None:
         """Return the digest of the state at `index`; None if this node is past it or does not reach it in time."""
         if index < self.context.machine.index or (index not in self._wanted and len(self._wanted) >= MAX_WANTED):
             return None
         wanted = self._wanted.setdefault(index, PendingDigest())
         self.note_applied()
-        with trio.move_on_after(ANSWER_TIMEOUT):
+        with trio.move_on_after(DIGEST_TIMEOUT):
             await wanted.reached.wait()
         if not wanted.reached.is_set():
             self._wanted.pop(index, None)

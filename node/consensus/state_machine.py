@@ -12,12 +12,12 @@ import trio
 from node.commands import AnyCommand, Batch, InitCluster, Proposal, RaiseFeatureLevel, decode_proposal
 from node.config import FEATURE_LEVEL
 from node.consensus.crash_loop import CrashLoopGuard
-from node.consensus.output_order import cut_piece
-from node.consensus.ports import Applied
+from node.consensus.output_order import next_apply_batch
+from node.consensus.ports import StateListener
 from node.consensus.proposals import UNREADABLE
 from node.consensus.quota_watch import QuotaWatch
 from node.model import Change, Refused, Result, State
-from node.plan.leader.quotas.limits import why_over
+from node.plan.leader.quotas.limits import reserve_quota
 from node.runtime.failpoints import SNAPSHOT_VARIABLE, failpoint
 from node.runtime.logs import describe_error, trace_error
 from node.runtime.notify import notify
@@ -32,7 +32,7 @@ log = logging.getLogger("corral.consensus")
 
 
 class StateMachine:
-    """The state after the entry at `index`, None until the first one or a snapshot."""
+    """Applies committed log entries.  `state` is the result up to `index`; None before any entry or snapshot."""
 
     def __init__(
         self,
@@ -42,8 +42,10 @@ class StateMachine:
         on_result: Callable[[str, Result], None],
         on_progress: Callable[[], None],
     ) -> None:
-        """`cut` shortens a piece, so that the state can be seen at a certain index.  `on_result` gets the id of each
-        proposal and its result."""
+        """`cut` shortens a batch, so that the state at a given index can be observed.
+
+        `on_result` is called with the id and the result of each proposal.
+        """
         self._cut, self._on_result, self._on_progress = cut, on_result, on_progress
         self._guard = guard
         self.state: State | None = None
@@ -54,12 +56,12 @@ class StateMachine:
         """The latest command whose handler failed, here and on every replica."""
         self._indexes = Indexes()
         self._changed = trio.Event()
-        self._listeners: list[Applied] = []
+        self._listeners: list[StateListener] = []
         self._last_at = 0
         self.quotas = QuotaWatch()
         self.listen(self.quotas.note)
 
-    def listen(self, listener: Applied) -> None:
+    def listen(self, listener: StateListener) -> None:
         """Call `listener` with each new state, in order; it must not block."""
         self._listeners.append(listener)
 
@@ -86,22 +88,22 @@ class StateMachine:
         rehearsed = rehearse(self.state, tuple(commands.values()), at, self._indexes)
         for proposal, each in zip(commands, rehearsed, strict=True):
             for fault in each.faults:
-                _log_kept_out(fault.command, fault.error)
+                _log_rejected(fault.command, fault.error)
             judged[proposal] = each.command or FAULTY
             if leads and each.is_too_much:
                 judged[proposal] = TOO_MUCH
             # A command that the state refuses needs no room, and the state gives the better reason.
             elif leads and each.command is not None and not each.is_refused:
-                judged[proposal] = self._why_no_room(self.state, each.command, proposal) or each.command
+                judged[proposal] = self._check_quotas(self.state, each.command, proposal) or each.command
         return judged
 
-    def _why_no_room(self, state: State, command: AnyCommand, proposal: str) -> Refused | None:
+    def _check_quotas(self, state: State, command: AnyCommand, proposal: str) -> Refused | None:
         try:
-            return why_over(self.quotas.usage, state, command, proposal)
+            return reserve_quota(self.quotas.usage, state, command, proposal)
         except MemoryError:
             raise
         except Exception as error:
-            _log_kept_out(command, error)
+            _log_rejected(command, error)
             return FAULTY
 
     def result_of(self, proposal: str) -> Result | None:
@@ -125,20 +127,20 @@ class StateMachine:
         self._on_progress()
 
     async def apply(self, entries: Sequence[Entry]) -> None:
-        """Apply committed entries in bounded pieces; stop before an entry that the guard bars."""
+        """Apply committed entries in bounded batches; stop before an entry that the crash loop guard bars."""
         # After a start the leader commits entries again that were applied from the disk: skip those.
         left = [entry for entry in entries if entry.index > self.index]
-        while left and (piece := self._guard.cut(self._cut(cut_piece(left)))):
-            self._guard.begin(piece[0].index, piece[-1].index)
+        while left and (batch := self._guard.cut(self._cut(next_apply_batch(left)))):
+            self._guard.begin(batch[0].index, batch[-1].index)
             failpoint("consensus.within-apply")
-            self._apply_piece(piece)
-            left = left[self.index - piece[0].index + 1 :]
+            self._apply_batch(batch)
+            left = left[self.index - batch[0].index + 1 :]
             self._guard.note_applied(self.index)
             failpoint("consensus.mid-apply")
             if left:
                 await trio.lowlevel.checkpoint()
 
-    def _read_piece(self, entries: Sequence[Entry]) -> tuple[Sequence[Entry], list[tuple[Index, Proposal]]]:
+    def _decode_batch(self, entries: Sequence[Entry]) -> tuple[Sequence[Entry], list[tuple[Index, Proposal]]]:
         """Return the entries that may be applied now, and the proposals in them."""
         read: list[tuple[Index, Proposal]] = []
         for place, entry in enumerate(entries):
@@ -161,9 +163,9 @@ class StateMachine:
                 return entries[: place + 1], read
         return entries, read
 
-    def _apply_piece(self, piece: Sequence[Entry]) -> None:
+    def _apply_batch(self, batch: Sequence[Entry]) -> None:
         """Apply entries, but none that this release cannot read, and none at a feature level above its own."""
-        entries, read = self._read_piece(piece)
+        entries, read = self._decode_batch(batch)
         if not entries:
             return
         proposals = [proposal for _, proposal in read]
@@ -228,5 +230,5 @@ def _raised_level(command: AnyCommand) -> int:
     return command.level if isinstance(command, RaiseFeatureLevel) else 0
 
 
-def _log_kept_out(command: AnyCommand, error: Exception) -> None:
+def _log_rejected(command: AnyCommand, error: Exception) -> None:
     log.error("%s is not proposed: it failed with %s", type(command).__name__, trace_error(error))

@@ -20,7 +20,7 @@ from node.ports import ContainerSpec
 from node.state.rules.privileges import ANONYMOUS_VOLUME
 
 MAX_ENTRIES = 1000
-"""Files and folders that are looked at; a volume with more holds data."""
+"""Maximum number of files and folders scanned; a volume with more is assumed to hold data."""
 MAX_LEFT_BY = 200
 
 
@@ -29,7 +29,7 @@ class AnonymousMount(NamedTuple):
 
     name: str
     path: str
-    """In the container."""
+    """The mount path in the container."""
     folder: str | None
     """Where this host has its files; None if a plugin has them."""
 
@@ -45,7 +45,7 @@ def anonymous_mounts(container: Mapping[str, Any]) -> list[AnonymousMount]:
 
 
 class VolumeContents:
-    """Compares volumes with what they had when they were new; all methods block."""
+    """Detects whether anonymous volumes have been written to since their creation.  All methods block."""
 
     def __init__(self, folder: Path, root: Path = Path("/")) -> None:
         """`folder` gets a file for each volume that its image has filled, until the volume is written to, and one for
@@ -54,18 +54,18 @@ class VolumeContents:
         self._root = root
 
     def note_new(self, mount: AnonymousMount) -> None:
-        """Note the files of a volume that no container has run with."""
+        """Record the digest of a new volume, before any container has run with it."""
         if digest := _digest_of(self._root, mount):
             self._folder.mkdir(mode=0o755, parents=True, exist_ok=True)
-            self._note_of(mount).write_text(digest)
+            self._digest_path(mount).write_text(digest)
 
     def has_data(self, mount: AnonymousMount) -> bool:
         """Whether a volume has other files than at first, or may have."""
         digest = _digest_of(self._root, mount)
         with suppress(OSError):
-            if digest == self._note_of(mount).read_text():
+            if digest == self._digest_path(mount).read_text():
                 return False
-            self._note_of(mount).unlink()
+            self._digest_path(mount).unlink()
         return digest != ""
 
     def remove_unwritten(self, client: docker.APIClient, mounts: Iterable[AnonymousMount], title: str) -> None:
@@ -81,7 +81,7 @@ class VolumeContents:
                     self.forget(mount.name)
 
     def kept(self) -> dict[str, str]:
-        """Return the volumes that were kept for their data, each with its `left_by`: Docker knows neither."""
+        """Return the volumes retained for their data, each with its former `CONTAINER:PATH`; Docker records neither."""
         found = {}
         for path in self._folder.glob("*.kept"):
             with suppress(OSError):
@@ -93,14 +93,14 @@ class VolumeContents:
         for suffix in ("files", "kept") if ANONYMOUS_VOLUME.fullmatch(name) else ():
             (self._folder / f"{name}.{suffix}").unlink(missing_ok=True)
 
-    def _note_of(self, mount: AnonymousMount) -> Path:
+    def _digest_path(self, mount: AnonymousMount) -> Path:
         return self._folder / f"{mount.name}.files"
 
 
 def _digest_of(root: Path, mount: AnonymousMount) -> str | None:
-    """Return what changes with each write to a file: "" if there is no file, None if it cannot be told.
+    """Return a digest of a volume's file metadata: "" if it has no files, None if that cannot be determined.
 
-    It has the time of the last change of each inode, which no program can set.  Links are not followed.
+    It covers the ctime of each inode, which changes with each write and cannot be set.  Links are not followed.
     """
     if mount.folder is None:
         return None
@@ -121,7 +121,7 @@ def _digest_of(root: Path, mount: AnonymousMount) -> str | None:
     return hashlib.sha256(ascii(sorted(files)).encode()).hexdigest() if files else ""
 
 
-def kept_mounts(
+def reused_mounts(
     client: docker.APIClient, spec: ContainerSpec, others: Iterable[Mapping[str, Any]]
 ) -> list[dict[str, Any]]:
     """Return Docker's `Mounts` for the anonymous volumes that a container takes over.

@@ -1,11 +1,11 @@
-"""The files of a container through Docker's archive API, as a session like that of a command."""
+"""Copies files to and from a container through Docker's archive API, with the interface of an exec session."""
 
 import base64
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from urllib.parse import urlencode
 
-from node.engine.raw import RawAnswer, connect_raw
+from node.engine.raw import RawConnection, connect_raw
 from node.http.rendering import LAST_CHUNK, render_chunk, render_request
 from node.ports import OUT, CopyMode, EngineError
 
@@ -15,7 +15,7 @@ _STAT_HEADER = "x-docker-container-path-stat"
 
 @asynccontextmanager
 async def open_archive(url: str, container: str, path: str, mode: CopyMode) -> AsyncIterator["DockerArchive"]:
-    """Read or write files of the container that has this path in Docker's API."""
+    """Start to stat, read or write `path` in a container; `container` is its URL path in Docker's API."""
     query = urlencode({"path": path, "noOverwriteDirNonDir": "true"})
     headers = {"Transfer-Encoding": "chunked", "Host": "docker"} if mode == "write" else {"Host": "docker"}
     async with connect_raw(url) as connection:
@@ -26,7 +26,7 @@ async def open_archive(url: str, container: str, path: str, mode: CopyMode) -> A
 class DockerArchive:
     """One request for files: a tar archive is its input or its output."""
 
-    def __init__(self, connection: RawAnswer, mode: CopyMode) -> None:
+    def __init__(self, connection: RawConnection, mode: CopyMode) -> None:
         self._connection = connection
         self._mode = mode
         self._has_head = False

@@ -46,7 +46,7 @@ class BalancerFolder(msgspec.Struct, frozen=True):
         ]
 
     def make(self) -> None:
-        """Make the folders, or raise EngineError if they would be on a disk.  Any user may be the container's."""
+        """Create the folders, usable by any container user.  Raises EngineError if they would not be in memory."""
         check_in_memory(self.path.parent)
         for folder, mode in ((self.path.parent, 0o700), (self.path, 0o700), (self.config, 0o755), (self.run, 0o777)):
             folder.mkdir(mode=0o700, exist_ok=True)
@@ -54,7 +54,7 @@ class BalancerFolder(msgspec.Struct, frozen=True):
             label_for_containers(folder)
 
     def write(self, files: Mapping[str, bytes]) -> None:
-        """Write files of the configuration, in order; none is ever seen half."""
+        """Write configuration files in order, each atomically."""
         draft = self.path / "draft"
         for name, content in files.items():
             draft.write_bytes(content)
@@ -70,7 +70,10 @@ class BalancerFolder(msgspec.Struct, frozen=True):
 
     @contextmanager
     def socket_address(self) -> Iterator[str]:
-        """Yield an address of HAProxy's socket.  The container may put a link to any socket of the host there."""
+        """Yield an address of HAProxy's socket.
+
+        Symlinks are refused: the container could aim one at any host socket.
+        """
         held = os.open(self.run / BALANCER_SOCKET.name, os.O_PATH | os.O_NOFOLLOW)
         try:
             if not stat.S_ISSOCK(os.fstat(held).st_mode):
@@ -81,7 +84,7 @@ class BalancerFolder(msgspec.Struct, frozen=True):
 
 
 def drop_balancers(root: Path, besides: Collection[str]) -> None:
-    """Delete the folders of all other containers; without any, `root` goes too."""
+    """Delete the folders of all containers except the uuids in `besides`, and `root` too if that is empty."""
     with suppress(OSError):
         for folder in set(root.iterdir()) - {BalancerFolder.of(root, uuid).path for uuid in besides}:
             shutil.rmtree(folder / "config", ignore_errors=True)

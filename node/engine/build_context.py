@@ -13,7 +13,10 @@ _IGNORE = ".dockerignore"
 
 
 def pack_context(folder: Path, dockerfile: bytes, rules: Path, out: IO[bytes]) -> None:
-    """Write the files of a folder that the file `rules` does not exclude.  Raises OSError."""
+    """Write `folder` and the Dockerfile to `out` as a tar archive, applying the ignore file `rules`.
+
+    Raises OSError.
+    """
     lines = map(str.strip, rules.read_text("utf-8-sig", "replace").splitlines() if rules.is_file() else ())
     patterns = [each for each in lines if each and not each.startswith("#")]
     # The classic builder takes the Dockerfile and the rules out of the context if the rules name them.
@@ -25,10 +28,10 @@ def pack_context(folder: Path, dockerfile: bytes, rules: Path, out: IO[bytes]) -
             member.size = len(content)
             archive.addfile(member, io.BytesIO(content))
         for path in sorted(exclude_paths(str(folder), patterns, DOCKERFILE) - added.keys()):
-            archive.add(folder / path, path, recursive=False, filter=_of_root)
+            archive.add(folder / path, path, recursive=False, filter=_owned_by_root)
 
 
-def _of_root(member: tarfile.TarInfo) -> tarfile.TarInfo:
-    """The owner would count for the cache, and differs between those who build."""
+def _owned_by_root(member: tarfile.TarInfo) -> tarfile.TarInfo:
+    """Reset the owner, which differs between users and would invalidate the build cache."""
     member.uid, member.gid, member.uname, member.gname = 0, 0, "", ""
     return member

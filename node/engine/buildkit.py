@@ -22,15 +22,15 @@ from node.runtime.error_groups import first_error
 from node.runtime.processes import open_program
 
 PROBE_TIMEOUT = 30.0
-KEPT_BYTES = 16 * 1024
-"""Of the end of the output, for the reason of a failure."""
+TAIL_BYTES = 16 * 1024
+"""How much of the end of the output is retained to explain a failure."""
 _INHERITED = ("PATH", "HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY", "SSL_CERT_FILE", "SSL_CERT_DIR")
 _IN_CONTEXT = re.compile(r"(?!.*\.\.)[\w.][\w./@+ -]*")
 _URL = re.compile(r"https?://\w\S*")
 
 
 def build_arguments(options: BuildOptions) -> list[str] | None:
-    """Return the words after `docker build`; None if the program might take one for a path of the host."""
+    """Return the arguments of `docker build`; None if Docker might interpret one as a path on the host."""
     if not _IN_CONTEXT.fullmatch(options.dockerfile) or (options.remote and not _URL.fullmatch(options.remote)):
         return None
     values = [("file", options.dockerfile), ("target", options.target), ("network", options.network)]
@@ -38,8 +38,8 @@ def build_arguments(options: BuildOptions) -> list[str] | None:
     values += [("label", f"{name}={value}") for name, value in options.labels.items()]
     values += [("add-host", each) for each in options.extra_hosts]
     values += [("no-cache", "true" if options.no_cache else ""), ("pull", "true" if options.pull else "")]
-    words = [f"--{name}={value}" for name, value in values if value]
-    return ["--progress=plain", *words, options.remote or "-"]
+    arguments = [f"--{name}={value}" for name, value in values if value]
+    return ["--progress=plain", *arguments, options.remote or "-"]
 
 
 async def find_id_option(url: str) -> str | None:
@@ -59,14 +59,16 @@ async def find_id_option(url: str) -> str | None:
     return None
 
 
-async def run_build(url: str, words: list[str], auths: Mapping[str, object], read: ReadBytes, say: WriteBytes) -> str:
-    """Build, and return the engine's id of the image.  Raises EngineError, and what `read` and `say` raise."""
+async def run_build(
+    url: str, arguments: list[str], auths: Mapping[str, object], read: ReadBytes, write: WriteBytes
+) -> str:
+    """Build, and return the engine's id of the image.  Raises EngineError, and what `read` and `write` raise."""
     try:
-        async with _docker_build(url, words, auths) as (process, folder):
+        async with _docker_build(url, arguments, auths) as (process, folder):
             try:
                 async with trio.open_nursery() as nursery:
                     nursery.start_soon(_feed, process, read)
-                    output = await relay_output(process, say)
+                    output = await relay_output(process, write)
                     nursery.cancel_scope.cancel()
             except ExceptionGroup as errors:
                 raise first_error(errors) from None
@@ -81,7 +83,7 @@ async def run_build(url: str, words: list[str], auths: Mapping[str, object], rea
 
 @asynccontextmanager
 async def _docker_build(
-    url: str, words: list[str], auths: Mapping[str, object]
+    url: str, arguments: list[str], auths: Mapping[str, object]
 ) -> AsyncIterator[tuple[trio.Process, Path]]:
     """Run the program until the block ends; the logins reach no disk."""
     config = {"auths": auths, "cliPluginsExtraDirs": [os.path.expanduser("~/.docker/cli-plugins")]}
@@ -94,7 +96,7 @@ async def _docker_build(
             print(json.dumps(config), file=file, flush=True)
             Path(folder, "config.json").symlink_to(f"/proc/self/fd/{file.fileno()}")
             async with open_program(
-                ["docker", "build", *words],
+                ["docker", "build", *arguments],
                 stderr=subprocess.STDOUT,
                 cwd=folder,
                 env=variables,
@@ -111,16 +113,16 @@ async def _feed(process: trio.Process, read: ReadBytes) -> None:
     await process.stdin.aclose()
 
 
-async def relay_output(process: trio.Process, say: WriteBytes | None) -> bytes:
-    """Pass the output on until the process has ended, and return the end of it."""
+async def relay_output(process: trio.Process, write: WriteBytes | None) -> bytes:
+    """Forward a process's output to `write` until it exits, and return the last TAIL_BYTES of it."""
     assert process.stdout is not None
-    kept = b""
-    while data := await process.stdout.receive_some(KEPT_BYTES):
-        kept = (kept + data)[-KEPT_BYTES:]
-        if say is not None:
-            await say(bytes(data))
+    tail = b""
+    while data := await process.stdout.receive_some(TAIL_BYTES):
+        tail = (tail + data)[-TAIL_BYTES:]
+        if write is not None:
+            await write(bytes(data))
     await process.wait()
-    return kept
+    return tail
 
 
 def _reason(output: bytes) -> str:

@@ -20,15 +20,18 @@ _ID = re.compile(r"[0-9a-f]{64}")
 
 @dataclass(slots=True, eq=False)
 class Cgroups:
-    """The cgroups of this host."""
+    """Reads the resource usage of containers from this host's cgroups."""
 
     root: Path = field(default_factory=lambda: on_host("/sys/fs/cgroup"))
     proc: Path = PROC
     _paths: dict[str, str] = field(default_factory=dict)
-    """Within a hierarchy, by the container's id."""
+    """The cgroup path relative to the root of its hierarchy, by container id."""
 
     def measure(self, external_ids: Sequence[str]) -> dict[str, UsageCounters]:
-        """Return the counters of those that run.  A network counts for the first that has it, the host's for none."""
+        """Return the usage counters of the given containers that are running.
+
+        Traffic of a shared network namespace counts for its first container, and that of the host's for none.
+        """
         is_unified = (self.root / "cgroup.controllers").exists()
         top = self.root if is_unified else self.root / "memory"
         if not self._paths.keys() >= {*external_ids}:
@@ -60,7 +63,7 @@ def _find_cgroups(top: Path) -> dict[str, str]:
         name = os.path.basename(folder)
         if match := _ID.search(name):
             found.setdefault(match[0], os.path.relpath(folder, top))
-            inner.clear()  # A container may name what is below its own.
+            inner.clear()  # A container can choose the names of cgroups below its own.
     return found
 
 

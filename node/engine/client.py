@@ -10,7 +10,7 @@ from node.engine.errors import engine_error
 from node.installation.container import DOCKER_SOCKET, on_host
 
 DEFAULT_URL = f"unix://{on_host(DOCKER_SOCKET)}"
-"""In the image not the mounted socket, which is dead once Docker has restarted with live-restore."""
+"""Docker's socket.  In Corral's image this avoids the mounted socket, which dies in a restart with live-restore."""
 CALL_TIMEOUT = 120
 
 

@@ -7,19 +7,19 @@ import docker
 import msgspec
 from docker.types import HostConfig, LogConfig
 
-from node.engine.anonymous_volumes import VolumeContents, anonymous_mounts, kept_mounts
+from node.engine.anonymous_volumes import VolumeContents, anonymous_mounts, reused_mounts
 from node.engine.balancer_folder import BalancerFolder
 from node.engine.docker_names import CONFIG, HOST_CONFIG, NEWER_ARGUMENTS, NEWER_HOST_CONFIG
 from node.engine.secret_folder import SecretFolder
-from node.engine.seeding import plant_seeds
+from node.engine.seeding import write_seeds
 from node.engine.volumes import ensure_volumes
 from node.model import DeviceRequest
 from node.plan.host.spec import UUID_LABEL
 from node.ports import ContainerSpec
 from node.state.rules.engine import OPEN_SYSTEM_PATHS
 
-LEAST_SHARES, MOST_SHARES = 2, 262_144
-"""Linux takes no others, and runc then starts no container."""
+MIN_CPU_SHARES, MAX_CPU_SHARES = 2, 262_144
+"""The range of CPU shares that Linux accepts; outside it, runc fails to start the container."""
 NANOS_PER_MILLI = 10**6
 
 
@@ -33,17 +33,17 @@ def create_container(
 ) -> str:
     """Create a container and the volumes that it needs, and return its id; blocks, and raises the client's errors."""
     launch = spec.launch
-    said = msgspec.to_builtins(launch)
+    fields = msgspec.to_builtins(launch)
     host_config = _host_config(client, spec, resolv_conf)
     lenders = [client.inspect_container(other) for other in spec.volumes_from]
     inherited = [mount for other in lenders for mount in other["Mounts"]]
     mounts = secrets.mounts_for(launch.labels.get(UUID_LABEL, ""), launch.secrets, inherited)
     if spec.is_balancer:
         mounts += BalancerFolder.of(balancers, launch.labels.get(UUID_LABEL, "")).mounts
-    kept = kept_mounts(client, spec, (*inherited, *mounts))
-    if mounts or kept:
-        host_config["Mounts"] = [*mounts, *kept]
-    plant_seeds(client, spec, secrets.seeds_of(launch.labels.get(UUID_LABEL, ""), launch.secrets))
+    reused = reused_mounts(client, spec, (*inherited, *mounts))
+    if mounts or reused:
+        host_config["Mounts"] = [*mounts, *reused]
+    write_seeds(client, spec, secrets.seeds_of(launch.labels.get(UUID_LABEL, ""), launch.secrets))
     ensure_volumes(client, launch, is_confined=spec.is_confined)
     networking = None
     if spec.address is not None:
@@ -60,10 +60,10 @@ def create_container(
         host_config=host_config,
         networking_config=networking,
         **_health_check(spec),
-        **{argument: said[ours] for ours, argument in NEWER_ARGUMENTS.items() if ours in said},
-        **{argument: said[ours] for ours, (_, argument) in CONFIG.items() if ours in said},
+        **{argument: fields[ours] for ours, argument in NEWER_ARGUMENTS.items() if ours in fields},
+        **{argument: fields[ours] for ours, (_, argument) in CONFIG.items() if ours in fields},
     )
-    older = {each["Source"] for each in kept} | {each.get("Name") for each in inherited}
+    older = {each["Source"] for each in reused} | {each.get("Name") for each in inherited}
     for mount in anonymous_mounts(client.inspect_container(created["Id"])):
         if mount.name not in older:
             contents.note_new(mount)
@@ -86,8 +86,10 @@ def _host_config(client: docker.APIClient, spec: ContainerSpec, resolv_conf: Pat
         # Options without a driver are for the engine's default one.
         log_config=LogConfig(type=launch.log_driver or "", config=launch.log_options),
     )
-    said = msgspec.to_builtins(launch)
-    host_config |= {theirs: said[ours] for ours, theirs in (HOST_CONFIG | NEWER_HOST_CONFIG).items() if ours in said}
+    fields = msgspec.to_builtins(launch)
+    host_config |= {
+        theirs: fields[ours] for ours, theirs in (HOST_CONFIG | NEWER_HOST_CONFIG).items() if ours in fields
+    }
     if launch.ulimits:
         host_config["Ulimits"] = [{"Name": each.name, "Soft": each.soft, "Hard": each.hard} for each in launch.ulimits]
     if launch.device_requests:
@@ -97,7 +99,7 @@ def _host_config(client: docker.APIClient, spec: ContainerSpec, resolv_conf: Pat
         # When processors are busy, each container gets at least what it has reserved: a whole one is 1024 shares.
         shares = launch.milli_cpu_reservation * 1024 // 1000
     if shares:
-        host_config["CpuShares"] = min(max(LEAST_SHARES, shares), MOST_SHARES)
+        host_config["CpuShares"] = min(max(MIN_CPU_SHARES, shares), MAX_CPU_SHARES)
     if OPEN_SYSTEM_PATHS in launch.security_opt:
         others = [each for each in launch.security_opt if each != OPEN_SYSTEM_PATHS]
         host_config |= {"SecurityOpt": others, "MaskedPaths": [], "ReadonlyPaths": []}

@@ -14,7 +14,7 @@ HEAD_BYTES = 8
 MAX_LINE_BYTES = 64 * 1024
 """Longer lines are split into parts of at most this length."""
 MAX_STAMP_BYTES = 36
-"""A time with nanoseconds and an offset, and the space after it."""
+"""Maximum length of a timestamp with nanoseconds and UTC offset, including the space after it."""
 
 _STAMP = re.compile(rb"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d{1,9})?(?:Z|[+-]\d\d:\d\d)")
 
@@ -51,39 +51,39 @@ class Demultiplexer:
         return pieces
 
 
-class LineCutter:
+class StreamLineSplitter:
     """Splits the log output of one source into lines."""
 
     def __init__(self, kind: int) -> None:
         self._kind = kind
-        self._held = b""
+        self._buffer = b""
         self._opening: bytes | None = None
         """The first bytes of the next part of a long line, until its time is complete."""
 
     def feed(self, data: bytes, *, begins: bool = False) -> list[LogLine]:
         """Return the lines that `data` completes; `begins` if a frame begins with it."""
-        if begins and self._held:
-            self._held, self._opening = self._held + (self._opening or b""), b""
+        if begins and self._buffer:
+            self._buffer, self._opening = self._buffer + (self._opening or b""), b""
         if self._opening is not None:
             self._opening += data
             if len(self._opening) < MAX_STAMP_BYTES and b" " not in data and b"\n" not in data:
                 return []
             data, self._opening = _without_stamp(self._opening), None
-        pieces = (self._held + data).split(b"\n")
-        *whole, self._held = map(_without_repeated_stamp, pieces) if self._kind == BOTH else pieces
+        pieces = (self._buffer + data).split(b"\n")
+        *whole, self._buffer = map(_without_repeated_stamp, pieces) if self._kind == BOTH else pieces
         lines = [self._line(each) for each in whole]
-        while len(self._held) > MAX_LINE_BYTES:
+        while len(self._buffer) > MAX_LINE_BYTES:
             # The last bytes may be half of a repeated time.
-            end = character_start(self._held, MAX_LINE_BYTES - MAX_STAMP_BYTES)
-            part, rest = self._held[:end], self._held[end:]
+            end = character_start(self._buffer, MAX_LINE_BYTES - MAX_STAMP_BYTES)
+            part, rest = self._buffer[:end], self._buffer[end:]
             lines.append(self._parse(part, self._kind | UNFINISHED))
             stamp = _STAMP.match(part)
-            self._held = (stamp[0] + b" " if stamp else b"") + rest
+            self._buffer = (stamp[0] + b" " if stamp else b"") + rest
         return lines
 
     def end(self) -> list[LogLine]:
         """Return the last line, if it has no line ending."""
-        held, self._held, self._opening = self._held + (self._opening or b""), b"", None
+        held, self._buffer, self._opening = self._buffer + (self._opening or b""), b"", None
         return [self._line(held)] if held else []
 
     def _line(self, text: bytes) -> LogLine:
@@ -114,29 +114,29 @@ def _without_repeated_stamp(line: bytes) -> bytes:
     return line if stamp is None else stamp[0] + line[stamp.end() :].replace(stamp[0] + b" ", b"")
 
 
-class LogCutter:
+class LogSplitter:
     """Splits a container's log into lines."""
 
     def __init__(self, *, has_terminal: bool) -> None:
         self._demultiplexer = None if has_terminal else Demultiplexer()
-        self._cutters: dict[int, LineCutter] = {}
+        self._splitters: dict[int, StreamLineSplitter] = {}
 
     def feed(self, data: bytes) -> list[LogLine]:
         """Return the lines that `data` completes."""
         if self._demultiplexer is None:
-            return self._cutter(BOTH).feed(data)
+            return self._splitter(BOTH).feed(data)
         lines: list[LogLine] = []
         for kind, piece, begins in self._demultiplexer.feed(data):
-            lines += self._cutter(kind).feed(piece, begins=begins)
+            lines += self._splitter(kind).feed(piece, begins=begins)
         return lines
 
     def end(self) -> list[LogLine]:
         """Return unfinished lines."""
-        return [line for cutter in self._cutters.values() for line in cutter.end()]
+        return [line for splitter in self._splitters.values() for line in splitter.end()]
 
-    def _cutter(self, kind: int) -> LineCutter:
-        if kind not in self._cutters:
-            # Docker's sources are 0 to 2; a damaged stream must not create any number of cutters.
+    def _splitter(self, kind: int) -> StreamLineSplitter:
+        if kind not in self._splitters:
+            # Docker's sources are 0 to 2; a damaged stream must not create unlimited splitters.
             kind = kind if 0 <= kind <= 2 else BOTH
-            self._cutters.setdefault(kind, LineCutter(kind))
-        return self._cutters[kind]
+            self._splitters.setdefault(kind, StreamLineSplitter(kind))
+        return self._splitters[kind]

@@ -9,7 +9,7 @@ from typing import Any
 
 from node.engine.image_identity import has_containerd_store
 from node.installation.container import on_host
-from node.plan.host.disk import least_free_bytes
+from node.plan.host.disk import min_free_bytes
 from node.ports import DiskSpace
 
 CONTAINERD_CONFIG = "/etc/containerd/config.toml"
@@ -38,4 +38,4 @@ def measure_fullest(folders: Sequence[str], host_root: Path) -> DiskSpace | None
         with suppress(OSError):
             usage = shutil.disk_usage(on_host(folder, host_root))
             found.append(DiskSpace(total_bytes=usage.total, free_bytes=usage.free))
-    return min(found, key=lambda each: each.free_bytes / max(1, least_free_bytes(each)), default=None)
+    return min(found, key=lambda each: each.free_bytes / max(1, min_free_bytes(each)), default=None)

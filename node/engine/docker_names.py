@@ -44,7 +44,7 @@ NEWER_HOST_CONFIG = {
     "usernsMode": "UsernsMode",
     "uts": "UTSMode",
 }
-"""More of them, which `POST scripts/transform` leaves out: clients hash its answer, so it must never change."""
+"""HostConfig fields that `POST scripts/transform` omits: clients hash its response, so that must never change."""
 
 CONFIG = {
     "command": ("Cmd", "command"),

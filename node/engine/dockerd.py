@@ -28,16 +28,16 @@ from node.engine.data_folders import find_folders, measure_fullest
 from node.engine.errors import engine_error
 from node.engine.image_identity import ImageIdentities
 from node.engine.image_store import DockerImages
-from node.engine.images import ask_digest, pull_image, verify_origin
-from node.engine.inspecting import NAME_LABEL, inspect_container, is_in_state, network_of, never_started
+from node.engine.images import fetch_registry_digest, pull_image, verify_origin
+from node.engine.inspecting import NAME_LABEL, inspect_container, is_in_state, network_of, parse_created_container
 from node.engine.log_limits import LogLimits
 from node.engine.networks import ensure_network, find_address_holder, remove_network
 from node.engine.processes import find_containers
 from node.engine.pulled import PulledImages
-from node.engine.raw import ask_raw, connect_raw, reach_port
+from node.engine.raw import connect_port, connect_raw, get_raw
 from node.engine.secret_folder import SecretFolder
 from node.engine.selinux import label_for_containers
-from node.engine.streaming import Streaming
+from node.engine.streaming import DockerStreams
 from node.engine.volumes import list_volumes, measure_volumes, remove_volume
 from node.installation.container import HOST_ROOT
 from node.model import ImageBuild
@@ -69,16 +69,16 @@ from node.store.files import write_private
 CALLS_AT_ONCE = 8
 PULLS_AT_ONCE = 3
 STOPS_AT_ONCE = 64
-"""They mostly wait, and must not take the threads of other calls."""
+"""Thread limit for stop calls, which mostly wait and must not take the threads of other calls."""
 LONGEST_STOP_CALL = 10.0
-"""Seconds.  Longer stops wait without a thread, so that they cannot take all threads for stops."""
-LOOK_APART = (0.1, 2.0)
-"""The least and the most seconds between two looks at a container in such a stop."""
+"""Longest stop timeout passed to Docker, in seconds.  Longer stops are polled, so that they hold no thread."""
+STOP_POLL_RANGE = (0.1, 2.0)
+"""Minimum and maximum seconds between two polls of a container during a long stop."""
 RECONNECT_AFTER = 1.0
-WRITES_EVERY = 1.0
-"""Seconds between two looks at the anonymous volumes without data; more if looking takes over 5 % of the time."""
+VOLUME_POLL_INTERVAL = 1.0
+"""Seconds between two scans of unwritten anonymous volumes; longer if scanning takes over 5 % of the time."""
 OPEN_TIMEOUT = 5.0
-"""For an answer on a new connection; systemd accepts these while it restarts Docker."""
+"""Seconds to wait for a response on a new connection; systemd accepts connections while it restarts Docker."""
 
 T = TypeVar("T")
 
@@ -126,18 +126,18 @@ class DockerEngine:
         self._client: docker.APIClient | None = None
         self._calls = trio.CapacityLimiter(CALLS_AT_ONCE)
         self._pulls = trio.CapacityLimiter(PULLS_AT_ONCE)
-        self._questions = trio.CapacityLimiter(CALLS_AT_ONCE)
+        self._registry_calls = trio.CapacityLimiter(CALLS_AT_ONCE)
         """For registries: one that hangs must not take the threads of other calls."""
         self._stops = trio.CapacityLimiter(STOPS_AT_ONCE)
         self._streams = trio.CapacityLimiter(8)
-        self._streaming = Streaming(url, self._call, (CLUSTER_LABEL, cluster_id))
+        self._streaming = DockerStreams(url, self._call, (CLUSTER_LABEL, cluster_id))
         self.local_images = DockerImages(url, self._call, self._identities, resolv_dir.with_name("images"))
-        self._has_swept = False
         self._cgroups = Cgroups()
+        self._has_swept = False
         """Whether files of containers that were removed while no daemon ran are gone."""
         self._kept_mtu: tuple[str, int] | None = None
         """The network's MTU and the wanted one, when they last differed."""
-        self._known: dict[str, EngineContainer] = {}
+        self._cache: dict[str, EngineContainer] = {}
         self._touched: set[str] = set()
         """Containers that changed during the current inspection: its result may be outdated, and is not cached."""
 
@@ -151,12 +151,12 @@ class DockerEngine:
         return await trio.to_thread.run_sync(_version_of_old, self._url, limiter=self._calls, abandon_on_cancel=True)
 
     async def ping(self) -> None:
-        """Ask for the cheapest answer, on the event loop: a hung engine must not take a thread."""
-        async with ask_raw(self._url, "/_ping", {}):
+        """Ping Docker from the event loop, so that a hung engine occupies no thread."""
+        async with get_raw(self._url, "/_ping", {}):
             pass
 
     async def find_running(self, external_ids: Collection[str]) -> frozenset[str]:
-        """Look for the containers' processes on this host."""
+        """Return which of these containers have a live process, without calling Docker."""
         return await trio.to_thread.run_sync(find_containers, frozenset(external_ids))
 
     async def measure(self, external_ids: Sequence[str]) -> Mapping[str, UsageCounters]:
@@ -169,14 +169,14 @@ class DockerEngine:
             await self._call(lambda client: _sweep(client, self._cluster_id, self._resolv_dir))
             self._has_swept = True
         listed, found = await self._call(lambda client: _list(client, self._cluster_id))
-        self._known = {external_id: known for external_id, known in self._known.items() if external_id in listed}
+        self._cache = {external_id: known for external_id, known in self._cache.items() if external_id in listed}
         stale = [
             external_id
             for external_id, state in listed.items()
             if external_id not in found
-            and ((known := self._known.get(external_id)) is None or not is_in_state(known, state))
+            and ((known := self._cache.get(external_id)) is None or not is_in_state(known, state))
         ]
-        found = self._known | found
+        found = self._cache | found
         if stale:
             self._touched.clear()
             inspected = await self._call(
@@ -186,7 +186,7 @@ class DockerEngine:
                 self._unwritten[container.external_id] = unwritten
                 found[container.external_id] = container
                 if container.external_id not in self._touched:
-                    self._known[container.external_id] = container
+                    self._cache[container.external_id] = container
         self._unwritten = {each: mounts for each, mounts in self._unwritten.items() if mounts and each in listed}
         containers = (found[external_id] for external_id in listed if external_id in found)
         return tuple(
@@ -205,12 +205,15 @@ class DockerEngine:
     async def verify_origin(self, image: str, login: Login | None = None) -> None:
         """Ask the registry whether it has this host's build of an image, if the image store does not record that."""
         await self._call(
-            lambda client: verify_origin(client, self._identities, self._pulled, image, login), limiter=self._questions
+            lambda client: verify_origin(client, self._identities, self._pulled, image, login),
+            limiter=self._registry_calls,
         )
 
     async def ask_registry(self, image: str, login: Login | None = None) -> str:
         """Return the digest that the registry has for an image."""
-        return await self._call(lambda client: ask_digest(client, image, login), limiter=self._questions)
+        return await self._call(
+            lambda client: fetch_registry_digest(client, image, login), limiter=self._registry_calls
+        )
 
     async def pull(self, image: str, login: Login | None = None, platform: str | None = None) -> None:
         """Pull an image; `image-missing` with the registry's reason if that fails."""
@@ -231,11 +234,11 @@ class DockerEngine:
             raise EngineError(error.code, f"{image} {what}: {error}") from error
 
     async def list_pulled(self) -> tuple[PulledImage, ...]:
-        """Return the images that pulls have brought here."""
+        """Return the images that Corral has pulled to this host."""
         return await self._call(self._pulled.find)
 
     async def remove_pulled(self, image_id: str) -> bool:
-        """Remove one of them, unless it is in use."""
+        """Remove an image that Corral pulled, unless it is in use; return whether it was removed."""
         return await self._call(lambda client: self._pulled.remove(client, image_id))
 
     async def disk_space(self) -> DiskSpace | None:
@@ -248,11 +251,11 @@ class DockerEngine:
         return await trio.to_thread.run_sync(measure_fullest, folders, self._host_root, abandon_on_cancel=True)
 
     async def write_secrets(self, uuid: str, secrets: SecretFiles) -> None:
-        """Write the files that a container has mounted."""
+        """Write the secret files that a container mounts."""
         await trio.to_thread.run_sync(self._secrets.write, uuid, secrets)
 
     async def drop_secrets(self, besides: Collection[str]) -> None:
-        """Delete the files of other containers; most hosts have none, and need no thread."""
+        """Delete the secret files of all containers except `besides`; most hosts have none, and need no thread."""
         if self._secrets.path.exists():
             await trio.to_thread.run_sync(self._secrets.drop, besides)
 
@@ -273,29 +276,29 @@ class DockerEngine:
 
     async def start(self, external_id: str) -> None:
         """Start a container; starting a running one is no error."""
-        await self._check_stays()
+        await self._check_not_stopping()
         try:
             await self._call(lambda client: client.start(external_id))
         except EngineError as error:
             if error.code != "address-taken":
                 raise
-            said = await self._call(lambda client: find_address_holder(client, external_id))
-            raise EngineError(error.code, said or str(error)) from error
-        self._forget(external_id)
+            holder = await self._call(lambda client: find_address_holder(client, external_id))
+            raise EngineError(error.code, holder or str(error)) from error
+        self._invalidate(external_id)
 
     async def stop(self, external_id: str, timeout: float) -> None:
         """Stop a container."""
         try:
             if timeout <= LONGEST_STOP_CALL:
                 await self._call(lambda client: client.stop(external_id, math.ceil(timeout)), limiter=self._stops)
-            elif not await self._ends_after_signal(external_id, timeout):
+            elif not await self._exits_after_signal(external_id, timeout):
                 await self._call(lambda client: client.stop(external_id, 0), limiter=self._stops)
         except EngineError as error:
             if error.code != "not-found":
                 raise
-        self._forget(external_id)
+        self._invalidate(external_id)
 
-    async def _ends_after_signal(self, external_id: str, timeout: float) -> bool:
+    async def _exits_after_signal(self, external_id: str, timeout: float) -> bool:
         """Send a container its stop signal; return whether this run of it ends within `timeout` seconds."""
 
         def signal(client: docker.APIClient) -> str:
@@ -309,7 +312,7 @@ class DockerEngine:
 
         started, begun = await self._call(signal, limiter=self._stops), trio.current_time()
         while (waited := trio.current_time() - begun) < timeout:
-            await trio.sleep(min(max(LOOK_APART[0], waited / 10), LOOK_APART[1], timeout - waited))
+            await trio.sleep(min(max(STOP_POLL_RANGE[0], waited / 10), STOP_POLL_RANGE[1], timeout - waited))
             found = await self._call(lambda client: client.inspect_container(external_id), limiter=self._stops)
             if not found["State"]["Running"] or found["State"]["StartedAt"] != started:
                 return True
@@ -330,7 +333,7 @@ class DockerEngine:
         except EngineError as error:
             if error.code != "not-found":
                 raise
-        self._forget(external_id)
+        self._invalidate(external_id)
 
     async def list_volumes(self) -> tuple[EngineVolume, ...]:
         """List all volumes."""
@@ -346,7 +349,7 @@ class DockerEngine:
         await self._call(lambda client: self._contents.forget(name))
 
     def copier(self) -> VolumeCopier:
-        """Return what moves volumes."""
+        """Return the copier that transfers volumes between hosts."""
         from node.engine.rsync import RsyncCopier
 
         return RsyncCopier(self._call, self._cluster_id, self._resolv_dir.with_name("moves"))
@@ -379,7 +382,7 @@ class DockerEngine:
                 log.exception("watching the engine's events failed")
             # The next engine may be another release, which does not know this client's version of the API.
             self._client = self._log_limits.default = None
-            self._known.clear()
+            self._cache.clear()
             wake()
             await trio.sleep(RECONNECT_AFTER)
 
@@ -415,9 +418,9 @@ class DockerEngine:
 
     def reach(self, address: str, port: int) -> AbstractAsyncContextManager[Connection]:
         """Connect to a port of a container."""
-        return reach_port(address, port)
+        return connect_port(address, port)
 
-    async def _check_stays(self) -> None:
+    async def _check_not_stopping(self) -> None:
         """Raise EngineError if Docker is about to end.
 
         It closes its socket before it stops its containers, but goes on to answer on open connections.  A container
@@ -429,26 +432,26 @@ class DockerEngine:
         except (EngineError, trio.TooSlowError) as error:
             raise EngineError("unavailable", "Docker is stopping, and takes no new connections") from error
 
-    def _forget(self, external_id: str) -> None:
-        self._known.pop(external_id, None)
+    def _invalidate(self, external_id: str) -> None:
+        self._cache.pop(external_id, None)
         self._touched.add(external_id)
 
     async def _pump_events(self, wake: Callable[[], None]) -> None:
         """Pump until one of the streams ends.  There are two, since a filter by label would apply to images, too."""
         ours = {"type": "container", "label": f"{CLUSTER_LABEL}={self._cluster_id}"}
 
-        def heard(event: dict[str, Any]) -> None:
+        def on_event(event: dict[str, Any]) -> None:
             if str(event.get("status", "")).startswith("exec_"):
                 return  # Each run of a HEALTHCHECK causes three, and changes nothing; its result has its own event.
-            self._forget(str(event.get("id", "")))
+            self._invalidate(str(event.get("id", "")))
             wake()
 
-        async def pump(filters: dict[str, str], heard: Callable[[dict[str, Any]], None]) -> None:
-            await self._pump(filters, heard)
+        async def pump(filters: dict[str, str], on_event: Callable[[dict[str, Any]], None]) -> None:
+            await self._pump(filters, on_event)
             nursery.cancel_scope.cancel()
 
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(pump, ours, heard)
+            nursery.start_soon(pump, ours, on_event)
             nursery.start_soon(pump, {"type": "image"}, lambda event: wake())
             nursery.start_soon(self._notice_writes, wake)
 
@@ -462,18 +465,18 @@ class DockerEngine:
             began = trio.current_time()
             if self._unwritten:
                 for each in await trio.to_thread.run_sync(find_written, dict(self._unwritten), abandon_on_cancel=True):
-                    self._forget(each)
+                    self._invalidate(each)
                     wake()
-            await trio.sleep(max(WRITES_EVERY, 20 * (trio.current_time() - began)))
+            await trio.sleep(max(VOLUME_POLL_INTERVAL, 20 * (trio.current_time() - began)))
 
-    async def _pump(self, filters: dict[str, str], heard: Callable[[dict[str, Any]], None]) -> None:
+    async def _pump(self, filters: dict[str, str], on_event: Callable[[dict[str, Any]], None]) -> None:
         """Pass on the engine's events until it stops."""
         stream: Any = await self._call(lambda client: client.events(decode=True, filters=filters))
 
         def read() -> None:
             try:
                 for event in stream:
-                    trio.from_thread.run_sync(heard, event)
+                    trio.from_thread.run_sync(on_event, event)
             except Exception as error:
                 # The engine stopped, the stream was closed, or an event could not be parsed: start to listen again.
                 log.debug("the events ended: %r", error)
@@ -503,7 +506,7 @@ class DockerEngine:
         try:
             client = self._client
             if client is None:
-                version = choose_api(_told_version(self._url))
+                version = choose_api(_fetch_version(self._url))
                 client = docker.APIClient(base_url=self._url, version=version, timeout=CALL_TIMEOUT)
                 client.trust_env = False  # Else each call looks for proxies and for a .netrc.
                 self._client = client
@@ -528,7 +531,7 @@ class DockerEngine:
         return path
 
     def _resolv_conf_of(self, labels: Mapping[str, str]) -> Path:
-        """Return where the file of the container with these labels is; the uuid in them is a stranger's text."""
+        """Return the path of the resolv.conf for a container with these labels; the untrusted uuid is hashed."""
         name = hashlib.sha256(labels.get(UUID_LABEL, "").encode()).hexdigest()[:32]
         return self._resolv_dir / f"{name}.conf"
 
@@ -553,20 +556,20 @@ def _version(client: docker.APIClient) -> EngineVersion:
     )
 
 
-def _told_version(url: str) -> Mapping[str, Any]:
+def _fetch_version(url: str) -> Mapping[str, Any]:
     """Request the version without an API version in the path, which every engine answers."""
     with closing(docker.APIClient(base_url=url, version=MINIMUM_DOCKER_API_VERSION, timeout=CALL_TIMEOUT)) as client:
-        told: Mapping[str, Any] = client.version(api_version=False)
-        return told
+        response: Mapping[str, Any] = client.version(api_version=False)
+        return response
 
 
-def choose_api(told: Mapping[str, Any]) -> str:
+def choose_api(response: Mapping[str, Any]) -> str:
     """Return the newest version of the API that both the engine and the client library know.
 
     An engine that knows only newer ones gets its oldest: what Corral uses has hardly changed since 1.24.
     """
-    newest = min(str(told["ApiVersion"]), DEFAULT_DOCKER_API_VERSION, key=_parts)
-    return max(newest, str(told.get("MinAPIVersion") or newest), key=_parts)
+    newest = min(str(response["ApiVersion"]), DEFAULT_DOCKER_API_VERSION, key=_parts)
+    return max(newest, str(response.get("MinAPIVersion") or newest), key=_parts)
 
 
 def _parts(version: str) -> tuple[int, ...]:
@@ -576,8 +579,8 @@ def _parts(version: str) -> tuple[int, ...]:
 def _version_of_old(url: str) -> EngineVersion:
     """Return the version of an engine that the client library refuses."""
     try:
-        told = _told_version(url)
-        version, api = str(told["Version"]), str(told["ApiVersion"])
+        response = _fetch_version(url)
+        version, api = str(response["Version"]), str(response["ApiVersion"])
         return EngineVersion(version=version, api=api, kernel="", os="", cpus=0, memory_bytes=0)
     except Exception as error:
         raise engine_error(error) from error
@@ -587,7 +590,7 @@ def _list(client: docker.APIClient, cluster_id: str) -> tuple[dict[str, str], di
     """Return the state of each container, and the created ones: inspecting those would wait for their start."""
     rows = client.containers(all=True, filters={"label": [f"{CLUSTER_LABEL}={cluster_id}"]})
     listed = {str(row["Id"]): str(row["State"]) for row in rows}
-    return listed, {str(row["Id"]): never_started(row) for row in rows if row["State"] == "created"}
+    return listed, {str(row["Id"]): parse_created_container(row) for row in rows if row["State"] == "created"}
 
 
 def _sweep(client: docker.APIClient, cluster_id: str, resolv_dir: Path) -> None:

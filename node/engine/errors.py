@@ -16,7 +16,7 @@ from node.ports import EngineError, EngineErrorCode
 from node.runtime.logs import describe_error
 
 MAX_TEXT = 2000
-_WORDS: tuple[tuple[str, EngineErrorCode], ...] = (
+_CODES_BY_PHRASE: tuple[tuple[str, EngineErrorCode], ...] = (
     ("port is already allocated", "port-taken"),
     ("bind: address already in use", "port-taken"),
     ("address already in use", "address-taken"),
@@ -30,10 +30,10 @@ _WORDS: tuple[tuple[str, EngineErrorCode], ...] = (
     ("no basic auth credentials", "image-missing"),
 )
 
-_REMAINS = re.compile(
+_STALE_TASK = re.compile(
     r"io\.containerd\.runtime\.v2\.task[^\s:]{0,256}+: file exists|container with id exists|task \S+: already exists"
 )
-"""What containerd says when it did not clean up after a run that ended together with it."""
+"""Matches containerd's errors about stale state of a container that exited together with containerd."""
 
 HOW_TO_CLEAN = "Docker kept remains of an earlier run; `systemctl restart containerd docker` removes them"
 
@@ -45,7 +45,7 @@ _WRAPPERS = re.compile(
 """What each layer below Docker puts in front of the reason why a container does not start."""
 
 _ID_NAMES = "(?:request|host|correlation|trace|tracking|ray)"
-_CHANGING: tuple[tuple[re.Pattern[str], str], ...] = tuple(
+_VOLATILE_PARTS: tuple[tuple[re.Pattern[str], str], ...] = tuple(
     (re.compile(pattern, re.IGNORECASE), kept)
     for pattern, kept in (
         (rf"<{_ID_NAMES}-?id>[^<]*</[a-z-]+>", ""),
@@ -58,16 +58,16 @@ _CHANGING: tuple[tuple[re.Pattern[str], str], ...] = tuple(
         (r"\b0x[0-9a-f]{6,}\b", "…"),
     )
 )
-"""What differs each time in messages about the same cause."""
+"""Patterns for the parts of a message that vary between attempts, each with its replacement."""
 
-_AWAY = (
+_UNAVAILABLE_ERRORS = (
     requests.exceptions.RequestException,
     docker.errors.DockerException,
     urllib3.exceptions.HTTPError,
     http.client.HTTPException,
     OSError,
 )
-_OURS = (
+_ARGUMENT_ERRORS = (
     docker.errors.InvalidArgument,
     docker.errors.InvalidRepository,
     docker.errors.InvalidVersion,
@@ -79,15 +79,15 @@ _OURS = (
 def engine_error(error: Exception) -> EngineError:
     """Return the EngineError for an exception of the client library."""
     if isinstance(error, docker.errors.ImageNotFound):
-        return EngineError(code_of_words(_explain(error)) or "image-missing", _explain(error))
+        return EngineError(code_of_message(_explain(error)) or "image-missing", _explain(error))
     if isinstance(error, docker.errors.APIError):
         code, text = _code_of(error), _explain(error)
         return EngineError(code, f"{HOW_TO_CLEAN}: {text}" if code == "spoiled" else text)
-    if isinstance(error, _OURS):
+    if isinstance(error, _ARGUMENT_ERRORS):
         return EngineError("invalid", f"Docker cannot be asked for this: {str(error)[:1000] or type(error).__name__}")
     if isinstance(error, OSError) and error.errno in (errno.ENOSPC, errno.EDQUOT):
         return EngineError("failed", f"a disk of this host is full ({error.strerror}): free some space there")
-    if isinstance(error, _AWAY):
+    if isinstance(error, _UNAVAILABLE_ERRORS):
         return EngineError(
             "unavailable", f"Docker does not answer ({_cause(error)}): is it running? `systemctl status docker`"
         )
@@ -96,27 +96,27 @@ def engine_error(error: Exception) -> EngineError:
 
 def pull_error(text: str) -> EngineError:
     """Return the EngineError for what the engine says during a pull."""
-    return EngineError(code_of_words(text) or "image-missing", without_ids(text)[:1000])
+    return EngineError(code_of_message(text) or "image-missing", without_ids(text)[:1000])
 
 
 def without_ids(text: str) -> str:
-    """Return a message without what changes at each attempt: people compare such lines, and each new one is stored."""
+    """Strip request ids and other varying parts from a message: users compare messages, and each new one is stored."""
     text = text[:MAX_TEXT]
-    for pattern, kept in _CHANGING:
-        text = pattern.sub(kept, text)
+    for pattern, replacement in _VOLATILE_PARTS:
+        text = pattern.sub(replacement, text)
     return text
 
 
-def code_of_words(text: str) -> EngineErrorCode | None:
+def code_of_message(text: str) -> EngineErrorCode | None:
     """Return the code for a message of the engine, or None if it contains no known phrase."""
     lowered = text.lower()
-    if _REMAINS.search(lowered) is not None:
+    if _STALE_TASK.search(lowered) is not None:
         return "spoiled"
-    return next((code for words, code in _WORDS if words in lowered), None)
+    return next((code for words, code in _CODES_BY_PHRASE if words in lowered), None)
 
 
 def _code_of(error: docker.errors.APIError) -> EngineErrorCode:
-    if (code := code_of_words(_explain(error))) is not None:
+    if (code := code_of_message(_explain(error))) is not None:
         return code
     if _explain(error).startswith('exec: "'):
         return "no-program"
@@ -136,7 +136,7 @@ def _explain(error: docker.errors.APIError) -> str:
 
 
 def _without_mount_options(text: str) -> str:
-    """Docker repeats the options of a volume that it cannot mount, with the password; the reason follows them."""
+    """Strip the mount options, which may hold a password, from Docker's error; keep the reason that follows them."""
     before, found, rest = text.partition(", data: ")
     _, colon, reason = rest.rpartition(": ")
     return f"{before}: {reason}" if found and colon else before

@@ -48,7 +48,7 @@ class ImageBackups:
     def check_room(self, size_bytes: int) -> None:
         """Raise OSError if so many more bytes would nearly fill the disk."""
         disk = shutil.disk_usage(self._folder if self._folder.exists() else self._folder.parent)
-        if is_nearly_full(DiskSpace(total_bytes=disk.total, free_bytes=disk.free - size_bytes), was=True):
+        if is_nearly_full(DiskSpace(total_bytes=disk.total, free_bytes=disk.free - size_bytes), was_full=True):
             raise OSError(f"{self._folder} has too little room: free some, or try `node image prune`")
 
     def write(self, image: LocalImage, archive: tarfile.TarFile) -> None:

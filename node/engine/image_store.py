@@ -19,7 +19,7 @@ import trio
 
 from node.engine.image_backups import ImageBackups
 from node.engine.image_identity import ImageIdentities, export_image, inspect_image
-from node.engine.raw import ask_raw, post_raw
+from node.engine.raw import get_raw, post_raw
 from node.engine.streaming import ClientCall
 from node.model import ImageBuild
 from node.model.images import DOCKER_HUB
@@ -123,7 +123,7 @@ class DockerImages:
     async def save(self, image_id: str, write: WriteBytes) -> None:
         engine_id = await self._find_engine_id(image_id)
         # Docker answers when it has written the whole archive to its own disk.
-        async with ask_raw(self._url, f"{await self._version()}/images/{engine_id}/get", {}, patient=True) as answer:
+        async with get_raw(self._url, f"{await self._version()}/images/{engine_id}/get", {}, patient=True) as answer:
             while data := await answer.receive(PIECE_BYTES):
                 await write(data)
 
@@ -136,7 +136,7 @@ class DockerImages:
 
     async def keep(self, image: LocalImage) -> None:
         engine_id = await self._find_engine_id(image.id)
-        await self._call(lambda client: _keep(client, image, engine_id))
+        await self._call(lambda client: _tag_local_image(client, image, engine_id))
 
     async def remove(self, image: LocalImage) -> None:
         def remove(client: Any) -> None:
@@ -155,7 +155,8 @@ class DockerImages:
         with self._backups_lock:
             in_docker = {each.reference: each for each in self._list(client)}
             saved = {each.reference: each for each in self._backups.find()}
-            # A backup that is the last copy goes only when its need was seen to end: after a start, the state is old.
+            # Delete the last copy of an image only if this run saw it become unneeded: after a start, the state is
+            # stale.
             for reference in (saved.keys() - references) & {*in_docker, *self._protected}:
                 self._backups.delete(saved[reference])
             self._protected = references
@@ -176,7 +177,7 @@ class DockerImages:
                 await self.load(lambda: trio.to_thread.run_sync(lambda: next(pieces, b"")))
         except OSError as error:
             raise EngineError("failed", f"the backup of {image.reference} cannot be read: {error}") from None
-        await self._call(lambda client: _keep(client, image, self._identities.engine_name(client, image.id)))
+        await self._call(lambda client: _tag_local_image(client, image, self._identities.engine_name(client, image.id)))
 
     async def _identify(self, engine_id: str) -> str:
         return str(await self._call(lambda client: self._identities.identify(client, engine_id)))
@@ -228,7 +229,7 @@ def _origins(tags: list[str], name: str) -> dict[str, Origin]:
     return {each[0]: Origin(int(each[2]), int(each[3])) for each in matches if each[1] == name}
 
 
-def _keep(client: Any, image: LocalImage, engine_id: str) -> None:
+def _tag_local_image(client: Any, image: LocalImage, engine_id: str) -> None:
     found, own = client.inspect_image(engine_id), client.version()["Arch"]
     if not found["Architecture"]:
         raise EngineError("failed", "Docker has only parts of it: pull or build it again, and upgrade its service")
@@ -248,7 +249,7 @@ def _keep(client: Any, image: LocalImage, engine_id: str) -> None:
 
 
 def _remove(client: Any, image: LocalImage) -> None:
-    """Docker removes the image with its last tag, so one that has a tag from someone else stays."""
+    """Remove Corral's tags.  Docker deletes an image with its last tag, so one with a foreign tag stays."""
     if (found := inspect_image(client, image.reference)) is None:
         return
     tags = (*_origins(found["RepoTags"], image.name), image.reference)

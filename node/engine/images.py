@@ -1,4 +1,4 @@
-"""Docker's images: pulls, and questions to registries.  All functions block, and raise the client's errors."""
+"""Pulls images and queries registries through Docker.  All functions block, and raise the client's errors."""
 
 import docker
 import docker.errors
@@ -11,20 +11,20 @@ from node.plan.host.logins import is_rate_limited
 from node.ports import Login
 
 
-def ask_digest(client: docker.APIClient, image: str, login: Login | None) -> str:
-    """As `Engine.ask_registry`."""
-    told = client.inspect_distribution(image, auth_config=_auth(login))  # type: ignore[no-untyped-call]
-    return str(told["Descriptor"]["digest"])
+def fetch_registry_digest(client: docker.APIClient, image: str, login: Login | None) -> str:
+    """Return the digest that the registry has for an image."""
+    response = client.inspect_distribution(image, auth_config=_auth(login))  # type: ignore[no-untyped-call]
+    return str(response["Descriptor"]["digest"])
 
 
 def verify_origin(
     client: docker.APIClient, identities: ImageIdentities, pulled: PulledImages, image: str, login: Login | None
 ) -> None:
-    """Implement `Engine.verify_origin`."""
+    """Confirm and record that the local build of an image came from its registry, if the image store cannot tell."""
     if reference := identities.find_unverified_digest(client, image):
         try:
             if not pulled.has_pulled(client, image):  # Release 0.4 has recorded its pulls only there.
-                ask_digest(client, reference, login)
+                fetch_registry_digest(client, reference, login)
         except docker.errors.APIError as error:
             # Under a rate limit the image is copied by its id, unless it lacks files, as pulled images do.
             engine_id = split_image(reference)[2]
@@ -36,7 +36,7 @@ def verify_origin(
 def pull_image(
     client: docker.APIClient, identities: ImageIdentities, image: str, login: Login | None, platform: str | None
 ) -> None:
-    """As `Engine.pull`."""
+    """Pull an image by tag or digest, and record that its registry served it."""
     repository, tag, digest = split_image(image)
     lines = client.pull(
         repository, digest or tag, stream=True, decode=True, auth_config=_auth(login), platform=platform

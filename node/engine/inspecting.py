@@ -1,4 +1,4 @@
-"""Reads what Docker says about a container into the port's records.  Calls block, and raise the client's errors."""
+"""Parses Docker's list and inspect responses into EngineContainer.  Calls block, and raise the client's errors."""
 
 from collections.abc import Mapping
 from datetime import datetime
@@ -22,12 +22,12 @@ from node.ports import (
 from node.runtime.untrusted_files import read_head
 
 NAME_LABEL = "io.rancher.container.name"
-MAX_COMPLAINT = 200
-"""Characters of what a HEALTHCHECK has written."""
+MAX_HEALTH_OUTPUT = 200
+"""Maximum number of characters kept of a HEALTHCHECK's output."""
 _STATUS = {"created": "created", "running": "running", "paused": "running", "restarting": "running"}
 
 
-def never_started(row: Mapping[str, Any]) -> EngineContainer:
+def parse_created_container(row: Mapping[str, Any]) -> EngineContainer:
     """Return a container that was never started; its row in the list has all details."""
     labels = row.get("Labels") or {}
     return EngineContainer(
@@ -76,7 +76,7 @@ def inspect_container(
         address=found["NetworkSettings"].get("IPAddress") or _bridge_address(found),
         is_paused=state["Status"] == "paused",
         health=health if status == "running" else "",  # type: ignore[arg-type]
-        health_output=_complaint_in(state) if health == "unhealthy" else "",
+        health_output=_health_output(state) if health == "unhealthy" else "",
         exit_code=int(state["ExitCode"]) if status == "exited" else None,
         started=_milliseconds(state.get("StartedAt")),
         finished=_milliseconds(state.get("FinishedAt")),
@@ -104,10 +104,10 @@ def network_of(client: docker.APIClient, external_id: str, root: Path) -> Contai
         raise EngineError("failed", f"cannot read /etc/resolv.conf of the container: {error.strerror}") from None
 
 
-def _complaint_in(state: Mapping[str, Any]) -> str:
+def _health_output(state: Mapping[str, Any]) -> str:
     """Return what the last HEALTHCHECK wrote, as one short line."""
     log = state["Health"].get("Log") or [{}]
-    return " ".join(str(log[-1].get("Output", "")).split())[:MAX_COMPLAINT]
+    return " ".join(str(log[-1].get("Output", "")).split())[:MAX_HEALTH_OUTPUT]
 
 
 def _bridge_address(found: Mapping[str, Any]) -> str | None:

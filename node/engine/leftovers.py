@@ -16,45 +16,45 @@ import msgspec
 
 from node.engine.client import CALL_TIMEOUT, DEFAULT_URL
 from node.engine.errors import engine_error
-from node.engine.inspecting import never_started
+from node.engine.inspecting import parse_created_container
 from node.plan.host.spec import CLUSTER_LABEL, DOCKER_NAME_PREFIX
 from node.ports import EngineError
 
-LOOK_TIMEOUT = 10
+LIST_TIMEOUT = 10
 STOP_TIMEOUT = 5
-AT_ONCE = 6
+PARALLEL_REMOVALS = 6
 BRIDGE_OPTION = "com.docker.network.bridge.name"
 
 
 class EngineLeftovers(msgspec.Struct, frozen=True):
-    """What Docker has with the label of a cluster."""
+    """The Docker containers and networks that carry the label of any Corral cluster."""
 
     containers: Mapping[str, str]
     """Names by Docker's id."""
     networks: tuple[str, ...]
     bridges: tuple[str, ...]
-    """The links of the networks."""
+    """The names of the networks' bridge interfaces."""
     data_dirs: tuple[Path, ...]
     """The data folders of the nodes that made the containers."""
 
 
-NOTHING = EngineLeftovers({}, (), (), ())
+NO_LEFTOVERS = EngineLeftovers({}, (), (), ())
 
 
 def find_in_engine(url: str = DEFAULT_URL) -> EngineLeftovers:
-    """Return what Docker has; nothing if it is away or too old, which the pre-flight reports."""
+    """Return the leftovers in Docker; none if Docker is down or too old, which the pre-flight check reports."""
     try:
-        with closing(docker.APIClient(base_url=url, version="auto", timeout=LOOK_TIMEOUT)) as client:
+        with closing(docker.APIClient(base_url=url, version="auto", timeout=LIST_TIMEOUT)) as client:
             ours = {"label": [CLUSTER_LABEL]}
             rows = [row for row in client.containers(all=True, filters=ours) if _is_ours(row)]
             networks = client.networks(filters=ours)
     except Exception as error:
         known = engine_error(error)
         if known.code in ("unavailable", "invalid"):
-            return NOTHING
+            return NO_LEFTOVERS
         raise known from error
     return EngineLeftovers(
-        containers={str(row["Id"]): never_started(row).name for row in rows},
+        containers={str(row["Id"]): parse_created_container(row).name for row in rows},
         networks=tuple(str(network["Name"]) for network in networks),
         bridges=tuple((network.get("Options") or {}).get(BRIDGE_OPTION, "") for network in networks),
         data_dirs=tuple(sorted({folder for row in rows for folder in _data_dirs(row)})),
@@ -64,7 +64,7 @@ def find_in_engine(url: str = DEFAULT_URL) -> EngineLeftovers:
 def remove_from_engine(found: EngineLeftovers, url: str = DEFAULT_URL) -> None:
     """Stop and remove what was found, but no volumes; EngineError says what is still there."""
     with closing(docker.APIClient(base_url=url, version="auto", timeout=CALL_TIMEOUT)) as client:
-        with ThreadPoolExecutor(AT_ONCE) as threads:
+        with ThreadPoolExecutor(PARALLEL_REMOVALS) as threads:
             failed = list(filter(None, threads.map(lambda each: _remove(client, each), found.containers)))
         if failed:
             raise EngineError("failed", f"{_names(found, failed)} cannot be removed; `docker rm -f` them")
@@ -99,7 +99,7 @@ def _names(found: EngineLeftovers, ids: Sequence[str]) -> str:
 
 def _is_ours(row: Mapping[str, Any]) -> bool:
     """Whether a node made this container, and not a user from an image that was committed from one of ours."""
-    one = never_started(row)
+    one = parse_created_container(row)
     return one.name in (one.uuid, f"{DOCKER_NAME_PREFIX}{one.given_name}")
 
 

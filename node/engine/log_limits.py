@@ -18,7 +18,7 @@ PROBE = "corral-log-probe"
 
 
 class LogLimits:
-    """Knows how one Docker daemon logs by default; for use in threads."""
+    """Adds log rotation to containers whose logs would otherwise be unbounded.  Thread-safe."""
 
     def __init__(self) -> None:
         self.default: tuple[str, dict[str, str]] | None = None
@@ -26,7 +26,9 @@ class LogLimits:
         self._lock = threading.Lock()
 
     def apply(self, client: docker.APIClient, spec: ContainerSpec) -> ContainerSpec:
-        """Return the container with limits, unless it or Docker has one; blocks, and raises the client's errors."""
+        """Return `spec` with LIMITS, unless it or Docker's defaults set a limit; blocks, and raises the client's
+        errors.
+        """
         launch = spec.launch
         if (launch.log_driver or UNLIMITED_DRIVER) != UNLIMITED_DRIVER or "max-size" in launch.log_options:
             return spec

@@ -44,16 +44,16 @@ from node.ports import (
     StackClient,
     UsageCounters,
     VolumeCopier,
-    describe_holder,
+    address_taken_message,
 )
 
 NAME_LABEL = "io.rancher.container.name"
 WEB_PORT = 80
 """The port on which each running container serves its address."""
 EMPTY_IMAGE = "docker:scratch"
-"""Has no programs, so that no command runs in its containers; they run all the same."""
+"""An image without programs: its containers run, but every exec in them fails."""
 PRIVATE_REGISTRY = "private.invalid"
-"""A registry that has every image, but only for users.  At all registries the password is the user's name reversed."""
+"""A registry that has every image but requires a login.  At all registries the password is the reversed user name."""
 
 
 def first_digest(text: str) -> str:
@@ -67,7 +67,7 @@ def build_with(digest: str) -> ImageBuild:
 
 
 @dataclass(frozen=True, slots=True)
-class _Held:
+class _MemoryContainer:
     spec: ContainerSpec
     seen: EngineContainer
     mounts: Mapping[str, str] = field(default_factory=dict)
@@ -76,30 +76,30 @@ class _Held:
 
 @dataclass(slots=True, eq=False)
 class MemoryEngine:
-    """The Engine port without an engine.  With `images` None, every image exists."""
+    """A fake container engine that implements the Engine port in memory.  With `images` None, every image exists."""
 
     now_ms: Callable[[], int]
     images: Collection[str] | None = None
     pullable: set[str] = field(default_factory=set)
     is_up: bool = True
     pushed: dict[str, str] = field(default_factory=dict)
-    """The digests that tags have in the registry, where they are not the first."""
+    """The registry's digest for each tag that was pushed again; other tags have their `first_digest`."""
     builds: dict[str, ImageBuild] = field(default_factory=dict)
     """What was pulled, by each of its names and by its id."""
     space: DiskSpace | None = None
     switches: Path | None = None
-    """A folder in which the files `engine-down` and `engine-full` bring these faults about."""
-    _brought: set[str] = field(default_factory=set)
+    """A folder for fault injection: the files `engine-down` and `engine-full` in it simulate these faults."""
+    _pulled_ids: set[str] = field(default_factory=set)
     """The ids of images that were not here before their pull."""
-    _held: dict[str, _Held] = field(default_factory=dict)
+    _held: dict[str, _MemoryContainer] = field(default_factory=dict)
     _numbers: "itertools.count[int]" = field(default_factory=lambda: itertools.count(1))
     _logs: dict[str, MemoryLog] = field(default_factory=dict)
     _watchers: list[Callable[[], None]] = field(default_factory=list)
     networks: dict[str, NetworkSpec] = field(default_factory=dict)
     secrets: dict[str, SecretFiles] = field(default_factory=dict)
-    """By the uuid of their container."""
+    """The secret files, by the uuid of their container."""
     named_volumes: dict[str, EngineVolume] = field(default_factory=dict)
-    """Also the anonymous ones that have outlived a container."""
+    """The named volumes, and the anonymous ones that have outlived a container."""
     volumes: dict[str, set[str]] = field(default_factory=dict)
     """Anonymous volume, or one that has moved here → the files that were written to it."""
     volume_makers: dict[str, str] = field(default_factory=dict)
@@ -121,7 +121,7 @@ class MemoryEngine:
         return frozenset(external_ids).intersection(running)
 
     async def measure(self, external_ids: Sequence[str]) -> Mapping[str, UsageCounters]:
-        """Make up a steady load."""
+        """Return synthetic counters for a constant load."""
         now, running = self.now_ms(), await self.find_running(external_ids)
         ages = {each: (now - (held.seen.started or now)) / 1000 for each, held in self._held.items() if each in running}
         return {each: UsageCounters(age / 5, 12e6, age * 15e4, age * 4e4, 0, age * 5e4) for each, age in ages.items()}
@@ -174,33 +174,33 @@ class MemoryEngine:
         build, name = build_with(self._digest_of(image, login)), image.partition("@")[0]
         before = self._build_of(image)
         if build.id not in self.builds and (before is None or before.id != build.id):
-            self._brought.add(build.id)
+            self._pulled_ids.add(build.id)
         self.builds |= dict.fromkeys((image, name, build.reference(name), build.id), build)
         if self.images is not None:
             self.images = {*self.images, name}
 
     async def list_pulled(self) -> tuple[PulledImage, ...]:
         await self._reach()
-        return tuple(PulledImage(id=each, names=self._names_of(each)) for each in sorted(self._brought))
+        return tuple(PulledImage(id=each, names=self._names_of(each)) for each in sorted(self._pulled_ids))
 
     def _names_of(self, image_id: str) -> tuple[str, ...]:
         return tuple(name for name, build in self.builds.items() if build.id == image_id != name)
 
     async def remove_pulled(self, image_id: str) -> bool:
         await self._reach()
-        if image_id not in self._brought or any(held.seen.image_id == image_id for held in self._held.values()):
+        if image_id not in self._pulled_ids or any(held.seen.image_id == image_id for held in self._held.values()):
             return False
         if self.images is not None:
             self.images = set(self.images).difference(self._names_of(image_id))
         self.builds = {name: build for name, build in self.builds.items() if build.id != image_id}
-        self._brought.remove(image_id)
+        self._pulled_ids.remove(image_id)
         return True
 
     async def disk_space(self) -> DiskSpace | None:
         await trio.lowlevel.checkpoint()
-        return DiskSpace(total_bytes=2**30, free_bytes=0) if self._is_switched("full") else self.space
+        return DiskSpace(total_bytes=2**30, free_bytes=0) if self._has_fault("full") else self.space
 
-    def _is_switched(self, fault: str) -> bool:
+    def _has_fault(self, fault: str) -> bool:
         return self.switches is not None and (self.switches / f"engine-{fault}").exists()
 
     async def write_secrets(self, uuid: str, secrets: SecretFiles) -> None:
@@ -235,7 +235,7 @@ class MemoryEngine:
         )
         for name in spec.launch.named_volumes:
             self.named_volumes.setdefault(name, EngineVolume(name, name not in spec.launch.volume_options, 0))
-        self._put(external_id, _Held(spec, seen, self._mounts_for(spec, external_id)))
+        self._put(external_id, _MemoryContainer(spec, seen, self._mounts_for(spec, external_id)))
         return external_id
 
     def _mounts_for(self, spec: ContainerSpec, external_id: str) -> dict[str, str]:
@@ -304,7 +304,7 @@ class MemoryEngine:
         return {name: each.size_bytes or 0 for name, each in self.named_volumes.items()}
 
     def copier(self) -> VolumeCopier:
-        """Return what moves volumes."""
+        """Return the copier that transfers volumes between hosts."""
         return MemoryCopier(self.named_volumes, self.volumes, self.volume_makers)
 
     async def remove_volume(self, name: str) -> None:
@@ -345,7 +345,7 @@ class MemoryEngine:
             held = self._held.get(external_id)
             return follow and held is not None and held.seen.status == "running"
 
-        async with aclosing(read_log(log, log.count, log.tail(lines, since), goes_on=goes_on)) as batches:
+        async with aclosing(read_log(log, log.count, log.tail(lines, since), should_follow=goes_on)) as batches:
             yield batches
 
     @asynccontextmanager
@@ -418,7 +418,7 @@ class MemoryEngine:
                     self.exit(external_id, code)
 
     def load(self, image: str) -> None:
-        """Have an image without a pull, as after `docker load`."""
+        """Add an image without a pull, as `docker load` does."""
         if self.images is not None:
             self.images = {*self.images, image}
         self._wake()
@@ -447,36 +447,36 @@ class MemoryEngine:
         self._put(external_id, replace(held, seen=msgspec.structs.replace(held.seen, is_paused=paused)))
 
     def set_health(self, external_id: str, health: EngineHealth, output: str = "") -> None:
-        """Find a running container healthy or not, as the HEALTHCHECK of its image would."""
+        """Set the health of a running container, as the HEALTHCHECK of its image would."""
         held = self._find_running(external_id)
         self._put(
             external_id, replace(held, seen=msgspec.structs.replace(held.seen, health=health, health_output=output))
         )
 
-    def _find_running(self, external_id: str) -> _Held:
+    def _find_running(self, external_id: str) -> _MemoryContainer:
         held = self._find(external_id)
         if held.seen.status != "running":
             raise EngineError("failed", f"container {external_id[:12]} is not running")
         return held
 
-    def _find(self, external_id: str) -> _Held:
+    def _find(self, external_id: str) -> _MemoryContainer:
         held = self._held.get(external_id)
         if held is None:
             raise EngineError("not-found", f"no such container: {external_id[:12]}")
         return held
 
-    def _check_free(self, wanted: _Held) -> None:
+    def _check_free(self, wanted: _MemoryContainer) -> None:
         for held in self._held.values():
             if held is wanted or held.seen.status != "running":
                 continue
             if wanted.spec.address is not None and held.spec.address == wanted.spec.address:
-                raise EngineError("address-taken", describe_holder(wanted.spec.address, held.spec.name))
+                raise EngineError("address-taken", address_taken_message(wanted.spec.address, held.spec.name))
             taken = {(port.public, port.protocol) for port in held.spec.ports}
             for port in wanted.spec.ports:
                 if (port.public, port.protocol) in taken:
                     raise EngineError("port-taken", f"port is already allocated: {port.public}/{port.protocol}")
 
-    def _put(self, external_id: str, held: _Held) -> None:
+    def _put(self, external_id: str, held: _MemoryContainer) -> None:
         if held.mounts and held.seen.status != "created":
             written = {path: name for path, name in held.mounts.items() if self.volumes[name]}
             held = replace(held, seen=msgspec.structs.replace(held.seen, anonymous_volumes=written))
@@ -489,5 +489,5 @@ class MemoryEngine:
 
     async def _reach(self) -> None:
         await trio.lowlevel.checkpoint()
-        if not self.is_up or self._is_switched("down"):
+        if not self.is_up or self._has_fault("down"):
             raise EngineError("unavailable", "the engine does not answer")

@@ -1,4 +1,4 @@
-"""Copies the volumes of the engine in memory: the names of the files that were written to them."""
+"""Fake volume copier for the in-memory engine, in which a volume is only a set of file names."""
 
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
@@ -29,7 +29,7 @@ class MemoryCopier:
             self.files.pop(name, None)
 
     async def tidy(self, besides: Sequence[str]) -> None:
-        """A move leaves nothing."""
+        """Do nothing: in memory, a move leaves no temporary files."""
 
     async def copy(
         self, job: CopyPass, receive: Callable[[], Awaitable[bytes]], send: Callable[[bytes], Awaitable[None]]

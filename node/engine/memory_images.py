@@ -20,9 +20,9 @@ class MemoryImages:
     is_used: Callable[[str], bool]
     architecture: str = "amd64"
     kept: dict[str, LocalImage] = field(default_factory=dict)
-    """By reference."""
+    """The local images, by reference."""
     tags: dict[str, str] = field(default_factory=dict)
-    """The ids of images that someone has named with the engine itself."""
+    """Image ids by tag, for images that were tagged directly in the engine."""
     _configs: dict[str, bytes] = field(default_factory=dict)
 
     async def find(self, name: str = "") -> HostImages:

@@ -1,8 +1,7 @@
-r"""What containers in memory print: `sh -c` with `echo`, `printf`, `seq`, `sleep` and `exit`, separated by `;`.
+"""Fake shell of the in-memory engine: `sh -c` with `echo`, `printf`, `seq`, `sleep` and `exit`, separated by `;`.
 
-The same commands do the same in Docker's containers.  So `sh -c 'seq 100000; sleep 1d'` is a container with a long log,
-`printf 'half \303'` prints a part of a character, and a command that runs in a container writes to the log of that with
-`>/proc/1/fd/1`.
+The commands behave as in Docker's containers.  So `sh -c 'seq 100000; sleep 1d'` is a container with a long log,
+`printf 'half \\303'` prints a partial character, and an exec writes to its container's log with `>/proc/1/fd/1`.
 """
 
 import re
@@ -15,9 +14,9 @@ import msgspec
 from node.ports import ERR, OUT
 
 MAX_WIDTH = 1_000_000
-"""Of a number or text that `printf` writes."""
+"""Maximum field width in `printf`."""
 MAX_LINES = 1_000_000
-AT_ONCE = 500
+LINES_PER_CHUNK = 500
 """Lines of `seq` in one piece of output."""
 _FORMAT = re.compile(rb"%(?:([0-9]{0,9})[sd]|%)")
 _ESCAPE = re.compile(rb"\\(?:([0-7]{1,3})|(.))", re.DOTALL)
@@ -26,7 +25,7 @@ _LOGS = {"/proc/1/fd/1": OUT, "/proc/1/fd/2": ERR}
 
 
 class Print(msgspec.Struct, frozen=True):
-    """Some output; with `to_log` it goes to the log of the container, not to the caller."""
+    """A script step that writes output; with `to_log` to the container's log instead of the caller."""
 
     kind: int
     data: bytes
@@ -34,11 +33,11 @@ class Print(msgspec.Struct, frozen=True):
 
 
 class Sleep(msgspec.Struct, frozen=True):
-    """The command goes on after a long time."""
+    """A script step that sleeps indefinitely."""
 
 
 class Exit(msgspec.Struct, frozen=True):
-    """The command ends."""
+    """A script step that exits with a status code."""
 
     code: int
 
@@ -60,7 +59,7 @@ def run_script(command: Sequence[str]) -> Iterator[Step] | None:
                 statements = [*_parse(script)]
             except ValueError:
                 return None
-            return _run(statements) if all(each.words[0] in _KNOWN for each in statements) else None
+            return _run(statements) if all(each.words[0] in _BUILTINS for each in statements) else None
     return None
 
 
@@ -102,7 +101,7 @@ def _run(statements: Sequence[_Statement]) -> Iterator[Step]:
         if name == "sleep":
             yield Sleep()
             continue
-        for piece in _KNOWN[name](words):
+        for piece in _BUILTINS[name](words):
             yield Print(statement.kind, piece, statement.to_log)
     yield Exit(0)
 
@@ -115,7 +114,7 @@ def _seq(words: Sequence[str]) -> Iterator[bytes]:
     numbers = [int(word) for word in words if word.isdecimal()]
     first, last = (1, *numbers)[-2:] if numbers else (1, 0)
     rest = iter(range(first, min(last, first + MAX_LINES) + 1))
-    while some := tuple(islice(rest, AT_ONCE)):
+    while some := tuple(islice(rest, LINES_PER_CHUNK)):
         yield b"".join(b"%d\n" % number for number in some)
 
 
@@ -139,7 +138,7 @@ def _unescape(match: re.Match[bytes]) -> bytes:
     return _LETTERS.get(match[2], match[0])
 
 
-_KNOWN: Mapping[str, Callable[[Sequence[str]], Iterator[bytes]]] = {
+_BUILTINS: Mapping[str, Callable[[Sequence[str]], Iterator[bytes]]] = {
     "echo": _echo,
     "printf": _printf,
     "seq": _seq,

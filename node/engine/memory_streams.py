@@ -28,7 +28,7 @@ class MemoryLog:
     """The latest lines of a container.  As in Docker, each has a time of its own."""
 
     lines: deque[tuple[int, LogLine]] = field(default_factory=lambda: deque(maxlen=MAX_LOG_LINES))
-    """With their times in nanoseconds."""
+    """The log lines, each with its time in nanoseconds."""
     count: int = 0
     latest: int = 0
     news: trio.Event = field(default_factory=trio.Event)
@@ -74,10 +74,10 @@ class MemoryLog:
 
 
 class MemoryExec:
-    """A running command."""
+    """A fake exec session in a container of the in-memory engine."""
 
     def __init__(self, spec: ExecSpec, write_log: Callable[[int, bytes], None], *, is_empty: bool = False) -> None:
-        """`write_log` writes to the log of the container; an empty one has no programs."""
+        """`write_log` writes to the container's log; `is_empty` simulates an image without programs."""
         self._spec = spec
         self._write_log = write_log
         self._steps = run_script(spec.command)
@@ -89,7 +89,7 @@ class MemoryExec:
         self._typed: Iterator[Step] = iter((Print(BOTH, PROMPT.encode()),))
         self._to_stdin, self._stdin = trio.open_memory_channel[bytes](INPUT_CHUNKS)
         self._code: int | None = None
-        self._said = False
+        self._has_printed = False
         self.size = (0, 0)
 
     async def send(self, data: bytes) -> None:
@@ -109,7 +109,7 @@ class MemoryExec:
         if self._terminal is not None:
             return await self._show(self._terminal)
         if self._steps is not None:
-            return await self._go_on(self._steps)
+            return await self._next_output(self._steps)
         match self._spec.command:
             case ("cat", *_) if self._spec.stdin:
                 async for data in self._stdin:
@@ -118,14 +118,14 @@ class MemoryExec:
                 return None
             case ("sleep", *_):
                 await trio.sleep_forever()
-            case ("echo", *words) if not self._said:
-                self._said = True
+            case ("echo", *words) if not self._has_printed:
+                self._has_printed = True
                 return kind, " ".join(words).encode() + (b"\r\n" if self._spec.tty else b"\n")
             case ("echo" | "cat", *_):
                 self._code = 0
                 return None
-        if not self._said:
-            self._said = True
+        if not self._has_printed:
+            self._has_printed = True
             return BOTH if self._spec.tty else ERR, f"{self._spec.command[0]}: not found\n".encode()
         self._code = 127
         return None
@@ -133,14 +133,14 @@ class MemoryExec:
     async def _show(self, terminal: MemoryTerminal) -> tuple[int, bytes] | None:
         """Return what a shell shows next; it may have to wait for input."""
         while True:
-            if (shown := await self._go_on(self._typed)) is not None or self._code is not None:
+            if (shown := await self._next_output(self._typed)) is not None or self._code is not None:
                 return shown
             try:
                 self._typed = terminal.type((await self._stdin.receive()).decode("utf-8", "replace"))
             except trio.EndOfChannel:
                 self._code = 0
 
-    async def _go_on(self, steps: Iterator[Step]) -> tuple[int, bytes] | None:
+    async def _next_output(self, steps: Iterator[Step]) -> tuple[int, bytes] | None:
         """Return the next output of a script."""
         for step in steps:
             match step:
@@ -171,18 +171,18 @@ class MemoryExec:
 
 
 class MemoryServer:
-    """The other end of a connection: an HTTP server for requests without bodies, one at a time."""
+    """A fake connection to an HTTP server, which handles requests without bodies, one at a time."""
 
     def __init__(self, answer: Callable[[str], tuple[int, bytes]]) -> None:
         """`answer` returns status and body for a path."""
         self._answer = answer
-        self._held = b""
+        self._buffer = b""
         self._to_client, self._from_server = trio.open_memory_channel[bytes](INPUT_CHUNKS)
 
     async def send(self, data: bytes) -> None:
-        self._held += data
-        while b"\r\n\r\n" in self._held:
-            head, _, self._held = self._held.partition(b"\r\n\r\n")
+        self._buffer += data
+        while b"\r\n\r\n" in self._buffer:
+            head, _, self._buffer = self._buffer.partition(b"\r\n\r\n")
             status, body = self._answer(head.split(b" ")[1].decode())
             answer = f"HTTP/1.1 {status} -\r\nContent-Length: {len(body)}\r\n\r\n".encode() + body
             try:
@@ -208,7 +208,7 @@ class MemoryServer:
 
 
 async def read_log(
-    log: MemoryLog, number: int, first: tuple[LogLine, ...], *, goes_on: Callable[[], bool]
+    log: MemoryLog, number: int, first: tuple[LogLine, ...], *, should_follow: Callable[[], bool]
 ) -> AsyncGenerator[tuple[LogLine, ...], None]:
     """Yield `first`, then the lines after line `number`, while the container runs."""
     lines = first
@@ -218,7 +218,7 @@ async def read_log(
             await trio.lowlevel.checkpoint()
         news, (lines, number) = log.news, (log.since(number), log.count)
         if not lines:
-            if not goes_on():
+            if not should_follow():
                 return
             await news.wait()
 

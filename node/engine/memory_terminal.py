@@ -29,25 +29,25 @@ class MemoryTerminal:
         self._sleeps = False
 
     def type(self, text: str) -> Iterator[Step]:
-        """Yield what happens when something is typed."""
-        for sign in text:
-            if sign == "\x03":
+        """Process typed input, and yield the resulting echo, output and exit steps."""
+        for character in text:
+            if character == "\x03":
                 self._line, self._sleeps = "", False
                 yield _shown(f"^C\n{PROMPT}")
             elif self._sleeps:
                 continue
-            elif sign == "\r":
+            elif character == "\r":
                 yield _shown("\n")
                 line, self._line = self._line, ""
                 yield from self._run(line)
-            elif sign == "\x04" and not self._line:
+            elif character == "\x04" and not self._line:
                 yield Exit(0)
-            elif sign == "\x7f" and self._line:
+            elif character == "\x7f" and self._line:
                 self._line = self._line[:-1]
                 yield _shown("\b \b")
-            elif sign.isprintable():
-                self._line += sign
-                yield _shown(sign)
+            elif character.isprintable():
+                self._line += character
+                yield _shown(character)
 
     def _run(self, line: str) -> Iterator[Step]:
         columns, rows = self.size

@@ -11,7 +11,7 @@ from node.plan.host.spec import CLUSTER_LABEL
 from node.ports import (
     EngineError,
     NetworkSpec,
-    describe_holder,
+    address_taken_message,
 )
 
 MTU_OPTION = "com.docker.network.driver.mtu"
@@ -99,13 +99,13 @@ def remove_network(client: docker.APIClient, name: str) -> None:
 
 
 def find_address_holder(client: docker.APIClient, external_id: str) -> str | None:
-    """Return which container has an address that another one should have."""
+    """Return a message naming the container that occupies this container's IP address; None if none does."""
     wanted = client.inspect_container(external_id)["NetworkSettings"]["Networks"]
     for name, endpoint in wanted.items():
         address = (endpoint.get("IPAMConfig") or {}).get("IPv4Address")
         for holder in (client.inspect_network(name).get("Containers") or {}).values() if address else ():
             if str(holder["IPv4Address"]).partition("/")[0] == address:
-                return describe_holder(address, str(holder["Name"]))
+                return address_taken_message(address, str(holder["Name"]))
     return None
 
 

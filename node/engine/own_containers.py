@@ -1,7 +1,8 @@
-"""The containers of Corral's image: the node's, and one for each process that must outlive it.
+"""Manages Corral's own containers when it runs from its image: the node's, and one for each *part*.
 
-None of them has the label of a cluster, so the agent does not list them, and no request can reach them.
-As a program, `PART SOCKET COMMAND…` starts the container of a part; see `node.installation.container.launcher`.
+A part here is a process that must outlive the node: the DNS server or the tunnel.  None of these containers has a
+cluster label, so the agent does not list them, and no request can reach them.  Run as a program, `PART SOCKET COMMAND…`
+starts the container of a part; see `node.installation.container.launcher`.
 """
 
 import re
@@ -23,10 +24,10 @@ from node.plan.host.spec import CLUSTER_LABEL
 from node.ports import EngineError
 
 ROLE_LABEL = "io.corral.role"
-"""The image says "node"; the container of a part has the part's name."""
+"""Label with a container's role: "node", as set by the image, or the name of a part."""
 START_TIMEOUT = 300.0
-"""Seconds; callers have their own limits."""
-FAREWELL_TIMEOUT = 5.0
+"""Seconds to wait for a part to listen; callers have their own timeouts."""
+EXEC_EXIT_TIMEOUT = 5.0
 _OWN_ID = re.compile(r"/([0-9a-f]{64})/hostname /etc/hostname ")
 
 
@@ -42,7 +43,7 @@ def inspect_self(url: str = DEFAULT_URL) -> Mapping[str, Any]:
         return dict(client.inspect_container(_own_id()))
 
 
-def end_restarts(url: str = DEFAULT_URL) -> None:
+def disable_own_restart(url: str = DEFAULT_URL) -> None:
     """Tell Docker not to start the container of this process again; raises EngineError."""
     with open_docker(url) as client:
         _never_restart(client, _own_id())
@@ -66,10 +67,10 @@ def retire() -> None:
                     client.remove_container(row["Id"], force=True)
 
 
-def say_farewell() -> None:
-    """Note that this container's node has left, and wait for `docker exec … leave`, which would end with it."""
+def finish_leave() -> None:
+    """Record that this node has left, and wait for `docker exec … leave`, which the container's exit would kill."""
     MEMBERSHIP.write_text(LEFT)
-    give_up_at = time.monotonic() + FAREWELL_TIMEOUT
+    give_up_at = time.monotonic() + EXEC_EXIT_TIMEOUT
     while inspect_self().get("ExecIDs") and time.monotonic() < give_up_at:
         time.sleep(0.1)
 

@@ -11,7 +11,7 @@ from node.runtime.untrusted_files import read_head
 
 PROC = Path("/proc")
 _ID = re.compile(r"[0-9a-f]{64}")
-_ENDED = frozenset("ZX")
+_ZOMBIE_STATES = frozenset("ZX")
 """States in proc(5) of processes that have ended and whose parent does not know yet."""
 
 
@@ -34,4 +34,4 @@ def _processes(proc: Path) -> Iterator[Path]:
 
 def _is_alive(process: Path) -> bool:
     # The name, in brackets, may contain anything.
-    return read_head(process, "stat").rpartition(")")[2].split()[0] not in _ENDED
+    return read_head(process, "stat").rpartition(")")[2].split()[0] not in _ZOMBIE_STATES

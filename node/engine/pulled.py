@@ -24,7 +24,7 @@ log = logging.getLogger("corral.engine")
 
 
 class PulledImages:
-    """A file with the id of each image, and the tags under which it was pulled."""
+    """A persistent record of the images that Corral pulled, with the tags under which it pulled each."""
 
     def __init__(self, path: Path) -> None:
         self._path = path
@@ -32,7 +32,7 @@ class PulledImages:
 
     @contextmanager
     def pulling(self, client: docker.APIClient, image: str) -> Iterator[None]:
-        """Note what the pull in the block brings."""
+        """Record the image that is pulled inside the block, unless it was already here from another source."""
         before = set(client.images(quiet=True, all=True))
         yield
         found, (repository, tag, _) = inspect_image(client, image), split_image(image)
@@ -61,7 +61,7 @@ class PulledImages:
         return tuple(found)
 
     def remove(self, client: docker.APIClient, image_id: str) -> bool:
-        """As `Engine.remove_pulled`."""
+        """Remove an image that Corral pulled, unless a container uses it; return whether it was removed."""
         image = next((each for each in self.find(client) if each.id == image_id), None)
         # Docker would take the tags from an image that is in use.
         if image is None or client.containers(all=True, filters={"ancestor": image_id}):

@@ -1,7 +1,7 @@
-"""Connections to Docker, or to a container, whose answer has no end: logs, stats and commands.
+"""Async connections to Docker or to a container, for streaming responses: logs, stats and exec sessions.
 
-The client library reads such answers in threads, and cannot always stop them.  Here they are sockets of the event loop:
-a cancelled task closes its socket, and a slow reader slows down Docker.
+The client library reads such responses in threads, and cannot always stop them.  Here they are sockets of the event
+loop: a cancelled task closes its socket, and a slow reader applies backpressure to Docker.
 """
 
 import json
@@ -12,7 +12,7 @@ from urllib.parse import urlencode
 
 import trio
 
-from node.engine.errors import code_of_words, without_ids
+from node.engine.errors import code_of_message, without_ids
 from node.http.connection import ResponseReader
 from node.http.parser import InvalidMessage, ResponseHead
 from node.http.rendering import LAST_CHUNK, render_chunk, render_request
@@ -30,8 +30,8 @@ class _SendFailed(EngineError):
     """The other side of a connection has stopped reading."""
 
 
-class RawAnswer:
-    """The body of Docker's answer, and the way to send on an upgraded connection."""
+class RawConnection:
+    """A socket to Docker or to a container, read as raw bytes or as a streaming HTTP response."""
 
     def __init__(self, stream: trio.SocketStream) -> None:
         self._stream = stream
@@ -53,7 +53,7 @@ class RawAnswer:
             return b""
 
     async def read_head(self, method: str) -> ResponseHead:
-        """Return the head of the answer to a request that `send` has sent; EngineError if Docker refuses."""
+        """Read the status and headers of the response to a sent request; EngineError if Docker refuses it."""
         self._response = ResponseReader(method, self._receive_raw)
         try:
             head = await self._response.read_head()
@@ -79,17 +79,17 @@ class RawAnswer:
 
 
 @asynccontextmanager
-async def connect_raw(url: str) -> AsyncIterator[RawAnswer]:
+async def connect_raw(url: str) -> AsyncIterator[RawConnection]:
     """Connect to Docker's socket."""
     stream = await _connect(url)
     try:
-        yield RawAnswer(stream)
+        yield RawConnection(stream)
     finally:
         await trio.aclose_forcefully(stream)
 
 
 @asynccontextmanager
-async def reach_port(address: str, port: int) -> AsyncIterator[RawAnswer]:
+async def connect_port(address: str, port: int) -> AsyncIterator[RawConnection]:
     """Connect to a port of a container."""
     stream: trio.SocketStream | None = None
     try:
@@ -100,30 +100,32 @@ async def reach_port(address: str, port: int) -> AsyncIterator[RawAnswer]:
     if stream is None:
         raise EngineError("failed", f"port {port} of the container did not answer within {PORT_TIMEOUT:g} s")
     try:
-        yield RawAnswer(stream)
+        yield RawConnection(stream)
     finally:
         await trio.aclose_forcefully(stream)
 
 
 @asynccontextmanager
-async def ask_raw(url: str, path: str, query: Mapping[str, str], *, patient: bool = False) -> AsyncIterator[RawAnswer]:
-    """Send a request, and read its endless answer; if `patient`, that may begin late."""
+async def get_raw(
+    url: str, path: str, query: Mapping[str, str], *, patient: bool = False
+) -> AsyncIterator[RawConnection]:
+    """Send a GET request, and yield the connection for reading the body.  `patient` disables the header timeout."""
     target = f"{path}?{urlencode(query)}" if query else path
-    async with _exchange(url, "GET", target, {}, timeout=inf if patient else HEAD_TIMEOUT) as answer:
-        yield answer
+    async with _exchange(url, "GET", target, {}, timeout=inf if patient else HEAD_TIMEOUT) as connection:
+        yield connection
 
 
 @asynccontextmanager
-async def upgrade_raw(url: str, path: str, body: Mapping[str, object] | None) -> AsyncIterator[RawAnswer]:
+async def upgrade_raw(url: str, path: str, body: Mapping[str, object] | None) -> AsyncIterator[RawConnection]:
     """Send a request that turns the connection into the input and output of a command."""
     content = b"" if body is None else json.dumps(body).encode()
     headers = {"Connection": "Upgrade", "Upgrade": "tcp", "Content-Type": "application/json"}
-    async with _exchange(url, "POST", path, headers, content) as answer:
-        yield answer
+    async with _exchange(url, "POST", path, headers, content) as connection:
+        yield connection
 
 
 async def post_raw(url: str, target: str, headers: Mapping[str, str], read: ReadBytes) -> AsyncGenerator[bytes]:
-    """Send an archive in chunks, and yield the lines of the answer."""
+    """POST a tar archive in chunks, and yield the JSON lines of the response."""
     fields = {"Host": "docker", "Connection": "close", "Content-Type": "application/x-tar", **headers}
     async with connect_raw(url) as connection:
         with suppress(_SendFailed):  # Docker has refused, and its answer says why.
@@ -132,14 +134,14 @@ async def post_raw(url: str, target: str, headers: Mapping[str, str], read: Read
                 await connection.send(render_chunk(data))
             await connection.send(LAST_CHUNK)
         await connection.read_head("POST")
-        held = b""
+        buffer = b""
         while data := await connection.receive():
-            *lines, held = (held + data).split(b"\n")
+            *lines, buffer = (buffer + data).split(b"\n")
             for line in lines:
                 if line.startswith(b"{"):
                     yield line
-        if held.startswith(b"{"):
-            yield held
+        if buffer.startswith(b"{"):
+            yield buffer
 
 
 @asynccontextmanager
@@ -151,7 +153,7 @@ async def _exchange(
     body: bytes | None = None,
     *,
     timeout: float = HEAD_TIMEOUT,
-) -> AsyncIterator[RawAnswer]:
+) -> AsyncIterator[RawConnection]:
     async with connect_raw(url) as connection:
         with trio.move_on_after(timeout) as waiting:
             with suppress(_SendFailed):  # Reading the answer reports the reason.
@@ -179,4 +181,4 @@ async def _failure(response: ResponseReader, status: int) -> EngineError:
     text = f"Docker answered with status {status}"
     with trio.move_on_after(ERROR_TIMEOUT), suppress(InvalidMessage, ValueError, KeyError, TypeError, RecursionError):
         text = str(json.loads(await response.read_body(ERROR_BYTES))["message"]).strip() or text
-    return EngineError(code_of_words(text) or _CODES.get(status, "failed"), without_ids(text)[:1000])
+    return EngineError(code_of_message(text) or _CODES.get(status, "failed"), without_ids(text)[:1000])

@@ -26,7 +26,7 @@ from node.ports import CopyPass, EngineError
 from node.runtime.untrusted_files import read_head
 
 MOVE_LABEL = "io.corral.move"
-"""Has the uuid of a move: on its containers, and on the volumes that it has made.  It writes to no others."""
+"""Label with a move's uuid, on its containers and on the volumes that it created.  A move writes to no other volume."""
 PIPE_BYTES = 1024 * 1024
 CHUNK_BYTES = 240 * 1024
 NO_RSYNC = "rsync is not installed: run `apt-get install rsync` there, or `dnf install rsync`"
@@ -100,9 +100,10 @@ class RsyncCopier:
         await self._call(make)
 
     async def discard(self, uuid: str, volumes: Sequence[str]) -> None:
-        """Delete those of these volumes that a move has made, unless it was tidied up.
+        """Delete the listed volumes that the move `uuid` created, unless `tidy` has already cleaned up after it.
 
-        Then it was done, and the state has forgotten that: it is from a backup, and the volumes have the latest data.
+        In that case the move was completed and the state was since restored from a backup: the volumes have the latest
+        data.
         """
 
         def remove(client: docker.APIClient) -> None:
@@ -115,7 +116,7 @@ class RsyncCopier:
             await self._call(remove)
 
     async def tidy(self, besides: Sequence[str]) -> None:
-        """Delete what all other moves have left, except volumes."""
+        """Delete the containers, images and work folders of all moves except `besides`.  Volumes stay."""
 
         def remove(client: docker.APIClient) -> None:
             for work in (each for each in self._folder.iterdir() if each.name not in besides):
@@ -130,31 +131,31 @@ class RsyncCopier:
     async def copy(
         self, job: CopyPass, receive: Callable[[], Awaitable[bytes]], send: Callable[[bytes], Awaitable[None]]
     ) -> bytes:
-        """Run one end of a pass; see the port."""
+        """Run the sending or receiving end of one rsync pass.  The last pass returns a digest of the file listing."""
         _check_installed()
         work = self._folder / job.uuid
-        made = await self._call(lambda client: self._create(client, job, work))
+        container_id = await self._call(lambda client: self._create(client, job, work))
         try:
             with _pipes(work) as (to_rsync, from_rsync, kept_open):
                 async with trio.open_nursery() as output, trio.open_nursery() as feeding:
                     output.start_soon(_drain, from_rsync, send)
-                    await self._call(lambda client: client.start(made))
+                    await self._call(lambda client: client.start(container_id))
                     feeding.start_soon(_feed, receive, to_rsync)
-                    status = await self._wait(made)
+                    status = await self._wait(container_id)
                     kept_open.close()
                     if status or not job.sends:
                         feeding.cancel_scope.cancel()
         finally:
             with trio.move_on_after(10, shield=True), suppress(EngineError):
-                await self._call(lambda client: client.remove_container(made, force=True))
+                await self._call(lambda client: client.remove_container(container_id, force=True))
         if status:
             raise EngineError("failed", _first_error(work) or f"rsync has ended with status {status}")
         return read_head(work, "digest").encode() if job.is_last else b""
 
-    async def _wait(self, made: str) -> int:
+    async def _wait(self, container_id: str) -> int:
         """Return the exit status; a call that waits would take one of the engine's few threads for hours."""
         began = trio.current_time()
-        while (found := (await self._call(lambda client: client.inspect_container(made)))["State"])["Running"]:
+        while (found := (await self._call(lambda client: client.inspect_container(container_id)))["State"])["Running"]:
             await trio.sleep(min(0.5, 0.03 + (trio.current_time() - began) / 30))
         return int(found["ExitCode"])
 
@@ -162,7 +163,7 @@ class RsyncCopier:
         for name in job.volumes:
             _check_volume(client, name, job)
         work.mkdir(mode=0o700, parents=True, exist_ok=True)
-        image, programs = _system(client, job.uuid)
+        image, programs = _rsync_image(client, job.uuid)
         volume = {"Type": "volume", "ReadOnly": job.sends, "VolumeOptions": {"NoCopy": True}}
         config = {
             "Image": image,
@@ -197,7 +198,7 @@ def _maker_of(client: docker.APIClient, name: str) -> str | None:
 
 
 def _check_volume(client: docker.APIClient, name: str, job: CopyPass) -> None:
-    """Docker would create a volume that is missing, and an empty one would move."""
+    """Raise EngineError if a volume cannot be copied.  Docker would create a missing one, and it would move empty."""
     maker = _maker_of(client, name)
     if maker is None or not (job.sends or maker == job.uuid):
         raise EngineError("failed", f"Docker does not have the volume {name}")
@@ -213,8 +214,8 @@ def _empty_image(uuid: str) -> str:
     return f"corral.invalid/move:{uuid}"
 
 
-def _system(client: docker.APIClient, uuid: str) -> tuple[str, list[str]]:
-    """Return an image, and the folders of the host with which it has rsync."""
+def _rsync_image(client: docker.APIClient, uuid: str) -> tuple[str, list[str]]:
+    """Return the image for the rsync container, and the host folders to mount so that it has rsync."""
     if IS_IMAGE:
         from node.engine.own_containers import inspect_self
 
@@ -231,7 +232,7 @@ def _remove_containers(client: docker.APIClient, uuid: str) -> None:
 
 @contextmanager
 def _pipes(work: Path) -> Iterator[tuple[trio.lowlevel.FdStream, trio.lowlevel.FdStream, trio.lowlevel.FdStream]]:
-    """Yield rsync's input, its output, and a second writer of that: without one it would end before it has begun."""
+    """Yield rsync's input and output pipes, and a spare writer that prevents EOF on the output before it starts."""
     with ExitStack() as stack:
         for name in ("in", "out"):
             (work / name).unlink(missing_ok=True)

@@ -1,7 +1,7 @@
-"""The files of containers' secrets on this host: a folder for each container, in memory, that only root can enter.
+"""Stores the secret files of this host's containers on a tmpfs, in one root-only folder per container.
 
-Docker mounts each file by itself.  The files outlast the daemon, but not a reboot; Docker refuses to start a container
-without them.  Nothing is written unless the folder is on a tmpfs.
+Docker mounts each file separately.  The files survive a restart of the daemon, but not a reboot; Docker refuses to
+start a container without them.  Nothing is written unless the folder is on a tmpfs.
 """
 
 import hashlib
@@ -73,7 +73,7 @@ class SecretFolder(msgspec.Struct, frozen=True):
             return 0
 
     def drop(self, besides: Collection[str]) -> None:
-        """Delete the files of all other containers; without any, the folder goes too."""
+        """Delete the files of all containers whose uuid is not in `besides`; if that is empty, the root folder too."""
         with suppress(OSError):  # The agent's next round tries again.
             for folder in set(self.path.iterdir()).difference(map(self._folder_of, besides)):
                 shutil.rmtree(folder, ignore_errors=True)
@@ -87,7 +87,7 @@ class SecretFolder(msgspec.Struct, frozen=True):
 
         With the volumes of other containers it would get their secrets too: those among `inherited` are covered.
         """
-        sources = {each["Destination"]: _cover(each["Source"]) for each in inherited if self._is_ours(each)}
+        sources = {each["Destination"]: _mask_source(each["Source"]) for each in inherited if self._is_ours(each)}
         for number, mount in enumerate(secrets):
             if mount.kind != "seed":
                 sources[mount.target] = str(self._folder_of(uuid) / _name(number, mount))
@@ -100,7 +100,7 @@ class SecretFolder(msgspec.Struct, frozen=True):
         return self.path in Path(mount.get("Source", "")).parents
 
     def _folder_of(self, uuid: str) -> Path:
-        """The uuid may be a stranger's text, from a label."""
+        """Return a container's folder.  The uuid is hashed because it may come from an untrusted label."""
         return self.path / hashlib.sha256(uuid.encode()).hexdigest()[:32]
 
 
@@ -108,8 +108,8 @@ def _name(number: int, mount: SecretMount) -> str:
     return f"{number}{FOLDER_SUFFIX if mount.kind == 'folder' else ''}"
 
 
-def _cover(source: str) -> str:
-    """Return what hides another container's file; for a folder nothing, which stands for an empty tmpfs."""
+def _mask_source(source: str) -> str:
+    """Return the mount source that masks an inherited secret: /dev/null, or "" (an empty tmpfs) for a folder."""
     return "" if source.endswith(FOLDER_SUFFIX) else os.devnull
 
 
@@ -132,7 +132,7 @@ def _unpack(root: Path, entries: Iterable[ArchiveEntry]) -> None:
 
 
 def check_in_memory(path: Path) -> None:
-    """Raise EngineError if a folder is on a disk, or would be."""
+    """Raise EngineError unless `path`, or its parent if it does not exist yet, is on a tmpfs or ramfs."""
     device = (path if path.exists() else path.parent).stat().st_dev
     # proc(5): the third field is the device, and the type of the file system follows the hyphen.
     mounts = (line.split(" ") for line in Path("/proc/self/mountinfo").read_text(errors="replace").split("\n") if line)

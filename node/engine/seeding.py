@@ -1,7 +1,7 @@
-"""Gives a folder or file of the host its first contents, if nothing is at its path.  Never changes what is there.
+"""Writes seeds: the initial contents of a bind-mounted host folder or file.  An existing path is never changed.
 
 Docker does the writing, through a container that is never started: the daemon itself may not write to most of the
-host's folders, and in its own container does not see them.  Calls block, and raise the client's errors.
+host's folders, and in its own container does not see them.  Calls block, and raise the Docker client's errors.
 """
 
 import hashlib
@@ -24,40 +24,40 @@ from node.ports import ContainerSpec, EngineError
 _PARENT = "/corral-seed"
 _STAT = "X-Docker-Container-Path-Stat"
 _IS_FOLDER = 1 << 31
-"""In a file mode of Go, as Docker reports it."""
-_ONE_AT_A_TIME = threading.Lock()
+"""The directory bit of Go's `os.FileMode`, which Docker reports."""
+_SEED_LOCK = threading.Lock()
 """A second container of the same folder must not start while it is half filled."""
 
 
-def plant_seeds(
+def write_seeds(
     client: docker.APIClient, spec: ContainerSpec, seeds: Iterable[tuple[str, Sequence[ArchiveEntry]]]
 ) -> None:
     """Unpack each seed whose path is missing; EngineError if a folder is where a file is meant."""
     for path, entries in seeds:
         # The name follows from the path, so the next try removes what a crash has left.
         name = f"corral-seed-{hashlib.sha256(path.encode()).hexdigest()[:16]}"
-        with _ONE_AT_A_TIME:
+        with _SEED_LOCK:
             with suppress(docker.errors.NotFound):
                 client.remove_container(name, v=True)
             config = client.create_host_config(binds=[f"{posixpath.dirname(path)}:{_PARENT}"], network_mode="none")
             image = spec.image or spec.launch.image
             client.create_container(image, entrypoint=["none"], name=name, host_config=config)
             try:
-                _plant(client, name, path, entries)
+                _write_seed(client, name, path, entries)
             finally:
                 client.remove_container(name, v=True)
 
 
-def _plant(client: docker.APIClient, container: str, path: str, entries: Sequence[ArchiveEntry]) -> None:
+def _write_seed(client: docker.APIClient, container: str, path: str, entries: Sequence[ArchiveEntry]) -> None:
     name = posixpath.basename(path)
     # The library has no call for this, and its `get_archive` would have Docker read the whole folder.
     url = client._url("/containers/{0}/archive", container)  # type: ignore[attr-defined]
-    answer = client.head(url, params={"path": f"{_PARENT}/{name}"}, timeout=client.timeout)
-    if answer.status_code == HTTPStatus.NOT_FOUND:
+    response = client.head(url, params={"path": f"{_PARENT}/{name}"}, timeout=client.timeout)
+    if response.status_code == HTTPStatus.NOT_FOUND:
         client.put_archive(container, _PARENT, _tar(name, entries))
-    elif not answer.ok:
-        raise EngineError("failed", f"Docker cannot look at {path} on its host: status {answer.status_code}")
-    elif entries[0].content is not None and decode_json_header(answer.headers[_STAT])["mode"] & _IS_FOLDER:
+    elif not response.ok:
+        raise EngineError("failed", f"Docker cannot look at {path} on its host: status {response.status_code}")
+    elif entries[0].content is not None and decode_json_header(response.headers[_STAT])["mode"] & _IS_FOLDER:
         raise EngineError("failed", f"{path} is a folder on its host, and a file is meant: remove it there")
 
 

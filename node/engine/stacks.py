@@ -1,6 +1,7 @@
-"""The StackClient port for Docker.  `docker stack` is the work of Docker's program, and not of its engine.
+"""Manages Swarm stacks by running `docker stack`, which exists only in Docker's CLI and not in its API.
 
-The program runs as root.  It inherits no variable, and its folder has only links to files in memory.
+Implements `StackClient`.  The CLI runs as root.  It inherits no environment variable, and its working directory
+contains only symlinks to in-memory files.
 """
 
 import json
@@ -45,11 +46,11 @@ class DockerStacks:
         contents = {**files, "config.json": json.dumps({"auths": client_logins(logins)})}
         try:
             with TemporaryDirectory(prefix="corral-stack-") as folder, ExitStack() as opened:
-                numbers = [_link(opened, Path(folder, name), text) for name, text in contents.items()]
+                descriptors = [_link_memfd(opened, Path(folder, name), text) for name, text in contents.items()]
                 async with open_program(
                     [program, f"--config={folder}", f"--host={self._url}", "stack", *words],
                     stdin=subprocess.DEVNULL, stderr=subprocess.STDOUT,
-                    cwd=folder, env=variables, pass_fds=numbers,
+                    cwd=folder, env=variables, pass_fds=descriptors,
                 ) as process:  # fmt: skip
                     output = await relay_output(process, None)
         except OSError as error:
@@ -57,7 +58,7 @@ class DockerStacks:
         return process.returncode == 0, output.decode(errors="replace")
 
 
-def _link(opened: ExitStack, path: Path, text: str) -> int:
+def _link_memfd(opened: ExitStack, path: Path, text: str) -> int:
     file = opened.enter_context(os.fdopen(os.memfd_create("docker.stack"), "wb"))
     file.write(text.encode(errors="replace"))
     file.flush()

@@ -1,7 +1,6 @@
-"""Logs, commands and stats of Docker's containers, as streams.
+"""Docker's streaming endpoints for containers: logs, stats, exec, attach and file archives.
 
-Short requests go through the client library, streams through node.engine.raw.  The caller has checked who may read
-what.
+Short requests go through the client library, streams through node.engine.raw.  Authorization is the caller's job.
 """
 
 import json
@@ -15,8 +14,8 @@ from typing import Any, Protocol
 import trio
 
 from node.engine.archives import DockerArchive, open_archive
-from node.engine.cutting import Demultiplexer, LogCutter
-from node.engine.raw import RawAnswer, ask_raw, upgrade_raw
+from node.engine.cutting import Demultiplexer, LogSplitter
+from node.engine.raw import RawConnection, get_raw, upgrade_raw
 from node.model.timing import backoff
 from node.ports import BOTH, CopyMode, EngineError, ExecSpec, LogLine
 from node.runtime.untrusted_files import read_head
@@ -24,8 +23,8 @@ from node.runtime.untrusted_files import read_head
 MAX_STATS_BYTES = 1024 * 1024
 RESIZE_TRIES = 6
 """A terminal cannot be resized before its command has started."""
-CODE_TRIES = 20
-PAUSE = 0.05
+INSPECT_TRIES = 20
+POLL_INTERVAL = 0.05
 HANG_UP_TIMEOUT = 5.0
 HANG_UP_GRACE = 0.5
 
@@ -36,8 +35,8 @@ class ClientCall(Protocol):
     def __call__(self, call: Callable[[Any], Any], /) -> Awaitable[Any]: ...
 
 
-class Streaming:
-    """The streams of one Docker daemon."""
+class DockerStreams:
+    """Opens streams to the cluster's containers on one Docker daemon."""
 
     def __init__(self, url: str, call: ClientCall, label: tuple[str, str]) -> None:
         self._url = url
@@ -49,7 +48,7 @@ class Streaming:
     async def logs(
         self, external_id: str, *, follow: bool, lines: int | None, since: float | None
     ) -> AsyncIterator[AsyncIterator[tuple[LogLine, ...]]]:
-        """Read a log."""
+        """Stream a container's log in batches of lines."""
         prefix, found = await self._call(lambda client: (_prefix(client), self._inspect(client, external_id)))
         query = {
             "stdout": "1",
@@ -60,26 +59,26 @@ class Streaming:
         }
         if since is not None:
             query["since"] = f"{since:.9f}"
-        cutter = LogCutter(has_terminal=bool(found["Config"]["Tty"]))
-        asked = ask_raw(self._url, f"{prefix}/containers/{external_id}/logs", query)
-        async with asked as answer, aclosing(_cut(answer, cutter)) as batches:
+        cutter = LogSplitter(has_terminal=bool(found["Config"]["Tty"]))
+        request = get_raw(self._url, f"{prefix}/containers/{external_id}/logs", query)
+        async with request as response, aclosing(_read_log_lines(response, cutter)) as batches:
             yield batches
 
     @asynccontextmanager
     async def stats(self, external_id: str) -> AsyncIterator[AsyncIterator[Mapping[str, Any]]]:
-        """Read stats."""
+        """Stream a container's resource usage, as Docker's JSON objects."""
         prefix, _ = await self._call(lambda client: (_prefix(client), self._inspect(client, external_id)))
-        asked = ask_raw(self._url, f"{prefix}/containers/{external_id}/stats", {"stream": "1"})
-        async with asked as answer, aclosing(_read_stats(answer)) as stats:
+        request = get_raw(self._url, f"{prefix}/containers/{external_id}/stats", {"stream": "1"})
+        async with request as response, aclosing(_read_stats(response)) as stats:
             yield stats
 
     @asynccontextmanager
     async def exec(self, external_id: str, spec: ExecSpec) -> AsyncIterator["DockerExec"]:
-        """Run a command."""
+        """Run a command in a container.  Leaving the block terminates the command if it still runs."""
         prefix, exec_id = await self._call(lambda client: (_prefix(client), self._create(client, external_id, spec)))
         body = {"Detach": False, "Tty": spec.tty}
-        async with upgrade_raw(self._url, f"{prefix}/exec/{exec_id}/start", body) as answer:
-            session = DockerExec(self._call, exec_id, external_id, spec, answer)
+        async with upgrade_raw(self._url, f"{prefix}/exec/{exec_id}/start", body) as response:
+            session = DockerExec(self._call, exec_id, external_id, spec, response)
             try:
                 yield session
             finally:
@@ -92,12 +91,12 @@ class Streaming:
         prefix, found = await self._call(lambda client: (_prefix(client), self._inspect(client, external_id)))
         spec = ExecSpec(command=(), tty=bool(found["Config"]["Tty"]))
         path = f"{prefix}/containers/{external_id}/attach?stream=1&stdin=1&stdout=1&stderr=1"
-        async with upgrade_raw(self._url, path, None) as answer:
-            yield DockerAttachment(self._call, "", external_id, spec, answer)
+        async with upgrade_raw(self._url, path, None) as response:
+            yield DockerAttachment(self._call, "", external_id, spec, response)
 
     @asynccontextmanager
     async def archive(self, external_id: str, path: str, mode: CopyMode) -> AsyncIterator[DockerArchive]:
-        """Read or write files."""
+        """Open a tar stream that copies files from or to `path` in a container."""
         prefix, _ = await self._call(lambda client: (_prefix(client), self._inspect(client, external_id)))
         async with open_archive(self._url, f"{prefix}/containers/{external_id}", path, mode) as session:
             yield session
@@ -126,17 +125,17 @@ def _prefix(client: Any) -> str:
     return f"/v{client.api_version}"
 
 
-async def _cut(answer: RawAnswer, cutter: LogCutter) -> AsyncGenerator[tuple[LogLine, ...], None]:
-    while data := await answer.receive():
+async def _read_log_lines(response: RawConnection, cutter: LogSplitter) -> AsyncGenerator[tuple[LogLine, ...], None]:
+    while data := await response.receive():
         if lines := cutter.feed(data):
             yield tuple(lines)
     if rest := cutter.end():
         yield tuple(rest)
 
 
-async def _read_stats(answer: RawAnswer) -> AsyncGenerator[Mapping[str, Any], None]:
+async def _read_stats(response: RawConnection) -> AsyncGenerator[Mapping[str, Any], None]:
     held = b""
-    while data := await answer.receive():
+    while data := await response.receive():
         *whole, held = (held + data).split(b"\n")
         if len(held) > MAX_STATS_BYTES:
             raise EngineError("failed", "Docker's stats of a container have no end")
@@ -149,26 +148,28 @@ async def _read_stats(answer: RawAnswer) -> AsyncGenerator[Mapping[str, Any], No
 class DockerExec:
     """A command that runs in a container."""
 
-    def __init__(self, call: ClientCall, exec_id: str, external_id: str, spec: ExecSpec, answer: RawAnswer) -> None:
+    def __init__(
+        self, call: ClientCall, exec_id: str, external_id: str, spec: ExecSpec, response: RawConnection
+    ) -> None:
         self._call = call
         self._exec_id = exec_id
         self._external_id = external_id
         self._has_terminal = spec.tty
-        self._answer = answer
+        self._response = response
         self._demultiplexer = Demultiplexer()
         self._pieces: list[tuple[int, bytes]] = []
         self._has_ended = False
 
     async def send(self, data: bytes) -> None:
         if not self._has_ended:
-            await self._answer.send(data)
+            await self._response.send(data)
 
     async def end_input(self) -> None:
-        await self._answer.end_input()
+        await self._response.end_input()
 
     async def receive(self) -> tuple[int, bytes] | None:
         while not self._pieces:
-            data = await self._answer.receive()
+            data = await self._response.receive()
             if not data:
                 self._has_ended = True
                 return None
@@ -187,15 +188,15 @@ class DockerExec:
             except EngineError:
                 if self._has_ended or attempt == RESIZE_TRIES - 1:
                     return
-                await trio.sleep(backoff(attempt + 1, PAUSE, longest=1.0))
+                await trio.sleep(backoff(attempt + 1, POLL_INTERVAL, longest=1.0))
 
     async def exit_code(self) -> int | None:
-        for _ in range(CODE_TRIES):
+        for _ in range(INSPECT_TRIES):
             found = await self._call(lambda client: client.exec_inspect(self._exec_id))
             if not found.get("Running"):
                 code = found.get("ExitCode")
                 return code if isinstance(code, int) else None
-            await trio.sleep(PAUSE)  # Docker notices the exit a moment after the output has ended.
+            await trio.sleep(POLL_INTERVAL)  # Docker notices the exit a moment after the output has ended.
         return None
 
     async def hang_up(self) -> None:
@@ -204,38 +205,38 @@ class DockerExec:
         Docker itself would let it run for ever.
         """
         with suppress(EngineError):
-            if self._has_ended or (pid := await self._process()) is None:
+            if self._has_ended or (pid := await self._host_pid()) is None:
                 return
             _send_signal(pid, signal.SIGHUP)
             await trio.sleep(HANG_UP_GRACE)
-            if await self._process() == pid:
+            if await self._host_pid() == pid:
                 _send_signal(pid, signal.SIGKILL)
 
-    async def _process(self) -> int | None:
-        """Return the process's number on this host, or None if it has ended or cannot be found."""
-        for _ in range(CODE_TRIES):
+    async def _host_pid(self) -> int | None:
+        """Return the command's PID on this host, or None if it has exited or cannot be found."""
+        for _ in range(INSPECT_TRIES):
             found = await self._call(lambda client: client.exec_inspect(self._exec_id))
             if not found.get("Running"):
                 return None
             if isinstance(pid := found.get("Pid"), int) and pid > 0:
                 return await trio.to_thread.run_sync(find_process, pid, self._external_id)
-            await trio.sleep(PAUSE)  # The command is about to start.
+            await trio.sleep(POLL_INTERVAL)  # The command is about to start.
         return None
 
 
 class DockerAttachment(DockerExec):
-    """The main process of a container; it goes on when the connection ends."""
+    """A session attached to a container's main process, which keeps running when the session closes."""
 
     async def resize(self, columns: int, rows: int) -> None:
         with suppress(EngineError):  # It has ended, or has no terminal.
             await self._call(lambda client: client.resize(self._external_id, height=rows, width=columns))
 
     async def exit_code(self) -> int | None:
-        for _ in range(CODE_TRIES * 10):
+        for _ in range(INSPECT_TRIES * 10):
             found = await self._call(lambda client: client.inspect_container(self._external_id)["State"])
             if not found["Running"]:
                 return int(found["ExitCode"])
-            await trio.sleep(PAUSE)
+            await trio.sleep(POLL_INTERVAL)
         return None
 
 

@@ -1,4 +1,7 @@
-"""Where the files of volumes are, and which containers have them.  All methods block, and raise EngineError."""
+"""Locates the files of Docker volumes, and finds and pauses the containers that mount them.
+
+All methods block, and raise EngineError.
+"""
 
 import os
 from collections.abc import Collection
@@ -39,7 +42,7 @@ class DockerVolumeFiles:
         return on_host(found["Mountpoint"])
 
     def containers_with(self, names: Collection[str]) -> list[MountingContainer]:
-        """Return the containers that run with one of these volumes or folders, also those of others."""
+        """Return the running containers that mount any of these volumes or folders, managed by Corral or not."""
         with open_docker(self.url) as client:
             rows = client.containers()
         found = []
@@ -61,7 +64,7 @@ class DockerVolumeFiles:
             client.pause(external_id)
 
     def unpause(self, external_id: str) -> None:
-        """Let a container go on; it is no error if it is not paused, or gone."""
+        """Unpause a container.  Does nothing if it is not paused or does not exist."""
         with open_docker(self.url) as client, suppress(docker.errors.NotFound):
             if client.inspect_container(external_id)["State"]["Paused"]:
                 client.unpause(external_id)

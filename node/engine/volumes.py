@@ -1,6 +1,7 @@
-"""Creates, lists and measures named volumes.
+"""Creates, lists, measures and removes Docker's named volumes.
 
-Named volumes are never changed, and removed only for a person.  Messages never show options, which may hold passwords.
+A volume is never modified, and is removed only at a user's request.  Messages never show volume options, which may
+contain passwords.
 """
 
 import re
@@ -15,7 +16,7 @@ from node.model import LaunchConfig, VolumeOptions
 from node.ports import EngineError, EngineVolume
 
 OWNER_LABEL = "io.corral.cluster"
-"""Has the id of the cluster that made a plain volume, as on its containers.  No others are pruned."""
+"""Label with the id of the cluster that created a plain volume or a container.  Other volumes are not pruned."""
 OPTIONS_LABEL = "io.corral.volume.options"
 """Marks volumes that were created with options.  They may lead to any folder of the host, so a container gets one only
 if its launch config has these options, too: its privileges were judged by that."""
@@ -24,7 +25,10 @@ _NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]{0,254}")
 
 
 def ensure_volumes(client: docker.APIClient, launch: LaunchConfig, *, is_confined: bool) -> None:
-    """Create what is missing; EngineError if a volume is there with other options, which Docker would use silently."""
+    """Create the missing named volumes of a launch config.
+
+    Raises EngineError if a volume exists with other options, because Docker would use it silently.
+    """
     for name in launch.named_volumes:
         wanted = launch.volume_options.get(name, VolumeOptions())
         driver = wanted.driver or launch.volume_driver or "local"
@@ -34,10 +38,10 @@ def ensure_volumes(client: docker.APIClient, launch: LaunchConfig, *, is_confine
             labels = {OWNER_LABEL: launch.labels.get(OWNER_LABEL, "")} if driver == "local" else None
             labels = {OPTIONS_LABEL: "true"} if wanted.options else labels
             found = client.create_volume(name, driver, wanted.options, labels)
-        if not _fits(found, wanted):
+        if not _matches_options(found, wanted):
             remedy = f"give the same volumeOptions, use another name, or `docker volume rm {name}` there"
             raise EngineError("invalid", f"its host has the volume {name} with another driver or options: {remedy}")
-        if is_confined and driver == "local" and not wanted.options and _may_lead_to_host(found):
+        if is_confined and driver == "local" and not wanted.options and _may_expose_host_path(found):
             raise EngineError(
                 "invalid",
                 f"its host has the volume {name} with a driver or options, and a restricted member has written this "
@@ -52,12 +56,12 @@ def find_host_volume(client: docker.APIClient, container: Mapping[str, Any]) -> 
     for name in sorted(drivers):
         # A plugin is not asked: it may hang.
         with suppress(docker.errors.NotFound):
-            if drivers[name] != "local" or _may_lead_to_host(client.inspect_volume(name)):
+            if drivers[name] != "local" or _may_expose_host_path(client.inspect_volume(name)):
                 return str(name)
     return ""
 
 
-def _may_lead_to_host(found: Mapping[str, Any]) -> bool:
+def _may_expose_host_path(found: Mapping[str, Any]) -> bool:
     return found["Driver"] != "local" or bool(found.get("Options"))
 
 
@@ -88,7 +92,7 @@ def remove_volume(client: docker.APIClient, name: str) -> None:
         client.remove_volume(name)
 
 
-def _fits(found: Mapping[str, Any], wanted: VolumeOptions) -> bool:
+def _matches_options(found: Mapping[str, Any], wanted: VolumeOptions) -> bool:
     if wanted.driver and found["Driver"] not in (wanted.driver, f"{wanted.driver}:latest"):
         return False
     # Docker does not know the options of a plugin's volume that another host has created.

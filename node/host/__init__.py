@@ -1,1 +1,1 @@
-"""What runs on each host: containers, images, DNS names, overlay, secret keys, certificates and reports."""
+"""The host agent and its monitors: container reconciliation, health checks, and reports on Docker and the host."""

@@ -1,7 +1,8 @@
-"""The agent makes this host's containers match the state, and reports what it sees.  Only the agent changes containers.
+"""The agent: reconciles this host's Docker containers with the cluster state, and reports their status.
 
-Level-triggered: a new state, an engine event or a finished step wakes it; then it lists, plans and acts.  Steps of
-different containers run in parallel; node.plan.host.agent decides which and in which order.
+Only the agent changes containers.  It is level-triggered: a new state, an engine event or a finished step starts a
+round, which lists, plans and acts.  Steps of different containers run in parallel; node.plan.host.agent decides which
+and in which order.
 """
 
 import dataclasses
@@ -16,13 +17,13 @@ from msgspec.structs import replace
 from node.auth.container_keys import container_secret
 from node.capabilities.balancers.part import Balancers
 from node.capabilities.images.builds import Fetch, name_of, open_login, pull_image, resolve
-from node.capabilities.keys.secret_values import expand_launch, hiding, open_files, open_referenced
+from node.capabilities.keys.secret_values import expand_launch, open_files, open_referenced, redacting_secrets
 from node.commands import Observation, ReportContainers
 from node.consensus.driver import Consensus
 from node.consensus.errors import ErrorLog
 from node.model import Host, RefusedError, State, host_of_node
 from node.parts import Part
-from node.plan.host.agent import cut_report, host_steps, pick_own, plan_ended, running_ids, without_holds
+from node.plan.host.agent import host_steps, pick_own, plan_ended, running_ids, split_report, without_holds
 from node.plan.host.agent_steps import (
     STOP_TIMEOUT,
     AgentMemory,
@@ -38,39 +39,41 @@ from node.plan.host.agent_steps import (
     StepResult,
     Stop,
     awaited_images,
-    has_other_way,
-    note_arrived,
+    counts_toward_limit,
+    has_fallback,
     note_begun,
     note_done,
     note_failed,
+    note_image_arrived,
     note_leftovers,
     note_report_lost,
     note_reported,
     pruned,
-    takes_place,
-    time_to_stop,
+    stop_timeout_of,
 )
 from node.ports import Engine, EngineContainer, EngineError, SecretFiles, Unavailable
 from node.runtime.logs import describe_error
 from node.runtime.slices import in_slices
 from node.runtime.wakeup import Wakeup
-from node.state.rules.privileges import asks_for_key
+from node.state.rules.privileges import requests_api_key
 from protocol.ids import NodeId
 
-SETTLE = 0.005
-APART = 0.02
+DEBOUNCE_DELAY = 0.005
+MIN_ROUND_INTERVAL = 0.02
 """The shortest time between two rounds."""
-AT_LEAST_EVERY = 30.0
+MAX_ROUND_INTERVAL = 30.0
 ENGINE_RETRY = 2.0
 CATCH_UP_TIMEOUT = 15.0
-"""Seconds after its start for which a host without the latest state starts no container: others may run it by now.
-After that it starts what it knows of, since there may be no majority that could tell."""
+"""Seconds after startup during which a host with a stale state starts no container, since it may have been rescheduled.
+
+After that the host acts on the state it has, because the cluster may have no quorum.
+"""
 CATCH_UP_WITH_LEADER = 120.0
-"""The same while it has a leader: then the latest state is on its way, unless this host cannot store it."""
+"""Replaces CATCH_UP_TIMEOUT while there is a leader: the latest state will arrive, unless it cannot be stored."""
 CATCH_UP_POLL = 0.25
-IMAGES_APART = 0.5
+MIN_IMAGE_CHECK_INTERVAL = 0.5
 """The shortest time between two searches for images that have arrived without a pull."""
-STEPS_AT_ONCE = 6
+MAX_PARALLEL_STEPS = 6
 """More parallel steps make an engine slower."""
 REMOVE_TIMEOUT = 5.0
 REMOVE_ROUNDS = 3
@@ -80,7 +83,10 @@ log = logging.getLogger("corral.agent")
 
 
 class Agent:
-    """The agent's loop; it starts no container before `ready` is set, if there is one, since the network is missing."""
+    """The reconciliation loop for this host's containers.
+
+    If `ready` is given, no container starts until it is set, which means that the network is up.
+    """
 
     def __init__(
         self,
@@ -117,12 +123,12 @@ class Agent:
         self._quiesced = quiesced
         self._fetch = fetch
         self._memory = AgentMemory()
-        self._limit = trio.CapacityLimiter(STEPS_AT_ONCE)
+        self._limit = trio.CapacityLimiter(MAX_PARALLEL_STEPS)
         self._reporting = trio.Lock()
         self._errors = ErrorLog(log)
         self._is_leaving: bool = False
         self._started_at = inf
-        self._has_returned = False
+        self._has_caught_up = False
         self._report_again_at = 0.0
         self._pulls: dict[str, trio.CancelScope] = {}
         """Running pulls, by the key of their container."""
@@ -143,8 +149,8 @@ class Agent:
         return Part("agent", self.run, wakes_on=("own containers",), wake=self.wakeup.set)
 
     @property
-    def lists_for(self) -> float:
-        """Seconds for which the engine has not answered a request for the list of containers."""
+    def listing_seconds(self) -> float:
+        """Seconds for which the current request to list containers has been pending; 0 if there is none."""
         return 0.0 if self._listing_since is None else trio.current_time() - self._listing_since
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
@@ -153,29 +159,29 @@ class Agent:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._engine.watch, self._wake)
                 nursery.start_soon(self._wake_when_ready)
-                nursery.start_soon(self._notice_images)
+                nursery.start_soon(self._watch_images)
                 task_status.started()
-                await self._follow(nursery)
+                await self._run_rounds(nursery)
         finally:
             # All steps have ended, so no container may stay marked as busy.
             self._memory = AgentMemory()
 
-    async def _follow(self, nursery: trio.Nursery) -> None:
+    async def _run_rounds(self, nursery: trio.Nursery) -> None:
         self._started_at = trio.current_time()
         while True:
-            wait = AT_LEAST_EVERY
+            wait = MAX_ROUND_INTERVAL
             try:
-                wait = await self._look(nursery)
+                wait = await self._reconcile(nursery)
                 self._problem = None
             except EngineError as error:
                 if self._problem is None:
                     log.warning("the engine cannot be used: %s", error)
                 self._problem = str(error)
                 wait = ENGINE_RETRY
-            await self.wakeup.wait(at_most=wait, settle=SETTLE, apart=APART)
+            await self.wakeup.wait(at_most=wait, settle=DEBOUNCE_DELAY, apart=MIN_ROUND_INTERVAL)
 
     def report_again(self) -> None:
-        """Send all that the state lacks: earlier reports went without the fields that the cluster did not know then."""
+        """Resend every status that differs from the state.  Earlier reports omitted fields above the feature level."""
         self._memory = note_report_lost(self._memory)
         self.wakeup.set()
 
@@ -183,10 +189,10 @@ class Agent:
         self.wakeup.set()
         self._images.set()
 
-    async def _notice_images(self) -> None:
+    async def _watch_images(self) -> None:
         """Use awaited images that arrive without our pull, for example by `docker load`, and end the pull."""
         while True:
-            await self._images.wait(at_most=AT_LEAST_EVERY, apart=IMAGES_APART)
+            await self._images.wait(at_most=MAX_ROUND_INTERVAL, apart=MIN_IMAGE_CHECK_INTERVAL)
             for image in awaited_images(self._memory):
                 with suppress(EngineError):
                     if await self._engine.has_image(image):
@@ -194,7 +200,7 @@ class Agent:
 
     def _use_image(self, image: str) -> None:
         waiting = [key for key, one in self._memory.attempts.items() if one.missing_image == image]
-        self._memory = note_arrived(self._memory, image)
+        self._memory = note_image_arrived(self._memory, image)
         for key in waiting:
             if (pull := self._pulls.get(key)) is not None:
                 pull.cancel()
@@ -231,7 +237,7 @@ class Agent:
         return pick_own(self._consensus.state, await self._engine.list_containers())
 
     async def _remove_one(self, container: EngineContainer) -> None:
-        timeout = time_to_stop(container, REMOVE_TIMEOUT)
+        timeout = stop_timeout_of(container, REMOVE_TIMEOUT)
         async with nullcontext() if timeout > STOP_TIMEOUT else self._limit:
             try:
                 await self._engine.stop(container.external_id, timeout)
@@ -239,32 +245,35 @@ class Agent:
             except EngineError as error:
                 log.warning("container %s is not removed yet: %s", container.name, error)
 
-    async def _look(self, nursery: trio.Nursery) -> float:
+    async def _reconcile(self, nursery: trio.Nursery) -> float:
         """Run one round; return how long to wait for the next if nothing happens."""
         host = host_of_node(self._consensus.state, self._me)
         if host is None:
-            return AT_LEAST_EVERY
+            return MAX_ROUND_INTERVAL
         if trio.current_time() >= self._report_again_at:
             # Reports lack their new fields until all hosts know them, so the state may miss what was sent.
-            self._memory, self._report_again_at = note_report_lost(self._memory), trio.current_time() + AT_LEAST_EVERY
+            self._memory, self._report_again_at = (
+                note_report_lost(self._memory),
+                trio.current_time() + MAX_ROUND_INTERVAL,
+            )
         # Taken before the listing: a step that ends meanwhile may not show in the list, and must still count as busy.
         memory = self._memory
-        have = await self._list()
-        self._on_list(have)
+        containers = await self._list()
+        self._on_list(containers)
         busy = {key for key, attempt in memory.attempts.items() if attempt.busy is not None}
-        await self._engine.drop_secrets(besides=busy | {one.uuid for one in have})
+        await self._engine.drop_secrets(besides=busy | {one.uuid for one in containers})
         # Read after the listing: otherwise a container whose row is new would look like a stray.
         state, now = without_holds(self._consensus.state, host.id, self.given_up), self._now_ms()
-        self._forget_what_is_gone(host, have)
-        self.bridge_addresses = {one.uuid: one.address for one in have if one.address is not None}
+        self._prune_memory(host, containers)
+        self.bridge_addresses = {one.uuid: one.address for one in containers if one.address is not None}
         is_current = self._consensus.is_current
-        knows_enough = self._knows_enough(state)
-        may_run = (self._ready is None or self._ready.is_set()) and knows_enough
+        has_caught_up = self._may_start_containers(state)
+        may_run = (self._ready is None or self._ready.is_set()) and has_caught_up
         plan = await in_slices(
             host_steps(
                 state,
                 host.id,
-                have,
+                containers,
                 memory,
                 now,
                 state_is_current=is_current,
@@ -283,22 +292,22 @@ class Agent:
             log.info("%s: %s", type(action).__name__.lower(), action.why)
             self._memory = note_begun(self._memory, action)
             nursery.start_soon(self._act, action)
-        if not knows_enough:
+        if not has_caught_up:
             return CATCH_UP_POLL
-        return AT_LEAST_EVERY if plan.wake_at is None else max(0.0, (plan.wake_at - now) / 1000)
+        return MAX_ROUND_INTERVAL if plan.wake_at is None else max(0.0, (plan.wake_at - now) / 1000)
 
-    def _knows_enough(self, state: State) -> bool:
+    def _may_start_containers(self, state: State) -> bool:
         """Whether containers may start.  Until the leader has marked this host up, it may still move them.
 
         A host that was removed while it was down never finds a leader, and its containers run elsewhere.
         """
-        if not self._has_returned:
+        if not self._has_caught_up:
             host = host_of_node(state, self._me)
             timeout = CATCH_UP_WITH_LEADER if self._consensus.stale_since is None else CATCH_UP_TIMEOUT
             is_back = self._consensus.is_current and host is not None and host.up
             has_waited = trio.current_time() >= self._started_at + timeout
-            self._has_returned = is_back or (has_waited and not self._is_refused())
-        return self._has_returned
+            self._has_caught_up = is_back or (has_waited and not self._is_refused())
+        return self._has_caught_up
 
     async def _list(self) -> tuple[EngineContainer, ...]:
         self._listing_since = trio.current_time()
@@ -307,7 +316,7 @@ class Agent:
         finally:
             self._listing_since = None
 
-    async def report_ended(self) -> None:
+    async def report_exited(self) -> None:
         """While the engine does not answer, report the containers whose processes have ended."""
         host = host_of_node(self._consensus.state, self._me)
         if host is None:
@@ -319,16 +328,16 @@ class Agent:
             self._memory = note_reported(self._memory, ended)
             await self._report(ended)
 
-    def _forget_what_is_gone(self, host: Host, have: tuple[EngineContainer, ...]) -> None:
+    def _prune_memory(self, host: Host, containers: tuple[EngineContainer, ...]) -> None:
         rows = [row for row in self._consensus.state.containers.values() if row.host_id == host.id]
-        keys = {row.uuid for row in rows} | {one.external_id for one in have}
+        keys = {row.uuid for row in rows} | {one.external_id for one in containers}
         self._memory = pruned(self._memory, keys, {row.id for row in rows})
 
     async def _act(self, action: AnyAction) -> None:
         if isinstance(action, Stop | Restart) and action.after:
             await trio.sleep(action.after)
         # The engine limits pulls and stops itself, and slow ones must not delay the steps of other containers.
-        is_slow = isinstance(action, Pull | Resolve) or not takes_place(action)
+        is_slow = isinstance(action, Pull | Resolve) or not counts_toward_limit(action)
         async with nullcontext() if is_slow else self._limit:
             result = None
             try:
@@ -337,9 +346,9 @@ class Agent:
                         self._pulls[action.key] = scope
                     if isinstance(action, Launch) and action.is_balancer and self._balancers is not None:
                         await self._balancers.prepare(action.key)
-                    result = await carry_out(self._engine, self._with_key(action), self._seal_private, self._fetch)
+                    result = await execute_action(self._engine, self._with_key(action), self._seal_private, self._fetch)
             except EngineError as error:
-                level = logging.DEBUG if has_other_way(self._memory, action, error.code) else logging.WARNING
+                level = logging.DEBUG if has_fallback(self._memory, action, error.code) else logging.WARNING
                 log.log(level, "%s; %s failed: %s", action.why, type(action).__name__.lower(), error)
                 self._memory = note_failed(self._memory, action, error.code, str(error), self._now_ms())
             except Exception as error:
@@ -353,8 +362,8 @@ class Agent:
         self.wakeup.set()
 
     def _with_key(self, action: AnyAction) -> AnyAction:
-        """Return a step with the secret key of its new container, if that asks for one."""
-        if not isinstance(action, Create) or not asks_for_key((launch := action.spec.launch).labels):
+        """Add the secret API key to the environment of a Create action, if the container's labels request one."""
+        if not isinstance(action, Create) or not requests_api_key((launch := action.spec.launch).labels):
             return action
         variables = launch.environment | {"CATTLE_SECRET_KEY": container_secret(self._signing_key(), action.key)}
         return dataclasses.replace(action, spec=replace(action.spec, launch=replace(launch, environment=variables)))
@@ -363,7 +372,7 @@ class Agent:
         """Send a report.  Only one is sent at a time, so that reports stay in order."""
         async with self._reporting:
             try:
-                for piece in cut_report(observations):
+                for piece in split_report(observations):
                     await self._consensus.submit(ReportContainers(node=self._me, observations=piece))
             except (Unavailable, RefusedError) as error:
                 log.debug("a report was not accepted: %s", error)
@@ -372,11 +381,11 @@ class Agent:
                 self.wakeup.set()
 
 
-async def carry_out(
+async def execute_action(
     engine: Engine, action: AnyAction, seal_private: bytes = b"", fetch: Fetch | None = None
 ) -> StepResult:
-    """Carry out one step, or raise EngineError; `seal_private` opens registry passwords and secrets."""
-    # First of all: a container whose new secrets cannot be opened keeps running with the old ones.
+    """Execute one planned action, or raise EngineError.  `seal_private` decrypts registry passwords and secrets."""
+    # Decrypt first: if that fails, the container keeps running with its old secrets.
     sealed = action.secrets if isinstance(action, Launch) else None
     values = await open_referenced(sealed, seal_private)
     secrets = await open_files(sealed, seal_private, values) if sealed and sealed.files else None
@@ -384,7 +393,7 @@ async def carry_out(
         action = dataclasses.replace(
             action, spec=replace(action.spec, launch=expand_launch(action.spec.launch, values))
         )
-    with hiding(values):
+    with redacting_secrets(values):
         return await _take_step(engine, action, secrets, seal_private, fetch)
 
 

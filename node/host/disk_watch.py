@@ -1,6 +1,6 @@
-"""Tells the cluster when Docker's disk is nearly full, and removes images that Corral has pulled and nothing needs.
+"""Disk monitor: reports when Docker's disk is nearly full, and garbage-collects unused images that Corral pulled.
 
-Level-triggered; node.plan.host.disk decides.  After a restart, the time for which images stay begins again.
+Level-triggered; node.plan.host.disk decides.  A restart of the daemon resets the grace period of unused images.
 """
 
 import logging
@@ -17,15 +17,15 @@ from node.ports import Engine, EngineError, Unavailable
 from node.runtime.slices import in_slices
 from protocol.ids import NodeId
 
-SPACE_EVERY = 10.0
-IMAGES_EVERY = 300.0
+SPACE_CHECK_INTERVAL = 10.0
+IMAGE_CLEANUP_INTERVAL = 300.0
 
 log = logging.getLogger("corral.images")
 
 
 @dataclass(slots=True, eq=False)
 class DiskWatch:
-    """Keeps `disk_is_full` in this host's row true."""
+    """The loop that keeps `Host.disk_is_full` up to date and removes unused images."""
 
     me: NodeId
     consensus: Consensus
@@ -39,20 +39,20 @@ class DiskWatch:
         return Part("disk watch", self.run)
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Look until cancelled."""
+        """Check the disk periodically until cancelled."""
         task_status.started()
         while True:
-            for look in (self._report_space, self._remove_images):
+            for step in (self._report_space, self._remove_images):
                 try:
                     if (host := host_of_node(self.consensus.state, self.me)) is not None:
-                        await look(host)
+                        await step(host)
                 except (EngineError, RefusedError, Unavailable) as error:
                     log.debug("the disk is looked at again later: %s", error)
-            await trio.sleep(SPACE_EVERY)
+            await trio.sleep(SPACE_CHECK_INTERVAL)
 
     async def _report_space(self, host: Host) -> None:
         space = await self.engine.disk_space()
-        self._is_full = space is not None and is_nearly_full(space, was=host.disk_is_full)
+        self._is_full = space is not None and is_nearly_full(space, was_full=host.disk_is_full)
         if self._is_full != host.disk_is_full:
             await self.consensus.submit(ReportHost(node=self.me, disk_is_full=self._is_full))
 
@@ -61,7 +61,7 @@ class DiskWatch:
         # An old state does not know what new services need.
         if now < self._images_at or not self.consensus.is_current:
             return
-        self._images_at = now + IMAGES_EVERY
+        self._images_at = now + IMAGE_CLEANUP_INTERVAL
         pulled = await self.engine.list_pulled()
         unneeded = await in_slices(find_unneeded(self.consensus.state, host.environment_id, pulled)) if pulled else []
         self._unneeded_since = {each: self._unneeded_since.get(each, now) for each in unneeded}

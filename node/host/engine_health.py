@@ -1,8 +1,8 @@
-"""Asks Docker every few seconds whether it works, and tells the cluster when it does not.
+"""Health monitor for the Docker daemon: pings it every few seconds, and reports problems to the cluster.
 
-The leader then places new containers elsewhere, and clients see the reason.  While Docker is silent, the agent reports
-the containers whose processes have ended, so that their names do not lead nowhere.  Level-triggered: it compares what
-it finds with this host's row.
+The leader then places new containers elsewhere, and clients see the reason.  While Docker is unresponsive, the agent
+reports containers whose processes have exited, so that DNS stops returning them.  Level-triggered: each result is
+compared with this host's row.
 """
 
 import logging
@@ -16,26 +16,26 @@ from node.consensus.driver import Consensus
 from node.host.agent import Agent
 from node.model import SILENT_ENGINE, EngineProblem, RefusedError, host_of_node
 from node.parts import Part
-from node.plan.engine_health import WORDS
+from node.plan.engine_health import ENGINE_PROBLEM_TEXTS
 from node.ports import Engine, EngineError, Unavailable
 from protocol.ids import NodeId
 
-ASK_EVERY = 3.0
-HANGS_AFTER = 6.0
-"""Seconds for the cheapest answer that Docker has; on a busy host it takes milliseconds."""
+PING_INTERVAL = 3.0
+PING_TIMEOUT = 6.0
+"""Seconds without a ping response after which Docker counts as hung.  Even a busy host needs only milliseconds."""
 LISTING_TIMEOUT = 45.0
 """Seconds for a list of containers: some bugs of Docker block only this."""
-RULES_EVERY = 15.0
+RULES_CHECK_INTERVAL = 15.0
 """How often to look for Docker's firewall rules, which takes two processes."""
-RULES_AGAIN = 2.0
-"""A Docker that has just started has not made its rules yet: look twice."""
+RULES_RECHECK_DELAY = 2.0
+"""Seconds before missing rules are checked again: a Docker that has just started has not created them yet."""
 
 log = logging.getLogger("corral.engine")
 
 
 def _log_problem(problem: EngineProblem) -> None:
     if problem:
-        log.warning("%s: %s", *WORDS[problem])
+        log.warning("%s: %s", *ENGINE_PROBLEM_TEXTS[problem])
     else:
         log.info("Docker works again")
 
@@ -47,7 +47,7 @@ async def _never() -> bool:
 
 @dataclass(slots=True, eq=False)
 class EngineHealth:
-    """Keeps `engine_trouble` in this host's row true."""
+    """The loop that keeps `Host.engine_trouble` up to date."""
 
     me: NodeId
     consensus: Consensus
@@ -63,7 +63,7 @@ class EngineHealth:
         return Part("engine health", self.run)
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Ask until cancelled."""
+        """Check Docker periodically until cancelled."""
         task_status.started()
         while True:
             found = await self._examine()
@@ -72,28 +72,28 @@ class EngineHealth:
             self.problem = found
             try:
                 if found in SILENT_ENGINE:
-                    await self.agent.report_ended()
+                    await self.agent.report_exited()
                 await self._report()
             except (RefusedError, Unavailable) as error:
                 log.debug("the state of Docker is not reported yet: %s", error)
-            await trio.sleep(ASK_EVERY)
+            await trio.sleep(PING_INTERVAL)
 
     async def _examine(self) -> EngineProblem:
         try:
-            with trio.move_on_after(HANGS_AFTER) as asking:
+            with trio.move_on_after(PING_TIMEOUT) as ping_scope:
                 await self.engine.ping()
         except EngineError:
             return "down"
-        if asking.cancelled_caught or self.agent.lists_for > LISTING_TIMEOUT:
+        if ping_scope.cancelled_caught or self.agent.listing_seconds > LISTING_TIMEOUT:
             return "hangs"
         if trio.current_time() >= self._rules_due:
-            is_gone = await self.has_lost_rules()
-            if is_gone and self.problem != "no-rules":
-                await trio.sleep(RULES_AGAIN)
-                is_gone = await self.has_lost_rules()
-            # While they are gone, look each time: people wait for the end of the message.
-            self._rules_due = trio.current_time() + (0.0 if is_gone else RULES_EVERY)
-            return "no-rules" if is_gone else ""
+            rules_missing = await self.has_lost_rules()
+            if rules_missing and self.problem != "no-rules":
+                await trio.sleep(RULES_RECHECK_DELAY)
+                rules_missing = await self.has_lost_rules()
+            # While rules are missing, check in every round: an operator is waiting for the warning to clear.
+            self._rules_due = trio.current_time() + (0.0 if rules_missing else RULES_CHECK_INTERVAL)
+            return "no-rules" if rules_missing else ""
         return ""
 
     async def _report(self) -> None:

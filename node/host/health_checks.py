@@ -18,20 +18,20 @@ from node.consensus.driver import Consensus
 from node.model import HealthCheck, RefusedError
 from node.network.dialing import Dial, dial_loopback
 from node.parts import Part
-from node.plan.host.health_checks import FIRST_WAIT, CheckTarget, Schedule
+from node.plan.host.health_checks import INITIAL_INTERVAL, CheckSchedule, CheckTarget
 from node.ports import Unavailable
 from node.runtime.wakeup import Wakeup
-from node.state.rules.health_checks import judge_status, read_request_line
+from node.state.rules.health_checks import read_request_line, status_line_error
 from node.state.tables.health import MAX_VERDICTS
 from protocol.ids import NodeId
 
-MAX_AT_ONCE = 256
-"""Open connections; more checks than that are late."""
-APART = 0.05
+MAX_CONCURRENT_CHECKS = 256
+"""Limit on open connections; further checks are delayed."""
+MIN_ROUND_INTERVAL = 0.05
 """Seconds between two rounds: checks that are due in between begin together."""
-REPORT_APART = 0.2
+MIN_REPORT_INTERVAL = 0.2
 """Seconds between two reports, so that many changes become one command."""
-COMPARE_EVERY = 10.0
+RESYNC_INTERVAL = 10.0
 """Seconds after which verdicts are compared with the state although none has changed, or only those that flap."""
 RETRY_AFTER = 1.0
 MAX_LINE = 256
@@ -40,16 +40,16 @@ log = logging.getLogger("corral.health")
 
 
 async def check_health(address: str, check: HealthCheck, dial: Dial = dial_loopback) -> str | None:
-    """Connect to a container, and ask if the check has a request; return what is wrong, or None."""
-    with trio.move_on_after(check.answers_within):
+    """Run one TCP or HTTP health check against a container.  Return the reason for failure, or None if it passes."""
+    with trio.move_on_after(check.response_timeout_seconds):
         try:
             # A plain socket: trio's yields to the scheduler in each call, which costs processor time.
             with dial((address, check.port), socket.SOCK_STREAM) as connection:
                 await _wait_connected(connection)
-                return await _ask(connection, address, check.request_line) if check.request_line else None
+                return await _check_http(connection, address, check.request_line) if check.request_line else None
         except OSError as error:
             return (error.strerror or "no connection").lower()
-    return f"no answer within {check.answers_within:g} s"
+    return f"no answer within {check.response_timeout_seconds:g} s"
 
 
 async def check_health_in_memory(address: str, check: HealthCheck) -> str | None:
@@ -66,37 +66,38 @@ async def _wait_connected(connection: socket.socket) -> None:
         raise OSError(code, os.strerror(code))
 
 
-async def _ask(connection: socket.socket, address: str, request_line: str) -> str | None:
+async def _check_http(connection: socket.socket, address: str, request_line: str) -> str | None:
     left = _request(address, request_line)
     if left is None:
         return "the request line of the check is not valid"
     while left := left[connection.send(left) :]:
         await trio.lowlevel.wait_writable(connection)
-    answer = b""
-    while b"\n" not in answer and len(answer) < MAX_LINE:
+    response = b""
+    while b"\n" not in response and len(response) < MAX_LINE:
         await trio.lowlevel.wait_readable(connection)
         more = connection.recv(MAX_LINE)
         if not more:
             break
-        answer += more
-    return judge_status(answer.partition(b"\n")[0])
+        response += more
+    return status_line_error(response.partition(b"\n")[0])
 
 
 @lru_cache(maxsize=4096)
 def _request(address: str, request_line: str) -> bytes | None:
-    question = read_request_line(request_line)
-    return None if question is None else question.encode(address)
+    request = read_request_line(request_line)
+    return None if request is None else request.encode(address)
 
 
 @dataclass(slots=True, eq=False)
 class HealthChecks:
-    """The loop of one host."""
+    """The loop that runs the health checks assigned to this host, and reports their results."""
 
     me: NodeId
     consensus: Consensus
     spread: Callable[[], float]
     """Returns a random number from 0 to 1."""
     ask: Callable[[str, HealthCheck], Awaitable[str | None]] = check_health
+    """Runs one check, and returns the reason for failure or None."""
     wakeup: Wakeup = field(default_factory=Wakeup)
     _changed: Wakeup = field(default_factory=Wakeup)
     _running: int = 0
@@ -110,27 +111,27 @@ class HealthChecks:
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Check until cancelled."""
         task_status.started()
-        schedule, self._running = Schedule(self.me, self.spread), 0
+        schedule, self._running = CheckSchedule(self.me, self.spread), 0
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._report, schedule)
             while True:
                 for _ in schedule.follow(self.consensus.state, trio.current_time()):
                     await trio.lowlevel.checkpoint()
-                for target in schedule.take_due(trio.current_time(), MAX_AT_ONCE - self._running):
+                for target in schedule.take_due(trio.current_time(), MAX_CONCURRENT_CHECKS - self._running):
                     self._running += 1
                     nursery.start_soon(self._check, schedule, target)
                 # Checks that are under way plan the next one when they end.
-                at_most = FIRST_WAIT if self._running else COMPARE_EVERY
+                at_most = INITIAL_INTERVAL if self._running else RESYNC_INTERVAL
                 wait = min(schedule.next_due - trio.current_time(), at_most)
-                await self.wakeup.wait(at_most=max(wait, APART), apart=APART)
+                await self.wakeup.wait(at_most=max(wait, MIN_ROUND_INTERVAL), apart=MIN_ROUND_INTERVAL)
 
-    async def _check(self, schedule: Schedule, target: CheckTarget) -> None:
+    async def _check(self, schedule: CheckSchedule, target: CheckTarget) -> None:
         fault = await self.ask(target.address, target.check)
         self._running -= 1
         if schedule.note(target, fault, trio.current_time()):
             self._changed.set()
 
-    async def _report(self, schedule: Schedule) -> None:
+    async def _report(self, schedule: CheckSchedule) -> None:
         while True:
             verdicts = schedule.news(self.consensus.state, MAX_VERDICTS)
             if verdicts:
@@ -140,5 +141,5 @@ class HealthChecks:
                     log.debug("the health of containers is not reported yet: %s", error)
                     await trio.sleep(RETRY_AFTER)
                     continue
-            at_most = REPORT_APART if len(verdicts) == MAX_VERDICTS else COMPARE_EVERY
-            await self._changed.wait(at_most=at_most, apart=REPORT_APART)
+            at_most = MIN_REPORT_INTERVAL if len(verdicts) == MAX_VERDICTS else RESYNC_INTERVAL
+            await self._changed.wait(at_most=at_most, apart=MIN_REPORT_INTERVAL)

@@ -18,7 +18,7 @@ from node.ports import Engine, EngineError, EngineVersion, Unavailable
 from node.runtime.wakeup import Wakeup
 from node.store.identity import Identity
 
-REPORT_EVERY = 300.0
+REPORT_INTERVAL = 300.0
 REPORT_RETRY = 1.0
 CURRENT_POLL = 0.1
 
@@ -52,7 +52,7 @@ class HostReporter:
         while not self.consensus.is_current:  # Until then there may be no leader, or an old row to compare with.
             await trio.sleep(CURRENT_POLL)
         while True:
-            wait = REPORT_EVERY
+            wait = REPORT_INTERVAL
             try:
                 await self._report()
             except (EngineError, RefusedError, Unavailable) as error:
@@ -67,7 +67,7 @@ class HostReporter:
             self._note_removed()
             return
         facts = _facts(await self.engine.version(), await self.machine.hardware(), *self.overlay_facts())
-        wanted = _host_as_it_is(host, identity, facts)
+        wanted = _updated_host(host, identity, facts)
         if wanted != host:
             await self.consensus.submit(
                 ReportHost(
@@ -113,7 +113,7 @@ def _facts(engine: EngineVersion, hardware: Hardware, kind: str, mtu: int) -> Ho
     )
 
 
-def _host_as_it_is(host: Host, identity: Identity, facts: HostFacts) -> Host:
+def _updated_host(host: Host, identity: Identity, facts: HostFacts) -> Host:
     return msgspec.structs.replace(
         host,
         address=identity.address,

@@ -1,8 +1,8 @@
-"""Corral's image: the `docker run` that a node needs, and how the node sees its host from inside.
+"""Support for running Corral itself in a container: the required `docker run` options, and access to host files.
 
-The container shares the network and the processes of the host, and has the node's two folders at the host's paths,
-because Docker mounts files from them into other containers.  All else of the host is read through the root of its
-process 1, which also shows disks that are mounted later.  Outside the image the host's root is simply /.
+The container shares the host's network and PID namespaces, and mounts the node's two folders at their host paths,
+because Docker mounts files from them into other containers.  Other host files are read through /proc/1/root, which also
+shows disks that are mounted later.  Outside the image the host's root is simply /.
 """
 
 import os
@@ -17,17 +17,20 @@ from node.config import VERSION, Folders
 from node.installation.layout import installed_by
 
 IS_IMAGE = installed_by() == "image"
+"""Whether this process runs from Corral's container image."""
 HOST_ROOT = Path("/proc/1/root" if IS_IMAGE else "/")
 IMAGE = f"corral.invalid/corral:{VERSION}"
 """The name that `scripts/build image` gives.  No registry can have it (RFC 6761): on a host that lacks the image,
 Docker must not pull somebody else's, and give it the host and a join token."""
 DOCKER_SOCKET = "/var/run/docker.sock"
 CAPABILITIES = ("NET_ADMIN", "SYS_ADMIN", "SYS_PTRACE")
-"""For the overlay; to ask for names from a container's network; to read the host's files and processes."""
+"""Needed, in this order, for the overlay, for DNS queries from a container's network, and to read host files and
+processes.
+"""
 HOST_PROGRAMS = ("iptables", "firewall-cmd")
-"""Only the host's own can be trusted to mean the host's rules: iptables, for one, has two backends."""
+"""Programs that must be run from the host to act on its firewall rules: iptables, for example, has two backends."""
 MEMBERSHIP = Path("/var/lib/corral-membership")
-"""In the container, not on the host: MEMBER once it has run a node, LEFT once that has left its cluster."""
+"""Marker file inside the container: MEMBER once it has run a node, LEFT once that node has left its cluster."""
 MEMBER, LEFT = "member", "left"
 MAX_LINKS = 40
 
@@ -57,9 +60,9 @@ def link_host_programs() -> None:
 
 
 def launcher(part: str, socket: Path) -> tuple[str, ...]:
-    """Return the words before a command that must outlive the daemon; none outside the image.
+    """Return the command prefix for a process that must outlive the daemon; empty outside the image.
 
-    They run the command in a container of its own, and end once it listens on `socket`.
+    The prefix runs the command in a separate container, and exits once the command listens on `socket`.
     """
     return (sys.executable, "-P", "-m", "node.engine.own_containers", part, str(socket)) if IS_IMAGE else ()
 
@@ -84,7 +87,9 @@ def run_options(folders: Folders) -> tuple[str, ...]:
     )
 
 
-def run_line(words: Sequence[str], folders: Folders, image: str = IMAGE, variables: Sequence[str] = ()) -> str:
+def docker_run_command(
+    words: Sequence[str], folders: Folders, image: str = IMAGE, variables: Sequence[str] = ()
+) -> str:
     """Return the command that runs `corral WORDS` from the image; `variables` are NAME=VALUE."""
     how = "--rm -it" if "leave" in words[:1] else "-d --name corral --restart=always"
     given = (f"-e {shlex.quote(each)}" for each in variables)
@@ -95,12 +100,12 @@ def missing_options(container: Mapping[str, Any], folders: Folders) -> list[str]
     """Return those of `run_options` that an inspected container lacks."""
     return [
         option
-        for option, is_given in zip(run_options(folders), _given(container, folders), strict=True)
+        for option, is_given in zip(run_options(folders), _options_present(container, folders), strict=True)
         if not is_given
     ]
 
 
-def _given(container: Mapping[str, Any], folders: Folders) -> Iterator[bool]:
+def _options_present(container: Mapping[str, Any], folders: Folders) -> Iterator[bool]:
     config = container["HostConfig"]
     added = {name.upper().removeprefix("CAP_") for name in config.get("CapAdd") or ()}
     yield config["NetworkMode"] == "host"
@@ -108,7 +113,7 @@ def _given(container: Mapping[str, Any], folders: Folders) -> Iterator[bool]:
     for name in CAPABILITIES:
         yield config["Privileged"] or bool({name, "ALL"} & added)
     yield container.get("AppArmorProfile", "") in ("", "unconfined")
-    yield True  # Docker has answered.
+    yield True  # The Docker socket is mounted, or the container could not have been inspected.
     for folder in (folders.data, folders.run):
         above = [each for each in container["Mounts"] if folder.is_relative_to(each["Destination"])]
         mount = max(above, key=lambda each: len(each["Destination"]), default=None)

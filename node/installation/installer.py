@@ -12,7 +12,7 @@ import zipfile
 from importlib.util import find_spec
 from pathlib import Path
 
-from node.installation.layout import BIN, PLACE, InstallDir
+from node.installation.layout import BIN, DEFAULT_INSTALL_DIR, InstallDir
 from node.installation.releases import InstallError, install_release
 
 SYSTEM_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
@@ -22,25 +22,25 @@ PACKAGES = {"docker": "docker.io", "nft": "nftables", "iptables": "iptables"}
 
 def main() -> None:
     """Install the wheel that the arguments name, or exit with a message."""
-    place = InstallDir(Path(os.environ.get("CORRAL_PLACE") or PLACE).absolute())
+    install_dir = InstallDir(Path(os.environ.get("CORRAL_PLACE") or DEFAULT_INSTALL_DIR).absolute())
     wheel, dependencies = Path(sys.argv[1]).absolute(), None
     try:
-        _refuse_foreign(place)
+        _refuse_foreign(install_dir)
         _install_packages()
         if len(sys.argv) > 2:
             dependencies = wheel.parent / "dependencies"
             with zipfile.ZipFile(sys.argv[2]) as archive:
                 archive.extractall(dependencies)
-        _say(f"installing {wheel.name} into {place.path}")
-        place.make_current(install_release(place, wheel, dependencies))
-        _say(link_commands(place, Path(os.environ.get("CORRAL_BIN") or BIN), _search_path()))
+        _print_status(f"installing {wheel.name} into {install_dir.path}")
+        install_dir.make_current(install_release(install_dir, wheel, dependencies))
+        _print_status(link_commands(install_dir, Path(os.environ.get("CORRAL_BIN") or BIN), _search_path()))
     except InstallError as error:
         raise SystemExit(f"corral: {error}\n  try: {error.try_}, then this again") from None
     except OSError as error:
         raise SystemExit(f"corral: {error}\n  try: fix that, then this again") from None
 
 
-def _say(text: str) -> None:
+def _print_status(text: str) -> None:
     sys.stdout.write(f"corral: {text}\n")
     sys.stdout.flush()
 
@@ -49,12 +49,12 @@ def _search_path() -> str:
     return f"{os.environ.get('PATH', '')}:{SYSTEM_PATH}"
 
 
-def _refuse_foreign(place: InstallDir) -> None:
-    """`uninstall` removes the whole place, so nothing else may be in it."""
-    is_ours = (place.path / "releases").is_dir() or (place.path / "bin" / "corral").exists()
-    is_system = (place.path / "bin").is_dir() and not (place.path / "pyvenv.cfg").exists()
-    if place.path.exists() and any(place.path.iterdir()) and (is_system or not is_ours):
-        raise InstallError(f"{place.path} has other files", "move them away, or set CORRAL_PLACE to a new folder")
+def _refuse_foreign(install_dir: InstallDir) -> None:
+    """Refuse an installation directory with unrelated files, because `uninstall` removes all of it."""
+    is_ours = (install_dir.path / "releases").is_dir() or (install_dir.path / "bin" / "corral").exists()
+    is_system = (install_dir.path / "bin").is_dir() and not (install_dir.path / "pyvenv.cfg").exists()
+    if install_dir.path.exists() and any(install_dir.path.iterdir()) and (is_system or not is_ours):
+        raise InstallError(f"{install_dir.path} has other files", "move them away, or set CORRAL_PLACE to a new folder")
 
 
 def _install_packages() -> None:
@@ -64,15 +64,15 @@ def _install_packages() -> None:
     if missing and not has_apt:
         names = names.replace("docker.io", "Docker")
         raise InstallError(f"this host lacks: {names}", "install that with its package manager")
-    if missing and not _apt_installs(missing):
+    if missing and not _try_apt_install(missing):
         raise InstallError(f"apt-get could not install {names}", f"apt-get install {names}")
     for name, use in (("restic", "backups"), ("rsync", "moves of volumes"), ("git", "catalogs")):
-        if shutil.which(name, path=_search_path()) is None and not (has_apt and _apt_installs([name])):
-            _say(f"this host lacks {name}, which only {use} need: install that with its package manager")
+        if shutil.which(name, path=_search_path()) is None and not (has_apt and _try_apt_install([name])):
+            _print_status(f"this host lacks {name}, which only {use} need: install that with its package manager")
 
 
-def _apt_installs(missing: list[str]) -> bool:
-    _say(f"installing {' '.join(missing)}")
+def _try_apt_install(missing: list[str]) -> bool:
+    _print_status(f"installing {' '.join(missing)}")
     apt = ["apt-get", "-qq", "-o", "DPkg::Lock::Timeout=300"]
     variables = {**os.environ, "DEBIAN_FRONTEND": "noninteractive", "PATH": _search_path()}
     # One source that does not answer fails the update, but not the installation.
@@ -83,16 +83,16 @@ def _apt_installs(missing: list[str]) -> bool:
     return done.returncode == 0
 
 
-def link_commands(place: InstallDir, folder: Path, search_path: str) -> str:
+def link_commands(install_dir: InstallDir, folder: Path, search_path: str) -> str:
     """Link `corral` into a folder, and `node` unless another program has that name; return a line that says which."""
     folder.mkdir(parents=True, exist_ok=True)
-    _link(folder / "corral", place.program)
+    _link(folder / "corral", install_dir.program)
     nodes = [folder / "node", *(Path(each, "node") for each in search_path.split(":") if each)]
-    other = next((each for each in nodes if each.is_file() and not place.has(each)), None)
+    other = next((each for each in nodes if each.is_file() and not install_dir.has(each)), None)
     if other is None:
-        _link(folder / "node", place.current / "bin" / "node")
+        _link(folder / "node", install_dir.current / "bin" / "node")
         return f"the command is {folder / 'corral'}; `node` is the same program"
-    if place.has(folder / "node"):
+    if install_dir.has(folder / "node"):
         (folder / "node").unlink()
     return f"the command is {folder / 'corral'}; type it where the documentation says `node`, which here is {other}"
 

@@ -12,23 +12,23 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal
 
-Method = Literal["installer", "deb", "image", "other"]
-"""What has installed an environment; "other" is pipx, a checkout, or a person."""
+InstallMethod = Literal["installer", "deb", "image", "other"]
+"""How a virtual environment was installed; "other" means pipx, a checkout, or by hand."""
 
-PLACE = Path("/opt/corral")
+DEFAULT_INSTALL_DIR = Path("/opt/corral")
 BIN = Path("/usr/local/bin")
 INSTALLED_BY = "installed-by"
-"""The file in an environment that has its Method.  The installer writes it last: a release without it is incomplete."""
-_METHODS: tuple[Method, ...] = ("installer", "deb", "image")
+"""Name of the file with a virtual environment's InstallMethod.  It is written last, and marks a release as complete."""
+_METHODS: tuple[InstallMethod, ...] = ("installer", "deb", "image")
 
 
 def running_release() -> Path:
-    """Return the environment of this process, with links resolved."""
+    """Return the virtual environment of this process, with symlinks resolved."""
     return Path(sys.prefix).resolve()
 
 
-def installed_by(environment: Path | None = None) -> Method:
-    """Return what has installed an environment; by default that of this process."""
+def installed_by(environment: Path | None = None) -> InstallMethod:
+    """Return how a virtual environment was installed; by default that of this process."""
     try:
         word = ((environment or running_release()) / INSTALLED_BY).read_text(errors="replace").strip()
     except OSError:
@@ -40,11 +40,11 @@ def installed_by(environment: Path | None = None) -> Method:
 class InstallDir:
     """A folder with releases, of which one is current."""
 
-    path: Path = PLACE
+    path: Path = DEFAULT_INSTALL_DIR
 
     @property
     def current(self) -> Path:
-        """The link."""
+        """The symlink to the active release."""
         return self.path / "current"
 
     @property
@@ -81,7 +81,7 @@ class InstallDir:
             os.close(folder)
 
 
-def find_place(environment: Path | None = None) -> InstallDir | None:
-    """Return the place of an environment, by default that of this process; None unless the installer made it."""
+def find_install_dir(environment: Path | None = None) -> InstallDir | None:
+    """Return the InstallDir of a virtual environment (default: this one), or None unless the installer created it."""
     release = (environment or running_release()).resolve()
     return InstallDir(release.parent.parent) if installed_by(release) == "installer" else None

@@ -1,4 +1,4 @@
-"""Reads which release a wheel has, without running anything of it."""
+"""Reads the version and feature level of a wheel offered for an upgrade, without running any of its code."""
 
 import re
 import zipfile
@@ -15,7 +15,7 @@ _LEVEL = re.compile(rb"^FEATURE_LEVEL = ([0-9]{1,6})$", re.MULTILINE)
 
 
 def describe_wheel(path: Path, digest: str) -> Wheel | None:
-    """Return what the state keeps of a wheel; None unless it is one of Corral."""
+    """Return a wheel's metadata for the cluster state, or None if the file is not a valid Corral wheel."""
     try:
         version, size = wheel_version(path), path.stat().st_size
         with zipfile.ZipFile(path) as archive:
@@ -29,6 +29,6 @@ def describe_wheel(path: Path, digest: str) -> Wheel | None:
 
 
 def _is_bounded(files: list[zipfile.ZipInfo]) -> bool:
-    """Whether unpacking fills no disk and no memory; zipfile reads other methods than these without a limit."""
+    """Return whether the archive is safe from zip bombs.  zipfile decompresses other methods without a limit."""
     is_plain = all(each.compress_type in (zipfile.ZIP_STORED, zipfile.ZIP_DEFLATED) for each in files)
     return is_plain and len(files) <= MAX_FILES and sum(each.file_size for each in files) <= MAX_UNPACKED_BYTES

@@ -1,6 +1,7 @@
-"""Installs a wheel as a release beside the others, for scripts/install, the join script and upgrades.
+"""Installs a Corral wheel as a release: a virtual environment of its own, next to those of other versions.
 
-It never changes `current`, or a complete release.  A package index is asked only if the wheels at hand do not suffice.
+Used by scripts/install, the join script and upgrades.  It never changes the `current` symlink or a complete release.  A
+package index is contacted only if the local wheels do not suffice.
 """
 
 import ctypes
@@ -22,7 +23,7 @@ from node.installation.wheels import pack_dependencies
 
 STEP_TIMEOUT = 1200.0
 """Seconds for each program that is run; pip on a slow host with a slow index takes minutes."""
-ROOM = 300 * 1024 * 1024
+MIN_FREE_BYTES = 300 * 1024 * 1024
 """Bytes that must be free: a release takes some 100 MiB, and the daemon's log may be on the same disk."""
 _METADATA = re.compile(r"corral-([0-9][0-9A-Za-z.+]{0,63})\.dist-info/METADATA")
 
@@ -48,7 +49,9 @@ def wheel_version(wheel: Path) -> str:
     return found[0]
 
 
-def install_release(place: InstallDir, wheel: Path, dependencies: Path | None = None, *, room: int = ROOM) -> Path:
+def install_release(
+    install_dir: InstallDir, wheel: Path, dependencies: Path | None = None, *, room: int = MIN_FREE_BYTES
+) -> Path:
     """Install a wheel unless it is installed, and return its release; blocks for seconds to minutes.
 
     Dependencies come from the wheels in the folder `dependencies`, and from the current release, or without one from
@@ -56,35 +59,35 @@ def install_release(place: InstallDir, wheel: Path, dependencies: Path | None = 
     """
     version = wheel_version(wheel)
     try:
-        release = place.release(version, hashlib.sha256(wheel.read_bytes()).hexdigest())
+        release = install_dir.release(version, hashlib.sha256(wheel.read_bytes()).hexdigest())
         with _locked(release.parent):
             if installed_by(release) == "installer":
                 return release
             shutil.rmtree(release, ignore_errors=True)
             if (free := shutil.disk_usage(release.parent).free) < room:
-                why = f"a release needs {room >> 20} MiB in {place.path}, and {free >> 20} MiB are free"
+                why = f"a release needs {room >> 20} MiB in {install_dir.path}, and {free >> 20} MiB are free"
                 raise InstallError(why, "make room on that disk")
             try:
                 # Not in /tmp, which may be small, or in memory.
                 release.mkdir()
                 with tempfile.TemporaryDirectory(dir=release) as work:
                     named = Path(shutil.copyfile(wheel, Path(work, f"corral-{version}-py3-none-any.whl")))
-                    for name, content in pack_dependencies(place.current_release()):
+                    for name, content in pack_dependencies(install_dir.current_release()):
                         Path(work, name).write_bytes(content)
-                    _fill(release, named, dependencies)
+                    _create_venv(release, named, dependencies)
                 _mark_complete(release)
             except BaseException:
                 shutil.rmtree(release, ignore_errors=True)
                 raise
     except OSError as error:
-        why = f"nothing can be installed in {place.path}: {error.strerror or error}"
-        raise InstallError(why, f"see `df {place.path}`, and run this as root") from None
+        why = f"nothing can be installed in {install_dir.path}: {error.strerror or error}"
+        raise InstallError(why, f"see `df {install_dir.path}`, and run this as root") from None
     return release
 
 
 @contextmanager
 def _locked(releases: Path) -> Iterator[None]:
-    """Make the folder of releases, and wait for another installation in it."""
+    """Create the releases folder and lock it against concurrent installations."""
     for each in (releases.parent, releases):
         if not each.exists():
             each.mkdir(parents=True, exist_ok=True)
@@ -97,8 +100,8 @@ def _locked(releases: Path) -> Iterator[None]:
         os.close(folder)
 
 
-def _fill(release: Path, wheel: Path, dependencies: Path | None) -> None:
-    """Make the environment; the folder of the wheel has other wheels too."""
+def _create_venv(release: Path, wheel: Path, dependencies: Path | None) -> None:
+    """Create the virtual environment and install the wheel.  The wheel's folder is searched for dependencies too."""
     release.chmod(0o755)
     python = release / "bin" / "python"
     if why := _run(wheel.parent, sys.executable, "-I", "-m", "venv", release):

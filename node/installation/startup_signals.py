@@ -9,22 +9,22 @@ import sys
 from types import FrameType
 
 INTERRUPTED = 130
-ENDING = (signal.SIGTERM, signal.SIGINT)
+STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT)
 
 
 def hold_signals() -> None:
-    """Block signals until the program that this process becomes calls `catch_signals`; the mask survives exec."""
-    signal.pthread_sigmask(signal.SIG_BLOCK, ENDING)
+    """Block SIGTERM and SIGINT across an exec, until the new program calls `catch_signals`."""
+    signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS)
 
 
 def catch_signals() -> None:
     """Exit with 0 on SIGTERM and with 130 on SIGINT, until other handlers are installed."""
-    for number in ENDING:
-        signal.signal(number, _end)
-    signal.pthread_sigmask(signal.SIG_UNBLOCK, ENDING)
+    for number in STOP_SIGNALS:
+        signal.signal(number, _exit_on_signal)
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, STOP_SIGNALS)
 
 
-def _end(number: int, frame: FrameType | None) -> None:
+def _exit_on_signal(number: int, frame: FrameType | None) -> None:
     sys.stderr.write("stopped before the node ran; this host is a member: `node start` starts it\n")
     sys.stderr.flush()
     os._exit(INTERRUPTED if number == signal.SIGINT else 0)

@@ -1,8 +1,8 @@
-"""Restarts the daemon with another release if that passes a trial, and else with the one that ran.
+"""Trial run for self-upgrades: restarts the daemon with a new release if that proves healthy, else with the old one.
 
-The daemon becomes this program, which is of its own release, and this becomes the next daemon.  The process id stays,
-so it works under any supervisor, or none.  The trial is a whole run of the other release's daemon, as a child: nothing
-of that release is needed to go back.  `--trial` and PASSED are agreed between releases, and must never change.
+The daemon execs this program from the old release, which in turn execs the next daemon.  The PID stays the same, so
+this works under any supervisor, or none.  The trial runs the new release's daemon as a child process, so rolling back
+needs nothing from that release.  `--trial` and PASSED are a contract between releases, and must never change.
 """
 
 import ctypes
@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import BinaryIO, NoReturn
 
 from node.installation.layout import running_release
-from node.installation.startup_signals import ENDING, hold_signals
+from node.installation.startup_signals import STOP_SIGNALS, hold_signals
 
 PASSED = 76
 """The exit status of a daemon with `--trial` that was active and healthy."""
@@ -32,30 +32,35 @@ _PR_SET_PDEATHSIG = 1
 
 @dataclass(frozen=True, slots=True)
 class Trial:
-    """A release to try."""
+    """A trial run of an installed release."""
 
     release: Path
     verdict: Path
-    """The file that says why it has failed, as the end of a sentence about it."""
+    """The file that receives the reason for failure, phrased to follow the release's name in a sentence."""
 
     def begin(self, options: Sequence[str]) -> NoReturn:
         """Replace this process with the trial; `options` are those of the daemon."""
         hold_signals()
-        _become([sys.executable, "-P", "-m", __spec__.name, str(self.release), str(self.verdict), *options])
+        _exec([sys.executable, "-P", "-m", __spec__.name, str(self.release), str(self.verdict), *options])
 
     def run(self, options: Sequence[str], timeout: float = TRIAL_TIMEOUT) -> str:
-        """Return why the release has failed, or nothing; SystemExit after a signal, which the caller has blocked."""
+        """Run the release's daemon, and return why it failed, or "" if it passed.
+
+        Raises SystemExit on a stop signal.  The caller must have blocked these signals.
+        """
         variables = {name: value for name, value in os.environ.items() if name not in ("NOTIFY_SOCKET", "PYTHONPATH")}
         # Not a pipe: programs that the daemon starts may keep it.
         with self.verdict.with_suffix(".log").open("w+b") as log:
-            words = [*_daemon(self.release), *options, "--trial"]
-            child = subprocess.Popen(words, env=variables, stderr=log, start_new_session=True, preexec_fn=_end_with_us)
+            argv = [*_daemon_command(self.release), *options, "--trial"]
+            child = subprocess.Popen(
+                argv, env=variables, stderr=log, start_new_session=True, preexec_fn=_die_with_parent
+            )
             try:
                 code = _wait(child, timeout)
-                # What it says about being stopped is no reason.
+                # Read the log before stopping the child: its shutdown message is not the reason for failure.
                 last = _tail(log).strip().rpartition("\n")[2][:300]
             finally:
-                _end(child)
+                _terminate(child)
             sys.stderr.write(_tail(log))
         if code == PASSED:
             return ""
@@ -68,30 +73,30 @@ def _tail(log: BinaryIO) -> str:
     return os.pread(log.fileno(), MAX_LOG_BYTES, start).decode(errors="replace")
 
 
-def _daemon(release: Path) -> list[str]:
+def _daemon_command(release: Path) -> list[str]:
     return [str(release / "bin" / "python"), "-P", "-m", "node.daemon"]
 
 
-def _become(words: Sequence[str]) -> NoReturn:
+def _exec(argv: Sequence[str]) -> NoReturn:
     sys.stdout.flush()
     sys.stderr.flush()
-    os.execve(words[0], list(words), {name: value for name, value in os.environ.items() if name != "PYTHONPATH"})
+    os.execve(argv[0], list(argv), {name: value for name, value in os.environ.items() if name != "PYTHONPATH"})
 
 
-def _end_with_us() -> None:
-    """A child that outlived a killed trial would keep the next daemon out of the data folder."""
+def _die_with_parent() -> None:
+    """Have the kernel kill this child with its parent.  An orphan would keep the data folder locked."""
     ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
 
 
 def _wait(child: "subprocess.Popen[bytes]", timeout: float) -> int | None:
     give_up_at = time.monotonic() + timeout
     while child.poll() is None and time.monotonic() < give_up_at:
-        if signal.sigtimedwait(ENDING, _POLL) is not None:
+        if signal.sigtimedwait(STOP_SIGNALS, _POLL) is not None:
             raise SystemExit(0)
     return child.poll()
 
 
-def _end(child: "subprocess.Popen[bytes]") -> None:
+def _terminate(child: "subprocess.Popen[bytes]") -> None:
     child.terminate()
     with suppress(subprocess.TimeoutExpired):
         child.wait(STOP_TIMEOUT)
@@ -100,7 +105,7 @@ def _end(child: "subprocess.Popen[bytes]") -> None:
 
 
 def main(release: str, verdict: str, *options: str) -> NoReturn:
-    """Try a release, and become its daemon or that of this release."""
+    """Run the trial, then exec the new release's daemon if it passed, or else this release's."""
     trial = Trial(Path(release), Path(verdict))
     try:
         why = trial.run(options)
@@ -108,7 +113,7 @@ def main(release: str, verdict: str, *options: str) -> NoReturn:
         why = f"could not be started: {error}"
     with suppress(OSError):
         trial.verdict.write_text(why or "passed its trial, but did not stay up")
-    _become([*_daemon(running_release() if why else trial.release), *options])
+    _exec([*_daemon_command(running_release() if why else trial.release), *options])
 
 
 if __name__ == "__main__":

@@ -1,6 +1,7 @@
-"""The text of the systemd unit (systemd.service(5), systemd.exec(5)).
+"""Renders and parses Corral's systemd unit file (systemd.service(5), systemd.exec(5)).
 
-The hardening limits accidents and simple exploits.  It is no wall: a process that may use Docker is root on its host.
+The hardening limits accidents and simple exploits.  It is not a security boundary: a process that may use Docker is
+root on its host.
 """
 
 import shlex
@@ -8,7 +9,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from node.config import Folders
-from node.installation.layout import PLACE, InstallDir, find_place
+from node.installation.layout import DEFAULT_INSTALL_DIR, InstallDir, find_install_dir
 
 NAME = "corral.service"
 UNIT = Path("/etc/systemd/system") / NAME
@@ -57,8 +58,8 @@ def render_unit(command: Sequence[str], folders: Folders | None = None) -> str:
     """Return the unit that runs a command, for the node in these folders."""
     usual = Folders()
     folders = folders or usual
-    written = (folders.data, folders.run, (find_place() or InstallDir()).path)
-    others = [_quoted(f"-{each}") for each in written if each not in (usual.data, usual.run, PLACE)]
+    written = (folders.data, folders.run, (find_install_dir() or InstallDir()).path)
+    others = [_quoted(f"-{each}") for each in written if each not in (usual.data, usual.run, DEFAULT_INSTALL_DIR)]
     writable = " ".join(["-/proc/sys/net", *others])
     return f"""\
 [Unit]

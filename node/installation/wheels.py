@@ -1,7 +1,7 @@
-"""Packs installed files as wheels again: this node's release, and the packages that it depends on.
+"""Rebuilds wheels (PEP 427) from installed files: Corral itself, and the packages that it depends on.
 
-The format is PEP 427.  The same files give the same bytes on every host, since the pasted line has their digest; so
-no wheel is compressed, which libraries do differently.
+The output must be byte-identical on every host, because the join command contains its digest.  Wheels are therefore not
+compressed: compression libraries differ in their output.
 """
 
 import base64
@@ -22,15 +22,15 @@ from node.config import VERSION
 
 NAME = f"corral-{VERSION}-py3-none-any.whl"
 DEPENDENCIES = "dependencies.zip"
-KEEP_FOR = 60.0
+CACHE_SECONDS = 60.0
 """Seconds for which all downloads share one copy of the dependencies; it has some 10 MB."""
 
 _PACKAGES = ("dns", "node", "protocol")
 _INFO = f"corral-{VERSION}.dist-info"
 _WHEEL = b"Wheel-Version: 1.0\nGenerator: corral\nRoot-Is-Purelib: true\nTag: py3-none-any\n"
-_KEPT = ("METADATA", "entry_points.txt", "LICENSE")
+_INCLUDED_METADATA = ("METADATA", "entry_points.txt", "LICENSE")
 """The installer's files about this release that the wheel includes."""
-_LOCAL = ("INSTALLER", "RECORD", "REQUESTED", "direct_url.json")
+_EXCLUDED_METADATA = ("INSTALLER", "RECORD", "REQUESTED", "direct_url.json")
 """The installer's files about one installation, which no wheel has."""
 _OLDEST = (1980, 1, 1, 0, 0, 0)
 """The earliest time that a zip archive can contain."""
@@ -64,12 +64,12 @@ _packing = threading.Lock()
 def make_dependencies() -> bytes:
     """Return a zip archive of the wheels of `pack_dependencies`; run it in a thread."""
     with _packing:
-        return _kept_dependencies()
+        return _cached_dependencies()
 
 
 @lru_cache(maxsize=1)
-def _kept_dependencies() -> bytes:
-    forget = threading.Timer(KEEP_FOR, _kept_dependencies.cache_clear)
+def _cached_dependencies() -> bytes:
+    forget = threading.Timer(CACHE_SECONDS, _cached_dependencies.cache_clear)
     forget.daemon = True
     forget.start()
     return _zip(pack_dependencies(), zipfile.ZIP_DEFLATED)
@@ -108,8 +108,8 @@ def _pack_installed(package: Distribution) -> bytes:
     for file in sorted(package.files or ()):
         is_info = len(file.parts) == 2 and file.parts[0].endswith(".dist-info")
         info = file.parts[0] if is_info else info
-        # Commands are outside, and pip makes them again.
-        if file.parts[0] != ".." and file.suffix != ".pyc" and not (is_info and file.name in _LOCAL):
+        # Console scripts lie outside site-packages, and pip regenerates them.
+        if file.parts[0] != ".." and file.suffix != ".pyc" and not (is_info and file.name in _EXCLUDED_METADATA):
             with suppress(FileNotFoundError):  # An image may have left it out.
                 files[file.as_posix()] = file.read_binary()
     return _pack(files, info)
@@ -139,7 +139,7 @@ def _read_metadata() -> dict[str, bytes]:
     return {
         f"{_INFO}/{'licenses/' if file.name == 'LICENSE' else ''}{file.name}": file.read_binary()
         for file in sorted(kept, key=lambda file: file.name)
-        if file.name in _KEPT
+        if file.name in _INCLUDED_METADATA
     }
 
 

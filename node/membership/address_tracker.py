@@ -14,8 +14,8 @@ from node.membership.local_identity import LocalIdentity
 from node.ports import MemberView, Unavailable
 from node.store.identity import MAX_SEEDS, Identity
 
-SEEDS_EVERY = 30.0
-ADDRESS_EVERY = 5.0
+SEEDS_SAVE_INTERVAL = 30.0
+ADDRESS_CHECK_INTERVAL = 5.0
 
 log = logging.getLogger("corral.addresses")
 
@@ -40,7 +40,7 @@ class AddressTracker:
             address = self.find_address(before) if before.address_is_own else None
             if address is not None and address != before.address:
                 await self._change_address(before.address, address)
-            await trio.sleep(ADDRESS_EVERY)
+            await trio.sleep(ADDRESS_CHECK_INTERVAL)
 
     async def _change_address(self, before: str, address: str) -> None:
         log.warning("this host's address was %s and is %s now", before, address)
@@ -53,13 +53,13 @@ class AddressTracker:
         self.on_address()
 
     async def track_others(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Save the addresses of the hosts that are alive, until cancelled.
+        """Periodically save the addresses of live hosts, until cancelled.
 
-        Without a leader these may be an island: then the saved addresses stay, and are contacted again.
+        Without a leader this host may be in a minority partition, so the saved addresses are kept and contacted again.
         """
         task_status.started()
         while True:
-            await trio.sleep(SEEDS_EVERY)
+            await trio.sleep(SEEDS_SAVE_INTERVAL)
             if self.consensus.stale_since is not None:
                 self.join_gossip()
                 continue

@@ -1,7 +1,7 @@
-"""The members' side of a join: check the token and the facts of the new host, probe it, and have the leader admit it.
+"""Admission of new hosts, the cluster's side of a join: checks a host's token and facts, probes it, and admits it.
 
-Any node answers; only the leader signs certificates, new ones and renewals.  The CA's key is in the replicated state,
-sealed to each voter, and is opened only for the moment of signing.
+Any node handles the requests; only the leader signs certificates, both new and renewed.  The CA's key is in the
+replicated state, sealed to each voter, and is decrypted only for the moment of signing.
 """
 
 import logging
@@ -25,7 +25,7 @@ from node.peers.rpc import BYTES, PeerCaller, Rpc, RpcError, Senders, msgpack_co
 from node.plan.api_names import api_names
 from node.plan.facts import cluster_facts, join_entry
 from node.plan.leader import seals
-from node.plan.tokens import refuse_token, token_of
+from node.plan.tokens import token_of, why_token_refused
 from node.ports import Unavailable
 from node.store.identity import Identity
 from protocol.admission import ClusterFacts, check_facts, refusal_of
@@ -76,7 +76,7 @@ CA_CONTEXT = b"corral cluster CA key"
 log = logging.getLogger("corral.admission")
 
 
-class Renewal(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
+class RenewalRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
     """A member's request for a new certificate for its key."""
 
     csr: bytes
@@ -84,7 +84,7 @@ class Renewal(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defa
     """Whether the certificate is for its API, and not for the peer link."""
 
 
-RENEW = Rpc(Kind.RENEW, msgpack_codec(Renewal), BYTES)
+RENEW = Rpc(Kind.RENEW, msgpack_codec(RenewalRequest), BYTES)
 """Has the leader sign a certificate, and returns it as DER."""
 SEEN_FROM = Rpc(Kind.SEEN_FROM, BYTES, BYTES, senders=Senders.HOSTS_AND_STRANGERS)
 # These carry the messages of protocol.join.  A member forwards a JOIN to the leader as an ADMIT, without reading it.
@@ -148,7 +148,7 @@ class Admission:
         return encode_join_info(info)
 
     async def answer_seen_from(self, caller: PeerCaller, payload: bytes) -> bytes:
-        """Tell a host the address that it comes from."""
+        """Return the caller's source address as this host sees it."""
         return caller.address.encode()
 
     async def answer_preflight(self, caller: PeerCaller, payload: bytes) -> bytes:
@@ -156,14 +156,14 @@ class Admission:
         request = decode_join(payload)
         if not isinstance(request, PreflightRequest):
             raise DecodeError("expected a pre-flight request")
-        refused = refuse_token(self.consensus.state, request.token, self.now())
+        refused = why_token_refused(self.consensus.state, request.token, self.now())
         if refused is not None:
             self.audit(join_entry(self.consensus.state, request.token, caller.address, None, round(self.now() * 1000)))
             return encode_join(refused)
         key = derive_probe_key(request.token.secret.encode(), request.nonce)
         if not self.probes.expect(key, PROBE_SECONDS):
             return encode_join(JoinRefused("busy", "too many hosts are joining just now", "try again in a minute"))
-        choice = describe_choice(self.consensus.state, int(request.token.environment_id.removeprefix("1a")))
+        choice = orchestration_findings(self.consensus.state, int(request.token.environment_id.removeprefix("1a")))
         async with self.limit:
             findings = check_facts(request.facts, self._facts(), self.now())
             if not any(each.check == "address" and not each.ok for each in findings):
@@ -200,11 +200,11 @@ class Admission:
         except ProtocolError as error:
             return encode_join(JoinRefused("bad_request", f"the certificate request is not good: {error}"))
 
-    async def answer_renew(self, caller: PeerCaller, renewal: Renewal) -> bytes:
+    async def answer_renew(self, caller: PeerCaller, renewal: RenewalRequest) -> bytes:
         """Sign a new certificate for a member, which has shown its current one."""
         return self.renew(renewal, caller.host(self.consensus.state).node)
 
-    def renew(self, renewal: Renewal, node: NodeId) -> bytes:
+    def renew(self, renewal: RenewalRequest, node: NodeId) -> bytes:
         """Return a new certificate, as DER, for an authenticated member."""
         state = self.consensus.state
         host = host_of_node(state, node)
@@ -243,7 +243,7 @@ class Admission:
 
     async def _admit(self, request: JoinRequest) -> JoinReply | JoinRefused:
         state = self.consensus.state
-        refused = refuse_token(state, request.token, self.now())
+        refused = why_token_refused(state, request.token, self.now())
         refused = refused or refusal_of(check_facts(request.facts, self._facts(), self.now()))
         if refused is not None:
             return refused
@@ -293,8 +293,11 @@ class Admission:
         return [Address(member.address, member.peer_port) for member in alive[:MAX_ENDPOINTS]]
 
 
-def describe_choice(state: State, environment_id: int) -> tuple[Finding, ...]:
-    """Tell a joining host what it has to check itself for: node.capabilities.orchestrators.checks."""
+def orchestration_findings(state: State, environment_id: int) -> tuple[Finding, ...]:
+    """Return a finding that names the environment's orchestrator, or none for Cattle.
+
+    The joining host then checks its own prerequisites with node.capabilities.orchestrators.checks.
+    """
     choice: str = state.environments[environment_id].orchestration
     if choice == "kubernetes":
         from node.model.kubernetes_release import release_of

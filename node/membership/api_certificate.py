@@ -14,7 +14,7 @@ from pathlib import Path
 
 import trio
 
-from node.membership.admission import Renewal
+from node.membership.admission import RenewalRequest
 from node.membership.preflight import ALARM_DAYS, DAY_SECONDS
 from node.parts import Part
 from node.peers.rpc import LinkDownError, RequestFailedError
@@ -43,19 +43,19 @@ from protocol.pki import (
 
 CIPHERS = "ECDHE+AESGCM:ECDHE+CHACHA20"
 """For TLS 1.2: forward secrecy and authenticated encryption, which all clients of the last ten years support."""
-CHECK_EVERY = 3600.0
+CHECK_INTERVAL = 3600.0
 RETRY = 60.0
 FIRST_RETRY = 1.0
 SETTLE = 0.5
-LOOK_EVERY = 10.0
+FILE_POLL_INTERVAL = 10.0
 MAX_FILE_BYTES = 256 * 1024
-TOO_OPEN = stat.S_IWGRP | stat.S_IRWXO
+FORBIDDEN_KEY_MODE_BITS = stat.S_IWGRP | stat.S_IRWXO
 """A group may read the key, as with Debian's `ssl-cert`; other users may not."""
 
 log = logging.getLogger("corral.api")
 
 
-class UnusableError(Exception):
+class CertificateFilesError(Exception):
     """The operator's files cannot be used; `try_` says what to do."""
 
     def __init__(self, message: str, try_: str) -> None:
@@ -74,24 +74,24 @@ def new_context() -> ssl.SSLContext:
 
 
 @dataclass(slots=True, eq=False)
-class Shown:
+class ActiveCertificate:
     """The certificate that new connections use."""
 
     context: ssl.SSLContext | None = None
     certificate: Certificate | None = None
     problem: str = ""
     """Why a newer certificate is missing."""
-    _is_there: trio.Event = field(default_factory=trio.Event)
+    _is_available: trio.Event = field(default_factory=trio.Event)
     _warn_again_at: float = 0.0
 
     def show(self, context: ssl.SSLContext, certificate: Certificate) -> None:
         """Use a certificate for new connections."""
         self.context, self.certificate, self.problem = context, certificate, ""
-        self._is_there.set()
+        self._is_available.set()
 
     async def current(self) -> ssl.SSLContext:
         """Wait for a certificate, and return its context."""
-        await self._is_there.wait()
+        await self._is_available.wait()
         assert self.context is not None
         return self.context
 
@@ -108,7 +108,7 @@ class Shown:
             return Finding(what, "warn", f"it ends on {until:%Y-%m-%d}, in {days:.0f} days{why}", advice)
         return Finding(what, "warn" if why else "ok", f"in force until {until:%Y-%m-%d}{why}", advice if why else "")
 
-    def warn_of_end(self, now: float) -> None:
+    def warn_of_expiry(self, now: float) -> None:
         """Log once a day that the certificate expires soon."""
         if now >= self._warn_again_at and self._days_left(now) <= ALARM_DAYS:
             self._warn_again_at = now + DAY_SECONDS
@@ -119,7 +119,7 @@ class Shown:
 
 
 @dataclass(slots=True, eq=False)
-class SignedByCluster:
+class ClusterCertificateSource:
     """Gets certificates from the cluster's CA: at two thirds of their lifetime, and when the host's names change."""
 
     file: Path
@@ -128,13 +128,13 @@ class SignedByCluster:
     """Returns the CAs that this host trusts, first the one that signs."""
     names: Callable[[], tuple[str, ...]]
     """Returns the names that the state has for this host; none after its removal."""
-    ask: Callable[[Renewal], Awaitable[bytes]]
+    ask: Callable[[RenewalRequest], Awaitable[bytes]]
     """Has the leader sign a certificate."""
     now: Callable[[], float]
     offload: Offload = trio.to_thread.run_sync
     cross: Callable[[], bytes] = bytes
     """Returns the certificate by which the previous CA vouches for the one that signs, if there is one."""
-    shown: Shown = field(default_factory=Shown)
+    shown: ActiveCertificate = field(default_factory=ActiveCertificate)
     wakeup: Wakeup = field(default_factory=Wakeup)
 
     @property
@@ -146,27 +146,32 @@ class SignedByCluster:
         self._restore()
         task_status.started()
         while True:
-            await self.wakeup.wait(at_most=await self._keep_good(), settle=SETTLE)
+            await self.wakeup.wait(at_most=await self._renew_if_due(), settle=SETTLE)
 
     @property
     def is_due(self) -> bool:
         """Whether a new certificate is necessary."""
-        names, have = self.names(), self.shown.certificate
+        names, current = self.names(), self.shown.certificate
         if not names:
             return False
-        return have is None or self.now() >= renew_at(have) or set(names_of(have)) != set(names) or self.has_old_ca
+        return (
+            current is None
+            or self.now() >= renew_at(current)
+            or set(names_of(current)) != set(names)
+            or self.has_old_ca
+        )
 
     @property
     def has_old_ca(self) -> bool:
         """Whether the certificate is of a CA that signs no more."""
-        have = self.shown.certificate
-        return have is not None and not is_issued_by(have, certificate_from_pem(self.ca_pem().encode()))
+        current = self.shown.certificate
+        return current is not None and not is_issued_by(current, certificate_from_pem(self.ca_pem().encode()))
 
-    async def _keep_good(self) -> float:
+    async def _renew_if_due(self) -> float:
         """Renew the certificate if necessary; return how long to wait for the next check."""
-        self.shown.warn_of_end(self.now())
+        self.shown.warn_of_expiry(self.now())
         if not self.is_due:
-            return CHECK_EVERY
+            return CHECK_INTERVAL
         try:
             await self._renew()
         except (LinkDownError, Unavailable) as error:
@@ -175,7 +180,7 @@ class SignedByCluster:
             return RETRY if self.shown.certificate and not self.has_old_ca else FIRST_RETRY
         except (ProtocolError, RequestFailedError, OSError) as error:
             self._note_problem(str(error))
-        return FIRST_RETRY if self.has_old_ca else RETRY if self.is_due else CHECK_EVERY
+        return FIRST_RETRY if self.has_old_ca else RETRY if self.is_due else CHECK_INTERVAL
 
     def _note_problem(self, why: str) -> None:
         """Log each problem once; do not warn while the first certificate is only delayed."""
@@ -185,13 +190,13 @@ class SignedByCluster:
 
     async def _renew(self) -> None:
         key = new_key()
-        certificate = certificate_from_der(await self.ask(Renewal(new_csr(self.node, key), for_api=True)))
+        certificate = certificate_from_der(await self.ask(RenewalRequest(new_csr(self.node, key), for_api=True)))
         verify_issued_by(certificate, certificate_from_pem(self.ca_pem().encode()), utc(self.now()))
         verify_key(certificate, key)
         chain = (certificate, certificate_from_der(cross)) if (cross := self.cross()) else (certificate,)
         await self.offload(write_private, self.file, key_to_pem(key) + b"".join(map(certificate_to_pem, chain)))
         level = logging.DEBUG if self.shown.certificate is None else logging.INFO
-        self._show(certificate)
+        self._activate(certificate)
         log.log(level, "the API has a new certificate, for %s", ", ".join(names_of(certificate)[1:]))
 
     def _restore(self) -> None:
@@ -200,11 +205,11 @@ class SignedByCluster:
             pem = self.file.read_bytes()
             certificate = certificate_from_pem(pem[pem.index(BEGIN) :])
             if any(is_issued_by(certificate, ca) for ca in certificates_from_pem(self.ca_pem())):
-                self._show(certificate)
+                self._activate(certificate)
         except (OSError, ValueError, ProtocolError) as error:
             log.debug("no saved certificate of the API: %s", error)
 
-    def _show(self, certificate: Certificate) -> None:
+    def _activate(self, certificate: Certificate) -> None:
         context = new_context()
         context.load_cert_chain(self.file)
         self.shown.show(context, certificate)
@@ -215,7 +220,7 @@ END = b"-----END CERTIFICATE-----"
 
 
 @dataclass(slots=True, eq=False)
-class OwnFiles:
+class FileCertificateSource:
     """Watches the operator's certificate and key files.
 
     If new files cannot be used, clients keep getting the previous certificate.
@@ -224,8 +229,8 @@ class OwnFiles:
     certificate: Path
     key: Path
     now: Callable[[], float]
-    look_every: float = LOOK_EVERY
-    shown: Shown = field(default_factory=Shown)
+    look_every: float = FILE_POLL_INTERVAL
+    shown: ActiveCertificate = field(default_factory=ActiveCertificate)
     _seen: tuple[object, ...] = ()
 
     @property
@@ -234,20 +239,20 @@ class OwnFiles:
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Use the files now, and again after each change."""
-        await self._look()
+        await self._reload_if_changed()
         task_status.started()
         while True:
             await trio.sleep(self.look_every)
-            await self._look()
+            await self._reload_if_changed()
 
-    async def _look(self) -> None:
-        self.shown.warn_of_end(self.now())
+    async def _reload_if_changed(self) -> None:
+        self.shown.warn_of_expiry(self.now())
         seen = await trio.to_thread.run_sync(self._signature)
         if seen == self._seen:
             return
         try:
             context, certificate = await trio.to_thread.run_sync(load_files, self.certificate, self.key)
-        except UnusableError as error:
+        except CertificateFilesError as error:
             self.shown.problem = str(error)
             log.error("the API's certificate cannot be used: %s; %s", error, error.try_)
         else:
@@ -268,32 +273,32 @@ class OwnFiles:
 
 
 def load_files(certificate: Path, key: Path) -> tuple[ssl.SSLContext, Certificate]:
-    """Return a context and the certificate for these files; UnusableError says what is wrong with them."""
+    """Return a context and the certificate for these files; CertificateFilesError says what is wrong with them."""
     try:
         mode = stat.S_IMODE(key.stat().st_mode)
-        if mode & TOO_OPEN:
-            raise UnusableError(f"{key} is open to others: its mode is {mode:04o}", f"`chmod 600 {key}`")
+        if mode & FORBIDDEN_KEY_MODE_BITS:
+            raise CertificateFilesError(f"{key} is open to others: its mode is {mode:04o}", f"`chmod 600 {key}`")
         context, shown = new_context(), _first_certificate(certificate)
         context.load_cert_chain(certificate, key, password=lambda: "")
     except ssl.SSLError as error:
         if error.reason == "KEY_VALUES_MISMATCH":
             why = f"{key} is not the key of the certificate in {certificate}"
-            raise UnusableError(why, "give the two files that were made together") from None
+            raise CertificateFilesError(why, "give the two files that were made together") from None
         why = f"{certificate} and {key} are no certificate and key that OpenSSL takes: {error.reason or error}"
-        raise UnusableError(why, "give both in PEM, the key without a password") from None
+        raise CertificateFilesError(why, "give both in PEM, the key without a password") from None
     except OSError as error:
         why = f"{error.filename or certificate}: {error.strerror or error}"
-        raise UnusableError(why, "see that both files are there and this user may read them") from None
+        raise CertificateFilesError(why, "see that both files are there and this user may read them") from None
     return context, shown
 
 
 def check_files(certificate: Path, key: Path, now: float) -> None:
-    """Raise UnusableError unless these files can be used and the certificate is valid now."""
+    """Raise CertificateFilesError unless these files can be used and the certificate is valid now."""
     _, shown = load_files(certificate, key)
     begin, end = shown.not_valid_before_utc, shown.not_valid_after_utc
     if not begin <= utc(now) <= end:
         why = f"the certificate in {certificate} is in force from {begin:%Y-%m-%d} to {end:%Y-%m-%d}"
-        raise UnusableError(why, "have it renewed, or check this host's clock")
+        raise CertificateFilesError(why, "have it renewed, or check this host's clock")
 
 
 def _first_certificate(path: Path) -> Certificate:
@@ -304,4 +309,6 @@ def _first_certificate(path: Path) -> Certificate:
     try:
         return certificate_from_pem(pem[max(begin, 0) : end + len(END)])
     except ProtocolError:
-        raise UnusableError(f"{path} holds no certificate in PEM", "give the certificate, then its chain") from None
+        raise CertificateFilesError(
+            f"{path} holds no certificate in PEM", "give the certificate, then its chain"
+        ) from None

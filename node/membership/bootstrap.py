@@ -23,12 +23,12 @@ from node.commands import (
     SingleCommand,
     encode_proposal,
 )
-from node.config import FEATURE_LEVEL, USUAL_API_TLS, ApiTls
+from node.config import DEFAULT_API_TLS, FEATURE_LEVEL, ApiTls
 from node.membership.admission import ROLE, seal_ca_key
 from node.model import DEFAULT_ENVIRONMENT_ID, HostFacts, OverlayMode, SealedSecret
-from node.model.sealing import draw_key, seal_key_to, seal_text
+from node.model.sealing import generate_key_pair, seal_key_to, seal_text
 from node.model.secret_purposes import token_purpose
-from node.plan.tokens import Maker, new_token_uuid
+from node.plan.tokens import TokenCreator, new_token_uuid
 from node.store.identity import DataFolder, Identity
 from node.store.log import LogStore
 from protocol.ids import Index, NodeId, Term, new_node_id
@@ -69,7 +69,7 @@ class ClusterSettings:
     open_access: bool
     labels: dict[str, str]
     facts: HostFacts
-    api_tls: ApiTls = USUAL_API_TLS
+    api_tls: ApiTls = DEFAULT_API_TLS
     address_is_own: bool = True
 
 
@@ -146,7 +146,7 @@ def new_identity(
 
 def _first_token(token: ParsedToken, seal_key: bytes, rng: Random) -> tuple[AddEnvironmentKey, CreateToken]:
     """Make the first environment's key, and its join token, which is sealed to that key."""
-    private, public = draw_key(rng)
+    private, public = generate_key_pair(rng)
     key = AddEnvironmentKey(
         uuid=str(uuid.uuid4()),
         environment_id=DEFAULT_ENVIRONMENT_ID,
@@ -155,7 +155,7 @@ def _first_token(token: ParsedToken, seal_key: bytes, rng: Random) -> tuple[AddE
         copies={seal_key.hex(): seal_key_to(seal_key, private, rng)},
     )
     made = CreateToken(
-        uuid=new_token_uuid(Maker(), rng),
+        uuid=new_token_uuid(TokenCreator(), rng),
         environment_id=DEFAULT_ENVIRONMENT_ID,
         token_id=token.token_id,
         secret_hash=token_secret_hash(token.secret),
@@ -177,7 +177,7 @@ def _init_cluster(cluster_id: str, ca: bytes, settings: ClusterSettings) -> Init
 
 
 def admit_founder(identity: Identity, settings: ClusterSettings) -> AdmitHost:
-    """Return the command that makes the owner of this identity a host."""
+    """Return the command that admits the founding host."""
     return AdmitHost(
         uuid=str(uuid.uuid4()),
         environment_id=identity.environment_id,

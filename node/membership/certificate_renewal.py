@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 import trio
 
 from node.consensus.driver import Consensus, Transport
-from node.membership.admission import RENEW, Admission, Renewal
+from node.membership.admission import RENEW, Admission, RenewalRequest
 from node.membership.local_identity import LocalIdentity
 from node.membership.preflight import DAY_SECONDS, check_certificate
 from node.model import RefusedError
@@ -36,9 +36,9 @@ from protocol.pki import (
 )
 from protocol.readmission import ReadmitReply
 
-CHECK_EVERY = 3600.0
+CHECK_INTERVAL = 3600.0
 RENEW_RETRY = 60.0
-WARN_EVERY = DAY_SECONDS
+WARN_INTERVAL = DAY_SECONDS
 
 log = logging.getLogger("corral.certificate")
 
@@ -54,7 +54,7 @@ class CertificateRenewal:
     credentials: TlsContexts
     now: Callable[[], float]
     on_trust: Callable[[], None] = lambda: None
-    """Called when this host trusts other CAs."""
+    """Called after the set of trusted CAs has changed."""
     known_step: int = 0
     """`Cluster.ca_step` when this host was readmitted: its own state may be older for a while."""
     _warn_again_at: float = 0.0
@@ -62,7 +62,7 @@ class CertificateRenewal:
 
     @property
     def certificate(self) -> Certificate:
-        """This host's."""
+        """This host's current peer certificate."""
         return certificate_from_pem(self.identity.current.certificate_pem.encode())
 
     def is_trusted(self, certificate: Certificate) -> bool:
@@ -74,7 +74,7 @@ class CertificateRenewal:
         task_status.started()
         while True:
             due = renew_at(self.certificate)
-            wait = CHECK_EVERY
+            wait = CHECK_INTERVAL
             if self.now() >= due:
                 try:
                     await self.renew()
@@ -84,7 +84,7 @@ class CertificateRenewal:
             self._warn_before_expiry()
             await trio.sleep(wait)
 
-    async def ask_certificate(self, renewal: Renewal) -> bytes:
+    async def request_certificate(self, renewal: RenewalRequest) -> bytes:
         """Have the leader sign a certificate; return it as DER, or raise Unavailable or an error of the link."""
         me, leader = self.identity.current.node, self.consensus.raft.leader
         if leader is None:
@@ -95,9 +95,9 @@ class CertificateRenewal:
 
     async def renew(self) -> None:
         """Get a new certificate from the leader, and use it."""
-        certificate = await self.ask_certificate(self._request())
+        certificate = await self.request_certificate(self._request())
         async with self._changing:
-            await self._take(certificate, self.identity.current.ca_pem)
+            await self._install(certificate, self.identity.current.ca_pem)
 
     async def sign_own(self) -> None:
         """Renew without a leader; RefusedError unless this host holds the CA key."""
@@ -105,7 +105,7 @@ class CertificateRenewal:
         if me not in self.consensus.state.sealed_ca_keys:
             raise RefusedError("Conflict", "only voters sign for themselves: `node host readmit` brings back others")
         async with self._changing:
-            await self._take(self.admission.renew(self._request(), me), self.identity.current.ca_pem)
+            await self._install(self.admission.renew(self._request(), me), self.identity.current.ca_pem)
 
     async def trust(self, ca_pem: str) -> None:
         """Trust exactly these CAs; the first one signs."""
@@ -126,14 +126,14 @@ class CertificateRenewal:
                 issuer = next((ca for ca in certificates_from_pem(ca_pem) if is_issued_by(certificate, ca)), None)
                 if issuer is None:
                     raise ProtocolError("the leader sent a certificate of another CA")
-                await self._take(reply.certificate, certificate_to_pem(issuer).decode())
+                await self._install(reply.certificate, certificate_to_pem(issuer).decode())
             self.known_step = reply.ca_step
 
-    def _request(self) -> Renewal:
+    def _request(self) -> RenewalRequest:
         identity = self.identity.current
-        return Renewal(new_csr(identity.node, key_from_pem(identity.key_pem.encode())))
+        return RenewalRequest(new_csr(identity.node, key_from_pem(identity.key_pem.encode())))
 
-    async def _take(self, certificate: bytes, ca_pem: str) -> None:
+    async def _install(self, certificate: bytes, ca_pem: str) -> None:
         identity, parsed = self.identity.current, certificate_from_der(certificate)
         verify_issued_by(parsed, certificate_from_pem(ca_pem.encode()), utc(self.now()))
         verify_key(parsed, key_from_pem(identity.key_pem.encode()))
@@ -160,5 +160,5 @@ class CertificateRenewal:
         """Log once a day that the certificate expires soon: the warnings of failed attempts are easily missed."""
         finding = check_certificate(self.certificate, self.now())
         if finding.level != "ok" and self.now() >= self._warn_again_at:
-            self._warn_again_at = self.now() + WARN_EVERY
+            self._warn_again_at = self.now() + WARN_INTERVAL
             log.error("this host's certificate: %s; %s", finding.detail, finding.try_)

@@ -1,7 +1,8 @@
-"""Claims each start of this node, so that of two machines with the same data folder only one is the host.
+"""Detects cloned hosts: of two machines with copies of the same data folder, only one may act as the host.
 
-`before_part` runs before the node does anything as its host, `run` afterwards.  Every node answers the claims of
-others; the leader decides.  node.plan.host.claims and node.state.tables.hosts have the rules.
+At each start the daemon sends a claim: a random start id, with the ids of its earlier starts.  Every node replies to
+claims; the leader decides.  `claim_at_startup` runs before the node does anything as its host, `run` afterwards.  The
+rules are in node.plan.host.claims and node.state.tables.hosts.
 """
 
 import hashlib
@@ -22,12 +23,12 @@ from node.membership.local_identity import LocalIdentity
 from node.model import Host, RefusedError, host_of_node
 from node.parts import Part
 from node.peers.rpc import PeerCaller, RpcHandler
-from node.plan.host.claims import explain_copy, judge_replies, remember
+from node.plan.host.claims import explain_copy, judge_replies, remember_start
 from node.plan.host.problems import Problem
 from node.ports import Unavailable
 from node.runtime.errors import CannotRunError
 from node.runtime.wakeup import Wakeup
-from node.state.tables.hosts import may_follow
+from node.state.tables.hosts import may_claim_host
 from node.store.files import CorruptFileError, read_checked, write_checked
 from protocol.claim import Claim, ClaimReply, decode_claim, decode_claim_reply, encode_claim
 from protocol.errors import DecodeError, ProtocolError
@@ -36,22 +37,22 @@ from protocol.join import Finding
 from protocol.messages import Kind
 
 REPLY_TIMEOUT = 3.0
-MAX_ASKED = 16
+MAX_QUERIED_HOSTS = 16
 RETRY_AFTER = 2.0
-CHECK_EVERY = 30.0
-COPY_SHOWN = 600.0
+CHECK_INTERVAL = 30.0
+COPY_ALARM_SECONDS = 600.0
 """Seconds for which this host reports a copy of itself after its last attempt to start."""
 HARDWARE_ID, SYSTEM_ID = Path("/sys/class/dmi/id/product_uuid"), Path("/etc/machine-id")
 """A reinstalled system has a new SYSTEM_ID; virtual machines made from one template may share theirs."""
 
 REFUSED = "refused"
-"""In place of a machine, in the folder of a copy."""
+"""Stored as `StartRecord.machine` after this data folder was refused as a copy."""
 
 log = logging.getLogger("corral.claims")
 
 
-class Starts(msgspec.Struct, frozen=True):
-    """The file `starts` of the data folder."""
+class StartRecord(msgspec.Struct, frozen=True):
+    """The recent starts of this node, as stored in the file `starts` of the data folder."""
 
     machine: str = ""
     """The machine on which the cluster has granted the last start; empty before the first."""
@@ -59,18 +60,18 @@ class Starts(msgspec.Struct, frozen=True):
     """See `Claim.known`."""
 
 
-class Place(msgspec.Struct, frozen=True):
-    """Where a daemon runs, as digests."""
+class LocationFingerprint(msgspec.Struct, frozen=True):
+    """Digests that identify the machine and the data folder that a daemon runs on."""
 
     machine: str
     folder: str
     """Differs for a copy of the folder, also on the same machine."""
 
 
-def find_place(folder: Path) -> Place:
-    """Return the place of a data folder."""
+def fingerprint_location(folder: Path) -> LocationFingerprint:
+    """Return the fingerprint of this machine and of a data folder on it."""
     hardware, system = _read(HARDWARE_ID), _read(on_host(SYSTEM_ID))
-    return Place(_digest(hardware or system), _digest(hardware, system, str(folder.stat().st_ino)))
+    return LocationFingerprint(_digest(hardware or system), _digest(hardware, system, str(folder.stat().st_ino)))
 
 
 def _read(path: Path) -> str:
@@ -84,15 +85,15 @@ def _digest(*facts: str) -> str:
     return hashlib.sha256("\n".join(facts).encode()).hexdigest()[:32]
 
 
-def read_starts(path: Path) -> Starts:
-    """Return what the file says; a missing or damaged one says nothing, and the cluster decides."""
+def read_starts(path: Path) -> StartRecord:
+    """Read the start record.  A missing or corrupt file gives an empty record, and the cluster decides."""
     try:
-        return msgspec.json.decode(read_checked(path), type=Starts)
+        return msgspec.json.decode(read_checked(path), type=StartRecord)
     except (OSError, CorruptFileError, msgspec.MsgspecError):
-        return Starts()
+        return StartRecord()
 
 
-class Asker(Protocol):
+class ClaimTransport(Protocol):
     """The part of the peer link that claims need."""
 
     async def ask_apart(self, node: NodeId, where: tuple[str, int], kind: Kind, payload: bytes) -> bytes | None: ...
@@ -100,20 +101,21 @@ class Asker(Protocol):
 
 @dataclass(slots=True, eq=False)
 class Claims:
-    """This node's claim to be its host, and its part in deciding those of others."""
+    """Claims this node's host identity from the cluster, and replies to the claims of other nodes."""
 
     identity: LocalIdentity
     consensus: Consensus
-    link: Asker
+    link: ClaimTransport
     start: str
-    """Random, for this run of the daemon."""
-    place: Place
+    """The random id of this run of the daemon."""
+    place: LocationFingerprint
     path: Path
     """The file `starts`."""
     cut: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint
     """Takes this host off the overlay if another machine has become this host meanwhile."""
     wakeup: Wakeup = field(default_factory=Wakeup)
     takes_part: bool = False
+    """Whether the startup claim has passed, so that this node may participate in the cluster."""
     _is_settled: bool = False
     _copy: tuple[str, float] | None = None
     """The address of a copy of this host, and when it last tried to start."""
@@ -132,8 +134,8 @@ class Claims:
 
     @property
     def findings(self) -> tuple[Finding, ...]:
-        """What a person has to know of copies of this host."""
-        if self._copy is None or trio.current_time() > self._copy[1] + COPY_SHOWN:
+        """A failed finding if a copy of this host has recently tried to start."""
+        if self._copy is None or trio.current_time() > self._copy[1] + COPY_ALARM_SECONDS:
             return ()
         detail = f"the machine at {self._copy[0]} has a copy of this host's data folder, and was refused"
         advice = "delete that folder there; then `node join` makes the machine a host of its own"
@@ -141,21 +143,21 @@ class Claims:
 
     @property
     def alarms(self) -> tuple[str, ...]:
-        """The same for `node status`."""
+        """The findings as lines for `node status`."""
         return tuple(f"{each.detail}: {each.try_}" for each in self.findings)
 
     @property
     def problem(self) -> Problem | None:
-        """What gossip tells the other hosts."""
+        """The problem code that is gossiped to other hosts."""
         return "copy" if self.alarms else None
 
-    async def before_part(self) -> None:
+    async def claim_at_startup(self) -> None:
         """Return once this node may take part in the cluster; CannotRunError if another machine is this host."""
         is_waiting = False
         while (host := self._row()) is not None:
             starts = read_starts(self.path)
             others = [each for each in self.consensus.state.hosts.values() if each.state != "removed"]
-            replies = await self._ask(self._note_claim(starts), host)
+            replies = await self._ask(self._persist_claim(starts), host)
             has_moved = starts.machine not in ("", self.place.machine)
             verdict = judge_replies(replies, has_moved=has_moved, has_others=len(others) > 1)
             if isinstance(verdict, ClaimReply):
@@ -174,13 +176,13 @@ class Claims:
         self.takes_part = True
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Have the cluster record this start; give way if another machine has become this host."""
+        """Have the cluster record this start.  Raises CannotRunError if another machine has become this host."""
         task_status.started()
         while True:
-            host, wait = self._row(), CHECK_EVERY
+            host, wait = self._row(), CHECK_INTERVAL
             try:
                 if host is not None and host.start == self.start:
-                    self._settle()
+                    self._forget_earlier_starts()
                 elif host is not None:
                     wait = RETRY_AFTER
                     if self.consensus.is_current:  # Else the row may be an old one.
@@ -204,11 +206,11 @@ class Claims:
             return None
         return host_of_node(self.consensus.state, self.identity.current.node)
 
-    def _note_claim(self, starts: Starts) -> Claim:
+    def _persist_claim(self, starts: StartRecord) -> Claim:
         """Write the claim down before it is sent: the cluster may record it even if no reply arrives."""
-        known = remember(starts.known, self.start)
+        known = remember_start(starts.known, self.start)
         if known != starts.known:
-            write_checked(self.path, msgspec.json.encode(Starts(starts.machine or self.place.machine, known)))
+            write_checked(self.path, msgspec.json.encode(StartRecord(starts.machine or self.place.machine, known)))
         return Claim(self.identity.current.node, self.start, self.place.folder, known)
 
     async def _ask(self, claim: Claim, host: Host) -> Sequence[ClaimReply]:
@@ -230,7 +232,7 @@ class Claims:
                     if reply is not None and reply.verdict in ("granted", "refused"):
                         nursery.cancel_scope.cancel()
 
-                for each in hosts[:MAX_ASKED]:
+                for each in hosts[:MAX_QUERIED_HOSTS]:
                     nursery.start_soon(ask, each.node, (each.address, each.peer_port))
         return replies
 
@@ -243,7 +245,7 @@ class Claims:
 
     async def _claim_again(self, host: Host) -> None:
         """Claim this start while the node runs; CannotRunError if another machine has become this host."""
-        claim = self._note_claim(read_starts(self.path))
+        claim = self._persist_claim(read_starts(self.path))
         replies = [await self._decide(claim)] if self.consensus.is_leader else await self._ask(claim, host)
         for reply in replies:
             if reply.verdict == "refused":
@@ -255,11 +257,11 @@ class Claims:
     def _note_refused(self) -> None:
         """Have later starts wait for a leader: without one, this node's vote could count twice."""
         with suppress(OSError):  # A full disk must not keep this node from giving way.
-            write_checked(self.path, msgspec.json.encode(Starts(REFUSED, read_starts(self.path).known)))
+            write_checked(self.path, msgspec.json.encode(StartRecord(REFUSED, read_starts(self.path).known)))
 
-    def _settle(self) -> None:
+    def _forget_earlier_starts(self) -> None:
         """Forget earlier starts once the cluster has recorded this one."""
-        settled = Starts(self.place.machine, (self.start,))
+        settled = StartRecord(self.place.machine, (self.start,))
         if not self._is_settled and read_starts(self.path) != settled:
             write_checked(self.path, msgspec.json.encode(settled))
         self._is_settled = True
@@ -282,7 +284,7 @@ class Claims:
             return ClaimReply("unsure")
         command = ClaimHost(node=node, start=claim.start, place=claim.place, known=claim.known)
         if not consensus.is_leader:
-            return ClaimReply("unsure" if may_follow(host, command) else "doubtful")
+            return ClaimReply("unsure" if may_claim_host(host, command) else "doubtful")
         member = consensus.members.get(node)
         if node != self.identity.current.node and member is not None and member.status in ("alive", "suspect"):
             # It may have another address by now than the one that the copy knows.

@@ -1,11 +1,11 @@
-"""Requests to a member's peer port from a host without a valid certificate, which joins or asks for readmission."""
+"""Anonymous client for a member's peer port, used by hosts without a valid certificate to join or be readmitted."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 import trio
 
-from node.peers.credentials import is_of_other_ca, stranger_context
+from node.peers.credentials import is_untrusted_ca_error, stranger_context
 from node.peers.outbox import NETWORK_ERRORS
 from protocol.errors import DecodeError, ProtocolError
 from protocol.join import Endpoint, JoinMessage, decode_join, encode_join
@@ -18,11 +18,11 @@ REPLY_TIMEOUT = 30.0
 
 
 class OtherCaError(DecodeError):
-    """What answered last has a certificate of a CA that is not trusted."""
+    """The last endpoint that was tried presented a certificate from an untrusted CA."""
 
 
 @dataclass(slots=True)
-class Conversation:
+class AnonymousConnection:
     """A TLS connection to a member's peer port, for one request at a time."""
 
     stream: trio.abc.Stream
@@ -49,7 +49,11 @@ class Conversation:
                     return frame.payload
 
 
-async def connect_as_stranger(peers: Sequence[Endpoint], ca_pem: str) -> Conversation:
+async def connect_as_stranger(peers: Sequence[Endpoint], ca_pem: str) -> AnonymousConnection:
+    """Connect to the first reachable peer without a client certificate, and verify it against `ca_pem`.
+
+    Raises DecodeError, or its subclass OtherCaError, if no peer can be used.
+    """
     context = stranger_context(ca_pem)
     why, failure = "the cluster names no member", DecodeError
     for endpoint in peers:
@@ -60,10 +64,10 @@ async def connect_as_stranger(peers: Sequence[Endpoint], ca_pem: str) -> Convers
                 stream = trio.SSLStream(await trio.open_tcp_stream(endpoint.address, endpoint.port), context)
                 await stream.do_handshake()
             node_id_of(stream.getpeercert(binary_form=True) or b"")
-            return Conversation(stream, endpoint.address, endpoint.port)
+            return AnonymousConnection(stream, endpoint.address, endpoint.port)
         except (trio.TooSlowError, ProtocolError, *NETWORK_ERRORS) as error:
             why = f"no member's peer port answers; the last tried was {where}: {error or 'no answer'}"
-            failure = OtherCaError if is_of_other_ca(error) else DecodeError
+            failure = OtherCaError if is_untrusted_ca_error(error) else DecodeError
             if stream is not None:
                 await trio.aclose_forcefully(stream)
     raise failure(why)

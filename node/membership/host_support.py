@@ -15,10 +15,10 @@ ARCHITECTURES_OF_32_BITS = ("386", "arm", "mips", "mipsle")
 
 async def check_capabilities(engine: EngineVersion | None) -> list[Finding]:
     """Return a warning for each capability that this host lacks; `engine` is None if Docker has not answered."""
-    return [*(judge_engine(engine) if engine else ()), *judge_restic(await _ask_restic())]
+    return [*(engine_warnings(engine) if engine else ()), *restic_warnings(await _restic_version_output())]
 
 
-def judge_engine(engine: EngineVersion) -> list[Finding]:
+def engine_warnings(engine: EngineVersion) -> list[Finding]:
     """Return the warnings that follow from what Docker says about its host."""
     findings = []
     if not engine.has_memory_cgroup:
@@ -34,7 +34,7 @@ def judge_engine(engine: EngineVersion) -> list[Finding]:
     return findings
 
 
-def judge_restic(output: str) -> list[Finding]:
+def restic_warnings(output: str) -> list[Finding]:
     """Return a warning unless the output of `restic version` names a release that Corral can use."""
     found = re.match(r"restic ([0-9]{1,4})\.([0-9]{1,4})", output)
     if found and (int(found[1]), int(found[2])) >= MIN_RESTIC:
@@ -44,7 +44,7 @@ def judge_restic(output: str) -> list[Finding]:
     return [Finding("restic", "warn", f"{detail}, so the volumes of this host cannot be backed up", advice)]
 
 
-async def _ask_restic() -> str:
+async def _restic_version_output() -> str:
     with suppress(OSError):
         return (await run_program(["restic", "version"], timeout=RESTIC_TIMEOUT)).stdout
     return ""

@@ -1,8 +1,7 @@
-"""The checks before a join, on both sides; `node doctor` repeats them between running hosts.
+"""Pre-flight checks before a join, on both sides; `node doctor` repeats them between running hosts.
 
-Checks this host and the path to another, writes nothing, and returns findings that say what to do.
-node/membership/probes
-sends the packets; protocol/admission checks what the cluster requires of a host.
+They check this host and the network path to another, write nothing, and return findings with advice.
+node.membership.probes sends the packets; protocol.admission checks what the cluster requires of a host.
 """
 
 import errno
@@ -21,7 +20,7 @@ from dns.control import ControlClient, ControlError
 from dns.listen import bind_socket
 from dns.upstream import parse_server
 from node.membership.host_support import check_capabilities
-from node.membership.probes import Reached, probe_path_mtu, probe_tcp, probe_udp
+from node.membership.probes import PortProbeResult, probe_path_mtu, probe_tcp, probe_udp
 from node.plan.host.firewall_advice import CONTROL_PORTS, Firewall, describe_firewall, ports_for
 from node.ports import EngineVersion
 from node.runtime.logs import describe_error
@@ -40,7 +39,7 @@ ALARM_DAYS = 14
 """Certificates are renewed 30 days before they expire; fewer than these days left means that renewal fails."""
 DAY_SECONDS = 86400.0
 ORCHESTRATION = "orchestration"
-"""The check by which a member names the choice of the environment, unless it is Cattle."""
+"""Name of the finding that tells a joining host its environment's orchestrator, unless that is Cattle."""
 _PATH_MTU = "path MTU"
 
 AskVersion = Callable[[], Awaitable[EngineVersion]]
@@ -48,11 +47,11 @@ FindFirewall = Callable[[], Awaitable[Firewall | None]]
 
 
 async def find_no_firewall() -> None:
-    """Stand for node.network.overlay.firewall.find_firewall where the host's rules do not matter."""
+    """Report no firewall; a stub for `find_firewall` where the host's rules do not matter."""
 
 
 @dataclass(frozen=True, slots=True)
-class Local:
+class LocalRequirements:
     """The ports, folders and networks that a host is going to use, for `check_local`."""
 
     data_dir: Path
@@ -80,7 +79,7 @@ class Local:
     find_firewall: FindFirewall = find_no_firewall
 
 
-async def check_local(local: Local, ask_version: AskVersion) -> tuple[Finding, ...]:
+async def check_local(local: LocalRequirements, ask_version: AskVersion) -> tuple[Finding, ...]:
     """Run the checks that need no other host."""
     docker, version = await ask_docker(ask_version)
     findings = [
@@ -98,7 +97,7 @@ async def check_local(local: Local, ask_version: AskVersion) -> tuple[Finding, .
             check_overlay(local.kernel, local.overlay_mode),
             check_firewall(local.kernel),
             check_range(local.range_in_use, local.overlay_network),
-            *[await check_names(each, local.dns_socket) for each in local.dns_listen],
+            *[await check_dns_port(each, local.dns_socket) for each in local.dns_listen],
             *await check_host_firewall(local.find_firewall, local.api_port, local.peer_port, local.overlay_port),
         ]
     return tuple(findings)
@@ -112,7 +111,7 @@ async def check_host_firewall(
 
 
 async def no_firewall() -> tuple[Finding, ...]:
-    """Stand for `check_host_firewall` on a host without an overlay."""
+    """Return no findings; a stub for `check_host_firewall` on a host without an overlay."""
     return ()
 
 
@@ -152,12 +151,12 @@ def check_port(what: str, kind: str, address: str, port: int, option: str) -> Fi
             if kind == "TCP":
                 sock.listen(1)
         except OSError as error:
-            return Finding(check, "fail", *_why_not(error, kind, address, port, option))
+            return Finding(check, "fail", *_explain_bind_error(error, kind, address, port, option))
     return Finding(check, "ok", "free on this host")
 
 
-async def check_names(listen: str, control: Path | None) -> Finding:
-    """Fail if another program than our DNS server has the address where containers ask for names."""
+async def check_dns_port(listen: str, control: Path | None) -> Finding:
+    """Fail if a program other than our DNS server listens on the address that containers send DNS queries to."""
     address = parse_server(listen)
     check = f"DNS port {address[1]}"
     try:
@@ -183,13 +182,13 @@ async def _has_our_server(control: Path | None, label: str) -> bool:
         return False
 
 
-def _check_overlay_port(local: Local, port: int) -> Finding:
+def _check_overlay_port(local: LocalRequirements, port: int) -> Finding:
     if port == local.tunnel_port:
         return Finding(f"overlay port UDP {port}", "ok", "held by the tunnel of the former membership")
     return check_port("overlay port", "UDP", local.address, port, "--overlay-port")
 
 
-def _why_not(error: OSError, kind: str, address: str, port: int, option: str) -> tuple[str, str]:
+def _explain_bind_error(error: OSError, kind: str, address: str, port: int, option: str) -> tuple[str, str]:
     if error.errno == errno.EADDRINUSE:
         flag = "t" if kind == "TCP" else "u"
         find = f"see who holds it: `ss -ln{flag}p 'sport = :{port}'`"
@@ -220,10 +219,10 @@ def check_disk(folder: Path) -> Finding:
         return Finding("disk", "fail", f"{there} is no folder", choose)
     if not os.access(there, os.W_OK | os.X_OK):
         return Finding("disk", "fail", f"{there} cannot be written", choose)
-    return judge_space(str(folder), shutil.disk_usage(there).free)
+    return check_free_space(str(folder), shutil.disk_usage(there).free)
 
 
-def judge_space(folder: str, free_bytes: int) -> Finding:
+def check_free_space(folder: str, free_bytes: int) -> Finding:
     """Fail without room for the log and a snapshot; warn when there will soon be none."""
     detail = f"{free_bytes // 2**20} MiB free for {folder}"
     if free_bytes < DISK_FAIL_BYTES:
@@ -269,18 +268,18 @@ async def probe_pair(me: str, target: ProbeTarget, key: bytes, *, timeout: float
 
     async def try_tcp() -> None:
         got = await probe_tcp(target.address, target.peer_port, key if target.is_listening else None, timeout=timeout)
-        found["tcp"] = _judge_port(me, target, "peer port", "TCP", target.peer_port, got)
+        found["tcp"] = _port_finding(me, target, "peer port", "TCP", target.peer_port, got)
 
     async def try_udp() -> None:
         got = await probe_udp(target.address, target.peer_port, key, timeout=timeout)
-        found["udp"] = _judge_port(me, target, "peer port", "UDP", target.peer_port, got)
+        found["udp"] = _port_finding(me, target, "peer port", "UDP", target.peer_port, got)
         if got.ok:
             mtus[0] = await probe_path_mtu(target.address, target.peer_port, key, mtu=target.mtu)
-            found["mtu"] = judge_mtu(me, target.name, mtus[0], target.mtu)
+            found["mtu"] = check_path_mtu(me, target.name, mtus[0], target.mtu)
 
     async def try_overlay(port: int) -> None:
         got = await probe_udp(target.address, port, key, timeout=timeout)
-        found["overlay"] = _judge_port(me, target, "overlay port", "UDP", port, got)
+        found["overlay"] = _port_finding(me, target, "overlay port", "UDP", port, got)
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(try_tcp)
@@ -298,11 +297,11 @@ async def probe_orchestrator(me: str, host: "Host", orchestration: str) -> list[
     for port, kind in ports_for(orchestration):
         if kind == "tcp" and (status.is_control or port not in CONTROL_PORTS):
             got = await probe_tcp(host.address, port, None)
-            findings.append(_judge_port(me, target, "orchestrator port", "TCP", port, got))
+            findings.append(_port_finding(me, target, "orchestrator port", "TCP", port, got))
     return findings
 
 
-def _judge_port(me: str, target: ProbeTarget, what: str, kind: str, port: int, got: Reached) -> Finding:
+def _port_finding(me: str, target: ProbeTarget, what: str, kind: str, port: int, got: PortProbeResult) -> Finding:
     check = f"{what} {kind} {port}"
     if got.seconds is not None:
         return Finding(check, "ok", f"{me} → {target.name}, {got.seconds * 1000:.1f} ms")
@@ -323,7 +322,7 @@ def _judge_port(me: str, target: ProbeTarget, what: str, kind: str, port: int, g
     )
 
 
-def judge_mtu(me: str, other: str, found: int | None, wanted: int) -> Finding:
+def check_path_mtu(me: str, other: str, found: int | None, wanted: int) -> Finding:
     """Compare the path's MTU with the interface's; a smaller one is only a warning, since the overlay adapts to it."""
     if found is None or found < MIN_PATH_MTU:
         carried = "no packet of a useful size" if found is None else f"{found} bytes"
@@ -334,7 +333,7 @@ def judge_mtu(me: str, other: str, found: int | None, wanted: int) -> Finding:
     return Finding(_PATH_MTU, "ok", f"{found} bytes")
 
 
-def merge_ways(there: Iterable[Finding], back: Iterable[Finding]) -> tuple[Finding, ...]:
+def merge_directions(there: Iterable[Finding], back: Iterable[Finding]) -> tuple[Finding, ...]:
     """Merge the findings of both directions: one line if both are ok, otherwise one for each."""
     rest = list(back)
     merged: list[Finding] = []

@@ -17,7 +17,14 @@ from ipaddress import ip_address
 import msgspec
 import trio
 
-from protocol.probe import ANSWER_BYTES, MAGIC, MAX_PROBE_BYTES, ProbeKeys, decode_answer, encode_question
+from protocol.probe import (
+    MAGIC,
+    MAX_PROBE_BYTES,
+    RESPONSE_BYTES,
+    ProbeKeys,
+    decode_probe_response,
+    encode_probe_request,
+)
 
 LOG = logging.getLogger(__name__)
 
@@ -36,8 +43,11 @@ _IP_MTU_DISCOVER, _IPV6_MTU_DISCOVER, _PMTUDISC_PROBE = 10, 23, 3
 _SO_ATTACH_FILTER, _IP_PKTINFO = 26, 8
 
 
-class Reached(msgspec.Struct, frozen=True):
-    """The time until the answer, or None without an answer; then `error` is the kernel's error, or None for silence."""
+class PortProbeResult(msgspec.Struct, frozen=True):
+    """The result of probing a port.
+
+    `seconds` is the time until the response, or None on failure.  `error` is then the reason, or None for a timeout.
+    """
 
     seconds: float | None
     error: str | None = None
@@ -53,7 +63,7 @@ def header_bytes(address: str) -> int:
     return 48 if ip_address(address).version == 6 else 28
 
 
-async def probe_tcp(address: str, port: int, key: bytes | None, *, timeout: float = 2.0) -> Reached:
+async def probe_tcp(address: str, port: int, key: bytes | None, *, timeout: float = 2.0) -> PortProbeResult:
     """Connect to a port; with a key, also check that the expected host answers there."""
     start = trio.current_time()
     with trio.move_on_after(timeout):
@@ -61,27 +71,27 @@ async def probe_tcp(address: str, port: int, key: bytes | None, *, timeout: floa
             with _socket(address, socket.SOCK_STREAM) as sock:
                 await sock.connect((address, port))
                 if key is not None and not await _exchange(trio.SocketStream(sock), key):
-                    return Reached(None, "another program answers there")
+                    return PortProbeResult(None, "another program answers there")
         except OSError as error:
-            return Reached(None, _why(error))
+            return PortProbeResult(None, _error_text(error))
         except trio.BrokenResourceError:
-            return Reached(None, "the connection was cut")
-        return Reached(trio.current_time() - start)
-    return Reached(None)
+            return PortProbeResult(None, "the connection was cut")
+        return PortProbeResult(trio.current_time() - start)
+    return PortProbeResult(None)
 
 
 async def _exchange(stream: trio.SocketStream, key: bytes) -> bool:
-    await stream.send_all(encode_question(key, 1))
+    await stream.send_all(encode_probe_request(key, 1))
     got = b""
-    while len(got) < ANSWER_BYTES:
-        more = await stream.receive_some(ANSWER_BYTES - len(got))
+    while len(got) < RESPONSE_BYTES:
+        more = await stream.receive_some(RESPONSE_BYTES - len(got))
         if not more:
             return False
         got += more
-    return decode_answer(key, got) is not None
+    return decode_probe_response(key, got) is not None
 
 
-async def probe_udp(address: str, port: int, key: bytes, *, timeout: float = 2.0) -> Reached:
+async def probe_udp(address: str, port: int, key: bytes, *, timeout: float = 2.0) -> PortProbeResult:
     """Send up to TRIES probes within `timeout`; one answer is enough."""
     start = trio.current_time()
     error: str | None = None
@@ -89,19 +99,19 @@ async def probe_udp(address: str, port: int, key: bytes, *, timeout: float = 2.0
         try:
             await sock.connect((address, port))
         except OSError as failure:
-            return Reached(None, _why(failure))
+            return PortProbeResult(None, _error_text(failure))
         for attempt in range(TRIES):
             with trio.move_on_after(timeout / TRIES):
                 try:
-                    await sock.send(encode_question(key, attempt))
-                    while decode_answer(key, await sock.recv(MAX_PROBE_BYTES)) is None:
+                    await sock.send(encode_probe_request(key, attempt))
+                    while decode_probe_response(key, await sock.recv(MAX_PROBE_BYTES)) is None:
                         continue
-                    return Reached(trio.current_time() - start)
+                    return PortProbeResult(trio.current_time() - start)
                 except OSError as failure:
                     # The ICMP error may be temporary, while the other side opens its port: try again.
-                    error = _why(failure)
+                    error = _error_text(failure)
                     await trio.sleep(timeout / TRIES)
-    return Reached(None, error)
+    return PortProbeResult(None, error)
 
 
 async def probe_path_mtu(address: str, port: int, key: bytes, *, mtu: int, timeout: float = 1.0) -> int | None:
@@ -117,7 +127,7 @@ async def probe_path_mtu(address: str, port: int, key: bytes, *, mtu: int, timeo
             await _send_sizes(sock, key, attempt, [size - overhead for size in sizes if size > best])
             with trio.move_on_after(timeout / TRIES):
                 while best != sizes[0]:
-                    best = max(best, await _next_arrived(sock, key) + overhead)
+                    best = max(best, await _next_acknowledged_size(sock, key) + overhead)
             if best == sizes[0]:
                 break
     return best if best >= MIN_MTU else None
@@ -128,17 +138,17 @@ async def _send_sizes(sock: trio.socket.SocketType, key: bytes, attempt: int, si
         # A router's "too big" for an earlier probe makes the next send fail: that packet was not sent, so try again.
         for _ in range(TRIES):
             try:
-                await sock.send(encode_question(key, attempt, size))
+                await sock.send(encode_probe_request(key, attempt, size))
                 break
             except OSError as error:
                 if error.errno not in (errno.EMSGSIZE, errno.ECONNREFUSED, errno.EHOSTUNREACH, errno.ENETUNREACH):
                     raise
 
 
-async def _next_arrived(sock: trio.socket.SocketType, key: bytes) -> int:
+async def _next_acknowledged_size(sock: trio.socket.SocketType, key: bytes) -> int:
     while True:
         try:
-            answer = decode_answer(key, await sock.recv(MAX_PROBE_BYTES))
+            answer = decode_probe_response(key, await sock.recv(MAX_PROBE_BYTES))
         except OSError:
             await trio.sleep(0.01)  # A queued ICMP error: read on.
             continue
@@ -146,7 +156,7 @@ async def _next_arrived(sock: trio.socket.SocketType, key: bytes) -> int:
             return answer.arrived_bytes
 
 
-def _why(error: OSError) -> str:
+def _error_text(error: OSError) -> str:
     # trio adds the address to `strerror`, and the finding names it already.
     return os.strerror(error.errno) if error.errno else str(error)
 
@@ -240,8 +250,8 @@ class ProbeListener:
     async def _answer_stream(self, stream: trio.SocketStream) -> None:
         question = b""
         try:
-            while len(question) < ANSWER_BYTES:
-                more = await stream.receive_some(ANSWER_BYTES - len(question))
+            while len(question) < RESPONSE_BYTES:
+                more = await stream.receive_some(RESPONSE_BYTES - len(question))
                 if not more:
                     return
                 question += more

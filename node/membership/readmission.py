@@ -1,7 +1,8 @@
-"""Brings back a host whose certificate has ended, or is of a CA that was replaced: both sides of protocol.readmission.
+"""Readmission of a host whose certificate has expired or is from a replaced CA: both sides of protocol.readmission.
 
-A host without a leader looks whether that is the reason, and asks.  The leader signs after an administrator's yes.  The
-host believes only members with a certificate of a CA that it trusts, or of the one that root on it has named.
+A host without a leader checks whether its certificate is the cause, and requests a new one.  The leader signs it after
+an administrator approves.  The host trusts only members whose certificate is from a CA that it already trusts, or from
+the CA that its root user has specified.
 """
 
 import hmac
@@ -14,9 +15,9 @@ import trio
 from msgspec.structs import replace
 
 from node.consensus.driver import Consensus
-from node.membership.admission import Admission, Renewal
+from node.membership.admission import Admission, RenewalRequest
 from node.membership.certificate_renewal import CertificateRenewal
-from node.membership.conversation import Conversation, OtherCaError
+from node.membership.conversation import AnonymousConnection, OtherCaError
 from node.model import Host, RefusedError, host_of_node
 from node.model.sealing import seal_bytes
 from node.parts import Part
@@ -34,16 +35,16 @@ from protocol.messages import Kind
 from protocol.readmission import ReadmitReply, ReadmitRequest, challenge_context
 from protocol.seal import open_sealed
 
-Connect = Callable[[Sequence[Endpoint], str], Awaitable[Conversation]]
+Connect = Callable[[Sequence[Endpoint], str], Awaitable[AnonymousConnection]]
 
-PATIENCE = 3.0
+NO_LEADER_GRACE = 3.0
 """Seconds without a leader before a host looks for the reason."""
-ASK_EVERY = 5.0
-ASK_TIMEOUT = 10.0
-SHOWN = 60.0
-"""Seconds for which a member shows that a host asks."""
-MAX_ASKED = 16
-AT_REST = 3600.0
+REQUEST_INTERVAL = 5.0
+REQUEST_TIMEOUT = 10.0
+REQUEST_ALARM_SECONDS = 60.0
+"""How long a member shows an alarm after a host's latest readmission request."""
+MAX_QUERIED_HOSTS = 16
+IDLE_INTERVAL = 3600.0
 
 log = logging.getLogger("corral.certificate")
 
@@ -52,20 +53,20 @@ READMIT = Rpc(
     Kind.READMIT,
     msgpack_codec(ReadmitRequest),
     msgpack_codec(ReadmitReply),
-    timeout=ASK_TIMEOUT,
+    timeout=REQUEST_TIMEOUT,
     senders=Senders.HOSTS_AND_STRANGERS,
 )
 
 
 @dataclass(slots=True, eq=False)
 class Readmission:
-    """The members' side: the leader decides, and the others pass requests on."""
+    """Serves readmission requests: the leader decides, and other members forward to it."""
 
     consensus: Consensus
     link: Link
     admission: Admission
-    _asking: dict[NodeId, tuple[str, float]] = field(default_factory=dict)
-    """Hosts that have proved who they are: from where, and when."""
+    _pending: dict[NodeId, tuple[str, float]] = field(default_factory=dict)
+    """Authenticated hosts that await approval, with the address and time of their latest request."""
 
     @property
     def part(self) -> Part:
@@ -73,23 +74,23 @@ class Readmission:
 
     @property
     def alarms(self) -> list[str]:
-        """The hosts that wait for a yes, and those that have another CA."""
-        if not (self._asking or self.link.with_other_ca) or self.consensus.raft.leader is None:
+        """Alarms for hosts that await approval, and for hosts that use another CA."""
+        if not (self._pending or self.link.with_other_ca) or self.consensus.raft.leader is None:
             return []
         state = self.consensus.state
-        others = [host_of_node(state, node) for node in sorted(self.link.with_other_ca - {*self._asking})]
-        return self._describe_asking() + [
+        others = [host_of_node(state, node) for node in sorted(self.link.with_other_ca - {*self._pending})]
+        return self._describe_pending() + [
             f"{host.name} has another CA: if it has missed a rotation, see `node host readmit {host.name}`; "
             "if `node recover` ran there, this host was given up"
             for host in others
             if host is not None
         ]
 
-    def _describe_asking(self) -> list[str]:
+    def _describe_pending(self) -> list[str]:
         return [
             f"{host.name} at {address} has no valid certificate, and asks to return: `node host readmit {host.name}`"
-            for node, (address, at) in self._asking.items()
-            if trio.current_time() < at + SHOWN
+            for node, (address, at) in self._pending.items()
+            if trio.current_time() < at + REQUEST_ALARM_SECONDS
             and (host := host_of_node(self.consensus.state, node)) is not None
             and not is_readmitted(host, round(self.admission.now() * 1000))
         ]
@@ -107,9 +108,9 @@ class Readmission:
         else:
             reply = await READMIT.call(self.link, leader, request)
         if reply.verdict == "waiting":
-            self._asking[node] = (request.address, trio.current_time())
+            self._pending[node] = (request.address, trio.current_time())
         elif reply.verdict == "granted":
-            self._asking.pop(node, None)
+            self._pending.pop(node, None)
         return reply
 
     def _decide(self, node: NodeId, request: ReadmitRequest) -> ReadmitReply:
@@ -125,7 +126,7 @@ class Readmission:
             return ReadmitReply("challenge", challenge=self._seal(host, proof, context))
         if not is_readmitted(host, round(now * 1000)):
             return ReadmitReply("waiting")
-        certificate = self.admission.renew(Renewal(request.csr), node)
+        certificate = self.admission.renew(RenewalRequest(request.csr), node)
         log.info("readmitted %s at %s", host.name, request.address)
         return ReadmitReply("granted", certificate=certificate, ca_step=state.cluster.ca_step)
 
@@ -138,7 +139,7 @@ class Readmission:
 
 @dataclass(slots=True, eq=False)
 class Rejoiner:
-    """The side of the host that is locked out."""
+    """Requests readmission for this host while it is locked out of the cluster."""
 
     consensus: Consensus
     renewal: CertificateRenewal
@@ -160,19 +161,22 @@ class Rejoiner:
         return (self._alarm,) if self._alarm and self.consensus.raft.leader is None else ()
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Ask whenever this host has no leader, until cancelled."""
+        """Contact the members whenever this host has no leader, until cancelled."""
         task_status.started()
         while True:
             if self.consensus.raft.leader is not None:
                 self._alarm, self._named, self.has_met_leader = "", None, False
-                await self.wakeup.wait(at_most=AT_REST)
-                await trio.sleep(PATIENCE)
+                await self.wakeup.wait(at_most=IDLE_INTERVAL)
+                await trio.sleep(NO_LEADER_GRACE)
                 continue
             await self.ask_members()
-            await self.wakeup.wait(at_most=ASK_EVERY, apart=1.0)
+            await self.wakeup.wait(at_most=REQUEST_INTERVAL, apart=1.0)
 
     async def rejoin(self, ca_pem: str | None, peers: Sequence[Endpoint]) -> None:
-        """Root's word on this host: believe the members with this CA; without one, sign with this host's own key."""
+        """Handle `node cluster rejoin`: request readmission from `peers`, trusting `ca_pem`.
+
+        Without `ca_pem`, sign a new certificate with this host's own copy of the CA key.
+        """
         if self.consensus.raft.leader is not None:
             raise RefusedError("Conflict", "this host has a leader, so it is not locked out: see `node status`")
         if ca_pem is None:
@@ -185,18 +189,18 @@ class Rejoiner:
         self.wakeup.set()
 
     async def ask_members(self) -> None:
-        """Ask all at once: each then shows that this host asks."""
+        """Request readmission from several members concurrently, so that each of them shows the alarm."""
         me, verdicts = self.renewal.identity.current, set[str]()
         hosts = [host for host in self.consensus.state.hosts.values() if host.removed is None and host.node != me.node]
         hosts.sort(key=lambda host: host.node not in self.consensus.raft.config.voters)
         ca_pem, peers = self._named or (me.ca_pem, [Endpoint(host.address, host.peer_port) for host in hosts])
 
         async def ask(peer: Endpoint) -> None:
-            with trio.move_on_after(ASK_TIMEOUT), suppress(ProtocolError, trio.TooSlowError, *NETWORK_ERRORS):
+            with trio.move_on_after(REQUEST_TIMEOUT), suppress(ProtocolError, trio.TooSlowError, *NETWORK_ERRORS):
                 verdicts.add(await self._ask(peer, ca_pem))
 
         async with trio.open_nursery() as nursery:
-            for peer in peers[:MAX_ASKED]:
+            for peer in peers[:MAX_QUERIED_HOSTS]:
                 nursery.start_soon(ask, peer)
         if (alarm := self._describe(verdicts)) not in ("", self._alarm):
             log.error("%s", alarm)
@@ -208,15 +212,15 @@ class Rejoiner:
         except OtherCaError:
             return "other CA"
         try:
-            # A certificate of the only CA that both sides know needs no question.
-            if not (self._named or self._has_ended or len(pki.certificates_from_pem(ca_pem)) > 1):
+            # No request is needed if our certificate is unexpired and the peer uses the only CA that we trust.
+            if not (self._named or self._has_expired or len(pki.certificates_from_pem(ca_pem)) > 1):
                 return "valid"
-            return await self._converse(conversation, ca_pem)
+            return await self._request_readmission(conversation, ca_pem)
         finally:
             with trio.CancelScope(shield=True):
                 await trio.aclose_forcefully(conversation.stream)
 
-    async def _converse(self, conversation: Conversation, ca_pem: str) -> str:
+    async def _request_readmission(self, conversation: AnonymousConnection, ca_pem: str) -> str:
         me = self.renewal.identity.current
         csr = pki.new_csr(me.node, pki.key_from_pem(me.key_pem.encode()))
         request = ReadmitRequest(pki.certificate_to_der(self.renewal.certificate), csr)
@@ -233,7 +237,7 @@ class Rejoiner:
         return reply.verdict
 
     @property
-    def _has_ended(self) -> bool:
+    def _has_expired(self) -> bool:
         return self.renewal.now() > self.renewal.certificate.not_valid_after_utc.timestamp()
 
     def _describe(self, verdicts: set[str]) -> str:
@@ -248,7 +252,7 @@ class Rejoiner:
             return f"THIS HOST HAS NO VALID CERTIFICATE, and asks to return: {readmit}"
         if "other CA" in verdicts and "valid" not in verdicts:
             return f"THE OTHER HOSTS HAVE ANOTHER CA: {readmit}, and then here the command that it prints"
-        if self._has_ended:
+        if self._has_expired:
             own = "`node cluster rejoin` on each voter if their certificates have ended too"
             return f"THIS HOST'S CERTIFICATE HAS ENDED, or its clock is wrong: {readmit}; first {own}"
         return ""

@@ -1,8 +1,7 @@
-"""`node recover` in the daemon: asks the survivors, and has the one with the most complete log form a new Raft group.
+"""Recovery from quorum loss (`node recover`): the surviving host with the most complete log founds a new Raft group.
 
-Nothing changes before the founder's one write to its disk, and all that follows happens by itself.  So a recovery that
-is killed has happened or not.  node.plan.host.recovery has the rules, and "Recovering a lost majority" in
-docs/architecture.md the reasons.
+Recovery is atomic: nothing changes before the founder's single disk write, and everything after it is automatic.
+node.plan.host.recovery has the rules, and "Recovering a lost majority" in docs/architecture.md the reasons.
 """
 
 import logging
@@ -44,11 +43,11 @@ from protocol.messages import Kind
 from protocol.raft.core import Raft
 from protocol.raft.messages import Entry, EntryKind
 
-SILENT_AFTER, ALIVE_SILENT_AFTER = 0.8, 3.0
+SURVEY_TIMEOUT, ALIVE_SURVEY_TIMEOUT = 0.8, 3.0
 """Seconds that a host has for its report; longer while gossip counts it as alive."""
-ASK_AGAIN = 0.1
+SURVEY_RETRY_DELAY = 0.1
 FOUND_TIMEOUT = 120.0
-"""For the largest state on a slow disk."""
+"""Seconds allowed for founding the new Raft group; enough for the largest state on a slow disk."""
 FOLLOW_TIMEOUT, FOLLOW_POLL = 10.0, 0.02
 MAX_REFERRALS = 3
 CHANGED = "the hosts or their logs have changed meanwhile, and nothing was done: run `node recover` again"
@@ -56,15 +55,15 @@ CHANGED = "the hosts or their logs have changed meanwhile, and nothing was done:
 log = logging.getLogger("corral.recovery")
 
 
-class RecoveryOrder(msgspec.Struct, frozen=True):
-    """Asks a host for the plan of a recovery from its log, or has it carried out."""
+class RecoveryRequest(msgspec.Struct, frozen=True):
+    """Requests that a host plan a recovery from its own log, or execute it."""
 
     give_up: Voters | None = None
     """The voters that a person has agreed to give up; None: change nothing."""
 
 
-class RecoveryAnswer(msgspec.Struct, frozen=True):
-    """One of the three is set."""
+class RecoveryReply(msgspec.Struct, frozen=True):
+    """A plan, a referral to another host, or a refusal.  Exactly one field is set."""
 
     plan: RecoveryPlan | None = None
     ask: NodeId | None = None
@@ -73,9 +72,9 @@ class RecoveryAnswer(msgspec.Struct, frozen=True):
 
 
 SURVEY: Rpc[Voters, LogReport] = Rpc(
-    Kind.SURVEY, msgpack_codec(Voters), msgpack_codec(LogReport), timeout=ALIVE_SILENT_AFTER
+    Kind.SURVEY, msgpack_codec(Voters), msgpack_codec(LogReport), timeout=ALIVE_SURVEY_TIMEOUT
 )
-RECOVER = Rpc(Kind.RECOVER, msgpack_codec(RecoveryOrder), msgpack_codec(RecoveryAnswer), timeout=FOUND_TIMEOUT)
+RECOVER = Rpc(Kind.RECOVER, msgpack_codec(RecoveryRequest), msgpack_codec(RecoveryReply), timeout=FOUND_TIMEOUT)
 """Any host may send this, since root on any host administers the cluster."""
 
 
@@ -90,13 +89,13 @@ class SurvivorLink(PeerClient, Protocol):
 
 @dataclass(slots=True, eq=False)
 class Recoverer:
-    """This host's part in recoveries: its own, and those that others have started."""
+    """Plans and executes recoveries, and serves the recovery RPCs of other hosts."""
 
     me: NodeId
     consensus: Consensus
     link: SurvivorLink
     takes_part: Callable[[], bool]
-    """Whether this node's claim lets it be its host."""
+    """Returns whether this node has passed the check for cloned hosts in node.membership.claims."""
     now_ms: Callable[[], int]
     rng: Random
     offload: Offload
@@ -106,22 +105,22 @@ class Recoverer:
 
     @property
     def part(self) -> Part:
-        handlers = SURVEY.serve(self._handle_survey) | RECOVER.serve(lambda _, order: self._obey(order))
+        handlers = SURVEY.serve(self._handle_survey) | RECOVER.serve(lambda _, request: self._handle_request(request))
         return Part("recovery", handlers=handlers)
 
     async def plan(self) -> RecoveryPlan:
         """Return what a recovery would do now; RefusedError if there must be none."""
-        answer = RecoveryAnswer(ask=self.me)
+        answer = RecoveryReply(ask=self.me)
         for _ in range(MAX_REFERRALS):
             if answer.ask is not None:
-                answer = await self._order(answer.ask, RecoveryOrder())
+                answer = await self._send_request(answer.ask, RecoveryRequest())
         return _plan_in(answer)
 
     async def recover(self, founder: NodeId, give_up: Sequence[NodeId]) -> RecoveryPlan:
         """Carry out a plan, unless it is out of date; return once this host takes changes again, if that is soon."""
         if founder not in {*host_names(self.consensus.state), *self.consensus.members}:
             raise RefusedError("Conflict", CHANGED)
-        plan = _plan_in(await self._order(founder, RecoveryOrder(tuple(give_up))))
+        plan = _plan_in(await self._send_request(founder, RecoveryRequest(tuple(give_up))))
         with trio.move_on_after(FOLLOW_TIMEOUT):
             while generation_of(self.consensus.state).founder != founder or self.consensus.stale_since is not None:
                 await trio.sleep(FOLLOW_POLL)
@@ -131,30 +130,30 @@ class Recoverer:
         await trio.lowlevel.checkpoint()
         return self._report(voters)
 
-    async def _order(self, node: NodeId, order: RecoveryOrder) -> RecoveryAnswer:
+    async def _send_request(self, node: NodeId, request: RecoveryRequest) -> RecoveryReply:
         try:
-            return await RECOVER.call(self.link, node, order)
+            return await RECOVER.call(self.link, node, request)
         except RpcError as error:
             why = f"the host with the most complete log did not finish: {error}"
             raise OutcomeUnknown(
                 f"{why}; see `node status`, and run `node recover` again if there is no leader"
             ) from None
 
-    async def _obey(self, order: RecoveryOrder) -> RecoveryAnswer:
+    async def _handle_request(self, request: RecoveryRequest) -> RecoveryReply:
         try:
-            if order.give_up is None:
+            if request.give_up is None:
                 return await self._attempt(None)
             # Reports show the lock from before the survey on: of two founders, at least one sees the other.
             async with self._founding:
-                return await self._attempt(order.give_up)
+                return await self._attempt(request.give_up)
         except RefusedError as refusal:
-            return RecoveryAnswer(refusal=str(refusal))
+            return RecoveryReply(refusal=str(refusal))
 
-    async def _attempt(self, give_up: Sequence[NodeId] | None) -> RecoveryAnswer:
+    async def _attempt(self, give_up: Sequence[NodeId] | None) -> RecoveryReply:
         """Plan a recovery from this host's log, and carry it out if it gives up exactly `give_up`."""
         consensus, survey = self.consensus, await self._survey()
         if (founder := pick_founder(survey)) != self.me:
-            return RecoveryAnswer(ask=founder)
+            return RecoveryReply(ask=founder)
         index, lost = consensus.applied_index, lost_voters(survey, self.me)
         if index < consensus.raft.snapshot_index or (give_up is not None and set(give_up) != set(lost)):
             raise RefusedError("Conflict", CHANGED)
@@ -167,21 +166,21 @@ class Recoverer:
         after: State = await self.offload(recovered_state, before, self.me, generation, lost, now, self.rng)
         plan: RecoveryPlan = await self.offload(describe_recovery, before, after, survey, self.me, len(entries))
         if give_up is None:
-            return RecoveryAnswer(plan)
-        await self._found(after, generation, survey)
+            return RecoveryReply(plan)
+        await self._found_group(after, generation, survey)
         log.warning("this host has recovered the cluster, and given up %s", ", ".join(plan.give_up.values()) or "none")
-        return RecoveryAnswer(msgspec.structs.replace(plan, is_done=True))
+        return RecoveryReply(msgspec.structs.replace(plan, is_done=True))
 
-    async def _found(self, state: State, generation: Index, survey: Survey) -> None:
+    async def _found_group(self, state: State, generation: Index, survey: Survey) -> None:
         consensus, own = self.consensus, survey[self.me]
 
         def is_unchanged(raft: Raft) -> bool:
-            """The old majority may have come back since the survey."""
+            """Return whether the survey still holds; the old majority may have come back since."""
             is_same = (raft.last_term, raft.last_index) == (own.last_term, own.last_index)
             return is_same and raft.leader is None and not consensus.fence.is_moving
 
         snapshot = await self.offload(first_snapshot, state, max(each.term for each in survey.values()))
-        await consensus.keep_old_data(generation)
+        await consensus.back_up_old_data(generation)
         with trio.move_on_after(FOUND_TIMEOUT):
             await consensus.found_group(snapshot, is_unchanged)
             if generation_of(consensus.state).number != generation:
@@ -206,13 +205,13 @@ class Recoverer:
         return survey
 
     async def _ask(self, node: NodeId, voters: Voters, survey: dict[NodeId, LogReport]) -> None:
-        with trio.move_on_after(ALIVE_SILENT_AFTER if self._is_alive(node) else SILENT_AFTER):
+        with trio.move_on_after(ALIVE_SURVEY_TIMEOUT if self._is_alive(node) else SURVEY_TIMEOUT):
             while node not in survey:
                 self.link.hint_changed(node)
                 with suppress(RpcError):
                     survey[node] = await SURVEY.call(self.link, node, voters)
                     return
-                await trio.sleep(ASK_AGAIN)
+                await trio.sleep(SURVEY_RETRY_DELAY)
 
     def _report(self, asked: Voters) -> LogReport:
         consensus, raft = self.consensus, self.consensus.raft
@@ -224,7 +223,7 @@ class Recoverer:
             last_index=raft.last_index,
             voters=raft.config.voters,
             leader=raft.leader,
-            is_fit=self.takes_part() and consensus.why_disk_fails is None and not consensus.crash_loop.bars(),
+            is_fit=self.takes_part() and consensus.why_disk_fails is None and not consensus.crash_loop.is_blocking(),
             is_founding=self._founding.locked() or consensus.is_founding,
             alive=tuple(filter(self._is_alive, asked)),
         )
@@ -247,7 +246,7 @@ def _replay(state: State, entries: Sequence[Entry]) -> State:
     return state
 
 
-def _plan_in(answer: RecoveryAnswer) -> RecoveryPlan:
+def _plan_in(answer: RecoveryReply) -> RecoveryPlan:
     if answer.plan is None:
         raise RefusedError("Conflict", answer.refusal or CHANGED)
     return answer.plan

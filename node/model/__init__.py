@@ -1,4 +1,4 @@
-"""The environment state that every host holds, as rows; `node.model.state` has the state itself."""
+"""The data model: the row types of the replicated cluster state.  `node.model.state` has the state itself."""
 
 from node.model.accounts import *
 from node.model.alerts import *

@@ -1,4 +1,4 @@
-"""Who is told of problems, what each has been told, and what nobody wants to hear of for a while."""
+"""Rows for alerting: receivers, the messages queued for them, and silences."""
 
 from typing import ClassVar, Literal
 
@@ -12,7 +12,7 @@ AlertFormat = Literal["json", "slack", "ntfy", "mail"]
 
 
 class AlertItem(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
-    """A problem as a message has it."""
+    """One problem in an alert message."""
 
     key: str
     kind: str
@@ -26,7 +26,7 @@ class AlertItem(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
 
 
 class AlertMessage(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
-    """Problems that have begun, or ended."""
+    """One notification to a receiver, about problems that are firing or resolved."""
 
     id: str
     """The same in each attempt to deliver it."""
@@ -34,11 +34,11 @@ class AlertMessage(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
     at: int
     items: tuple[AlertItem, ...]
     more: int = 0
-    """How many were left out."""
+    """The number of problems omitted from `items`."""
 
 
 class ToldProblem(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
-    """A problem of which a receiver knows, or will when its outbox is empty."""
+    """A problem that a receiver was notified of, or whose notification is in its outbox."""
 
     item: AlertItem
     ended: int | None = None
@@ -47,24 +47,24 @@ class ToldProblem(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
 
 
 class ReceiverConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
-    """What people decide about a receiver."""
+    """The user-defined settings of an alert receiver."""
 
     name: str
     scope: int
     """The environment whose problems it gets; CLUSTER_WIDE: all problems."""
     format: AlertFormat
     target: str
-    """What may be shown of it: the server's name, or the addresses of the mail."""
+    """The non-secret part of the destination, for display: the server's name or the mail addresses."""
     is_critical_only: bool = False
     is_by_admin: bool = False
-    """Only then may it be at any address."""
+    """Whether an administrator configured the receiver.  Only then is its address unrestricted."""
     secret: SealedSecret | None = None
     """A node.capabilities.alerts.destination.Destination, sealed to the cluster's key: any host may be the one that
     has to send."""
 
 
 class AlertReceiver(Row, ReceiverConfig, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """A webhook or a mailbox."""
+    """A webhook or mailbox that receives alerts, with its delivery state."""
 
     environment_id: ClassVar[int] = CLUSTER_WIDE
     state: Literal["active", "removed"] = "active"
@@ -77,13 +77,13 @@ class AlertReceiver(Row, ReceiverConfig, frozen=True, kw_only=True, forbid_unkno
     delivered: int | None = None
     tried: int = 0
     failures: int = 0
-    """Since the latest delivery."""
+    """Failed attempts since the last successful delivery."""
     failing_since: int | None = None
     error: str = ""
 
     @property
     def problem_key(self) -> str:
-        """Of the problem that it fails."""
+        """The key of the problem that is raised when deliveries to this receiver fail."""
         return f"receiver-{self.id}"
 
     @property
@@ -92,14 +92,14 @@ class AlertReceiver(Row, ReceiverConfig, frozen=True, kw_only=True, forbid_unkno
 
 
 class AlertSilence(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """A time in which no problem of an environment, or not one certain problem, is sent."""
+    """Suppresses alerts until a given time, for one problem or for all problems in a scope."""
 
     environment_id: ClassVar[int] = CLUSTER_WIDE
     scope: int
     problem: str = ""
-    """Its key; empty: all of the scope."""
+    """The key of the silenced problem; empty for all problems in the scope."""
     until: int
     description: str = ""
     is_by_admin: bool = False
-    """Only then does it hold for the receivers of the cluster too."""
+    """Whether an administrator created the silence.  Only then does it apply to cluster-wide receivers too."""
     state: Literal["active", "removed"] = "active"

@@ -12,11 +12,11 @@ class AuditEntry(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unk
     """One request or attempt, as the host that received it reports it; contains no secrets."""
 
     created: int
-    """By that host's clock; no two entries of a host have the same time."""
+    """The time by the receiving host's clock; unique among that host's entries."""
     event: str
     """For example `api.service.create`; types have the names that clients use."""
     who: str = ""
-    """For readers: a login, the name of a key, or root on a host."""
+    """The caller's display name: a login, the name of a key, or root on a host."""
     account_id: int | None = None
     """The account whose rights the caller had; None for an unknown caller."""
     auth_type: AuthType | None = None

@@ -1,4 +1,4 @@
-"""How far the replacement of the cluster's CA is.  `Cluster.ca` is always the CA that signs."""
+"""State of a rotation of the cluster's certificate authority (CA).  `Cluster.ca` is always the CA that signs."""
 
 from typing import Literal
 
@@ -32,12 +32,12 @@ class CaRotation(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unk
     previous: tuple[bytes, ...] = ()
     """CAs that sign no more and are still trusted; several only if a key was lost during a rotation."""
     cross: bytes = b""
-    """See NextCa; this one is for `Cluster.ca`."""
+    """The cross-signed certificate of `Cluster.ca`; see `NextCa.cross`."""
     ready: dict[str, bytes] = {}
     """The ids of the hosts that have done what the phase asks, each with the digest of its public key."""
     host_keys: tuple[bytes, ...] = ()
     """In the phase `drop`, those digests of the phase `issue`: connections that were made with these keys stay open."""
     without: tuple[int, ...] = ()
-    """Hosts for which no phase waits, by an administrator's word, until they report again."""
+    """Ids of hosts that an administrator has excluded: no phase waits for them until they report again."""
     is_key_lost: bool = False
     """Whether the new CA was made without the key of the old one."""

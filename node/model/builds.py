@@ -1,4 +1,4 @@
-"""The build that the name of an image stood for at one moment: tags move, builds do not."""
+"""Image pinning: the exact build (image id and digest) that a mutable tag resolved to."""
 
 import re
 
@@ -15,11 +15,11 @@ class ImageBuild(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unk
     id: str = ""
     """The image id, which differs between platforms.  Without a digest it is the same for both of Docker's stores."""
     digest: str = ""
-    """That of its manifest, by which any host can pull it; empty if it came from no registry."""
+    """The manifest digest, by which any host can pull the build; empty if it came from no registry."""
 
     @property
     def text(self) -> str:
-        """What people are shown."""
+        """The digest, or else the id, for display."""
         return self.digest or self.id
 
     @property

@@ -28,11 +28,11 @@ class CatalogCopy(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     digest: str
     size: int
     templates: int
-    """How many it has."""
+    """The number of templates in the archive."""
     release: str
-    """That has read them; another one may read them better."""
+    """The Corral release that parsed the templates; another release may parse them better."""
     host_id: int
-    """That has made it."""
+    """The host that created the archive."""
 
 
 class CatalogSource(Row, GitRemote, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -40,7 +40,7 @@ class CatalogSource(Row, GitRemote, frozen=True, kw_only=True, forbid_unknown_fi
 
     environment_id: ClassVar[int] = CLUSTER_WIDE
     name: str
-    """Begins the ids of its templates, so it never changes."""
+    """The prefix of its templates' ids, and therefore immutable."""
     copy: CatalogCopy
     fetched: int
     """When the copy was made."""

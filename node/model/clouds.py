@@ -19,20 +19,20 @@ class MachineSpec(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     host_environment_id: int = msgspec.field(name="joins")
     driver: str
     settings: dict[str, str | bool] = {}
-    """The driver's, without the keys."""
+    """The driver's settings, without credentials."""
     secret: SealedSecret | None = None
-    """The keys as a JSON object, sealed to the cluster's key."""
+    """The provider credentials as a JSON object, sealed to the cluster's key."""
     labels: dict[str, str] = {}
     """The labels of the machine's host.  node.state.rules.bounds finds labels by the name of this field."""
     open_ports: tuple[int, ...] = ()
     """TCP ports that the provider's firewall lets in, besides Corral's."""
     join_url: str
     dependencies: str = ""
-    """The digest of those that the node at `join_url` hands out."""
+    """The digest of the dependency bundle that the node at `join_url` serves."""
 
 
 class MachineInstance(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
-    """What the provider has listed."""
+    """A machine's instance as the cloud provider reports it."""
 
     id: str
     public_address: str = ""
@@ -40,7 +40,10 @@ class MachineInstance(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_
 
 
 class CloudMachine(Row, MachineSpec, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """It stays until the provider confirms that nothing is left.  All that is made there carries its uuid."""
+    """A machine provisioned at a cloud provider.
+
+    The row stays until the provider confirms that no resource is left.  Every resource there carries the row's uuid.
+    """
 
     environment_id: ClassVar[int] = CLUSTER_WIDE
     state: MachineState = "creating"
@@ -48,7 +51,7 @@ class CloudMachine(Row, MachineSpec, frozen=True, kw_only=True, forbid_unknown_f
     asked: int | None = None
     """When a leader took the right to call `create`; that is given once."""
     quiet_after: int = 0
-    """From when an empty list is believed: before, a call may be on its way, or the list may lag."""
+    """When an empty instance list becomes trustworthy.  Earlier, a call may be in flight or the list may lag."""
     token: int | None = None
     """The row of its join token, by which its host is known."""
     instance: MachineInstance | None = None

@@ -1,4 +1,4 @@
-"""What is decided about the cluster itself."""
+"""The cluster-wide record of the state: identity, overlay settings, and the progress of cluster operations."""
 
 from typing import Literal
 
@@ -29,7 +29,7 @@ class ClusterRecovery(
 
 
 class Cluster(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
-    """What was decided when the cluster was made, and its latest upgrade."""
+    """The cluster's identity and settings, and its latest upgrade, recovery, backups and rotations."""
 
     id: str
     """32 hex digits."""
@@ -52,12 +52,11 @@ class Cluster(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknow
     former_ca_holders: tuple[NodeId, ...] = ()
     """Hosts whose copy of this CA's key was dropped, and one such node that is no host any more: they may know it."""
     onsets: dict[str, int] = {}
-    """When the present problems began, by their keys, where no row says that:
-    node.capabilities.monitoring.plan.problems."""
+    """Start times of current problems by key, where no row has one; see node.capabilities.monitoring.plan.problems."""
 
     @property
     def ca_step(self) -> int:
-        """How far rotations of the CA are; 0 before the first."""
+        """The step counter of CA rotations; 0 before the first."""
         return 0 if self.ca_rotation is None else self.ca_rotation.step
 
     @property

@@ -1,4 +1,4 @@
-"""Rows of containers: what is wanted of them, and what their hosts have seen."""
+"""Rows of containers: their desired state, and the status that their hosts report."""
 
 from typing import Literal
 
@@ -46,13 +46,13 @@ class ContainerStatus(
     out_of_memory: bool = False
     """Whether the kernel has ended it because it used too much memory."""
     secrets_version: int = 0
-    """That of the files with which it has started: `secrets_version` in node.state.tables.secret_files."""
+    """The version of the secret files that it started with; see node.state.tables.secret_files."""
     step_failed: bool = False
     """Whether `message` tells why the host's last step failed: a container that Docker cannot start stays `exited`."""
     build: ImageBuild | None = None
-    """What its host has for its image: told only while the container has no build, or if it has got another."""
+    """The host's build of the image; reported only if the row has no build yet, or a different one."""
     anonymous_volumes: dict[str, str] = {}
-    """Those with data: path in the container → name."""
+    """Its anonymous volumes that hold data: path in the container → volume name."""
     host_volume: str = ""
     """One of its volumes that has options or another driver than `local`, and so may lead to any folder of the host."""
 
@@ -63,7 +63,7 @@ class ContainerStatus(
 
 
 JobStop = Literal["", "by-hand", "after-end"]
-"""Why a job is stopped: a person wants that, or an upgrade has replaced it after it had ended."""
+"""Why a job is stopped: by a user, or because an upgrade replaced it after it had completed."""
 
 
 class ContainerConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
@@ -91,7 +91,7 @@ class Container(StatefulRow, ContainerConfig, frozen=True, kw_only=True, forbid_
     network_of: int | None = None
     """The container of the unit whose network it shares."""
     replaces: int | None = None
-    """The container of the same slot that moves here: it goes once this one has settled."""
+    """The container in the same slot that this one replaces in a move; it is removed once this one has settled."""
     moves_to: int | None = None
     """The host to which it is to move."""
     host_id: int | None = None
@@ -107,9 +107,9 @@ class Container(StatefulRow, ContainerConfig, frozen=True, kw_only=True, forbid_
     health: Health | None = None
     """None: no host has told of a health check yet."""
     anonymous_volumes: dict[str, str] = {}
-    """Those with data, path in the container → name: all that its host has reported or that it has taken over."""
+    """Anonymous volumes with data, reported by its host or inherited: path in the container → volume name."""
     build: ImageBuild | None = None
-    """That of its version (node.state.builds); it is not created while this is UNRESOLVED.  None: its tag counts."""
+    """The pinned image build (node.state.builds).  Creation waits while this is UNRESOLVED; None means use the tag."""
     was_unhealthy: bool = False
     """Whether it was unhealthy when it was to be removed: the next container of its slot prefers another host."""
     job_stop: JobStop = ""
@@ -119,14 +119,14 @@ class Container(StatefulRow, ContainerConfig, frozen=True, kw_only=True, forbid_
     first_started: int | None = None
     """When it first ran, in milliseconds since the epoch; None while `seen.started` says that."""
     version_stamp: int = 0
-    """That of its service when it was made."""
+    """The service's `version_stamp` when this container was created."""
     is_confined: bool = False
     """Whether a restricted member has written its launch config: then it gets no volume that may lead to
     the host, unless it declares that."""
     host_volume: str = ""
-    """The last one that its host has reported."""
+    """The last `ContainerStatus.host_volume` that its host reported."""
     killed_start: int | None = None
-    """The `started` of the run that is to end at once; later runs get their time to stop again."""
+    """The `started` time of a run that is to be killed at once.  Later runs get their stop timeout again."""
 
     @property
     def starts_by_itself(self) -> bool:
@@ -135,5 +135,5 @@ class Container(StatefulRow, ContainerConfig, frozen=True, kw_only=True, forbid_
 
     @property
     def title(self) -> str:
-        """What messages call it: its name, or its id in the API if it has none."""
+        """The display name: its name, or its API id if it has none."""
         return self.name or f"1i{self.id}"

@@ -1,4 +1,4 @@
-"""The control plane of an environment that has chosen Kubernetes: its authorities, and the hosts that run it."""
+"""Rows of an environment's Kubernetes control plane: its certificate authorities, and the hosts that run it."""
 
 from typing import Literal
 
@@ -38,18 +38,21 @@ class ControlHost(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
 
 
 class EtcdRecovery(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
-    """A person's word that one host starts etcd anew, and that all hosts move their data aside."""
+    """A user's request that one host start a new etcd cluster, and that all hosts move their etcd data aside."""
 
     at: int
     host_id: int
     snapshot: str = ""
-    """Empty: it goes on from its own data."""
+    """The snapshot to restore; empty to continue from the host's own data."""
     holder_id: int = 0
     """The host that has the snapshot."""
 
 
 class ControlPlane(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """At most one for an environment; it ends with the choice.  The API does not show it."""
+    """The Kubernetes control plane of one environment.
+
+    It exists only while the environment uses Kubernetes, and the API does not show it.
+    """
 
     environment_id: int
     secret: SealedSecret | None = None

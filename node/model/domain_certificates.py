@@ -1,6 +1,6 @@
-"""Rows of the certificates that hosts get for domains by themselves, and of what they get them with.
+"""Rows of automatically issued TLS certificates for domains, and of their issuers (ACME or an environment's own CA).
 
-node.capabilities.domains.plan decides when.  These rows are never `removed`: they are dropped at once.
+node.capabilities.domains.plan decides when to issue.  These rows are never marked `removed`: they are dropped at once.
 """
 
 from node.model.row import Row
@@ -8,7 +8,7 @@ from node.model.secret_purposes import domain_purpose, issuer_purpose
 from node.model.secrets import SealedSecret
 
 ORDER_MS = 180_000
-"""No order takes longer: after this time its host has died."""
+"""The longest duration of a certificate order.  After it, the ordering host is assumed dead."""
 
 
 class DomainIssuer(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -18,7 +18,7 @@ class DomainIssuer(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
     cert: str
     """The authority's certificate in PEM."""
     thumbprint: str
-    """Of the account's key (RFC 7638); the answer to each challenge ends with it."""
+    """The thumbprint of the ACME account key (RFC 7638), with which each challenge response ends."""
     secret: SealedSecret | None = None
     """The keys of both in PEM; None: the last host that could read them has left, and the next one makes new ones."""
 
@@ -51,17 +51,17 @@ class DomainCertificate(Row, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     problem: str = ""
     """Why the last check or order failed, for users."""
     failed_checks: int = 0
-    """In a row."""
+    """The number of consecutive failed checks."""
     attempts: int = 0
     """Orders since the last one that succeeded, or since a user's request."""
     orders: tuple[int, ...] = ()
     """When the latest orders began, oldest first."""
     issued: tuple[int, ...] = ()
-    """The same without those that are known to have failed."""
+    """Like `orders`, but without the orders that are known to have failed."""
 
     @property
     def renew_at(self) -> int:
-        """After two thirds of its lifetime."""
+        """When renewal is due: after two thirds of the certificate's lifetime."""
         return self.begins + (self.ends - self.begins) * 2 // 3
 
     def is_being_ordered(self, now: int) -> bool:

@@ -1,4 +1,4 @@
-"""What a host remembers while it is drained: its containers move to other hosts."""
+"""State of a host drain, during which the host's containers move to other hosts."""
 
 import msgspec
 

@@ -30,7 +30,7 @@ class Environment(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """When `orchestration` last changed: a host that was away tells by this that its Swarm or Kubernetes has ended."""
     kubernetes_version: str = ""
     kubernetes_image_prefix: str = ""
-    """Both as people have set them; empty: what runs, or at first the default of Corral."""
+    """This and `kubernetes_version` are user overrides.  Empty keeps what is running, or at first Corral's default."""
     swarm: SwarmRecord | None = None
 
 
@@ -41,14 +41,14 @@ class ProjectMember(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
     external_id: str
     external_id_type: str = "rancher_id"
     realm: str = ""
-    """Of a provider's person or group: where the id is from."""
+    """For a user or group of a login provider, the server that issued `external_id`."""
     role: MemberRole = "member"
     name: str | None = None
     state: Literal["active", "removed"] = "active"
 
 
 class ApiKey(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Access to one environment, or with the rights of one account."""
+    """An API key, which gives access to one environment or has the rights of one account."""
 
     COUNTER: ClassVar[str] = "credentials"
     environment_id: int | None
@@ -66,7 +66,7 @@ class ApiKey(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
     metrics_only: bool = False
     """Whether it opens only `/metrics`."""
     proxy_for: int | None = None
-    """The environment at whose proxy to Kubernetes or Swarm it works, and nowhere else."""
+    """If set, the key works only at this environment's Kubernetes or Swarm proxy."""
 
 
 class JoinTokenConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):

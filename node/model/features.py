@@ -38,7 +38,7 @@ class _Field(msgspec.Struct, frozen=True):
 def needed_level(record: msgspec.Struct) -> int:
     """Return the lowest feature level that supports everything in a record."""
     level: int = getattr(record, "SINCE", 1)
-    for field in _fields_to_look_at(type(record)):
+    for field in _versioned_fields(type(record)):
         value = getattr(record, field.name)
         if field.since is not None and field.since.is_new(value, field.default):
             level = max(level, field.since.level)
@@ -59,7 +59,7 @@ def without_new_fields(value: Any, level: int) -> Any:
         field.name: field.default
         if field.since is not None and field.since.level > level and not field.since.values
         else without_new_fields(getattr(value, field.name), level)
-        for field in _fields_to_look_at(type(value))
+        for field in _versioned_fields(type(value))
     }
     return msgspec.structs.replace(value, **known)
 
@@ -76,7 +76,7 @@ def _structs_in(value: object) -> Iterator[msgspec.Struct]:
 
 
 @cache
-def _fields_to_look_at(kind: type[msgspec.Struct]) -> tuple[_Field, ...]:
+def _versioned_fields(kind: type[msgspec.Struct]) -> tuple[_Field, ...]:
     """Return the fields of a struct that may raise its level; most structs have none, so `needed_level` is fast."""
     hints = get_type_hints(kind, include_extras=True)
     found = (
@@ -84,7 +84,7 @@ def _fields_to_look_at(kind: type[msgspec.Struct]) -> tuple[_Field, ...]:
             field.name,
             field.default if field.default_factory is msgspec.NODEFAULT else field.default_factory(),
             next((each for each in getattr(hints[field.name], "__metadata__", ()) if isinstance(each, Since)), None),
-            any(getattr(each, "SINCE", 1) > 1 or _fields_to_look_at(each) for each in _struct_types(hints[field.name])),
+            any(getattr(each, "SINCE", 1) > 1 or _versioned_fields(each) for each in _struct_types(hints[field.name])),
         )
         for field in msgspec.structs.fields(kind)
     )

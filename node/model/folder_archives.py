@@ -1,7 +1,7 @@
-"""A small folder, or a file, as the value of one secret.
+"""A deterministic archive format that stores a small folder or file as the value of one secret.
 
-Equal files give equal bytes: there are no times, and no compression that could differ between versions.  The format
-has no links and no devices, so what is unpacked stays below its root.
+Equal files give equal bytes: there are no timestamps, and no compression that could differ between versions.  The
+format has no links and no devices, so unpacked files stay below their root.
 """
 
 from collections.abc import Iterable
@@ -34,7 +34,7 @@ def write_archive(entries: Iterable[ArchiveEntry]) -> bytes:
 
 
 def read_archive(archive: bytes) -> list[ArchiveEntry]:
-    """Return the entries, each after its folder.  Raises ValueError; the bytes may be anyone's."""
+    """Parse and validate an untrusted archive, and return its entries, parents first.  Raises ValueError."""
     try:
         entries = msgspec.msgpack.decode(archive, type=list[ArchiveEntry])
     except (msgspec.DecodeError, RecursionError, UnicodeError):

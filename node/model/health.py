@@ -1,11 +1,11 @@
-"""Health checks of containers: what to ask them, and what the hosts that ask have found."""
+"""Configuration and results of container health checks."""
 
 from typing import Literal
 
 import msgspec
 
 INTERVAL, RESPONSE_TIMEOUT, REINITIALIZING_TIMEOUT = 2000, 2000, 60_000
-"""Milliseconds where a health check does not say them, as in Rancher."""
+"""Defaults for a health check, in milliseconds, as in Rancher."""
 
 HealthStrategy = Literal["none", "recreate", "recreateOnQuorum"]
 """What follows when a container of a service is unhealthy: nothing, a new one, or a new one while enough others are
@@ -13,7 +13,7 @@ healthy."""
 
 
 class Quorum(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
-    """For the strategy `recreateOnQuorum`."""
+    """Settings of the strategy `recreateOnQuorum`."""
 
     quorum: int = 1
     """How many other containers of the service must be healthy."""
@@ -46,12 +46,12 @@ class HealthCheck(
         return (self.interval or INTERVAL) / 1000
 
     @property
-    def answers_within(self) -> float:
+    def response_timeout_seconds(self) -> float:
         """Seconds that a container has to answer."""
         return (self.response_timeout or RESPONSE_TIMEOUT) / 1000
 
     @property
-    def returns_within(self) -> float:
+    def reinitializing_timeout_seconds(self) -> float:
         """Seconds that a container has to become healthy after a restart."""
         return (self.reinitializing_timeout or REINITIALIZING_TIMEOUT) / 1000
 
@@ -60,7 +60,7 @@ class Health(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown
     """What the observers of a container have found since it last started."""
 
     starts: int = 0
-    """The start that this is about."""
+    """The container's start count to which these results apply."""
     state: Literal["initializing", "reinitializing", "healthy", "unhealthy"] = "initializing"
     verdicts: dict[str, bool] = {}
     """Id of an observing host → whether it finds the container healthy."""
@@ -72,4 +72,4 @@ EngineHealth = Literal["", "starting", "healthy", "unhealthy"]
 """What a container engine says of a container that runs; empty: its image has no HEALTHCHECK."""
 
 ServiceHealth = Literal["", "initializing", "degraded", "unhealthy", "started-once"]
-"""What the containers of a service say of its health; empty: nothing that its state does not say."""
+"""A service's health, aggregated from its containers; empty if it adds nothing to the service's state."""

@@ -35,7 +35,7 @@ class HostFacts(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unkn
     """Bytes of each file system on a local disk, by device."""
     docker_build: str = ""
     storage_driver: str = ""
-    """Docker's."""
+    """Docker's storage driver."""
     node_version: str = ""
     overlay_kind: str = ""
     """`wireguard kernel`, `wireguard-go` or `vxlan`, as in use."""
@@ -57,7 +57,7 @@ class SlotVolume(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unk
 
     name: str
     path: str
-    """In the container."""
+    """The mount path in the container."""
     service_id: int
     number: int
     """The slot; 0 for a global service, whose slots belong to no host."""
@@ -74,11 +74,11 @@ class HostAlarm(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unkn
 
     kind: Literal["alarm", "certificate", "unreachable", "targets-refuse"]
     text: str = ""
-    """With advice; for the last two kinds the other fields say all."""
+    """The description, with advice.  Not needed for `unreachable` and `targets-refuse`."""
     about: int = 0
     """The host that it does not reach, or the service whose containers refuse."""
     port: int = 0
-    """On which they refuse."""
+    """For `targets-refuse`, the port on which connections are refused."""
     since: int = 0
 
 
@@ -116,9 +116,9 @@ class Host(StatefulRow, frozen=True, kw_only=True, forbid_unknown_fields=True):
     start: str = ""
     """The last start of its node that the cluster has granted: see node.plan.host.claims."""
     place: str = ""
-    """Where that was."""
+    """The fingerprint of the machine and data folder of that start."""
     counted_token: int | None = None
-    """The join token of which it has taken a use, if that has a limit."""
+    """The limited-use join token with which the host joined, if any."""
     readmitted: int | None = None
     """When an administrator last let it return without a valid certificate."""
     drain: Drain | None = None
@@ -129,7 +129,7 @@ class Host(StatefulRow, frozen=True, kw_only=True, forbid_unknown_fields=True):
     anonymous_volumes: tuple[SlotVolume, ...] = ()
     """Oldest first."""
     volume_moves: tuple[VolumeMove, ...] = ()
-    """The latest ones from this host; those that are not over are in the order in which it makes them."""
+    """Recent volume moves away from this host; unfinished ones are in execution order."""
     holds: tuple[Hold, ...] = ()
     outdated_volumes: tuple[str, ...] = ()
     """Copies that moves have left here: no container runs with one."""

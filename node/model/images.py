@@ -22,7 +22,7 @@ _PART = re.compile(r"[a-z0-9]+(?:(?:[._]|__|-+)[a-z0-9]+)*\Z")
 _TAG = re.compile(r"[a-zA-Z0-9_][a-zA-Z0-9_.-]{0,127}\Z")
 _DIGITS = {"sha256": 64, "sha384": 96, "sha512": 128}
 _HEX = re.compile(r"[a-f0-9]+\Z")
-_OF_DOCKER = re.compile(r"docker:(?:[0-9]+|cli|dind|git|latest|rc|stable)(?:[.-][^:/@]*)?(?:@.*)?\Z")
+_OFFICIAL_DOCKER_IMAGE = re.compile(r"docker:(?:[0-9]+|cli|dind|git|latest|rc|stable)(?:[.-][^:/@]*)?(?:@.*)?\Z")
 """The official image `docker` with one of its tags."""
 
 
@@ -34,12 +34,12 @@ def with_current_example(message: str) -> str:
     return re.sub(r"(such as (?:docker:)?nginx):1\.8-", r"\1:1.30-", message)
 
 
-def typed_image(text: str) -> str:
+def image_from_user_input(text: str) -> str:
     """Return the image that a user means: `docker:nginx` has the prefix of the API, `docker:dind` is an image."""
-    return text if _OF_DOCKER.match(text) else text.removeprefix("docker:")
+    return text if _OFFICIAL_DOCKER_IMAGE.match(text) else text.removeprefix("docker:")
 
 
-def find_fault(image: str) -> str | None:
+def image_name_error(image: str) -> str | None:
     """Return why no engine accepts the name of an image, with what to write instead; None for a good name."""
     if re.match(r"https?://", image, re.IGNORECASE):
         return "an image is named without https://, such as quay.io/team/web:1"
@@ -92,7 +92,7 @@ def registry_of(image: str) -> str:
     first, slash, _ = image.partition("/")
     if not slash or not is_registry(first):
         return DOCKER_HUB
-    return one_name(first)
+    return canonical_registry(first)
 
 
 def is_registry(first: str) -> bool:
@@ -100,7 +100,7 @@ def is_registry(first: str) -> bool:
     return first == "localhost" or "." in first or ":" in first or first != first.lower()
 
 
-def one_name(address: str) -> str:
+def canonical_registry(address: str) -> str:
     """Return the canonical name of a registry."""
     address = address.lower()
     return DOCKER_HUB if address in _HUB_NAMES else address
@@ -119,4 +119,4 @@ def read_registry(text: str) -> str:
     address = address.lower()
     if len(address) > MAX_ADDRESS or not _ADDRESS.match(address) or path.strip("/") not in _HUB_PATHS:
         raise ValueError(f"expected a registry as HOST or HOST:PORT, such as quay.io, got {text[:80]!a}")
-    return one_name(address)
+    return canonical_registry(address)

@@ -7,13 +7,20 @@ import msgspec
 from protocol.ids import NodeId
 
 KeyStep = Literal["install", "use", "done"]
-"""Gossip opens with both keys and seals with the old one; seals with the new one; knows only the new one."""
+"""`install`: gossip accepts both keys and sends with the old.
+
+`use`: it sends with the new.  `done`: the old is dropped.
+"""
 KeyCause = Literal["", "removal", "gossip", "sessions"]
-"""Why keys are replaced; each does all that those before it do."""
+"""The reason for a rotation.  Each value includes the effects of those before it."""
 
 
 class KeyRotation(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
-    """Until the first one, the cluster has the key that its first host drew; node.auth.ring opens the later ones."""
+    """The progress and the sealed keys of the latest key rotation.
+
+    Before the first rotation the cluster uses the key that its first host generated; node.auth.ring decrypts later
+    keys.
+    """
 
     number: int = 0
     cause: KeyCause = ""

@@ -9,14 +9,14 @@ DEFAULT_RELEASE = KubernetesRelease(version="1.34.3", image_prefix="registry.k8s
 
 
 def release_of(state: State, environment_id: int) -> KubernetesRelease:
-    """Return what the control host runs that is upgraded last."""
+    """Return an environment's Kubernetes release: that of the control host that is upgraded last."""
     plane = control_plane_of(state, environment_id)
     hosts = [each for each in plane.hosts if each.step != "gone"] if plane else []
     return hosts[-1].release if hosts else wanted_release(state.environments[environment_id], DEFAULT_RELEASE)
 
 
 def wanted_release(environment: Environment, current: KubernetesRelease) -> KubernetesRelease:
-    """Return `current` with what people have set."""
+    """Return `current` with the environment's overrides for version and image prefix applied."""
     version, prefix = environment.kubernetes_version, environment.kubernetes_image_prefix
     return replace(current, version=version or current.version, image_prefix=prefix or current.image_prefix)
 

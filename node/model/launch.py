@@ -1,4 +1,4 @@
-"""How to run a container: one record, used by the API, the state and the engine."""
+"""The launch config, which specifies how to run a container.  The API, the state and the engine share this record."""
 
 from typing import Literal
 

@@ -54,7 +54,7 @@ class LocalImage(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def reference(self) -> str:
-        """What launch configs call it."""
+        """The image reference that launch configs use."""
         return local_reference(self.name, self.id)
 
 
@@ -76,5 +76,5 @@ def is_image_name(name: str) -> bool:
 
 
 def local_reference(name: str, image_id: str = UNBUILT) -> str:
-    """Return what launch configs call the image with this name and id."""
+    """Return the image reference for a local image with this name and id."""
     return f"{PREFIX}{name}:{image_id.removeprefix('sha256:')[:12]}"

@@ -35,7 +35,10 @@ class ProviderConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_f
 
 
 class LoginProvider(Row, ProviderConfig, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """At most one is active, and at most one is a draft.  Other settings are another row."""
+    """The configuration of an external login provider (LDAP, GitHub or OIDC).
+
+    At most one row is active, and at most one is a draft.  Changed settings make a new row.
+    """
 
     state: Literal["draft", "active"] = "draft"
 
@@ -49,7 +52,7 @@ class LoginProvider(Row, ProviderConfig, frozen=True, kw_only=True, forbid_unkno
 
 
 class ExternalAccount(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """What the provider has last said of the account with the same id."""
+    """The identity and groups that the login provider last reported for the Account with the same id."""
 
     COUNTER: ClassVar[str] = "environments"
     realm: str

@@ -1,4 +1,4 @@
-"""Which orchestrator an environment has chosen, and how it stands on each host."""
+"""An environment's orchestrator (Cattle, Kubernetes or Swarm), and its status on each host."""
 
 from typing import Literal
 
@@ -33,7 +33,7 @@ class OrchestratorStatus(msgspec.Struct, frozen=True, kw_only=True, forbid_unkno
     serves_api: bool = False
     """Whether it can connect clients to the orchestrator's API."""
     left_pods: tuple[LeftPod, ...] | None = None
-    """Some of the pods on a drained host, those that have yet to go first; None: it has not looked."""
+    """A sample of the pods on a drained host, first those that must still leave; None if not checked yet."""
     swarm_node: str = ""
     """Docker's id of it in the environment's swarm."""
     swarm_epoch: int = 0
@@ -47,6 +47,6 @@ class SwarmRecord(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     """Counts the times that a founder was named: at first, and in each recovery."""
     founder: NodeId
     id: str = ""
-    """Docker's.  Empty until the founder has made the swarm: till then nobody joins or uses it."""
+    """Docker's id of the swarm.  Empty until the founder has created it; until then no host joins or uses it."""
     is_formed: bool = False
     """Whether the founder of this epoch has done its work."""

@@ -18,7 +18,7 @@ class HostPull(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unkno
     message: str | None = None
     """Why it failed; if it is done, why the host kept the image that it had."""
     build: ImageBuild | None = None
-    """What the host has in the end."""
+    """The build that the host has after the pull."""
 
 
 class PullTaskConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
@@ -29,7 +29,7 @@ class PullTaskConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_f
     labels: dict[str, str] = {}
     """Labels of the future containers: hosts that may not run these do not pull."""
     mode: Literal["all", "cached"] = "all"
-    """Cached: only hosts that have some version of the image already."""
+    """With `cached`, only hosts that already have some version of the image pull it."""
     name: str | None = None
     description: str | None = None
 

@@ -18,7 +18,7 @@ class Webhook(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
 
 
 class RedeployRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
-    """Who has asked for a redeploy; of several callers, the first with the most rights."""
+    """A request to redeploy a stack.  Of several callers it records the first with the most rights."""
 
     who: str = ""
     is_confined: bool = False

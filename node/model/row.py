@@ -1,4 +1,4 @@
-"""What all rows of the state have in common."""
+"""Base classes for the rows of the state's tables."""
 
 from typing import Any, ClassVar, get_type_hints
 
@@ -31,7 +31,7 @@ class Row(
     omit_defaults=True,
     metaclass=RowType,
 ):
-    """What every row has."""
+    """Base class of table rows: id, uuid, and the times of creation and removal."""
 
     COUNTER: ClassVar[str] = ""
     """Which counter gives the next id; empty: the table's own.  Types that clients see under one prefix share a

@@ -37,7 +37,7 @@ def open_secret(private: bytes, secret: SealedSecret, purpose: str) -> str:
         raise AuthenticityError("expected a text in this secret") from None
 
 
-def draw_key(rng: Random) -> tuple[bytes, bytes]:
+def generate_key_pair(rng: Random) -> tuple[bytes, bytes]:
     """Return the private and public half of a new key."""
     private = new_private_key(rng.randbytes(KEY_BYTES))
     return private, public_of(private)

@@ -1,4 +1,4 @@
-"""What proves a login besides a password: an account's second factor, and its approval of a login elsewhere."""
+"""Rows for two-factor authentication (TOTP), and for approving a login from another session."""
 
 from typing import ClassVar
 
@@ -19,11 +19,11 @@ class SecondFactor(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
     step: int
     """The time step of the latest code that was used: only later ones work."""
     recovery_hashes: tuple[bytes, ...]
-    """Of the recovery codes that are left."""
+    """Hashes of the unused recovery codes."""
     failures: int = 0
     """Wrong codes since the last right one."""
     failed: int = 0
-    """When the latest of them was tried."""
+    """When the latest wrong code was tried."""
 
     @property
     def secret_purpose(self) -> str:
@@ -31,7 +31,7 @@ class SecondFactor(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
 
 
 class SparedSession(msgspec.Struct, frozen=True, gc=False, forbid_unknown_fields=True, omit_defaults=True):
-    """The session that has ended all others of its account."""
+    """The session that stays valid after it has revoked all other sessions of its account."""
 
     session_id: str
     sessions: int
@@ -39,7 +39,7 @@ class SparedSession(msgspec.Struct, frozen=True, gc=False, forbid_unknown_fields
 
 
 class LoginApproval(msgspec.Struct, frozen=True, gc=False, forbid_unknown_fields=True, omit_defaults=True):
-    """Whoever has a certain secret may log in as this account, once."""
+    """A one-time permission to log in as an account, for the holder of a certain secret."""
 
     request: str
     """The hash of the secret."""

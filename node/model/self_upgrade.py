@@ -1,4 +1,4 @@
-"""The upgrade of Corral itself on all hosts: which release, and how far each host is."""
+"""State of a rolling upgrade of Corral itself: the target release, and the progress of each host."""
 
 from typing import Literal
 
@@ -22,7 +22,7 @@ class Wheel(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_
 
 
 class HostUpgrade(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
-    """How far one host is."""
+    """The upgrade progress of one host."""
 
     status: HostUpgradeStatus = "waiting"
     message: str = ""
@@ -48,7 +48,7 @@ class ClusterUpgrade(
     state: ClusterUpgradeState = "upgrading"
     is_rollback: bool = False
     hosts: dict[str, HostUpgrade] = {}
-    """By their ids, as text: the digest of the state sorts no other keys."""
+    """Progress by host id.  The ids are strings because the state's digest sorts only string keys."""
     turn: int | None = None
     """The one host that may be away for a restart; it may have got its turn before a rollback began."""
     message: str = ""
@@ -56,11 +56,15 @@ class ClusterUpgrade(
 
     @property
     def is_moving(self) -> bool:
+        """Whether an upgrade or a rollback is in progress."""
         return self.state in ("upgrading", "rolling-back")
 
     @property
     def is_open(self) -> bool:
-        """Whether hosts may still go back: so long they keep their previous release, and the feature level stays."""
+        """Whether a rollback is still possible.
+
+        Meanwhile hosts keep their previous release, and the feature level stays.
+        """
         return self.state not in ("finished", "rolled-back")
 
     def may_roll_back(self, feature_level: int) -> bool:
@@ -68,5 +72,5 @@ class ClusterUpgrade(
         return self.state != "finished" and feature_level <= self.from_level
 
     def of_host(self, host_id: int) -> HostUpgrade:
-        """Return how far a host is, also one that has joined meanwhile."""
+        """Return a host's progress; `waiting` for a host without an entry, such as one that joined meanwhile."""
         return self.hosts.get(str(host_id)) or HostUpgrade()

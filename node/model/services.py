@@ -22,7 +22,7 @@ class StackFiles(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     docker_compose: str | None = None
     rancher_compose: str | None = None
     warnings: tuple[str, ...] = ()
-    """What the files say that has no effect, or another one than it seems."""
+    """Warnings about settings in the files that are ignored, or that have an unexpected effect."""
 
 
 class StackConfig(StackFiles, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -139,7 +139,7 @@ class ServiceConfig(ServiceChange, frozen=True, kw_only=True, forbid_unknown_fie
 
 
 class Service(StatefulRow, ServiceConfig, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """A wanted number of equal containers under one name."""
+    """A service: a desired number of identical containers under one name."""
 
     environment_id: int
     stack_id: int
@@ -161,9 +161,9 @@ class Service(StatefulRow, ServiceConfig, frozen=True, kw_only=True, forbid_unkn
     vip: str = ""
     """Its stable address, while it `has_vip` and can use one: node.state.traffic.vips."""
     label_domains: tuple[Domain, ...] = ()
-    """Those that Traefik's labels ask for, and that no other stack had."""
+    """Domains requested by Traefik labels, except those that another stack already had."""
     refused_names: tuple[str, ...] = ()
-    """The names of the others."""
+    """The names requested by Traefik labels that another stack already had."""
     launch_number: int = 1
     """Which version of its launch config the service has now."""
     version_stamp: int = 0
@@ -173,21 +173,21 @@ class Service(StatefulRow, ServiceConfig, frozen=True, kw_only=True, forbid_unkn
     never_ran: bool = False
     """Whether no container of that version has started yet; False if it is from an earlier release."""
     launch_history: tuple[LaunchVersion, ...] = ()
-    """The others, limited by node.state.launch_history; the one that was replaced last is at the end."""
+    """Earlier launch versions, the most recently replaced last; node.state.launch_history limits their number."""
     skip_dependencies: tuple[str, ...] = ()
     """Names in `depends_on` that it does not wait for, until its state changes."""
     upgrade: Upgrade | None = None
     """The upgrade that is neither finished nor rolled back."""
     pace: UsualPace | None = None
-    """That of its last upgrade, or else of its compose file; redeploys use it."""
+    """The settings of its last upgrade, or else those of its compose file.  Redeploys use them."""
     upgrade_failure: str = ""
     """Why its last upgrade has rolled back by itself, for users; until they ask for something else."""
     succession: ToServiceUpgrade | None = None
-    """The same for an upgrade to another service."""
+    """The unfinished upgrade to another service, if any."""
     restart: RollingRestart | None = None
     """The restart in progress."""
     is_confined: bool = False
     """Whether a restricted member has written one of its launch configs: then it gets no volume that may lead to
     the host, unless it declares that."""
     host_volume: str = ""
-    """The last one that a host has reported of its containers."""
+    """The last `ContainerStatus.host_volume` reported for any of its containers."""

@@ -1,8 +1,8 @@
-"""The environment state that every host holds: the tables of all rows.
+"""The replicated cluster state that every host holds: the tables of all rows.
 
-Rows are frozen; `node.state` alone makes new ones.  Ids are small integers per table as in Rancher
-(the API adds the prefix: host 5 is `1h5`).  Times are milliseconds since the epoch, stamped by the leader.
-API names differ: an Environment is the API's `project`, a Stack is its `environment`.
+Rows are frozen; `node.state` alone makes new ones.  Ids are small integers per table as in Rancher (the API adds the
+prefix: host 5 is `1h5`).  Times are milliseconds since the epoch, stamped by the leader.  API names differ: an
+Environment is the API's `project`, a Stack is its `environment`.
 """
 
 from collections.abc import Mapping

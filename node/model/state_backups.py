@@ -1,4 +1,4 @@
-"""What the state remembers of its backups, and of its restore."""
+"""Records of the backups of the cluster state, and of its latest restore."""
 
 import msgspec
 

@@ -7,7 +7,7 @@ import msgspec
 from node.model.health import HealthCheck
 
 ListenerProtocol = Literal["http", "https", "tcp", "tls"]
-"""`https` and `tls` end TLS at the balancer."""
+"""The protocol of a balancer's listener.  `https` and `tls` terminate TLS at the balancer."""
 
 
 class PortRule(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
@@ -45,10 +45,10 @@ class Stickiness(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unk
 class BalancerConfig(
     msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True
 ):
-    """What a load balancer has beyond a service; it changes without new containers."""
+    """The balancer-specific settings of a service.  Changing them does not recreate containers."""
 
     port_rules: tuple[PortRule, ...] = ()
-    """Those given as rules; node.state.traffic.port_rules adds what links and domains stand for."""
+    """The explicit rules; node.state.traffic.port_rules adds those derived from links and domains."""
     certificate_ids: tuple[int, ...] = ()
     default_certificate_id: int | None = None
     stickiness: Stickiness | None = None
@@ -66,7 +66,7 @@ class Domain(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown
     name: str
     """Lower-case ASCII, without the last dot."""
     port: int = 80
-    """That of the service's containers."""
+    """The target port in the service's containers."""
     path: str = ""
     """A prefix; empty: the whole site."""
 

@@ -1,4 +1,4 @@
-"""Upgrades and restarts of a service: what it remembers of them until they are over."""
+"""State of a service's rolling upgrades and restarts, and its launch config versions."""
 
 from bisect import bisect_left
 
@@ -32,7 +32,7 @@ class UpgradePace(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
 
 
 class UsualPace(UpgradePace, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """How a service is usually upgraded; the fields are as in `Upgrade`."""
+    """A service's default upgrade settings; the fields are as in `Upgrade`."""
 
     roll_back_after_ms: int | None = None
     monitor_ms: int = 0
@@ -92,9 +92,9 @@ class ToServiceUpgrade(UpgradePace, frozen=True, kw_only=True, forbid_unknown_fi
     service_id: int
     """The successor."""
     final_scale: int
-    """That of the successor in the end; the service itself then has none."""
+    """The successor's scale when the upgrade completes; the old service then has no containers."""
     previous_scale: int
-    """That of the service when it began, for a rollback."""
+    """The old service's scale when the upgrade began, for a rollback."""
 
 
 class RollingRestart(UpgradePace, frozen=True, kw_only=True, forbid_unknown_fields=True):

@@ -1,4 +1,4 @@
-"""Rows of backups: the repository of an environment, and what its hosts copy to and from it."""
+"""Rows of volume backups: an environment's restic repository, and its backup and restore tasks."""
 
 from typing import Literal
 
@@ -31,14 +31,14 @@ class BackupRepository(Row, frozen=True, kw_only=True, forbid_unknown_fields=Tru
 
 
 BackupMode = Literal["live", "paused", "stopped"]
-"""How the containers that write to a volume are while it is read."""
+"""The state in which the containers that write to a volume are kept during its backup."""
 
 
 class TaskVolume(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
     """A volume or a folder of a host, as backups know it."""
 
     title: str
-    """What snapshots and people call it: its name, or `STACK/SERVICE/SLOT:/PATH` if it is anonymous."""
+    """The name in snapshots and for users: the volume's name, or `STACK/SERVICE/SLOT:/PATH` if it is anonymous."""
     name: str
     """Its name in Docker, or its path on the host."""
     service_id: int = 0
@@ -68,13 +68,13 @@ class VolumeTaskConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown
 
 
 class VolumeTask(Row, VolumeTaskConfig, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """A backup or a restore on one host.  The last ones stay, as the record by which schedules go."""
+    """A backup or restore on one host.  The latest rows are kept, because schedules are computed from them."""
 
     started: int | None = None
     finished: int | None = None
     has_failed: bool = False
     message: str = ""
-    """How far it is; in the end what it has done, or why it has failed."""
+    """The progress while it runs; afterwards a summary, or the reason for failure."""
 
     @property
     def is_replacing(self) -> bool:

@@ -1,4 +1,4 @@
-"""What hosts remember while volumes move from one to another."""
+"""State of volume moves between hosts, and of the holds that keep containers stopped meanwhile."""
 
 from typing import Literal
 
@@ -23,7 +23,7 @@ class VolumeMove(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unk
     uuid: str
     target_id: int
     volumes: tuple[str, ...]
-    """As Docker calls them, sorted."""
+    """The volumes' Docker names, sorted."""
     overwrites: bool = False
     """Whether a person has agreed to lose what the target has under these names."""
     step: MoveStep = "waiting"

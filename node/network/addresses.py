@@ -29,25 +29,27 @@ class HostInterface(msgspec.Struct, frozen=True):
     has_default_route: bool = False
 
 
-class Chosen(msgspec.Struct, frozen=True):
+class AdvertiseAddress(msgspec.Struct, frozen=True):
     """The address to advertise, and the MTU of the interface behind it."""
 
     address: str
     mtu: int
 
 
-class AddressUnclear(ValueError):
+class AdvertiseAddressError(ValueError):
     """There is no usable address, or more than one; the message lists them and names the option to choose with."""
 
 
-def pick_advertise_address(interfaces: Iterable[HostInterface], wanted: str | None, *, overlay_network: str) -> Chosen:
+def pick_advertise_address(
+    interfaces: Iterable[HostInterface], wanted: str | None, *, overlay_network: str
+) -> AdvertiseAddress:
     """Return the wanted address, that of the wanted interface, or else the host's only usable address.
 
     Bridges, tunnels, link-local addresses and those of the overlay are used only if they are asked for.
     """
     interfaces = tuple(interfaces)
     if wanted is not None:
-        return _wanted(interfaces, wanted)
+        return _resolve_requested(interfaces, wanted)
     candidates = [
         (interface, address)
         for interface in interfaces
@@ -58,30 +60,36 @@ def pick_advertise_address(interfaces: Iterable[HostInterface], wanted: str | No
     # Many hosts have an IPv6 address beside their IPv4 address: prefer IPv4 without asking.
     candidates = [each for each in candidates if ip_address(each[1]).version == 4] or candidates
     if len(candidates) == 1:
-        return Chosen(candidates[0][1], candidates[0][0].mtu)
+        return AdvertiseAddress(candidates[0][1], candidates[0][0].mtu)
     if not candidates:
-        raise AddressUnclear("this host has no address that others could reach; give one with --advertise ADDRESS")
-    raise AddressUnclear(f"this host has {len(candidates)} addresses, choose one with --advertise: {_list(candidates)}")
+        raise AdvertiseAddressError(
+            "this host has no address that others could reach; give one with --advertise ADDRESS"
+        )
+    raise AdvertiseAddressError(
+        f"this host has {len(candidates)} addresses, choose one with --advertise: {_list(candidates)}"
+    )
 
 
-def _wanted(interfaces: tuple[HostInterface, ...], wanted: str) -> Chosen:
+def _resolve_requested(interfaces: tuple[HostInterface, ...], wanted: str) -> AdvertiseAddress:
     for interface in interfaces:
         if wanted in interface.addresses:
-            return Chosen(wanted, interface.mtu)
+            return AdvertiseAddress(wanted, interface.mtu)
         if wanted == interface.name:
             # Other hosts cannot use link-local addresses.  IPv4 comes first, as above.
             usable = [address for address in interface.addresses if not ip_address(address).is_link_local]
             usable.sort(key=lambda address: ip_address(address).version)
             if usable:
-                return Chosen(usable[0], interface.mtu)
-            raise AddressUnclear(f"the interface {wanted} has no address that others could reach")
+                return AdvertiseAddress(usable[0], interface.mtu)
+            raise AdvertiseAddressError(f"the interface {wanted} has no address that others could reach")
     try:
         ip_address(wanted)
     except ValueError:
         names = ", ".join(interface.name for interface in interfaces)
-        raise AddressUnclear(f"{wanted!r} is neither an IP address nor an interface of this host ({names})") from None
+        raise AdvertiseAddressError(
+            f"{wanted!r} is neither an IP address nor an interface of this host ({names})"
+        ) from None
     # Behind NAT, no interface has the address, and the way to the others is the default route.
-    return Chosen(wanted, min((DEFAULT_MTU, *(each.mtu for each in interfaces if each.has_default_route))))
+    return AdvertiseAddress(wanted, min((DEFAULT_MTU, *(each.mtu for each in interfaces if each.has_default_route))))
 
 
 def _is_underlay(text: str, overlay_network: str) -> bool:

@@ -11,7 +11,7 @@ from contextlib import suppress
 
 import trio
 
-from node.runtime.turns import Turns
+from node.runtime.turns import BurstLimiter
 
 READ_BYTES = 65536
 CHUNK_BYTES = 16384
@@ -19,7 +19,7 @@ CHUNK_BYTES = 16384
 
 
 class Channel:
-    """One side of a connection; call `do_handshake` first.  Errors of network and TLS are BrokenResourceErrors."""
+    """One side of a TLS connection; call `do_handshake` first.  Network and TLS errors raise BrokenResourceError."""
 
     def __init__(
         self,
@@ -39,7 +39,7 @@ class Channel:
             self._incoming, self._outgoing, server_side=server_side, server_hostname=server_hostname
         )
         self._read_bytes = read_bytes
-        self._is_cut = False
+        self._is_aborted = False
         self._unsent = b""
         """Encrypted data that the kernel has not taken yet."""
 
@@ -48,7 +48,7 @@ class Channel:
         """Whether the kernel has taken everything that was written."""
         return not self._unsent
 
-    async def do_handshake(self, turns: Turns | None = None) -> None:
+    async def do_handshake(self, turns: BurstLimiter | None = None) -> None:
         """Return once TLS is up; a server's last handshake message leaves with its first write.
 
         Each step computes for about a millisecond; with `turns`, each after the first waits for its turn.
@@ -77,7 +77,7 @@ class Channel:
         if not (self._incoming.pending or self._tls.pending()):
             await self._fill()  # Calling `read` without input would only raise SSLWantReadError.
         while True:
-            if self._is_cut:
+            if self._is_aborted:
                 raise trio.BrokenResourceError
             try:
                 return self._tls.read(size)
@@ -113,7 +113,7 @@ class Channel:
         self.write(data)
         await self.flush()
 
-    async def say_goodbye(self) -> None:
+    async def send_close_notify(self) -> None:
         """Send TLS's close_notify, so that the other side knows that it has everything (RFC 8446, 6.1)."""
         try:
             self._tls.unwrap()
@@ -127,8 +127,8 @@ class Channel:
         await trio.aclose_forcefully(self._tcp)
 
     def cut(self) -> None:
-        """End the connection for the tasks that use it, as a broken network does; what has arrived is not read."""
-        self._is_cut = True
+        """Abort the connection: tasks that use it fail as on a network error, and buffered input is discarded."""
+        self._is_aborted = True
         with suppress(OSError):
             self._tcp.socket.shutdown(socket.SHUT_RDWR)
 

@@ -13,7 +13,7 @@ _WRONG_TIME_OR_NAME = (9, 10, 62)
 """X509_V_ERR_CERT_NOT_YET_VALID, X509_V_ERR_CERT_HAS_EXPIRED and X509_V_ERR_HOSTNAME_MISMATCH."""
 
 
-def is_of_other_ca(error: BaseException) -> bool:
+def is_untrusted_ca_error(error: BaseException) -> bool:
     """Whether a handshake has failed because no trusted CA has signed the other side's certificate."""
     cause = error.__cause__
     return isinstance(cause, ssl.SSLCertVerificationError) and cause.verify_code not in _WRONG_TIME_OR_NAME

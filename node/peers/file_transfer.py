@@ -39,24 +39,28 @@ async def request_parts(
     size: int,
     write: Callable[[int, bytes], Awaitable[None]],
 ) -> None:
-    """Give each part and its offset to `write`; raises RpcError.  The caller checks the digest."""
+    """Download a file from `node`, calling `write(offset, part)` for each part.
+
+    Raises RpcError.  The caller verifies the digest.
+    """
     for offset in range(0, size, PART_BYTES):
         await write(offset, part := await rpc.call(link, node, PartRequest(offset, name)))
         if not part:
             return
 
 
-async def answer_part(
-    request: PartRequest, path_of: Callable[[str], Path], offload: Offload, *, may_lack: bool = False
+async def serve_file_part(
+    request: PartRequest, path_of: Callable[[str], Path], offload: Offload, *, missing_ok: bool = False
 ) -> bytes:
-    """Return the part that a host asks for; `path_of` raises RefusedError for a name that it does not serve.
+    """Return the requested part of a file; `path_of` raises RefusedError for a name that it does not serve.
 
-    With `may_lack`, hosts ask around for a file: a missing one has no bytes, since a refusal is a warning in the log.
+    With `missing_ok`, a missing file yields no bytes instead of an error.  Use it where hosts query several peers for a
+    file, because each error is logged as a warning.
     """
     try:
         part: bytes = await offload(_read, path_of(request.name), request.offset)
     except (OSError, RefusedError) as error:
-        if may_lack and isinstance(error, FileNotFoundError):
+        if missing_ok and isinstance(error, FileNotFoundError):
             return b""
         raise DecodeError("this host does not have that file") from None
     return part

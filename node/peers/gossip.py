@@ -29,7 +29,7 @@ from protocol.swim.messages import Address, MemberState, Meta
 from protocol.swim.probe import Watched
 from protocol.swim.timing import SwimTiming
 
-DRAIN = 8
+MAX_DATAGRAMS_PER_ROUND = 8
 """Datagrams that are read before the timer and other tasks run."""
 
 RESTART_PAUSE = 1.0
@@ -46,7 +46,7 @@ log = logging.getLogger("corral.gossip")
 
 
 class Gossip:
-    """This node's part in the gossip group."""
+    """Runs the SWIM state machine (the core) for this node, and exposes the list of members."""
 
     def __init__(
         self,
@@ -83,9 +83,9 @@ class Gossip:
     def _make_core(self, meta: Meta, incarnation: Incarnation) -> Swim:
         now = trio.current_time()
         swim = Swim(self._me, meta, timing=self._timing, rng=self._rng, now=now, incarnation=incarnation)
-        swim.know_hosts(self._is_host)
-        swim.know_refused(self._is_refused)
-        swim.know_watched(self._watched)
+        swim.set_host_check(self._is_host)
+        swim.set_refusal_check(self._is_refused)
+        swim.set_watched(self._watched)
         return swim
 
     @property
@@ -144,10 +144,10 @@ class Gossip:
             with waiting:
                 await sock.wait()
             # Datagrams come before the timer, so that a late loop suspects no member whose answer is here.
-            for _ in range(DRAIN):
+            for _ in range(MAX_DATAGRAMS_PER_ROUND):
                 if (arrived := sock.receive()) is None:
                     break
-                await self._take(sock, *arrived)
+                await self._handle_datagram(sock, *arrived)
 
     async def _next_output(self) -> SwimOutput:
         """Return the core's output; if the core fails, replace it and rejoin through the members that were alive."""
@@ -171,7 +171,7 @@ class Gossip:
             self._swim.update_meta(msgspec.structs.replace(meta, labels=labels), now)
             self._views = None
 
-    async def _take(self, sock: Datagrams, data: bytes, source: Address) -> None:
+    async def _handle_datagram(self, sock: Datagrams, data: bytes, source: Address) -> None:
         """Handle one datagram; an error affects only this datagram."""
         now = trio.current_time()
         try:

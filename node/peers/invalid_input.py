@@ -1,6 +1,6 @@
-"""Counts invalid input from other nodes and from strangers, and logs it at a bounded rate.
+"""Counts invalid input from other nodes and from unauthenticated clients, and logs it at a bounded rate.
 
-Does not decide what is invalid.  For each kind and source, one warning is logged per WARN_EVERY seconds.
+Does not decide what is invalid.  For each kind and source, one warning is logged per WARN_INTERVAL seconds.
 """
 
 import logging
@@ -11,7 +11,7 @@ from enum import Enum
 
 from protocol.errors import DecodeError, ProtocolError
 
-WARN_EVERY = 60.0
+WARN_INTERVAL = 60.0
 MAX_WARNED = 1024
 
 log = logging.getLogger("corral.refused")
@@ -36,13 +36,13 @@ class InvalidInput(Enum):
     """A gossip datagram that is sealed with another key, altered, or cannot be decoded."""
 
 
-class CutError(DecodeError):
+class TruncatedFrameError(DecodeError):
     """A stream that ended within a frame."""
 
 
 @dataclass(slots=True, eq=False)
 class InvalidInputLog:
-    """Counts and logs; there is one for each node."""
+    """A node's counters and rate-limited log of invalid input."""
 
     counts: Counter[str] = field(default_factory=Counter)
     _warned_at: dict[tuple[InvalidInput, str], float] = field(default_factory=dict)
@@ -51,7 +51,7 @@ class InvalidInputLog:
         """Count one invalid input and log it."""
         self.counts[kind.value] += 1
         key = (kind, source)
-        is_due = now - self._warned_at.get(key, -WARN_EVERY) >= WARN_EVERY
+        is_due = now - self._warned_at.get(key, -WARN_INTERVAL) >= WARN_INTERVAL
         if is_due:
             self._warned_at.pop(key, None)
             while len(self._warned_at) >= MAX_WARNED:
@@ -69,7 +69,7 @@ class InvalidInputLog:
 
 def _kind_of(error: BaseException) -> InvalidInput | None:
     match error:
-        case CutError():
+        case TruncatedFrameError():
             return InvalidInput.CUT
         case ProtocolError():
             return InvalidInput.FRAME

@@ -20,13 +20,13 @@ import trio
 
 from node.model.timing import backoff
 from node.peers.channel import Channel
-from node.peers.credentials import TlsContexts, is_of_other_ca, server_name
-from node.peers.invalid_input import CutError, InvalidInput, InvalidInputLog
+from node.peers.credentials import TlsContexts, is_untrusted_ca_error, server_name
+from node.peers.invalid_input import InvalidInput, InvalidInputLog, TruncatedFrameError
 from node.peers.outbox import NETWORK_ERRORS, Outbox
 from node.peers.rpc import LinkDownError, PeerCaller, RequestFailedError, RpcError, RpcHandler, Senders
 from node.ports import Unavailable
 from node.runtime.error_groups import first_error, flatten
-from node.runtime.turns import Turns
+from node.runtime.turns import BurstLimiter
 from protocol.errors import DecodeError, ProtocolError
 from protocol.ids import NodeId
 from protocol.join import MAX_JOIN_BYTES
@@ -43,20 +43,21 @@ FIRST_BACKOFF, LAST_BACKOFF = 0.05, 1.0
 IDLE_TIMEOUT = 15.0
 """In a large cluster a connection ends after it was not used for between once and twice so many seconds."""
 MAX_CONNECTIONS = 4096
-MAX_UNKNOWN, MAX_UNKNOWN_PER_ADDRESS = 1024, 256
+MAX_HANDSHAKING, MAX_HANDSHAKING_PER_ADDRESS = 1024, 256
 """Limits on connections that have not authenticated yet, in total and for one address; each costs 40 KB."""
 FIRST_BYTES = 4096
 HANDSHAKES_AT_A_TIME = 8
 """Steps of incoming handshakes in one round of the event loop; a thousand at once would cause an election."""
 MAX_STRANGERS = 64
+"""Limit on connections from strangers: clients without a certificate, such as joining hosts."""
 MAX_STRANGERS_PER_ADDRESS = 8
 MAX_STRANGER_FRAME_BYTES = MAX_JOIN_BYTES + ENVELOPE_BYTES
 STRANGER_TIMEOUT = 60.0
 """How long a connection without a certificate may last: enough for a join."""
-REQUESTS_AT_ONCE = 64
+MAX_CONCURRENT_REQUESTS = 64
 
 UNKNOWN_ASKER = "this node does not know the asker as a host of the cluster"
-ELSEWHERE = b"its certificate is for another environment than this host is in: have it leave, and join again"
+WRONG_ENVIRONMENT = b"its certificate is for another environment than this host is in: have it leave, and join again"
 REFUSAL = b"it is no host of the cluster any more; `node leave --force` takes away what is left of it there"
 
 KINDS = frozenset(Kind)
@@ -73,14 +74,15 @@ Resolve = Callable[[NodeId], tuple[str, int] | None]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LinkHooks:
-    """What the link asks of its node, and tells it."""
+    """The callbacks through which the link queries and notifies its node."""
 
     me: NodeId
     resolve: Resolve
     may_speak: Callable[[NodeId], bool]
+    """Returns whether connections with a node are allowed."""
     is_host: Callable[[NodeId], bool]
     handler_of: Callable[[int], RpcHandler | None]
-    """Returns who answers a kind of frame."""
+    """Returns the handler for a kind of frame."""
     streamer: Streamer | None = None
     on_message: Callable[[NodeId, bytes], None] = lambda node, payload: None
     on_lost: Callable[[NodeId], None] = lambda node: None
@@ -105,7 +107,7 @@ class _Peer:
     next_number: int = 1
     connected: bool = False
     is_used: bool = True
-    """Whether it was asked for since the last look for idle connections."""
+    """Whether the peer was used since the last sweep for idle connections."""
     scope: trio.CancelScope = field(default_factory=trio.CancelScope)
     kick: trio.Event = field(default_factory=trio.Event)
     where: tuple[str, int] | None = None
@@ -125,8 +127,8 @@ class Link:
         self._peers: dict[NodeId, _Peer] = {}
         self._nursery: trio.Nursery | None = None
         self._connections = 0
-        self._turns = Turns(HANDSHAKES_AT_A_TIME)
-        self._unknown = Counter[str]()
+        self._turns = BurstLimiter(HANDSHAKES_AT_A_TIME)
+        self._handshaking = Counter[str]()
         self._strangers = Counter[str]()
         self._incoming: dict[NodeId, set[trio.CancelScope]] = {}
         self._refused: set[NodeId] = set()
@@ -138,7 +140,7 @@ class Link:
         self.with_other_ca: set[NodeId] = set()
         """Peers at whose address the last attempt to connect met a certificate of an unknown CA."""
         self.refusals: dict[NodeId, str] = {}
-        """What they say."""
+        """The reason that each refusing peer has given."""
 
     async def run(
         self, listeners: list[trio.SocketListener], *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED
@@ -154,7 +156,7 @@ class Link:
                     self._drop_idle()
 
     def _drop_idle(self) -> None:
-        """Keep asking peers that refuse this node: only their answer tells when that has ended."""
+        """Close idle connections, except to peers that refuse this node: only their replies show when that ends."""
         for node, peer in list(self._peers.items()):
             if not (peer.is_used or peer.waiting or node in self._warm or node in self.refused_by):
                 self._peers.pop(node).scope.cancel()
@@ -181,8 +183,8 @@ class Link:
             )
         peer = self._peer(node)
         number, peer.next_number = peer.next_number, peer.next_number + 1
-        done, answer = trio.Event(), list[Frame]()
-        peer.waiting[number] = (done, answer)
+        done, replies = trio.Event(), list[Frame]()
+        peer.waiting[number] = (done, replies)
         try:
             with trio.move_on_after(timeout):
                 await peer.outbox.wait_for_room()
@@ -190,9 +192,9 @@ class Link:
                 await done.wait()
         finally:
             peer.waiting.pop(number, None)
-        if not answer:
+        if not replies:
             raise LinkDownError(f"node {node[:8]} did not answer within {timeout:g} s or closed the connection")
-        return _payload_of(answer[0].kind, answer[0].payload)
+        return _payload_of(replies[0].kind, replies[0].payload)
 
     async def open_apart(self, node: NodeId) -> Channel:
         """Open a separate connection to `node`, which the caller closes."""
@@ -202,7 +204,7 @@ class Link:
         return channel
 
     async def ask_apart(self, node: NodeId, where: tuple[str, int], kind: Kind, payload: bytes) -> bytes | None:
-        """Ask one question of the node at an address, on a connection of its own; None without a reply."""
+        """Send one request to a node at a given address, on a dedicated connection.  Return None without a reply."""
         channel = await self._connect_to(node, where)
         if channel is None:
             return None
@@ -299,7 +301,7 @@ class Link:
                     peer.where = self._hooks.resolve(peer.node)
                     if (channel := await self._connect(peer.node)) is not None:
                         since = trio.current_time()
-                        await self._converse(peer, channel)
+                        await self._run_connection(peer, channel)
                 except* Exception:
                     log.exception("the connection to node %s failed and is made again", peer.node[:8])
                 if since < inf:
@@ -320,20 +322,20 @@ class Link:
         with trio.move_on_after(CONNECT_TIMEOUT):
             try:
                 tcp = await trio.open_tcp_stream(*where)
-                _bound_silence(tcp)
+                _set_tcp_timeouts(tcp)
                 channel = Channel(tcp, self._credentials.client, server_hostname=server_name(node))
                 await channel.do_handshake()
                 self.with_other_ca.discard(node)
                 return self._note_certificate(channel)
             except (ValueError, *NETWORK_ERRORS) as error:  # ValueError: an invalid address.
-                (self.with_other_ca.add if is_of_other_ca(error) else self.with_other_ca.discard)(node)
+                (self.with_other_ca.add if is_untrusted_ca_error(error) else self.with_other_ca.discard)(node)
                 self._invalid_inputs.note_error(error, f"node {node[:8]} at {where[0]}", trio.current_time())
                 log.debug("cannot reach %s at %s:%s: %s", node[:8], *where, error)
         if tcp is not None:
             await trio.aclose_forcefully(tcp)
         return None
 
-    async def _converse(self, peer: _Peer, channel: Channel) -> None:
+    async def _run_connection(self, peer: _Peer, channel: Channel) -> None:
         """Send queued frames and deliver replies until the connection breaks."""
         peer.connected = True
         try:
@@ -374,7 +376,7 @@ class Link:
         """Serve one incoming connection; its errors affect no other connection."""
         self._connections += 1
         try:
-            if self._connections <= MAX_CONNECTIONS and (channel := await self._shake_hands(tcp)) is not None:
+            if self._connections <= MAX_CONNECTIONS and (channel := await self._accept_tls(tcp)) is not None:
                 address = str(tcp.socket.getpeername()[0])
                 await self._serve_caller(identify(channel.certificate(), address), channel)
         except* (ProtocolError, trio.TooSlowError, *NETWORK_ERRORS) as errors:
@@ -388,13 +390,13 @@ class Link:
             with trio.CancelScope(shield=True):
                 await trio.aclose_forcefully(tcp)
 
-    async def _shake_hands(self, tcp: trio.SocketStream) -> Channel | None:
+    async def _accept_tls(self, tcp: trio.SocketStream) -> Channel | None:
         """Return the connection once TLS is up, or None if there are too many connections."""
-        _bound_silence(tcp)
+        _set_tcp_timeouts(tcp)
         address = str(tcp.socket.getpeername()[0])
-        if self._unknown[address] >= MAX_UNKNOWN_PER_ADDRESS or self._unknown.total() >= MAX_UNKNOWN:
+        if self._handshaking[address] >= MAX_HANDSHAKING_PER_ADDRESS or self._handshaking.total() >= MAX_HANDSHAKING:
             return None
-        self._unknown[address] += 1
+        self._handshaking[address] += 1
         try:
             with trio.fail_after(HANDSHAKE_TIMEOUT):
                 # Create the TLS objects only after the first byte: idle connections then cost little.
@@ -408,9 +410,9 @@ class Link:
                 await self._turns.take()
             raise
         finally:
-            self._unknown[address] -= 1
-            if not self._unknown[address]:
-                del self._unknown[address]
+            self._handshaking[address] -= 1
+            if not self._handshaking[address]:
+                del self._handshaking[address]
 
     async def _serve_caller(self, caller: PeerCaller, channel: Channel) -> None:
         if caller.node is None:
@@ -444,7 +446,7 @@ class Link:
             return why.encode()
         if not self._hooks.may_speak(node):
             return REFUSAL
-        return None if self._hooks.environment_of(node) in (None, caller.environment_id) else ELSEWHERE
+        return None if self._hooks.environment_of(node) in (None, caller.environment_id) else WRONG_ENVIRONMENT
 
     async def _serve_stranger(self, caller: PeerCaller, channel: Channel) -> None:
         if self._strangers.total() >= MAX_STRANGERS or self._strangers[caller.address] >= MAX_STRANGERS_PER_ADDRESS:
@@ -461,7 +463,7 @@ class Link:
     async def _read_requests(self, caller: PeerCaller, channel: Channel, reader: FrameReader) -> Frame | None:
         """Answer requests until the connection ends; return the frame that turns it into a stream, if one comes."""
         outbox = Outbox()
-        limit = trio.Semaphore(REQUESTS_AT_ONCE)
+        limit = trio.Semaphore(MAX_CONCURRENT_REQUESTS)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(outbox.write_all, channel, nursery.cancel_scope)
             while data := await channel.receive():
@@ -480,7 +482,7 @@ class Link:
                     await limit.acquire()
                     nursery.start_soon(self._answer, caller, frame, outbox, limit)
             if reader.pending_bytes:
-                raise CutError(f"the stream ended within a frame, {reader.pending_bytes} bytes into it")
+                raise TruncatedFrameError(f"the stream ended within a frame, {reader.pending_bytes} bytes into it")
             nursery.cancel_scope.cancel()
         return None
 
@@ -526,7 +528,7 @@ class Link:
         self._invalid_inputs.note(InvalidInput.KIND, caller.address, why, trio.current_time())
 
 
-def _bound_silence(tcp: trio.SocketStream) -> None:
+def _set_tcp_timeouts(tcp: trio.SocketStream) -> None:
     """Have the kernel close a connection whose other side is gone, even if nothing is being sent."""
     tcp.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, int(SILENCE_TIMEOUT * 1000))
     tcp.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)

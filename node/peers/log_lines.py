@@ -1,9 +1,9 @@
-"""Joins the parts of long log lines again, which travel between hosts in messages of bounded size."""
+"""Reassembles long log lines, which are split into messages of bounded size between hosts."""
 
 from node.ports import UNFINISHED, LogLine
 
-SOURCES = 3
-"""The bits of a source: a damaged stream has no others, either."""
+SOURCE_MASK = 3
+"""The bits of `LogLine.kind` that identify stdout or stderr.  Masking bounds the sources of a corrupt stream too."""
 
 
 class LineJoiner:
@@ -16,7 +16,7 @@ class LineJoiner:
 
     def feed(self, line: LogLine) -> LogLine | None:
         """Return the line that this one completes, if it does."""
-        source = line.kind & ~UNFINISHED & SOURCES
+        source = line.kind & ~UNFINISHED & SOURCE_MASK
         parts = self._parts.setdefault(source, [])
         parts.append(line)
         if line.kind & UNFINISHED and sum(len(each.line) for each in parts) + len(line.line) <= self._longest:
@@ -24,7 +24,7 @@ class LineJoiner:
         return _join(source, self._parts.pop(source))
 
     def end(self) -> list[LogLine]:
-        """Return what was not completed."""
+        """Flush and return the lines that are still incomplete."""
         parts, self._parts = self._parts, {}
         return [_join(source, each) for source, each in parts.items()]
 

@@ -14,7 +14,7 @@ import trio
 from protocol.ids import NodeId
 
 ANSWER_TIMEOUT = 0.6
-ASK_AFTER = (0.0, 0.2)
+ATTEMPT_DELAYS = (0.0, 0.2)
 """Seconds after which connections are opened: a packet may be lost, and the kernel repeats it only after a second."""
 
 log = logging.getLogger("corral.reach")
@@ -34,17 +34,17 @@ class HostReachability:
         self._lost &= dead
         async with trio.open_nursery() as nursery:
             for node in dead - self._lost:
-                nursery.start_soon(self._ask, node)
+                nursery.start_soon(self._probe, node)
         return frozenset(self._lost)
 
-    async def _ask(self, node: NodeId) -> None:
+    async def _probe(self, node: NodeId) -> None:
         where = self._resolve(node)
         if where is None or not await self._answers(*where):
             log.info("host of node %s is unreachable: DNS leaves out its containers", node[:8])
             self._lost.add(node)
 
 
-async def answers(address: str, port: int) -> bool:
+async def is_host_reachable(address: str, port: int) -> bool:
     """Tell whether a host's kernel accepts or refuses a connection, instead of staying silent."""
     has_answered = trio.Event()
 
@@ -57,7 +57,7 @@ async def answers(address: str, port: int) -> bool:
                 nursery.cancel_scope.cancel()
 
     async with trio.open_nursery() as nursery:
-        for after in ASK_AFTER:
+        for after in ATTEMPT_DELAYS:
             nursery.start_soon(ask, after)
     return has_answered.is_set()
 

@@ -51,10 +51,10 @@ class MemoryStreamEnd:
     """One end of a stream within this process."""
 
     def __init__(
-        self, out: trio.MemorySendChannel[StreamMessage], come: trio.MemoryReceiveChannel[StreamMessage]
+        self, out: trio.MemorySendChannel[StreamMessage], incoming: trio.MemoryReceiveChannel[StreamMessage]
     ) -> None:
         self._out = out
-        self._come = come
+        self._incoming = incoming
 
     async def send(self, message: StreamMessage) -> None:
         try:
@@ -64,14 +64,14 @@ class MemoryStreamEnd:
 
     async def receive(self) -> StreamMessage | None:
         try:
-            return await self._come.receive()
+            return await self._incoming.receive()
         except (trio.EndOfChannel, trio.ClosedResourceError):
             return None
 
     def close(self) -> None:
         """Close this end."""
         self._out.close()
-        self._come.close()
+        self._incoming.close()
 
 
 def memory_stream() -> tuple[MemoryStreamEnd, MemoryStreamEnd]:
@@ -87,31 +87,31 @@ class ChannelStreamEnd:
         """`early` are frames that arrived together with the first one."""
         self._channel = channel
         self._reader = reader
-        self._come: deque[StreamMessage] = deque()
+        self._incoming: deque[StreamMessage] = deque()
         self._credit = WINDOW
         self._changed = trio.Event()
-        self._is_cut = False
+        self._is_closed = False
         self._writing = trio.Lock()
-        self._owed = 0
+        self._credit_to_return = 0
         self._early = early
 
     async def send(self, message: StreamMessage) -> None:
-        while self._credit == 0 and not self._is_cut:
+        while self._credit == 0 and not self._is_closed:
             await self._changed.wait()
-        if self._is_cut:
+        if self._is_closed:
             raise StreamClosed
         self._credit -= 1
         await self._write(encode_stream_message(message))
 
     async def receive(self) -> StreamMessage | None:
-        while not self._come:
-            if self._is_cut:
+        while not self._incoming:
+            if self._is_closed:
                 return None
             await self._changed.wait()
-        message = self._come.popleft()
-        self._owed += 1
-        if self._owed >= WINDOW // 2 and not self._is_cut:
-            owed, self._owed = self._owed, 0
+        message = self._incoming.popleft()
+        self._credit_to_return += 1
+        if self._credit_to_return >= WINDOW // 2 and not self._is_closed:
+            owed, self._credit_to_return = self._credit_to_return, 0
             with suppress(StreamClosed):
                 await self._write(encode_stream_message(Credit(owed)))
         return message
@@ -121,24 +121,24 @@ class ChannelStreamEnd:
         try:
             with suppress(ProtocolError, *NETWORK_ERRORS):
                 for frame in self._early:
-                    self._take(frame)
+                    self._handle_frame(frame)
                 while data := await self._channel.receive():
                     for frame in self._reader.feed(data):
-                        self._take(frame)
+                        self._handle_frame(frame)
         finally:
-            self._is_cut = True
+            self._is_closed = True
             self._wake()
 
-    def _take(self, frame: Frame) -> None:
+    def _handle_frame(self, frame: Frame) -> None:
         match decode_stream_message(frame.payload):
             case Credit(messages=messages):
                 if not 0 < messages <= WINDOW - self._credit:
                     raise ProtocolError("more credit than there is")
                 self._credit += messages
             case message:
-                if len(self._come) + self._owed >= WINDOW:
+                if len(self._incoming) + self._credit_to_return >= WINDOW:
                     raise ProtocolError("more messages than there is room for")
-                self._come.append(message)
+                self._incoming.append(message)
         self._wake()
 
     def _wake(self) -> None:
@@ -150,7 +150,7 @@ class ChannelStreamEnd:
             try:
                 await self._channel.send_all(encode_frame(Frame(Kind.STREAM, 0, payload)))
             except NETWORK_ERRORS:
-                self._is_cut = True
+                self._is_closed = True
                 self._wake()
                 raise StreamClosed from None
 

@@ -50,7 +50,7 @@ from node.peers.stream_messages import (
     split_lines,
 )
 from node.plan import docker_access
-from node.plan.host.stats import Row, container_row, host_row
+from node.plan.host.stats import Row, container_sample, host_sample
 from node.ports import (
     BOTH,
     Connection,
@@ -70,7 +70,7 @@ from protocol.wire import Frame, FrameReader, encode_frame
 MAX_STREAMS = 1024
 """Streams that this host serves at the same time."""
 STATS_INTERVAL = 1.0
-FAREWELL_TIMEOUT = 5.0
+DRAIN_TIMEOUT = 5.0
 """How long the serving side waits until the other side has read everything."""
 
 
@@ -78,8 +78,8 @@ class StreamFailed(Exception):
     """The stream cannot be opened: the host is unreachable or refuses.  The text is for people."""
 
 
-class HasLink(Protocol):
-    """What is needed of the link."""
+class PeerConnector(Protocol):
+    """Opens a dedicated connection to another node."""
 
     async def open_apart(self, node: NodeId) -> Channel: ...
 
@@ -91,7 +91,7 @@ class Streams:
     me: NodeId
     replica: HasState
     engine: StreamingEngine
-    link: HasLink
+    link: PeerConnector
     proc: Path = field(default=Path("/proc"))
     receive_volumes: Callable[[ReceiveVolumes, StreamEnd], Awaitable[Ended]] | None = None
     serve_images: Callable[[ImageRequest, StreamEnd], Awaitable[Ended]] | None = None
@@ -157,7 +157,7 @@ class Streams:
             await channel.send_all(encode_frame(Frame(Kind.REPLY, 1, b"")))
             async with run_stream_end(channel, FrameReader(MAX_FRAME_BYTES)) as stream:
                 await self._run(request, stream)
-                with trio.move_on_after(FAREWELL_TIMEOUT):
+                with trio.move_on_after(DRAIN_TIMEOUT):
                     while await stream.receive() is not None:
                         pass
 
@@ -179,19 +179,19 @@ class Streams:
 
     def _external_id(self, container_id: int) -> str:
         """Return the engine's id of a container of this host."""
-        row = self._own(container_id)
+        row = self._local_container(container_id)
         if row is None or row.seen.external_id is None:
             raise StreamFailed("there is no such container on this host")
         return row.seen.external_id
 
     def _address(self, container_id: int) -> str:
         """Return the address of a container of this host; never an address of the host itself."""
-        row = self._own(container_id)
+        row = self._local_container(container_id)
         if row is None or row.address is None:
             raise StreamFailed("there is no such container with an address of its own on this host")
         return row.address
 
-    def _own(self, container_id: int) -> Container | None:
+    def _local_container(self, container_id: int) -> Container | None:
         state = self.replica.state
         host, row = host_of_node(state, self.me), state.containers.get(container_id)
         return row if row is not None and host is not None and row.host_id == host.id else None
@@ -288,12 +288,12 @@ class Streams:
 
     async def _read_container(self, container_id: int, stream: StreamEnd) -> None:
         """Send a container's stats for as long as it is on this host, also after a stop and a start."""
-        while (row := self._own(container_id)) is not None:
+        while (row := self._local_container(container_id)) is not None:
             if row.seen.status == "running" and row.seen.external_id is not None:
                 with suppress(EngineError):
                     async with self.engine.stats(row.seen.external_id) as batches:
                         async for each in batches:
-                            if (found := container_row(each, _now())) is None:
+                            if (found := container_sample(each, _now())) is None:
                                 break
                             await stream.send(_stats_of("container", container_id, found))
             await trio.sleep(STATS_INTERVAL)
@@ -307,7 +307,7 @@ class Streams:
         stat, memory, net, disks = (
             (self.proc / name).read_text() for name in ("stat", "meminfo", "net/dev", "diskstats")
         )
-        return host_row(stat, memory, net, disks, _now())
+        return host_sample(stat, memory, net, disks, _now())
 
 
 def _describe(host: Host, error: Exception) -> str:

@@ -1,1 +1,1 @@
-"""Pure decisions: each module compares what is wanted with what is there and returns steps that say why."""
+"""Planners: pure functions that compare the desired with the actual state, and return steps with their reasons."""

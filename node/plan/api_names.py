@@ -11,7 +11,7 @@ from node.model import Host, State
 from protocol.ids import NODE_DOMAIN
 
 API_NAMES_LABEL = "corral.api-names"
-"""`h1.example.org,203.0.113.7`."""
+"""Host label with additional names and addresses, comma-separated: `h1.example.org,203.0.113.7`."""
 MAX_NAMES = 16
 LOOPBACK = ("localhost", "127.0.0.1", "::1")
 
@@ -24,7 +24,7 @@ def api_names(state: State, host: Host) -> tuple[str, ...]:
     others = [row for row in state.hosts.values() if row.removed is None and row.node != host.node]
     taken = {name for row in others for name in (row.name.lower(), *_address(row.address))}
     given = (host.name, host.address, *host.labels.get(API_NAMES_LABEL, "").split(","))
-    wanted = (_tidy(name) for name in given)
+    wanted = (_normalize(name) for name in given)
     own = [name for name in wanted if name is not None and name not in taken]
     return tuple(dict.fromkeys((f"{host.node}.{NODE_DOMAIN}", *LOOPBACK, *own)))[:MAX_NAMES]
 
@@ -40,7 +40,7 @@ def known_names(state: State) -> set[str]:
     }
 
 
-def _tidy(text: str) -> str | None:
+def _normalize(text: str) -> str | None:
     """Return a name or address in its usual form, None if it is neither or a host may not have it."""
     text = text.strip().lower()
     if address := _address(text):

@@ -1,13 +1,13 @@
-"""The rotation of the cluster's CA: which CAs a host trusts, what the leader does next, and what people have to know.
+"""Planner for CA rotation: which CAs a host trusts, the leader's next step, and advice for administrators.
 
-Pure and level-triggered: all progress is in the state, so a new leader goes on where the last one stopped.
+Pure and level-triggered: all progress is in the state, so a new leader continues where the last one stopped.
 """
 
 from collections.abc import Collection
 from typing import Literal
 
 from node.model import Cluster, Host, State
-from node.state.tables.authority import waiting_for
+from node.state.tables.authority import hosts_blocking_phase
 from protocol.ids import NodeId
 from protocol.raft.messages import Config
 from protocol.raft.quorum import has_quorum
@@ -15,11 +15,11 @@ from protocol.raft.quorum import has_quorum
 LeaderStep = Literal["announce", "announce without key", "finish"]
 
 READMIT_MS = 3600 * 1000
-"""How long an administrator's yes to a host lasts."""
-TELL_MS = 7 * 24 * 3600 * 1000
+"""How long an administrator's approval of a readmission is valid."""
+TOKEN_NOTICE_MS = 7 * 24 * 3600 * 1000
 """How long after a rotation people are told that they need a new token."""
 MAX_NAMED = 5
-_DUTIES = {
+_PHASE_DESCRIPTIONS = {
     "asked": "the leader makes the new CA",
     "trust": "step 1 of 3, hosts trust the new CA",
     "issue": "step 2 of 3, hosts get its certificates",
@@ -37,18 +37,18 @@ def trusted_cas(cluster: Cluster) -> tuple[bytes, ...]:
 def plan_ca(state: State, config: Config, me: NodeId) -> LeaderStep | None:
     """Return what the leader `me` does next for the CA, if anything."""
     rotation = state.cluster.ca_rotation
-    counted = {host.node for host in _living(state) if rotation is None or host.id not in rotation.without}
+    counted = {host.node for host in _unremoved_hosts(state) if rotation is None or host.id not in rotation.without}
     if me not in counted:
         return None
     new = None if rotation is None else rotation.next
     if new is None or counted.isdisjoint(new.sealed_keys):
         # A removed host stays in the group while it hands over the only copy of the key.
-        leaving = {*config.members} - {host.node for host in _living(state)}
+        leaving = {*config.members} - {host.node for host in _unremoved_hosts(state)}
         if (counted | leaving).isdisjoint(state.sealed_ca_keys):
             return "announce without key"
         if new is not None or (rotation is not None and rotation.phase == "asked"):
             return "announce" if me in state.sealed_ca_keys else None
-    if rotation is None or rotation.phase == "done" or waiting_for(rotation, state.hosts.values()):
+    if rotation is None or rotation.phase == "done" or hosts_blocking_phase(rotation, state.hosts.values()):
         return None
     # Hosts that are left out are locked out: the others must be able to elect a leader.
     return "finish" if has_quorum(config, counted) else None
@@ -64,16 +64,16 @@ def describe_progress(state: State) -> str | None:
     rotation = state.cluster.ca_rotation
     if rotation is None or rotation.phase == "done":
         return None
-    late = waiting_for(rotation, state.hosts.values())
+    late = hosts_blocking_phase(rotation, state.hosts.values())
     waits = f": waiting for {_names(late)}" if late else ""
     if down := [host for host in late if not host.up]:
         waits += f"; start {down[0].name}, remove it, or go on with `node cluster rotate ca --without {down[0].name}`"
-    return f"{_DUTIES[rotation.phase]}{waits}"
+    return f"{_PHASE_DESCRIPTIONS[rotation.phase]}{waits}"
 
 
 def advise_on_ca(state: State, now_ms: int) -> list[str]:
     """Return what an administrator has to know of the CA."""
-    rotation, living, advice = state.cluster.ca_rotation, _living(state), []
+    rotation, living, advice = state.cluster.ca_rotation, _unremoved_hosts(state), []
     lost = ", because no host had its key any more" if rotation is not None and rotation.is_key_lost else ""
     if (progress := describe_progress(state)) is not None:
         return [f"the CA is being replaced{lost}, and join tokens end with it: {progress}"]
@@ -81,14 +81,16 @@ def advise_on_ca(state: State, now_ms: int) -> list[str]:
         advice.append("a removed host has had the key of the CA, and can pose as any host: `node cluster rotate ca`")
     if rotation is None:
         return advice
-    if now_ms - rotation.since < TELL_MS and not any(token.state == "active" for token in state.tokens.values()):
+    if now_ms - rotation.since < TOKEN_NOTICE_MS and not any(
+        token.state == "active" for token in state.tokens.values()
+    ):
         advice.append(f"the CA was replaced{lost}, and older join tokens have ended: `node token create` makes one")
     if left := [host for host in living if host.id in rotation.without]:
         advice.append(f"the CA was replaced without {_names(left)}: see `node host readmit {left[0].name}`")
     return advice
 
 
-def _living(state: State) -> list[Host]:
+def _unremoved_hosts(state: State) -> list[Host]:
     return [host for host in state.hosts.values() if host.removed is None]
 
 

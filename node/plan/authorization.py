@@ -43,29 +43,29 @@ def _refusal(command: c.SingleCommand, sender: NodeId, state: State | None) -> s
     return HOST_CHECKS[type(command)](command, host, state)
 
 
-def _of_itself(command: Any, sender: Host, state: State) -> str | None:
+def _check_own_node(command: Any, sender: Host, state: State) -> str | None:
     """A host reports only about itself."""
     if command.node != sender.node:
         return f"{type(command).__name__} must be about the host that sends it, and {sender.name} is another one"
     return None
 
 
-def _of_its_containers(command: c.ReportContainers, sender: Host, state: State) -> str | None:
+def _check_own_containers(command: c.ReportContainers, sender: Host, state: State) -> str | None:
     rows = (state.containers.get(each.container_id) for each in command.observations)
     # This state may be older than the sender's: if a container has no host here, `apply` decides.
     if any(row is not None and row.host_id not in (None, sender.id) for row in rows):
         return f"a host reports its own containers, and {sender.name} has reported another's"
-    return _of_itself(command, sender, state)
+    return _check_own_node(command, sender, state)
 
 
-def _of_its_pulls(command: c.ReportPull, sender: Host, state: State) -> str | None:
+def _check_own_pull(command: c.ReportPull, sender: Host, state: State) -> str | None:
     task = state.pull_tasks.get(command.id)
     if task is not None and task.environment_id != sender.environment_id:
         return f"{sender.name} pulls no images for another environment"
-    return _of_itself(command, sender, state)
+    return _check_own_node(command, sender, state)
 
 
-def _holder_gives(command: c.SealCaKey, sender: Host, state: State) -> str | None:
+def _check_seal_ca_key(command: c.SealCaKey, sender: Host, state: State) -> str | None:
     """A host with the CA key gives it to one without: an existing copy cannot be overwritten."""
     if sender.node not in state.sealed_ca_keys:
         return "only a host with the CA key can share it"
@@ -74,32 +74,32 @@ def _holder_gives(command: c.SealCaKey, sender: Host, state: State) -> str | Non
     return "that host has a copy of the CA key already" if command.node in state.sealed_ca_keys else None
 
 
-def _key_holder_makes(command: c.AddEnvironmentKey, sender: Host, state: State) -> str | None:
+def _check_add_key(command: c.AddEnvironmentKey, sender: Host, state: State) -> str | None:
     if sender.node not in key_holders(state, command.environment_id):
         return "an environment's key is made by its hosts"
     return None
 
 
-def _key_holder_shares(command: c.ShareEnvironmentKey, sender: Host, state: State) -> str | None:
+def _check_share_key(command: c.ShareEnvironmentKey, sender: Host, state: State) -> str | None:
     key = state.environment_keys.get(command.id)
     if key is None or sender.seal_name not in key.copies:
         return "only a host with an environment's key can share it"
     return None
 
 
-def _key_holder_reseals(command: c.ResealSecrets, sender: Host, state: State) -> str | None:
+def _check_reseal(command: c.ResealSecrets, sender: Host, state: State) -> str | None:
     if not any(sender.seal_name in key.copies for key in keys_of(state, command.environment_id)):
         return "only a host that can read an environment's secrets can seal them again"
     return None
 
 
-def _of_its_domains(command: Any, sender: Host, state: State) -> str | None:
+def _check_own_domains(command: Any, sender: Host, state: State) -> str | None:
     if command.environment_id != sender.environment_id:
         return f"{sender.name} gets no certificates for the domains of another environment"
     return None
 
 
-def _of_its_control_plane(command: c.AddControlPlane | c.SetControlHosts, sender: Host, state: State) -> str | None:
+def _check_own_control_plane(command: c.AddControlPlane | c.SetControlHosts, sender: Host, state: State) -> str | None:
     about = command if isinstance(command, c.AddControlPlane) else state.control_planes.get(command.id)
     if about is None or about.environment_id != sender.environment_id:
         return f"{sender.name} keeps only the control plane of its own environment"
@@ -107,34 +107,34 @@ def _of_its_control_plane(command: c.AddControlPlane | c.SetControlHosts, sender
 
 
 HOST_CHECKS: Mapping[type[c.Command], HostCheck] = {
-    c.SealCaKey: _holder_gives,
-    c.ReportCaStep: _of_itself,
-    c.RecordAudit: _of_itself,
-    c.RecordBackup: _of_itself,
-    c.ReportHost: _of_itself,
-    c.ReportOrchestrator: _of_itself,
-    c.ReportAlarms: _of_itself,
-    c.ClaimSwarm: _of_itself,
-    c.RecordSwarm: _of_itself,
-    c.ReportContainers: _of_its_containers,
-    c.ReportHealth: _of_itself,
-    c.ReportHostUpgrade: _of_itself,
-    c.ConfirmKeyStep: _of_itself,
-    c.ReportOutageAlert: _of_itself,
-    c.ReportPull: _of_its_pulls,
-    c.ReportVolumeTask: _of_itself,
-    c.ReportVolumeMove: _of_itself,
-    c.ReleaseVolumes: _of_itself,
-    c.AddEnvironmentKey: _key_holder_makes,
-    c.ShareEnvironmentKey: _key_holder_shares,
-    c.ResealSecrets: _key_holder_reseals,
-    c.KeepSystemServices: _of_itself,
-    c.AddControlPlane: _of_its_control_plane,
-    c.SetControlHosts: _of_its_control_plane,
-    c.AddDomainIssuer: _of_its_domains,
-    c.StoreDomainCertificate: _of_its_domains,
-    c.ClaimDomainOrder: _of_its_domains,
-    c.ReportDomainProblem: _of_its_domains,
-    c.DropDomainCertificate: _of_its_domains,
+    c.SealCaKey: _check_seal_ca_key,
+    c.ReportCaStep: _check_own_node,
+    c.RecordAudit: _check_own_node,
+    c.RecordBackup: _check_own_node,
+    c.ReportHost: _check_own_node,
+    c.ReportOrchestrator: _check_own_node,
+    c.ReportAlarms: _check_own_node,
+    c.ClaimSwarm: _check_own_node,
+    c.RecordSwarm: _check_own_node,
+    c.ReportContainers: _check_own_containers,
+    c.ReportHealth: _check_own_node,
+    c.ReportHostUpgrade: _check_own_node,
+    c.ConfirmKeyStep: _check_own_node,
+    c.ReportOutageAlert: _check_own_node,
+    c.ReportPull: _check_own_pull,
+    c.ReportVolumeTask: _check_own_node,
+    c.ReportVolumeMove: _check_own_node,
+    c.ReleaseVolumes: _check_own_node,
+    c.AddEnvironmentKey: _check_add_key,
+    c.ShareEnvironmentKey: _check_share_key,
+    c.ResealSecrets: _check_reseal,
+    c.KeepSystemServices: _check_own_node,
+    c.AddControlPlane: _check_own_control_plane,
+    c.SetControlHosts: _check_own_control_plane,
+    c.AddDomainIssuer: _check_own_domains,
+    c.StoreDomainCertificate: _check_own_domains,
+    c.ClaimDomainOrder: _check_own_domains,
+    c.ReportDomainProblem: _check_own_domains,
+    c.DropDomainCertificate: _check_own_domains,
 }
 """The check for each command that a host sends about itself."""

@@ -1,12 +1,12 @@
-"""The state of a container in the API (docs/processes.md), and its condition: how it really is.  Pure."""
+"""Derives a container's API state (docs/processes.md) and its condition, a one-word health summary.  Pure."""
 
 from collections.abc import Collection
 from typing import Literal, get_args
 
 from node.model import Container, State
-from node.plan.engine_health import answers
+from node.plan.engine_health import is_engine_responsive
 from node.state.jobs import has_ended
-from node.state.tables.drains import as_its_host_runs_it
+from node.state.tables.drains import with_effective_desired
 from node.state.tables.health import container_health
 from protocol.ids import NodeId
 
@@ -14,9 +14,9 @@ Condition = Literal[
     "down", "failed", "unknown", "stuck", "unhealthy", "degraded", "changing", "ok", "completed", "stopped"
 ]
 CONDITIONS: tuple[Condition, ...] = get_args(Condition)
-"""The worst first: of several conditions the first one counts."""
+"""All conditions, worst first.  When several apply, the worst wins."""
 TROUBLES = frozenset(CONDITIONS[: CONDITIONS.index("changing")])
-"""Those that need attention."""
+"""The conditions that need attention."""
 _RUNNING = {"none": "creating", "pulling": "creating", "gone": "creating", "created": "starting"}
 
 
@@ -56,15 +56,19 @@ def condition_of(state: State, row: Container, silent: Collection[NodeId]) -> Co
     """
     host = None if row.host_id is None else state.hosts.get(row.host_id)
     if host is None:
-        return as_reported(row)
-    row = as_its_host_runs_it(host, row)
+        return reported_condition(row)
+    row = with_effective_desired(host, row)
     if (not host.up or host.node in silent) and container_state(row) not in ("stopped", "removed"):
         return "unknown"
-    return "unknown" if row.seen.status == "running" and row.removed is None and not answers(host) else as_reported(row)
+    return (
+        "unknown"
+        if row.seen.status == "running" and row.removed is None and not is_engine_responsive(host)
+        else reported_condition(row)
+    )
 
 
-def as_reported(row: Container) -> Condition:
-    """Return the condition of a container by what its host has said last."""
+def reported_condition(row: Container) -> Condition:
+    """Return a container's condition according to its host's last report."""
     seen = row.seen
     match container_state(row):
         case "running":

@@ -1,4 +1,4 @@
-"""What keeps a host's Docker from running containers, as the host reports it, and what to do about it.  Pure."""
+"""Interprets the Docker problems that hosts report, and provides their descriptions and remedies.  Pure."""
 
 from collections.abc import Mapping
 
@@ -8,7 +8,7 @@ GRACE = 120.0
 """Seconds for which Docker may be silent before the containers that have ended there start on other hosts.  A restart
 of Docker takes less, and so does an upgrade."""
 
-WORDS: Mapping[EngineProblem, tuple[str, str]] = {
+ENGINE_PROBLEM_TEXTS: Mapping[EngineProblem, tuple[str, str]] = {
     "down": ("Docker does not run", "start it there with `systemctl start docker`"),
     "hangs": ("Docker hangs", "restart it there with `systemctl restart docker`"),
     "no-rules": (
@@ -24,7 +24,7 @@ FULL_DISK = (
 )
 
 
-def answers(host: Host) -> bool:
+def is_engine_responsive(host: Host) -> bool:
     """Whether the host's Docker can start and stop containers."""
     return host.engine_trouble not in SILENT_ENGINE
 
@@ -36,16 +36,16 @@ def is_given_up(host: Host, now: int) -> bool:
 
 def explain_engine(host: Host) -> tuple[str, str] | None:
     """Return what is wrong with the host's Docker and what to do; None if it works, or if the host is down."""
-    said = WORDS.get(host.engine_trouble)
+    texts = ENGINE_PROBLEM_TEXTS.get(host.engine_trouble)
     if host.disk_is_full:  # First, since it may be why Docker fails.
-        said = FULL_DISK if said is None else (f"{FULL_DISK[0]}, and {said[0]}", f"free some space, then {said[1]}")
-    return said if host.up else None
+        texts = FULL_DISK if texts is None else (f"{FULL_DISK[0]}, and {texts[0]}", f"free some space, then {texts[1]}")
+    return texts if host.up else None
 
 
 def describe_engine(host: Host) -> str | None:
-    """Return the same as one text."""
-    said = explain_engine(host)
-    return None if said is None else ": ".join(said)
+    """Return the result of `explain_engine` as one string."""
+    texts = explain_engine(host)
+    return None if texts is None else ": ".join(texts)
 
 
 def hosts_without_engine(state: State) -> list[Host]:

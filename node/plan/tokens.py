@@ -1,8 +1,8 @@
-"""Join tokens: who made them, and whether they are valid now.  Every check of a token uses `refuse_token`.
+"""Validates join tokens, and records who created them.  Every check of a token uses `why_token_refused`.
 
-Pure.  Root on any host administers the cluster, so a token is worth an administrator's word.  It ends with its time,
-its last use, its environment, or its maker's rights.  The row's uuid says who made it (version 8 of RFC 9562 leaves the
-bits to us).
+Pure. Root on any host administers the cluster, so a token grants an administrator's power. It becomes invalid when it
+expires or is used up, when its environment is not active, or when its creator loses their rights. The creator is
+encoded in the row's uuid (version 8 of RFC 9562 leaves the bits to us).
 """
 
 import uuid
@@ -23,21 +23,21 @@ _NUMBER_BITS, _RANDOM_BITS = 48, 62
 _VERSION, _VARIANT = 8, 0b10
 
 
-class Maker(msgspec.Struct, frozen=True):
-    """Who made it: root on a host, an account by number, or an administrator's key without an account."""
+class TokenCreator(msgspec.Struct, frozen=True):
+    """Who created a join token: root on a host, an account by number, or an administrator's key without an account."""
 
     kind: Literal["root", "account", "key"] = "root"
     number: int = 0
 
 
-def new_token_uuid(maker: Maker, rng: Random) -> str:
-    """Draw the uuid of a token's row."""
-    head = maker.number % (1 << _NUMBER_BITS) << 16 | _VERSION << 12 | _KINDS.index(maker.kind)
+def new_token_uuid(creator: TokenCreator, rng: Random) -> str:
+    """Return a random uuid for a token's row, with its creator encoded in it."""
+    head = creator.number % (1 << _NUMBER_BITS) << 16 | _VERSION << 12 | _KINDS.index(creator.kind)
     tail = _VARIANT << _RANDOM_BITS | rng.getrandbits(_RANDOM_BITS)
     return str(uuid.UUID(int=head << 64 | tail))
 
 
-def maker_of(token: JoinToken) -> Maker | None:
+def creator_of(token: JoinToken) -> TokenCreator | None:
     """Return who made a token; None if its uuid does not say."""
     try:
         number = uuid.UUID(token.uuid)
@@ -46,15 +46,15 @@ def maker_of(token: JoinToken) -> Maker | None:
     kind = number.time_hi_version & 0xFFF
     if number.version != _VERSION or kind >= len(_KINDS):
         return None
-    return Maker(_KINDS[kind], number.int >> (128 - _NUMBER_BITS))
+    return TokenCreator(_KINDS[kind], number.int >> (128 - _NUMBER_BITS))
 
 
-def refuse_token(state: State, proof: TokenProof, now: float) -> JoinRefused | None:
+def why_token_refused(state: State, proof: TokenProof, now: float) -> JoinRefused | None:
     """Return why this token is refused now, None if its holder may join; `now` in seconds."""
     if (refused := check_token(proof, token_states(state), now)) is not None:
         return refused
     token = token_of(state, proof)
-    why = why_over(state, token)
+    why = why_invalid(state, token)
     return None if why is None else JoinRefused("token_expired", f"join token {token.token_id} {why}", NEW_TOKEN)
 
 
@@ -63,27 +63,27 @@ def token_of(state: State, proof: TokenProof) -> JoinToken:
     return next(row for row in state.tokens.values() if row.token_id == proof.token_id)
 
 
-def why_over(state: State, token: JoinToken) -> str | None:
-    """Return why a token has ended before its time, None if it has not."""
+def why_invalid(state: State, token: JoinToken) -> str | None:
+    """Return why a token is invalid regardless of its expiry time, or None."""
     if token.is_used_up:
         return "is used up"
     environment = state.environments.get(token.environment_id)
     if environment is None or environment.state != "active":
         return "is for an environment that is not active"
-    maker = maker_of(token)
-    if maker is None:
+    creator = creator_of(token)
+    if creator is None:
         return "does not say who made it"
-    return None if _may_make(state, maker) else "has ended with its maker's rights: that is no administrator any more"
+    return None if _may_make(state, creator) else "has ended with its maker's rights: that is no administrator any more"
 
 
-def _may_make(state: State, maker: Maker) -> bool:
-    match maker.kind:
+def _may_make(state: State, creator: TokenCreator) -> bool:
+    match creator.kind:
         case "root":
             return True
         case "account":
-            account = find_account(state, maker.number)
+            account = find_account(state, creator.number)
             is_in = account is not None and has_site_access(state, account, state.last_at)
             return is_in and account is not None and (account.kind, account.state) == ("admin", "active")
         case "key":
-            key = state.api_keys.get(maker.number)
+            key = state.api_keys.get(creator.number)
             return key is not None and key.state == "active" and (key.environment_id, key.account_id) == (None, None)

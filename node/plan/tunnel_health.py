@@ -1,20 +1,20 @@
-"""Hosts whose tunnel reaches no other host, although their daemons do: mostly a firewall blocks its UDP port.  Pure.
+"""Policy for hosts whose overlay tunnel reaches no other host, usually because a firewall blocks its UDP port.
 
-Containers there could talk to no others, so such a host gets no new ones.  But if no host that can run containers has
-a working tunnel, as with two hosts, nothing tells which one is at fault, and all get containers.
+Their daemons are connected, but their containers would be isolated, so they get no new ones. If no host that can run
+containers has a working tunnel, as with two hosts, the faulty one is unknown and all get containers. Pure.
 """
 
 from collections.abc import Collection, Iterable
 from random import Random
 
 from node.model import Host, State
-from node.plan.engine_health import answers
+from node.plan.engine_health import is_engine_responsive
 from protocol.ids import NodeId
 
 MAX_PROBED = 3
 
 
-def pick_probed(state: State, host: Host, alive: Collection[NodeId], rng: Random) -> list[Host]:
+def pick_probe_targets(state: State, host: Host, alive: Collection[NodeId], rng: Random) -> list[Host]:
     """Return some hosts that the tunnel of `host` should reach; first those whose own tunnel works."""
     others = [
         other
@@ -28,7 +28,9 @@ def pick_probed(state: State, host: Host, alive: Collection[NodeId], rng: Random
 
 def has_working_tunnel(hosts: Iterable[Host]) -> bool:
     """Whether one of these hosts can run containers and reach others."""
-    return any(host.state == "active" and host.up and answers(host) and not host.is_tunnel_down for host in hosts)
+    return any(
+        host.state == "active" and host.up and is_engine_responsive(host) and not host.is_tunnel_down for host in hosts
+    )
 
 
 def explain_tunnel(host: Host) -> tuple[str, str] | None:
@@ -42,6 +44,6 @@ def explain_tunnel(host: Host) -> tuple[str, str] | None:
 
 
 def describe_tunnel(host: Host) -> str | None:
-    """Return the same as one text."""
-    said = explain_tunnel(host)
-    return None if said is None else ": ".join(said)
+    """Return the problem and advice of `explain_tunnel` as one string, or None."""
+    explanation = explain_tunnel(host)
+    return None if explanation is None else ": ".join(explanation)

@@ -1,35 +1,35 @@
-"""Wakes a loop at a time that changes in each round; cheaper than a cancel scope around each wait."""
+"""A resettable one-shot timer, for loops whose deadline changes often; cheaper than a cancel scope per wait."""
 
 from collections.abc import Callable
 from math import inf
 
 import trio
 
-SOON = 0.008
-"""A timer that is out of date is only moved this many seconds before it would go off."""
-RARELY = 0.1
-"""It is also moved if it was last set longer ago than this: the next round would probably come too late to move it."""
+POSTPONE_MARGIN = 0.008
+"""A later deadline is applied lazily: only within this many seconds before the old one would fire."""
+IDLE_THRESHOLD = 0.1
+"""Seconds since the last `set` after which a later deadline is applied at once: the next call may come too late."""
 
 
-class Alarm:
-    """Rings once at the time that was set last."""
+class DeadlineTimer:
+    """Calls `callback` once, at the deadline that was set last."""
 
-    def __init__(self, ring: Callable[[], None]) -> None:
-        self._ring = ring
+    def __init__(self, callback: Callable[[], None]) -> None:
+        self._ring = callback
         self._due, self._set_at = inf, -inf
         self._sleep = trio.CancelScope()
 
     def set(self, due: float) -> None:
-        """Ring at `due`, or at once if that has passed."""
+        """Fire at `due` on trio's clock, or at once if that has passed."""
         self._due = due
         # Moving the deadline costs little, but not nothing; a needless wake-up costs far more.
         until, now = self._sleep.deadline, trio.current_time()
-        if due < until or (due > until and (until - now < SOON or now - self._set_at > RARELY)):
+        if due < until or (due > until and (until - now < POSTPONE_MARGIN or now - self._set_at > IDLE_THRESHOLD)):
             self._sleep.deadline = due
         self._set_at = now
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Ring until cancelled."""
+        """Run the timer until cancelled."""
         task_status.started()
         while True:
             with trio.CancelScope(deadline=self._due) as self._sleep:
@@ -39,5 +39,5 @@ class Alarm:
                 try:
                     self._ring()
                 except Exception:
-                    self._due = min(self._due, due)  # The ring was lost: ring again at the next run.
+                    self._due = min(self._due, due)  # The callback failed: fire again at the next run.
                     raise

@@ -1,6 +1,6 @@
-"""Splits long work into pieces, so that other tasks can run between them.
+"""Keeps long computations from blocking the event loop, by inserting trio checkpoints or using a thread.
 
-Long computations are generators that yield None as a pause; the functions here let other tasks run at each pause.
+Such computations are generators that yield None as a *pause*; the functions here let other tasks run at each pause.
 """
 
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator
@@ -10,12 +10,12 @@ from typing import TypeVar
 import trio
 
 from node.runtime.slices import SLICE
-from node.runtime.turns import Turns
+from node.runtime.turns import BurstLimiter
 
 ROWS_AT_A_TIME = 100
-"""For rows that are only checked, or that are small."""
+"""Rows between two checkpoints, if they are small or only checked."""
 RENDERED_AT_A_TIME = 10
-"""For rendered rows: the largest container takes a millisecond, a host with many ports more."""
+"""Rendered rows between two checkpoints: the largest container takes a millisecond, a host with many ports more."""
 FILTERED_AT_A_TIME = 1000
 
 T = TypeVar("T")
@@ -54,15 +54,15 @@ async def finish(work: Iterable[None]) -> None:
 
 
 async def off_loop(work: Callable[[], T]) -> T:
-    """Return the result of work on a whole service or stack, done in a thread; it may read states, which never change.
+    """Run CPU-heavy `work` in a thread and return its result; it may read states, which are immutable.
 
-    One such thread runs at a time: each more would take its share of the interpreter from the event loop.
+    Only one such thread runs at a time: each additional one would compete with the event loop for the GIL.
     """
     return await trio.to_thread.run_sync(work, limiter=_THREAD)
 
 
 async def list_off_loop(pieces: Iterator[T]) -> list[T]:
-    """The same for work in pieces: other requests get their turn between them, and it ends if it is cancelled."""
+    """Consume an iterator in batches with `off_loop`; other requests and cancellation get in between batches."""
     found: list[T] = []
     while more := await off_loop(lambda: list(islice(pieces, RENDERED_AT_A_TIME))):
         found += more
@@ -78,7 +78,7 @@ def filter_rows(rows: Iterable[T | None], where: Callable[[T], bool]) -> Iterato
             yield None
 
 
-_PIECES: trio.lowlevel.RunVar[Turns] = trio.lowlevel.RunVar("pieces")
+_PIECES: trio.lowlevel.RunVar[BurstLimiter] = trio.lowlevel.RunVar("pieces")
 
 
 async def _pause() -> None:
@@ -86,6 +86,6 @@ async def _pause() -> None:
     try:
         turns = _PIECES.get()
     except LookupError:
-        turns = Turns(1)
+        turns = BurstLimiter(1)
         _PIECES.set(turns)
     await turns.take()

@@ -1,4 +1,4 @@
-"""Errors in groups, as trio's nurseries raise them."""
+"""Helpers for the exception groups that trio's nurseries raise."""
 
 from collections.abc import Iterator
 from typing import TypeVar

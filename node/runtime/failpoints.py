@@ -64,7 +64,7 @@ _failpoint = Failpoint.parse(os.environ[VARIABLE]) if os.environ.get(VARIABLE) e
 
 
 def failpoint(site: str) -> None:
-    """Crash here if a test wants it."""
+    """Kill this process with SIGKILL if the failpoint at `site` is armed and its count is reached."""
     if _failpoint is not None and _failpoint.is_hit(site):
         os.kill(os.getpid(), signal.SIGKILL)
 

@@ -20,19 +20,19 @@ from typing import Literal, NamedTuple
 
 import msgspec
 
-from node.config import renamed
+from node.config import replace_program_name
 from node.installation.layout import installed_by
 
 Format = Literal["text", "json"]
 
 PROGRAM = "node" if installed_by() == "other" else "corral"
-"""The name in advice: the installer, the package and the image are sure to have only this one."""
+"""The program's name in logged advice: the only one that installer, package and image are sure to provide."""
 MAX_ERRORS = 20
 """The most errors in one traceback; causes and groups may contain any number."""
 RECENT_LINES = 2000
 MAX_VALUE = 200
 MAX_TRACE = 4000
-_TOLD = frozenset({"node", "protocol", "dns", "builtins", "ssl", "socket"})
+_SAFE_PACKAGES = frozenset({"node", "protocol", "dns", "builtins", "ssl", "socket"})
 """Packages whose exceptions are logged with their text; of Python's own exceptions, only OSError and its subclasses."""
 _PATH = re.compile(r"at `(\$[\w.\[\]]*)`$")
 """The end of a msgspec message, which names the invalid field; the names in it come from our own types."""
@@ -52,9 +52,9 @@ def name_error(error: BaseException) -> str:
 
 def describe_error(error: BaseException) -> str:
     """Return an error's text if it cannot contain secrets, else the result of `name_error`."""
-    home = type(error).__module__.partition(".")[0]
-    is_told = home in _TOLD and (home != "builtins" or isinstance(error, OSError))
-    return (str(error) if is_told else "") or name_error(error)
+    package = type(error).__module__.partition(".")[0]
+    is_safe = package in _SAFE_PACKAGES and (package != "builtins" or isinstance(error, OSError))
+    return (str(error) if is_safe else "") or name_error(error)
 
 
 def trace_error(error: BaseException) -> str:
@@ -80,9 +80,9 @@ def _trace(error: BaseException) -> Iterator[str]:
 
 def _message_of(record: logging.LogRecord) -> str:
     if isinstance(record.args, tuple) and record.args:
-        told = (describe_error(each) if isinstance(each, BaseException) else each for each in record.args)
-        return renamed(str(record.msg) % tuple(told), PROGRAM)
-    return renamed(record.getMessage(), PROGRAM)
+        args = (describe_error(each) if isinstance(each, BaseException) else each for each in record.args)
+        return replace_program_name(str(record.msg) % tuple(args), PROGRAM)
+    return replace_program_name(record.getMessage(), PROGRAM)
 
 
 def _trace_of(record: logging.LogRecord) -> str | None:
@@ -91,7 +91,7 @@ def _trace_of(record: logging.LogRecord) -> str | None:
 
 
 class TextFormatter(logging.Formatter):
-    """`12:30:01.250 WARN  gossip: h2 (1a2b3c4d) is suspect`."""
+    """Formats a record as `12:30:01.250 WARN  gossip: h2 (1a2b3c4d) is suspect`."""
 
     def format(self, record: logging.LogRecord) -> str:
         clock = time.strftime("%H:%M:%S", time.localtime(record.created))
@@ -117,7 +117,7 @@ class JsonFormatter(logging.Formatter):
 
 
 class RecentLine(NamedTuple):
-    """A line whose sentence and values are still apart, so that a debug bundle can leave values out."""
+    """A log record with its format string and arguments kept apart, so that a debug bundle can redact arguments."""
 
     head: str
     template: str
@@ -143,7 +143,7 @@ class RecentLines(logging.Handler):
     def emit(self, record: logging.LogRecord) -> None:
         head = f"{time.strftime('%Y-%m-%dT%H:%M:%S', time.gmtime(record.created))}.{int(record.msecs):03d}Z"
         head += f" {record.levelname} {record.name.removeprefix('corral.')}:"
-        # Only our own sentences are known to be constants.
+        # Only our own format strings are known to be constants.
         is_own = record.name.startswith(("corral.", "node.")) and isinstance(record.args, tuple)
         values = tuple(map(_value_of, record.args or ())) if is_own else ()
         trace = (_trace_of(record) or "")[-MAX_TRACE:]

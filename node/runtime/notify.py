@@ -11,11 +11,11 @@ Ts = TypeVarTuple("Ts")
 log = logging.getLogger("corral.listeners")
 
 
-def notify(listeners: Iterable[Callable[[*Ts], object]], *news: *Ts) -> None:
+def notify(listeners: Iterable[Callable[[*Ts], object]], *args: *Ts) -> None:
     """Call every listener."""
     for listener in listeners:
         try:
-            listener(*news)
+            listener(*args)
         except MemoryError:
             raise
         except Exception as error:

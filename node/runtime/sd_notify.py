@@ -15,7 +15,7 @@ from node.config import ACTIVE_STATUS
 
 READY_TIMEOUT = 20.0
 """Seconds after which a node that still waits for others counts as started: a boot must not wait for the cluster."""
-FEEDS = 10
+PINGS_PER_PERIOD = 10
 """Messages in each period of the watchdog."""
 
 
@@ -45,4 +45,4 @@ async def feed_watchdog() -> None:
     faulthandler.enable(2)  # The watchdog sends SIGABRT: the log then shows where the loop hung.
     while True:
         sd_notify("WATCHDOG=1")
-        await trio.sleep(int(period) / 1e6 / FEEDS)
+        await trio.sleep(int(period) / 1e6 / PINGS_PER_PERIOD)

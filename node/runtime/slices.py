@@ -11,7 +11,10 @@ SLICE = 0.005
 
 
 async def in_slices(steps: Steps[T]) -> T:
-    """Return the result of the steps.  In a simulation no time passes, so no other task runs in between."""
+    """Run a `Steps` generator with a checkpoint every SLICE seconds, and return its result.
+
+    In a simulation no time passes, so no other task runs in between.
+    """
     with closing(steps):
         ends = trio.current_time() + SLICE
         while True:

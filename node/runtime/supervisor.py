@@ -1,8 +1,8 @@
-"""Supervises the parts of the daemon: restarts a part that fails, after a longer wait each time, and raises an alarm.
+"""Supervises the daemon's parts (long-running tasks): restarts a failed one with back-off, and raises an alarm.
 
-A part restarts on the same object, so its `run` must reset unfinished work.  Two kinds of errors still end the daemon:
-those that mean that this host cannot run, and those of a part's first start.  The peer link and the loop that owns the
-Raft core are not supervised: an unexpected error may leave them in a wrong state, so the daemon restarts from the disk.
+A part restarts on the same object, so its `run` must reset unfinished work. Two kinds of errors still stop the daemon:
+those that mean that this host cannot run, and those of a part's first start. The peer link and the loop that owns the
+Raft core are not supervised: an unexpected error may corrupt their state, so the daemon restarts from disk.
 """
 
 import logging
@@ -19,7 +19,7 @@ from node.runtime.logs import name_error
 
 FIRST_WAIT, LAST_WAIT = 1.0, 60.0
 """Seconds before a part restarts: after its first failure, and at most."""
-STEADY = 300.0
+STABLE_AFTER = 300.0
 """Seconds for which a part must have worked before its next failure counts as the first, and its alarm ends."""
 
 log = logging.getLogger("corral.parts")
@@ -30,7 +30,7 @@ FATAL = (FatalError, MemoryError)
 
 @dataclass(slots=True, eq=False)
 class Failures:
-    """The failures of one part in a row."""
+    """The consecutive failures of one part, and its restart back-off."""
 
     failures: int = 0
     last: str = ""
@@ -39,8 +39,8 @@ class Failures:
     """When the part restarts or has restarted."""
 
     def note_failed(self, error: BaseException, now: float) -> float:
-        """The part has failed; return how long to wait."""
-        if now >= self.begins_at + STEADY:
+        """Record a failure, and return the seconds to wait before the restart."""
+        if now >= self.begins_at + STABLE_AFTER:
             self.failures = 0
         cause = first_error(error) if isinstance(error, BaseExceptionGroup) else error
         wait = backoff(self.failures + 1, FIRST_WAIT, LAST_WAIT)
@@ -48,8 +48,8 @@ class Failures:
         return wait
 
     def alarm(self, name: str, now: float) -> str | None:
-        """Return what a person has to know; None once the part has worked for long enough."""
-        if not self.failures or now >= self.begins_at + STEADY:
+        """Return the alarm text for operators; None once the part has worked for STABLE_AFTER seconds."""
+        if not self.failures or now >= self.begins_at + STABLE_AFTER:
             return None
         times = "once" if self.failures == 1 else f"{self.failures} times"
         wait = self.begins_at - now
@@ -59,13 +59,13 @@ class Failures:
 
 @dataclass(slots=True, eq=False)
 class Supervisor:
-    """The parts of one daemon and their failures."""
+    """Runs the parts of one daemon, and restarts those that fail."""
 
     _failures: dict[str, Failures] = field(default_factory=dict)
 
     @property
     def alarms(self) -> tuple[str, ...]:
-        """What a person has to know of parts that fail."""
+        """The alarm texts for parts that have failed recently."""
         now = trio.current_time()
         found = (failures.alarm(name, now) for name, failures in self._failures.items())
         return tuple(alarm for alarm in found if alarm is not None)
@@ -77,7 +77,7 @@ class Supervisor:
         *,
         task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
     ) -> None:
-        """Run a part until it returns; `part` takes a `task_status`."""
+        """Run a part until it returns, restarting it after non-fatal errors; `part` takes a `task_status`."""
         start, failures = _Start(task_status), self._failures.setdefault(name, Failures())
         while (error := await _attempt(name, part, start)) is not None:
             if (fatal := error if not start.is_done else _fatal_of(error)) is not None:

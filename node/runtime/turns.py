@@ -3,7 +3,7 @@
 import trio
 
 
-class Turns:
+class BurstLimiter:
     """Lets a number of tasks start in each round of the event loop; the others wait in a queue.
 
     Otherwise, if a thousand clients are ready at the same time, all would be served before anything else runs, such as

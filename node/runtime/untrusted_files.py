@@ -26,7 +26,7 @@ def read_head(folder: Path, path: str) -> str:
             opened.callback(os.close, found)
         if not stat.S_ISREG(os.fstat(found).st_mode):
             raise OSError(errno.EINVAL, "Not a regular file", path)
-        # O_NONBLOCK: its owner could hold a lease on it.
+        # O_NONBLOCK: otherwise the file's owner could block the open with a lease.
         file = os.open(f"/proc/self/fd/{found}", os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC)
         opened.callback(os.close, file)
         return os.read(file, HEAD_BYTES).decode(errors="replace")

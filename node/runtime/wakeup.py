@@ -6,7 +6,7 @@ import trio
 
 
 class Wakeup:
-    """Any task may set it at any time; the loop waits for it, then reads everything again."""
+    """An auto-resetting event: any task may set it; one loop waits for it, then rereads all its inputs."""
 
     def __init__(self) -> None:
         self._event = trio.Event()
@@ -17,9 +17,9 @@ class Wakeup:
         self._event.set()
 
     async def wait(self, *, at_most: float, settle: float = 0.0, apart: float = 0.0) -> None:
-        """Wait until asked, or `at_most` seconds; then `settle` seconds more, so that a burst makes one round.
+        """Wait until set, or for `at_most` seconds; once set, debounce for `settle` seconds.
 
-        While it is asked all the time, rounds begin no closer than `apart` seconds to each other.
+        If it is set continually, calls return at least `apart` seconds apart.
         """
         with trio.move_on_after(at_most):
             await self._event.wait()

@@ -10,9 +10,11 @@ from collections.abc import Callable
 import trio
 
 SLOW_STEP = 0.02
-LOUD_STEP = 0.25
+"""Seconds above which a step is counted as slow."""
+WARN_STEP = 0.25
+"""Seconds above which a step is also logged."""
 WARN_EVERY = 600.0
-"""Seconds between two warnings: on a slow host most steps are loud."""
+"""Minimum seconds between two warnings: on a slow host most steps would cause one."""
 
 log = logging.getLogger("corral.watchdog")
 
@@ -25,7 +27,7 @@ class Watchdog(trio.abc.Instrument):
         self.longest, self.longest_of = 0.0, ""
         self._clock = clock
         self._began = self._warn_at = clock()
-        self._untold = 0
+        self._suppressed = 0
 
     def after_io_wait(self, timeout: float) -> None:
         self._began = self._clock()
@@ -38,11 +40,11 @@ class Watchdog(trio.abc.Instrument):
         self.slow_steps += 1
         if took > self.longest:
             self.longest, self.longest_of = took, task.name
-        if took <= LOUD_STEP:
+        if took <= WARN_STEP:
             return
         if now < self._warn_at:
-            self._untold += 1
+            self._suppressed += 1
             return
-        others = f"; {self._untold} more were slow since the last warning" if self._untold else ""
+        others = f"; {self._suppressed} more were slow since the last warning" if self._suppressed else ""
         log.warning("a step of %s took %.0f ms%s", task.name, took * 1000, others)
-        self._warn_at, self._untold = now + WARN_EVERY, 0
+        self._warn_at, self._suppressed = now + WARN_EVERY, 0

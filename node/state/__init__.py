@@ -1,6 +1,6 @@
-"""The state machine: `apply` alone turns commands into states, the codec alone turns states into bytes.
+"""The replicated state machine: `apply` alone turns commands into states, the codec alone states into bytes.
 
-Pure: equal histories give equal states on every replica.  Nothing here reads a clock or draws a number.
+Pure: equal histories give equal states on every replica. Nothing here reads a clock or uses randomness.
 """
 
 from node.state.apply import (

@@ -1,8 +1,8 @@
-"""The one place where a command becomes a new state: pure, deterministic, and never an exception.
+"""The state machine's transition function: applies commands purely, deterministically and without raising.
 
-Replicas call `apply_proposals` for log entries.  It answers a retried proposal from `state.recent` instead of applying
-it twice.  A command whose handler fails changes nothing, on every replica alike: the log is read again at each start,
-so an entry must never end a daemon.
+Replicas call `apply_proposals` for Raft log entries. A retried proposal gets its result from `state.recent` instead of
+being applied twice. A command whose handler fails changes nothing, on every replica alike: the log is replayed at each
+start, so an entry must never crash a daemon.
 """
 
 from collections.abc import Sequence
@@ -19,7 +19,7 @@ from node.model import Change, Container, Done, Refused, RefusedError, Result, S
 from node.state.clock import next_time
 from node.state.handlers import HANDLERS
 from node.state.history_events import note_history
-from node.state.indexes import Indexes, is_only_counted
+from node.state.indexes import Indexes, is_counter_update
 from node.state.plans import apply_plan
 from node.state.protection import Protection, newly_confined
 from node.state.rules.bounds import check_bounds
@@ -61,9 +61,9 @@ from node.state.tables import (
     volume_backups as volume_backups,
     volume_moves as volume_moves,
 )
-from node.state.traffic.selected_links import follow_selectors
+from node.state.traffic.selected_links import sync_selected_links
 from node.state.traffic.vips import settle_vips
-from node.state.txn import MAX_WRITES, TOO_MUCH, Mark, Txn
+from node.state.txn import MAX_WRITES, TOO_MUCH, Savepoint, Txn
 
 TOO_OLD = Refused(code="TooOld", message="it was sent so long ago that its result is not known any more")
 """The result of a proposal whose earlier copy may have been applied and forgotten: it is not applied."""
@@ -112,7 +112,7 @@ class Applied(Generic[S]):
 
 
 def is_sweeping(command: AnyCommand) -> bool:
-    """Whether a user's command of a few bytes may work on all services: it is the last one of its step."""
+    """Whether a small user command may touch all services; such a command is the last one of its step."""
     if isinstance(command, c.UpdateStack):
         return command.name is not None
     return isinstance(command, _SWEEPING) or (isinstance(command, c.CreateStack) and bool(command.services))
@@ -131,7 +131,7 @@ def apply(state: State | None, command: AnyCommand, *, at: int) -> Applied[State
     results: list[Result] = []
     changes: tuple[Change, ...] = ()
     if state is None and singles:
-        state, result, changes = _found(singles[0], at)
+        state, result, changes = _init_cluster(singles[0], at)
         results.append(result)
     if state is None:
         results += [results[0]] * (len(singles) - 1)
@@ -141,7 +141,7 @@ def apply(state: State | None, command: AnyCommand, *, at: int) -> Applied[State
     return Applied(txn.finish(), _summary(command, results), tuple(results), changes + txn.changes)
 
 
-def _found(command: SingleCommand, at: int) -> tuple[State | None, Result, tuple[Change, ...]]:
+def _init_cluster(command: SingleCommand, at: int) -> tuple[State | None, Result, tuple[Change, ...]]:
     if not isinstance(command, InitCluster):
         return None, Refused(code="Conflict", message="there is no cluster yet: `node start` makes one"), ()
     try:
@@ -185,18 +185,18 @@ def _apply_single(txn: Txn, command: SingleCommand) -> Result:
 
 
 def _is_routine(old: object, new: object) -> bool:
-    """Whether a write is to a container of a service, or only counts one: most by the leader and by hosts are such."""
-    return new.service_id is not None if isinstance(new, Container) else is_only_counted(old, new)
+    """Whether a write only concerns a service's container or counters, as most by the leader and by hosts do."""
+    return new.service_id is not None if isinstance(new, Container) else is_counter_update(old, new)
 
 
-def _apply_rules(txn: Txn, command: SingleCommand, before: Mark, protection: Protection | None) -> None:
+def _apply_rules(txn: Txn, command: SingleCommand, before: Savepoint, protection: Protection | None) -> None:
     """Apply the rules that hold whatever the command is; each sees what the earlier ones have written.
 
     This is skipped if the leader or a host has made only routine writes: no rule here may be about those.
     """
     check_bounds(command, txn.changed_since(before))
     system_stacks.check_system_stack(txn, command, txn.changed_since(before))
-    follow_selectors(txn, txn.changed_since(before))
+    sync_selected_links(txn, txn.changed_since(before))
     if protection is not None:
         protection.check(txn.view(), txn.changed_since(before))
         for row in newly_confined(txn.changed_since(before)):
@@ -279,11 +279,11 @@ def _apply_next(txn: Txn, proposal: Proposal) -> tuple[Result, tuple[Result, ...
 def _to_remember(proposal: Proposal, result: Result, results: Sequence[Result]) -> dict[str, Result]:
     remembered = {proposal.id: result}
     if isinstance(proposal.command, Batch):
-        remembered |= {_part(proposal.id, place): each for place, each in enumerate(results)}
+        remembered |= {_result_key(proposal.id, place): each for place, each in enumerate(results)}
     return remembered
 
 
-def _part(proposal_id: str, place: int) -> str:
+def _result_key(proposal_id: str, place: int) -> str:
     return f"{proposal_id}/{place}"
 
 
@@ -292,11 +292,11 @@ def _remembered(txn: Txn, proposal: Proposal, result: Result) -> tuple[Result, .
     if not isinstance(proposal.command, Batch):
         return (result,)
     places = range(len(proposal.command.commands))
-    return tuple(txn.result_of(_part(proposal.id, place)) or result for place in places)
+    return tuple(txn.result_of(_result_key(proposal.id, place)) or result for place in places)
 
 
-class Rehearsed(msgspec.Struct, frozen=True):
-    """The result of trying a command on a state without keeping the change."""
+class DryRunResult(msgspec.Struct, frozen=True):
+    """The result of a dry run of one command: see `rehearse`."""
 
     command: AnyCommand | None
     """What may go into the log: a batch without the commands that fail."""
@@ -307,18 +307,18 @@ class Rehearsed(msgspec.Struct, frozen=True):
     """Whether the attempt stopped because it would write too many rows."""
 
 
-def rehearse(state: State, commands: Sequence[AnyCommand], at: int, indexes: Indexes) -> list[Rehearsed]:
-    """Apply commands and discard the result; `indexes` belong to the state, before and after."""
+def rehearse(state: State, commands: Sequence[AnyCommand], at: int, indexes: Indexes) -> list[DryRunResult]:
+    """Dry-run commands in order, and discard their changes; `indexes` match `state` before and after."""
     txn = Txn(state, next_time(state.last_at, at), indexes)
     try:
         rehearsed = [_rehearse_next(txn, command) for command in commands]
     finally:
         txn.abandon()
-    txn.leave_copies()
+    txn.recycle_copies()
     return rehearsed
 
 
-def _rehearse_next(txn: Txn, command: AnyCommand) -> Rehearsed:
+def _rehearse_next(txn: Txn, command: AnyCommand) -> DryRunResult:
     if isinstance(command, Batch):
         txn.bound_writes(MAX_WRITES if BOUNDED_BY_PLANNERS.isdisjoint(map(type, command.commands)) else inf)
         results = _apply_each(txn, command)
@@ -328,9 +328,9 @@ def _rehearse_next(txn: Txn, command: AnyCommand) -> Rehearsed:
         result = _apply_single(txn, command)
         is_refused, is_too_much = isinstance(result, Refused), result == TOO_MUCH
     if not txn.faults:
-        return Rehearsed(command, (), is_refused, is_too_much)
+        return DryRunResult(command, (), is_refused, is_too_much)
     faults = [Fault("", failed, error) for failed, error in txn.take_faults()]
-    return Rehearsed(_without(command, [fault.command for fault in faults]), faults, is_refused, is_too_much)
+    return DryRunResult(_without(command, [fault.command for fault in faults]), faults, is_refused, is_too_much)
 
 
 def _without(command: AnyCommand, failed: Sequence[SingleCommand]) -> AnyCommand | None:

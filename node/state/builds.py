@@ -1,7 +1,7 @@
-"""One build for each image of a version of a service: the first that a host reports.
+"""Image pinning: all containers of a service version use the same build (digest), the first that a host reports.
 
-No container of a new version is created before that.  Its host resolves the tag and reports the build; `pin_build`
-gives the first report to the service and to the containers that wait.  Later containers get it from the service.
+No container of a new version is created before that. Its host resolves the tag and reports the build; `pin_build` gives
+the first report to the service and to the waiting containers. Later containers get it from the service.
 """
 
 from collections.abc import Iterable, Mapping
@@ -15,8 +15,10 @@ from node.state.txn import Txn
 from node.state.units import launches_of
 
 MAX_PINNED = 64
-"""Other containers that one report gives their build, so that no command grows with the scale.  The hosts of the rest
-report, too, and get the same build."""
+"""Maximum number of other containers pinned by one report, so that no command grows with the scale.
+
+The hosts of the rest report too, and get the same build.
+"""
 
 
 def build_for(service: Service, launch: LaunchConfig) -> ImageBuild:
@@ -24,7 +26,7 @@ def build_for(service: Service, launch: LaunchConfig) -> ImageBuild:
     return service.builds.get(launch.image, UNRESOLVED)
 
 
-def kept_builds(builds: Mapping[str, ImageBuild], launches: Iterable[LaunchConfig]) -> dict[str, ImageBuild]:
+def needed_builds(builds: Mapping[str, ImageBuild], launches: Iterable[LaunchConfig]) -> dict[str, ImageBuild]:
     """Return those of the builds that the launch configs need; RefusedError if one is malformed."""
     kept = {each.image: builds[each.image] for each in launches if each.image in builds}
     if not all(each.is_valid for each in kept.values()):
@@ -32,7 +34,7 @@ def kept_builds(builds: Mapping[str, ImageBuild], launches: Iterable[LaunchConfi
     return kept
 
 
-def is_present(service: Service, row: Container) -> bool:
+def is_current_version(service: Service, row: Container) -> bool:
     """Whether a container is of the version that its service has now."""
     upgrade = service.upgrade
     if upgrade is not None and upgrade.made(row.create_index) != upgrade.made(service.create_index + 1):
@@ -41,24 +43,24 @@ def is_present(service: Service, row: Container) -> bool:
 
 
 def pin_build(txn: Txn, row: Container) -> None:
-    """Act on the build that a host has reported for a container, unless that has one."""
+    """Pin a container, its service and waiting siblings after a host reported a build; no-op if already pinned."""
     found = row.seen.build
     if found is None or row.service_id is None or row.desired == "removed" or row.build not in (None, UNRESOLVED):
         return
     service, image = txn.table(Service)[row.service_id], row.launch.image
-    is_now = is_present(service, row)
-    if is_now and image not in service.builds:
+    is_current = is_current_version(service, row)
+    if is_current and image not in service.builds:
         service = with_builds(service, {**service.builds, image: found})
         txn.put(service)
     if row.build is None:  # An earlier release has made it from the tag.
         txn.put(replace(row, build=found))
         return
     rows = sorted(txn.allocations.by_service[service.id].values(), key=lambda each: each.id)
-    if is_now:
+    if is_current:
         build = service.builds.get(image, found)
-        alike = (each for each in rows if each.build == UNRESOLVED and is_present(service, each))
+        alike = (each for each in rows if each.build == UNRESOLVED and is_current_version(service, each))
     else:  # The service knows the builds of its present version only; those of another one are in its containers.
-        others = [each for each in rows if each.launch == row.launch and not is_present(service, each)]
+        others = [each for each in rows if each.launch == row.launch and not is_current_version(service, each)]
         known = (each.build for each in others if each.desired != "removed")
         build = next((each for each in known if each is not None and each != UNRESOLVED), found)
         alike = (each for each in others if each.build == UNRESOLVED)

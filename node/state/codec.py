@@ -40,7 +40,7 @@ DIGEST_FORMAT = f"{crc32(_COMPARED.encode()):08x}"
 
 
 class NotAStateError(msgspec.ValidationError):
-    """The message is ours and quotes no value of a row."""
+    """The bytes are not a snapshot that this release can read.  The message never quotes a row's values."""
 
 
 def encode_state(state: State) -> bytes:
@@ -58,7 +58,7 @@ def _encode(state: State) -> Iterator[bytes]:
             yield _encoder.encode(value)
             continue
         yield _header(len(value), 0x80, 0xDE)
-        for piece in _cut(value.items()):
+        for piece in _batched(value.items()):
             yield _encoder.encode(dict(piece))[len(_header(len(piece), 0x80, 0xDE)) :]
 
 
@@ -67,7 +67,7 @@ def _is_default(field: msgspec.structs.FieldInfo, state: State) -> bool:
     return value == field.default if field.default_factory is msgspec.NODEFAULT else not value
 
 
-def _cut(items: Iterable[Any]) -> Iterator[list[Any]]:
+def _batched(items: Iterable[Any]) -> Iterator[list[Any]]:
     rest = iter(items)
     while piece := list(islice(rest, PER_PIECE)):
         yield piece
@@ -169,7 +169,7 @@ def state_digest(state: State) -> str:
     for table in TABLES:
         rows = getattr(state, table)
         digest.update(_header(len(rows), 0x90, 0xDC))
-        for piece in _cut(sorted(rows)):
+        for piece in _batched(sorted(rows)):
             encoded = _canonical.encode([astuple(rows[row_id]) for row_id in piece])
             digest.update(encoded[len(_header(len(piece), 0x90, 0xDC)) :])
     return f"{DIGEST_FORMAT}:{digest.hexdigest()}"

@@ -1,4 +1,4 @@
-"""The handler of each command, registered where the handler is written."""
+"""The registry of the state machine's command handlers, filled by the `handles` decorator."""
 
 from collections.abc import Callable
 from typing import Any, TypeVar
@@ -15,7 +15,7 @@ HANDLERS: dict[type[Command], Handler[Any]] = {}
 
 
 def handles(kind: type[C]) -> Callable[[Handler[C]], Handler[C]]:
-    """Mark the function that is called for a command of this kind; ValueError if there is one already."""
+    """Return a decorator that registers the handler of a command type; ValueError if it has one already."""
 
     def register(handler: Handler[C]) -> Handler[C]:
         if kind in HANDLERS:

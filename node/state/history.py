@@ -1,7 +1,7 @@
-"""How an object's history grows: equal events are folded into one, and its length is limited.
+"""Writes the event histories of hosts, stacks, services and containers: merges repeats and limits their length.
 
-An object has up to MAX_EVENTS events of KEPT_MS; in a very large cluster fewer.  What people did, what happened to the
-object and what happened to its containers have equal shares, so none of them can push out the others.
+An object keeps up to MAX_EVENTS events for RETENTION_MS; fewer in a very large cluster. User actions, events of the
+object and events of its containers have equal shares, so that no kind can push out the others.
 """
 
 from collections import Counter
@@ -13,40 +13,40 @@ from node.model import Container, History, HistoryEvent, HistoryKind, Row, histo
 from node.state.txn import Txn
 
 DAY_MS = 24 * 3600 * 1000
-KEPT_MS = 90 * DAY_MS
-KEPT_REMOVED_MS = 14 * DAY_MS
+RETENTION_MS = 90 * DAY_MS
+REMOVED_RETENTION_MS = 14 * DAY_MS
 """How long the history of a removed object can be read."""
-AGAIN_MS = 3600 * 1000
-"""An equal event within this time is the same one, which has happened again."""
+REPEAT_WINDOW_MS = 3600 * 1000
+"""An equal event within this time is counted as a repeat of the earlier one."""
 TOGETHER_MS = 60_000
 """Containers that are made within this time are made for the same reason."""
 MAX_EVENTS = 50
 MAX_HISTORIES = 20_000
 MAX_REMOVED = 2000
-"""Histories of removed objects."""
+"""Maximum number of histories of removed objects."""
 MAX_TOTAL = 40_000
-"""Events of all objects; beyond that an object with a new one keeps its fair share only."""
-FEW = 3
-"""The least that this leaves to an object."""
+"""Total events of all objects above which an object with a new event is trimmed to its fair share."""
+MIN_EVENTS = 3
+"""The smallest fair share of an object."""
 MAX_SLOTS = 12
-"""Containers that an event names."""
+"""Maximum number of containers that one event names."""
 MAX_BYTES = {"who": 40, "detail": 80, "why": 120}
 EVENT_BYTES = sum(MAX_BYTES.values()) + (3 + 3 + 5) * MAX_SLOTS + 128
 """The most that an event takes in a snapshot."""
 NAME_BYTES = 320
 
-FOLLOWS = frozenset({"create", "place", "start"})
+FOLLOW_UP_EVENTS = frozenset({"create", "place", "start"})
 """Events that restore what another event has changed."""
-TOLD = frozenset({"disconnect", "error", "exit", "unhealthy"})
-"""Events whose reason is the word of a host or of Docker: it may be another each time, with a process id or a time."""
+VARYING_REASON_EVENTS = frozenset({"disconnect", "error", "exit", "unhealthy"})
+"""Events whose reason comes from a host or Docker, and may differ between repeats by a process id or a time."""
 
 
-class Notes:
-    """What one command adds to the histories."""
+class HistoryWriter:
+    """Collects the history events of one command; `save` writes them to the transaction."""
 
     def __init__(self, txn: Txn, who: str) -> None:
         self.txn = txn
-        self.who = cut(who, "who") if who else ""
+        self.who = truncate_field(who, "who") if who else ""
         self._known = txn.table(History)
         self._changed: dict[int, History] = {}
 
@@ -82,14 +82,14 @@ class Notes:
         why: str = "",
         lasts: bool = False,
     ) -> None:
-        """Add an event; one that lasts is over when `end` says so."""
+        """Add an event to the history with the id `of`; with `lasts`, it stays open until `end` closes it."""
         event = HistoryEvent(
             id=self.txn.next_id(HistoryEvent),
             at=self.txn.at,
             what=what,
             who=self.who,
-            detail=cut(detail, "detail") if detail else "",
-            why=cut(why, "why") if why else "",
+            detail=truncate_field(detail, "detail") if detail else "",
+            why=truncate_field(why, "why") if why else "",
             slots=() if about is None or about.number is None else (about.number,),
             part="" if about is None else about.sidekick,
             hosts=() if host is None else (host,),
@@ -98,7 +98,7 @@ class Notes:
         self._set(of, with_event(self._changed[of].events, event))
 
     def end(self, of: int, outcome: str, whats: Collection[str] = (), *, about: Container | None = None) -> None:
-        """End the events that last, all or some kinds of them."""
+        """Close the open events of a history with `outcome`: all, or only the kinds in `whats`."""
         events, key = self._changed[of].events, 0 if about is None else about.id
         ended = None
         for place, event in enumerate(events):
@@ -110,7 +110,7 @@ class Notes:
                     ended=self.txn.at,
                     outcome=outcome,
                     # What a change waited for does not matter any more once it is done.
-                    why="" if event.who and not is_moving(outcome) else event.why,
+                    why="" if event.who and not is_transitional(outcome) else event.why,
                 )
         if ended is not None:
             self._set(of, tuple(ended))
@@ -121,7 +121,7 @@ class Notes:
         waiting = [place for place, event in enumerate(events) if 0 in event.waiting]
         for place in waiting:
             if events[place].who or not events[place].why:
-                events[place] = msgspec.structs.replace(events[place], why=cut(why, "why"))
+                events[place] = msgspec.structs.replace(events[place], why=truncate_field(why, "why"))
         self._set(of, tuple(events))
         return bool(waiting)
 
@@ -129,44 +129,44 @@ class Notes:
         self._changed[of] = msgspec.structs.replace(self._changed[of], events=events)
 
     def save(self) -> None:
-        """Write the histories, as long as they may be."""
+        """Write the changed histories, trimmed to their limits."""
         for found, row in self._changed.items():
             known = self._known.get(found)
             if row is known or not row.events:
                 continue
             if known is None and len(self.txn.table(History)) >= MAX_HISTORIES:
-                forget(self.txn, MAX_HISTORIES * 19 // 20)
-            if len(row.events) > FEW:
+                prune_histories(self.txn, MAX_HISTORIES * 19 // 20)
+            if len(row.events) > MIN_EVENTS:
                 row = self._shortened(row)
-            self.txn.put_beside(row)
+            self.txn.put_uncounted(row)
 
     def _shortened(self, row: History) -> History:
         count = len(self.txn.table(History))
-        room = MAX_EVENTS if self.txn.told < MAX_TOTAL else max(FEW, MAX_TOTAL // max(1, count))
+        room = MAX_EVENTS if self.txn.told < MAX_TOTAL else max(MIN_EVENTS, MAX_TOTAL // max(1, count))
         events = shortened(row.events, room, self.txn.at)
         return row if events is row.events or not events else msgspec.structs.replace(row, events=events)
 
 
-def is_moving(state: str) -> bool:
+def is_transitional(state: str) -> bool:
     """Whether a state leads to another one by itself, such as `activating` and `rolling-back`."""
     return state != "running" and state.partition("-")[0].endswith("ing")
 
 
-def cut(text: str, field: str) -> str:
+def truncate_field(text: str, field: str) -> str:
     """Return a text no longer than the field may be."""
-    most = MAX_BYTES[field]
-    if len(text) <= most // 4 or len(data := text.encode(errors="replace")) <= most:
+    limit = MAX_BYTES[field]
+    if len(text) <= limit // 4 or len(data := text.encode(errors="replace")) <= limit:
         return text
-    return data[: most - 3].decode(errors="ignore") + "…"
+    return data[: limit - 3].decode(errors="ignore") + "…"
 
 
 def with_event(events: tuple[HistoryEvent, ...], new: HistoryEvent) -> tuple[HistoryEvent, ...]:
     """Add an event, or count it if it has just happened before and no one has done anything since."""
     for place in range(len(events) - 1, -1, -1):
         old = events[place]
-        if new.at - old.at > AGAIN_MS:
+        if new.at - old.at > REPEAT_WINDOW_MS:
             break
-        if _is_same(old, new) and (new.what not in FOLLOWS or _is_next(events[-1], old, new)):
+        if _is_same(old, new) and (new.what not in FOLLOW_UP_EVENTS or _is_next(events[-1], old, new)):
             again = msgspec.structs.replace(
                 new,
                 slots=_joined(old.slots, new.slots),
@@ -188,7 +188,7 @@ def _is_same(old: HistoryEvent, new: HistoryEvent) -> bool:
         and old.detail == new.detail
         and old.part == new.part
         and bool(old.slots) == bool(new.slots)
-        and (old.why == new.why or new.what in TOLD)
+        and (old.why == new.why or new.what in VARYING_REASON_EVENTS)
     )
 
 
@@ -207,10 +207,10 @@ def _joined(old: tuple[int, ...], new: tuple[int, ...]) -> tuple[int, ...]:
 
 
 def shortened(events: tuple[HistoryEvent, ...], room: int, now: int) -> tuple[HistoryEvent, ...]:
-    """Leave out what is too old, then the oldest of whatever has most."""
-    if len(events) <= room and (not events or now - events[0].at <= KEPT_MS):
+    """Drop expired events, then the oldest of the largest category until at most `room` remain."""
+    if len(events) <= room and (not events or now - events[0].at <= RETENTION_MS):
         return events
-    kept = [event for event in events if now - event.at <= KEPT_MS]
+    kept = [event for event in events if now - event.at <= RETENTION_MS]
     sizes = Counter(map(_share_of, kept))
     while len(kept) > room:
         most = max(sizes, key=lambda share: (sizes[share], share))
@@ -223,15 +223,15 @@ def _share_of(event: HistoryEvent) -> tuple[bool, bool]:
     return bool(event.slots), not event.who
 
 
-def forget(txn: Txn, most: int = MAX_HISTORIES) -> None:
+def prune_histories(txn: Txn, limit: int = MAX_HISTORIES) -> None:
     """Drop histories: of objects that were removed long ago, then those that have had no event for the longest time."""
     rows = sorted(txn.table(History).values(), key=_last)
     removed = [row for row in rows if row.removed is not None]
-    old = {row.id for row in removed if txn.at - (row.removed or 0) > KEPT_REMOVED_MS}
+    old = {row.id for row in removed if txn.at - (row.removed or 0) > REMOVED_RETENTION_MS}
     old |= {row.id for row in removed[:-MAX_REMOVED]}
     left = [row.id for row in (*removed, *(row for row in rows if row.removed is None)) if row.id not in old]
-    for row_id in (*sorted(old), *left[: max(0, len(left) - most)]):
-        txn.drop_beside(History, row_id)
+    for row_id in (*sorted(old), *left[: max(0, len(left) - limit)]):
+        txn.drop_uncounted(History, row_id)
 
 
 def _last(row: History) -> int:

@@ -1,7 +1,7 @@
-"""Which change of a row is which event of its history.
+"""Derives history events from the row changes of a command.
 
-Events follow from the rows before and after a command, so a new command needs no line here.  Of what users write, only
-names, scales and images are quoted: everything else may be a secret.
+Events follow from the rows before and after, so a new command needs no code here. Of user input, only names, scales and
+images are quoted: everything else may be a secret.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -20,14 +20,14 @@ from node.model import (
     Stack,
     StackConfig,
 )
-from node.state.history import Notes, is_moving
+from node.state.history import HistoryWriter, is_transitional
 from node.state.host_removal import summarize_data
 from node.state.jobs import START_ONCE
 from node.state.resources.holds import why_held
-from node.state.service_states import STAGES, UNFINISHED
-from node.state.tables.drains import runs_nothing
-from node.state.tables.health import complaint, container_health
-from node.state.txn import Mark, Txn
+from node.state.service_states import OPEN_UPGRADE_STATES, STATE_TRAITS
+from node.state.tables.drains import is_past_drain_deadline
+from node.state.tables.health import container_health, unhealthy_reason
+from node.state.txn import Savepoint, Txn
 
 _COMPARED: Mapping[type[Any], tuple[str, ...]] = {
     Host: ("name", "description", "labels"),
@@ -37,23 +37,23 @@ _COMPARED: Mapping[type[Any], tuple[str, ...]] = {
     LaunchConfig: LaunchConfig.__struct_fields__,
 }
 """The fields that users set."""
-_WISHES = {"running": "start", "stopped": "stop", "removed": "remove"}
+_EVENT_FOR_DESIRED = {"running": "start", "stopped": "stop", "removed": "remove"}
 
 
-def note_history(txn: Txn, command: Command, since: Mark) -> None:
+def note_history(txn: Txn, command: Command, since: Savepoint) -> None:
     """Add what a command has changed since the mark to the histories of hosts, stacks, services and containers."""
     rows = [(old, new) for old, new in txn.changed_since(since) if type(new) in _NOTERS]
     if len(rows) > 1:
         # Handlers may write rows in the order of an index, which is another on each host.
         rows.sort(key=lambda pair: (pair[1].id, type(pair[1]).__name__))
     if rows:
-        notes = Notes(txn, command.who)
+        writer = HistoryWriter(txn, command.who)
         why = "" if command.who else getattr(command, "why", None) or ""
         if isinstance(command, RemoveHost) and command.lose_data:
             why = _lost_data(txn, command.id, [old for old, _ in rows])
         for old, new in rows:
-            _NOTERS[type(new)](notes, old, new, why)
-        notes.save()
+            _NOTERS[type(new)](writer, old, new, why)
+        writer.save()
 
 
 def _lost_data(txn: Txn, host_id: int, before: Sequence[Any]) -> str:
@@ -73,41 +73,41 @@ def _changes(old: Any, new: Any) -> Iterator[str]:
             yield f"{name} {before} → {after}" if name in ("name", "scale") else name.replace("_", " ")
 
 
-def _note_host(notes: Notes, old: Host | None, new: Host, why: str) -> None:
-    of = notes.open("host", new, new.name)
+def _note_host(writer: HistoryWriter, old: Host | None, new: Host, why: str) -> None:
+    of = writer.open("host", new, new.name)
     if old is None:
-        notes.add(of, "create", detail=f"address {new.address}", why=why)
+        writer.add(of, "create", detail=f"address {new.address}", why=why)
     elif old.removed != new.removed:
-        notes.end(of, "removed")
-        notes.add(of, "remove", why=why)
+        writer.end(of, "removed")
+        writer.add(of, "remove", why=why)
     else:
-        _note_host_wishes(notes, of, old, new, why)
-        _note_host_seen(notes, of, old, new, why)
+        _note_host_desired(writer, of, old, new, why)
+        _note_host_observed(writer, of, old, new, why)
 
 
-def _note_host_wishes(notes: Notes, of: int, old: Host, new: Host, why: str) -> None:
+def _note_host_desired(writer: HistoryWriter, of: int, old: Host, new: Host, why: str) -> None:
     if new.drain is not None and (old.drain is None or new.drain.is_over > old.drain.is_over):
-        notes.add(of, "stop" if new.drain.is_over else "drain", why=why)
+        writer.add(of, "stop" if new.drain.is_over else "drain", why=why)
     elif old.state != new.state:
-        notes.add(of, "activate" if new.state == "active" else "deactivate", why=why)
-    elif notes.who and (said := ", ".join(_changes(old, new))):
-        notes.add(of, "update", detail=said)
-    elif notes.who and len(new.volumes) < len(old.volumes):
+        writer.add(of, "activate" if new.state == "active" else "deactivate", why=why)
+    elif writer.who and (changes := ", ".join(_changes(old, new))):
+        writer.add(of, "update", detail=changes)
+    elif writer.who and len(new.volumes) < len(old.volumes):
         gone = sorted(dict(old.volumes).keys() - dict(new.volumes).keys())
-        notes.add(of, "update", detail=f"gave up the data in {', '.join(gone)}")
+        writer.add(of, "update", detail=f"gave up the data in {', '.join(gone)}")
 
 
-def _note_host_seen(notes: Notes, of: int, old: Host, new: Host, why: str) -> None:
+def _note_host_observed(writer: HistoryWriter, of: int, old: Host, new: Host, why: str) -> None:
     if old.up and not new.up:
-        notes.add(of, "disconnect", why=why, lasts=True)
+        writer.add(of, "disconnect", why=why, lasts=True)
     elif new.up and not old.up:
-        notes.end(of, "active", ("disconnect",))
+        writer.end(of, "active", ("disconnect",))
     if old.engine_trouble != new.engine_trouble:
-        notes.end(of, "active", ("engine",))
+        writer.end(of, "active", ("engine",))
         if new.engine_trouble:
-            notes.add(of, "engine", detail=new.engine_trouble, lasts=True)
-    if old.facts != new.facts and (said := ", ".join(_releases(old.facts, new.facts))):
-        notes.add(of, "upgrade", detail=said)
+            writer.add(of, "engine", detail=new.engine_trouble, lasts=True)
+    if old.facts != new.facts and (changes := ", ".join(_releases(old.facts, new.facts))):
+        writer.add(of, "upgrade", detail=changes)
 
 
 def _releases(old: HostFacts, new: HostFacts) -> Iterator[str]:
@@ -117,74 +117,76 @@ def _releases(old: HostFacts, new: HostFacts) -> Iterator[str]:
             yield f"{name} {before} → {after}"
 
 
-def _note_stack(notes: Notes, old: Stack | None, new: Stack, why: str) -> None:
-    if old is not None and old.state == new.state and not notes.who:
+def _note_stack(writer: HistoryWriter, old: Stack | None, new: Stack, why: str) -> None:
+    if old is not None and old.state == new.state and not writer.who:
         return
-    of = notes.open("stack", new, new.name, new.id)
+    of = writer.open("stack", new, new.name, new.id)
     if old is None:
-        notes.add(of, "create")
+        writer.add(of, "create")
     elif old.state != new.state:
-        notes.end(of, new.state)
+        writer.end(of, new.state)
         if new.state == "removing":
-            notes.add(of, "remove", why=why, lasts=True)
-    elif notes.who and (said := ", ".join(_changes(old, new))):
-        notes.add(of, "update", detail=said)
+            writer.add(of, "remove", why=why, lasts=True)
+    elif writer.who and (changes := ", ".join(_changes(old, new))):
+        writer.add(of, "update", detail=changes)
 
 
-def _open_service(notes: Notes, row: Service) -> int:
-    stack = notes.txn.table(Stack).get(row.stack_id)
-    return notes.open("service", row, f"{stack.name if stack else ''}/{row.name}", row.stack_id)
+def _open_service(writer: HistoryWriter, row: Service) -> int:
+    stack = writer.txn.table(Stack).get(row.stack_id)
+    return writer.open("service", row, f"{stack.name if stack else ''}/{row.name}", row.stack_id)
 
 
-def _note_service(notes: Notes, old: Service | None, new: Service, why: str) -> None:
+def _note_service(writer: HistoryWriter, old: Service | None, new: Service, why: str) -> None:
     if old is None:
         image = [f"image {new.launch.image}", f"scale {new.scale}"] if new.launch.image else []
-        notes.add(_open_service(notes, new), "create", detail=", ".join(image), lasts=is_moving(new.state))
+        writer.add(_open_service(writer, new), "create", detail=", ".join(image), lasts=is_transitional(new.state))
         return
-    is_upgraded_again = old.state in UNFINISHED and new.state == "upgrading" and old.launch_number != new.launch_number
+    is_upgraded_again = (
+        old.state in OPEN_UPGRADE_STATES and new.state == "upgrading" and old.launch_number != new.launch_number
+    )
     has_moved = old.state != new.state or is_upgraded_again
-    if not has_moved and not notes.who:
+    if not has_moved and not writer.who:
         only_starts = (new.state, new.health) == ("active", "initializing")
         if new.message and new.message != old.message and not only_starts:
-            _note_problem(notes, new, new.message)
+            _note_problem(writer, new, new.message)
         return
-    is_changed = notes.who or old.launch != new.launch
-    said = ", ".join((*_changes(old.launch, new.launch), *_changes(old, new))) if is_changed else ""
-    of = _open_service(notes, new)
+    is_changed = writer.who or old.launch != new.launch
+    changes = ", ".join((*_changes(old.launch, new.launch), *_changes(old, new))) if is_changed else ""
+    of = _open_service(writer, new)
     if has_moved:
-        notes.end(of, new.state)
+        writer.end(of, new.state)
     if new.state == "upgraded" and new.upgrade_failure and not old.upgrade_failure:
-        notes.add(of, "rollback", detail=said, why=why)
-    elif is_moving(new.state) if has_moved else said:
-        moves = (move for move, state in STAGES[old.state].moves.items() if has_moved and state == new.state)
-        what = "upgrade" if is_upgraded_again else next(moves, "update" if notes.who else None)
+        writer.add(of, "rollback", detail=changes, why=why)
+    elif is_transitional(new.state) if has_moved else changes:
+        moves = (move for move, state in STATE_TRAITS[old.state].moves.items() if has_moved and state == new.state)
+        what = "upgrade" if is_upgraded_again else next(moves, "update" if writer.who else None)
         if what is not None:
-            notes.add(of, what, detail=said, why=why or new.message or "", lasts=has_moved)
+            writer.add(of, what, detail=changes, why=why or new.message or "", lasts=has_moved)
         elif new.message:
-            _note_problem(notes, new, new.message)
+            _note_problem(writer, new, new.message)
 
 
-def _note_problem(notes: Notes, service: Service, message: str) -> None:
+def _note_problem(writer: HistoryWriter, service: Service, message: str) -> None:
     """Note why a service is not ready: with what someone has changed, or by itself."""
-    of = _open_service(notes, service)
-    if not notes.wait(of, message):
-        notes.add(of, "reconcile", why=message, lasts=True)
+    of = _open_service(writer, service)
+    if not writer.wait(of, message):
+        writer.add(of, "reconcile", why=message, lasts=True)
 
 
-def _note_container(notes: Notes, old: Container | None, new: Container, why: str) -> None:
-    if old is not None and _is_quiet(old, new, notes.who):
+def _note_container(writer: HistoryWriter, old: Container | None, new: Container, why: str) -> None:
+    if old is not None and _is_quiet(old, new, writer.who):
         return
     if new.service_id is None:
-        of = notes.open("container", new, new.title)
-    elif (known := notes.reopen("service", new.service_id)) is not None:
+        of = writer.open("container", new, new.title)
+    elif (known := writer.reopen("service", new.service_id)) is not None:
         of = known
     else:
-        of = _open_service(notes, notes.txn.table(Service)[new.service_id])
-    _note_wishes(notes, of, old, new, why)
+        of = _open_service(writer, writer.txn.table(Service)[new.service_id])
+    _note_desired(writer, of, old, new, why)
     if new.removed is not None:
-        notes.end(of, "removed", about=new)
+        writer.end(of, "removed", about=new)
     elif old is not None:
-        _note_seen(notes, of, old, new)
+        _note_observed(writer, of, old, new)
 
 
 def _is_quiet(old: Container, new: Container, who: str) -> bool:
@@ -210,50 +212,52 @@ _RUNS = ("create", "place", "start", "restart", "exit", "error", "vanish")
 """Events that are over when the container runs."""
 
 
-def _note_wishes(notes: Notes, of: int, old: Container | None, new: Container, why: str) -> None:
+def _note_desired(writer: HistoryWriter, of: int, old: Container | None, new: Container, why: str) -> None:
     """Note what is wanted of a container from now on."""
     if old is None:
-        notes.add(of, "create", about=new, host=new.host_id, why=why, lasts=new.desired == "running")
+        writer.add(of, "create", about=new, host=new.host_id, why=why, lasts=new.desired == "running")
     elif old.desired != new.desired:
-        notes.end(of, new.desired, about=new)
-        notes.add(of, _WISHES[new.desired], about=new, why=new.message or why, lasts=new.removed is None)
+        writer.end(of, new.desired, about=new)
+        writer.add(of, _EVENT_FOR_DESIRED[new.desired], about=new, why=new.message or why, lasts=new.removed is None)
     elif old.restarts_wanted < new.restarts_wanted:
-        notes.add(of, "stop" if _must_wait(notes, new) else "restart", about=new, why=why, lasts=True)
+        writer.add(of, "stop" if _must_wait(writer, new) else "restart", about=new, why=why, lasts=True)
     elif old.host_id is None and new.host_id is not None:
-        notes.add(of, "place", about=new, host=new.host_id, lasts=new.desired == "running")
-    elif notes.who and (said := ", ".join(_changes(old, new))):
-        notes.add(of, "update", about=new, detail=said)
+        writer.add(of, "place", about=new, host=new.host_id, lasts=new.desired == "running")
+    elif writer.who and (changes := ", ".join(_changes(old, new))):
+        writer.add(of, "update", about=new, detail=changes)
 
 
-def _must_wait(notes: Notes, row: Container) -> bool:
+def _must_wait(writer: HistoryWriter, row: Container) -> bool:
     """Whether a container is stopped until its host, whose drain is over, is activated, or while it is held."""
-    host = None if row.host_id is None else notes.txn.table(Host).get(row.host_id)
-    return host is not None and (runs_nothing(host) or why_held(host, row) is not None)
+    host = None if row.host_id is None else writer.txn.table(Host).get(row.host_id)
+    return host is not None and (is_past_drain_deadline(host) or why_held(host, row) is not None)
 
 
-def _note_seen(notes: Notes, of: int, old: Container, new: Container) -> None:
+def _note_observed(writer: HistoryWriter, of: int, old: Container, new: Container) -> None:
     """Note what the host of a container has reported."""
     before, now = old.seen, new.seen
     is_new = (before.status, before.starts) != (now.status, now.starts)
     if is_new and now.status == "running" and now.starts > new.restarts_wanted:
-        notes.end(of, "running", (*_RUNS, "stop") if new.desired == "running" else _RUNS, about=new)
+        writer.end(of, "running", (*_RUNS, "stop") if new.desired == "running" else _RUNS, about=new)
     elif is_new and now.status == "exited" and new.desired == "stopped":
-        notes.end(of, "stopped", about=new)
-    elif is_new and now.status == "exited" and new.desired == "running" and not _must_wait(notes, new):
+        writer.end(of, "stopped", about=new)
+    elif is_new and now.status == "exited" and new.desired == "running" and not _must_wait(writer, new):
         lasts = new.launch.labels.get(START_ONCE) != "true" and new.service_id is not None
         how = (now.message or "") if now.step_failed else "out of memory" if now.out_of_memory else ""
-        notes.add(of, "exit", about=new, detail=f"code {now.exit_code}", why=how, lasts=lasts)
+        writer.add(of, "exit", about=new, detail=f"code {now.exit_code}", why=how, lasts=lasts)
     elif is_new and now.status == "error":
-        notes.add(of, "error", about=new, why=now.message or "", lasts=True)
+        writer.add(of, "error", about=new, why=now.message or "", lasts=True)
     elif is_new and now.status == "none" and before.status in ("created", "running", "exited"):
-        notes.add(of, "vanish", about=new, lasts=True)
+        writer.add(of, "vanish", about=new, lasts=True)
     if before.paused != now.paused:
-        notes.add(of, "pause", about=new, lasts=True) if now.paused else notes.end(of, "running", ("pause",), about=new)
+        writer.add(of, "pause", about=new, lasts=True) if now.paused else writer.end(
+            of, "running", ("pause",), about=new
+        )
     had, has = _health(old), _health(new)
     if had != has == "unhealthy":
-        notes.add(of, "unhealthy", about=new, why=complaint(new), lasts=True)
+        writer.add(of, "unhealthy", about=new, why=unhealthy_reason(new), lasts=True)
     elif had != has == "healthy":
-        notes.end(of, "healthy", ("unhealthy",), about=new)
+        writer.end(of, "healthy", ("unhealthy",), about=new)
 
 
 _NOTERS: Mapping[type[Any], Any] = {

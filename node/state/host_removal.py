@@ -1,4 +1,4 @@
-"""A host that holds data is removed only for a person who has agreed to lose it.  Pure."""
+"""Safety checks for removing a host: losing its data or an orchestrator's quorum needs the user's consent.  Pure."""
 
 from collections.abc import Sequence
 
@@ -7,7 +7,7 @@ from node.model import Host, OrchestratorStatus, RefusedError, State, control_pl
 from node.state.resources.volumes import HostData, data_on_host
 
 MAX_NAMED = 10
-"""Volumes in a message, and users of each."""
+"""Maximum number of volumes in a message, and of users listed for each."""
 
 
 def describe_data(state: State, found: Sequence[HostData]) -> list[str]:
@@ -32,10 +32,10 @@ def _described(state: State, data: HostData) -> str:
 
 
 def _other_controls(state: State, host: Host) -> list[OrchestratorStatus]:
-    """What a host that is down has said last does not count: it may have been demoted since."""
+    """Return the statuses of the other control hosts that are up; one that is down may have been demoted."""
     others = (each for each in state.hosts.values() if each.environment_id == host.environment_id and each.up)
-    said = (each.orchestrator for each in others if each.id != host.id and each.removed is None)
-    return [each for each in said if each is not None and each.is_control]
+    statuses = (each.orchestrator for each in others if each.id != host.id and each.removed is None)
+    return [each for each in statuses if each is not None and each.is_control]
 
 
 def is_only_control(state: State, host: Host) -> bool:
@@ -61,7 +61,7 @@ def summarize_data(state: State, host_id: int) -> str:
 
 
 def check_has_no_data(state: State, host: Host) -> None:
-    """Raise RefusedError, which names the data, if the host has some."""
+    """Raise RefusedError if the host has data, which the message names, or its orchestrator needs it for a quorum."""
     if data := summarize_data(state, host.id):
         safe = "keep the host, or move its data first (Volumes in docs/services.md)"
         raise RefusedError("Conflict", f"only {host.name} has {data}: {safe}; to give it up, add loseData=true")

@@ -1,7 +1,7 @@
-"""Look-ups in a state by other keys than ids, built on first use and updated with each write.
+"""Secondary indexes of the state, built on first use and updated with each write.
 
-An index adds nothing to the state: whether it was updated over a thousand entries or built again, it gives the same
-answers, or replicas would diverge.  Pass it only with the state that it was last updated for.
+An index adds nothing to the state: updated incrementally or rebuilt, it must give the same results, or replicas would
+diverge. Pass it only with the state that it was last updated for.
 """
 
 from collections.abc import Iterable, Sequence
@@ -10,17 +10,17 @@ from typing import Any
 from msgspec.structs import replace
 
 from node.model import AnyRow, Container, History, Service, Stack, State
-from node.state.protection import Influences
+from node.state.protection import InfluenceGraph
 from node.state.recent import KnownResults
 from node.state.resources.allocations import Allocations
 from node.state.resources.domain_claims import DomainClaims
 from node.state.resources.service_ports import ServicePorts
-from node.state.traffic.selectors import Selecting
+from node.state.traffic.selectors import SelectorIndex
 
 Rows = dict[int, Any]
 
 
-class Named:
+class NameIndex:
     """Stacks by environment and name, services by stack and name, removed ones left out; case does not count."""
 
     def __init__(self, stacks: Iterable[Stack], services: Iterable[Service]) -> None:
@@ -77,7 +77,7 @@ def _names_of_sidekicks(row: Stack | Service) -> list[tuple[int, str]]:
     return [(row.stack_id, each.name.lower()) for each in row.sidekicks] if isinstance(row, Service) else []
 
 
-def is_only_counted(old: object, new: object) -> bool:
+def is_counter_update(old: object, new: object) -> bool:
     """Whether a service was written only because one of its containers was made or has started."""
     if not isinstance(old, Service) or not isinstance(new, Service):
         return False
@@ -89,10 +89,10 @@ class Indexes:
 
     def __init__(self) -> None:
         self._allocations: Allocations | None = None
-        self._named: Named | None = None
+        self._named: NameIndex | None = None
         self._service_ports: ServicePorts | None = None
-        self._influences: Influences | None = None
-        self._selecting: Selecting | None = None
+        self._influences: InfluenceGraph | None = None
+        self._selecting: SelectorIndex | None = None
         self._told: int | None = None
         self._domain_claims: DomainClaims | None = None
         self.results = KnownResults()
@@ -100,7 +100,7 @@ class Indexes:
         """Tables of a state, each with a copy that may be written to."""
 
     def copy_table(self, name: str, rows: Rows) -> Rows:
-        """Return a copy of a state's table to write to; reuses the copy that a trial has left."""
+        """Return a writable copy of a state's table; reuses the copy that a dry run has left."""
         of, copy = self._copies.pop(name, (None, rows))
         return copy if of is rows else dict(rows)
 
@@ -114,10 +114,10 @@ class Indexes:
             self._allocations = Allocations(containers)
         return self._allocations
 
-    def named(self, stacks: Iterable[Stack], services: Iterable[Service]) -> Named:
+    def named(self, stacks: Iterable[Stack], services: Iterable[Service]) -> NameIndex:
         """Return which names are in use; the rows are all of the state, and are read only the first time."""
         if self._named is None:
-            self._named = Named(stacks, services)
+            self._named = NameIndex(stacks, services)
         return self._named
 
     def service_ports(self, services: Iterable[Service]) -> ServicePorts:
@@ -126,16 +126,16 @@ class Indexes:
             self._service_ports = ServicePorts(services)
         return self._service_ports
 
-    def selecting(self, services: Iterable[Service]) -> Selecting:
+    def selecting(self, services: Iterable[Service]) -> SelectorIndex:
         """Return which services have selectors; `services` are all of the state, and are read only the first time."""
         if self._selecting is None:
-            self._selecting = Selecting(services)
+            self._selecting = SelectorIndex(services)
         return self._selecting
 
-    def influences(self, services: Iterable[Service], containers: Iterable[Container]) -> Influences:
+    def influences(self, services: Iterable[Service], containers: Iterable[Container]) -> InfluenceGraph:
         """Return what can influence what; the rows are all of the state, and are read only the first time."""
         if self._influences is None:
-            self._influences = Influences((*services, *containers))
+            self._influences = InfluenceGraph((*services, *containers))
         return self._influences
 
     def domain_claims(self, services: Iterable[Service]) -> DomainClaims:
@@ -145,7 +145,7 @@ class Indexes:
         return self._domain_claims
 
     def told(self, histories: Iterable[History]) -> int:
-        """Return how many events histories have; they are all of the state, and are read only the first time."""
+        """Return the total number of events; `histories` are all of the state, and are read only the first time."""
         if self._told is None:
             self._told = sum(len(row.events) for row in histories)
         return self._told
@@ -163,7 +163,7 @@ class Indexes:
             if self._told is not None:
                 self._told += len(new.events if new else ()) - len(old.events if old else ())
             return
-        if kind is Service and not is_only_counted(old, new):
+        if kind is Service and not is_counter_update(old, new):
             self._note_service(old, new)
         elif kind is Stack and self._named is not None:
             self._named.replace(old, new)
@@ -185,7 +185,7 @@ class Indexes:
 
 
 def indexes_of(state: State) -> Indexes:
-    """Build all indexes of a state, to compare the kept ones with."""
+    """Build all indexes of a state from scratch, for comparison with incrementally updated ones."""
     indexes = Indexes()
     indexes.allocations(state.containers.values())
     indexes.named(state.stacks.values(), state.services.values())

@@ -1,6 +1,6 @@
-"""Jobs: containers of services that run once, by the label of Rancher.
+"""Rules for jobs: service containers that run to completion, marked by Rancher's `start_once` label.
 
-A job that is over starts again only if a person starts or restarts it, or its service.  An upgrade makes a new job.
+A finished job starts again only if a user starts or restarts it or its service. An upgrade creates a new job.
 """
 
 from collections.abc import Collection
@@ -9,13 +9,13 @@ import msgspec
 
 from node.model import Container, ContainerStatus, JobStop, LaunchConfig, Service
 from node.state.rules.affinity import is_global
-from node.state.service_states import STAGES
+from node.state.service_states import STATE_TRAITS
 
 START_ONCE = "io.rancher.container.start_once"
 
 
 def runs_once(launch: LaunchConfig) -> bool:
-    """Whether a service leaves such a container alone when it has done its work."""
+    """Whether a launch config has the `start_once` label, so that its container is not restarted after completing."""
     return launch.labels.get(START_ONCE) == "true"
 
 
@@ -29,7 +29,7 @@ def may_repeat(launch: LaunchConfig) -> bool:
     return not runs_once(launch) or (launch.restart_policy or "").startswith("on-failure")
 
 
-def starts_again(row: Container, exit_code: int | None, starts: int) -> bool:
+def should_restart(row: Container, exit_code: int | None, starts: int) -> bool:
     """Whether the agent starts a container again that has ended by itself after so many starts.
 
     Retries of `on-failure:n` are counted from the last start that was asked for; as in Docker, 0 is no limit.
@@ -46,11 +46,11 @@ def has_ended(row: Container) -> bool:
     """Whether a container has exited and the cluster will not start it again."""
     seen = row.seen
     is_final = seen.status == "exited" and seen.starts > row.restarts_wanted
-    return is_final and not starts_again(row, seen.exit_code, seen.starts)
+    return is_final and not should_restart(row, seen.exit_code, seen.starts)
 
 
-def is_over(row: Container) -> bool:
-    """Whether a container is a job that has ended, or that a person has stopped: it needs its host no more."""
+def is_finished_job(row: Container) -> bool:
+    """Whether a container is a job that has exited for good or that a user has stopped: it no longer needs its host."""
     if not is_job(row) or row.desired == "removed":
         return False
     return bool(row.job_stop) if row.desired == "stopped" else has_ended(row)
@@ -62,7 +62,7 @@ def kind_of_stop(service: Service, unit: Collection[Container], row: Container) 
     Planners stop only the containers of a service that is stopped, and the old ones of an upgrade: all other stops are
     a person's.
     """
-    if not STAGES[service.state].runs:
+    if not STATE_TRAITS[service.state].runs:
         return ""
     is_replaced = service.upgrade is not None and not service.upgrade.made(row.create_index)
     if not is_replaced and any(is_job(each) and not has_ended(each) for each in unit):
@@ -72,11 +72,11 @@ def kind_of_stop(service: Service, unit: Collection[Container], row: Container) 
 
 def outlives_host(unit: Collection[Container]) -> bool:
     """Whether a unit keeps its slot when its host is removed: a new one there would do the job again."""
-    return any(is_over(row) and not is_global(row.launch.labels) for row in unit)
+    return any(is_finished_job(row) and not is_global(row.launch.labels) for row in unit)
 
 
 def without_host(row: Container) -> Container:
-    """Return what is left of a container that outlives its host: how it has ended."""
+    """Return the row of a container that outlives its host: its outcome, without its placement."""
     left = msgspec.structs.replace(
         row, host_id=None, address=None, ports=(), anonymous_volumes={}, moves_to=None, message=None
     )
@@ -95,7 +95,7 @@ def awaits_attach(row: Container) -> bool:
     return row.service_id is None and ONE_OFF_LABEL in row.launch.labels and not row.seen.starts
 
 
-def is_used_up(row: Container) -> bool:
-    """Whether a container has ended, and was to be removed then."""
+def should_auto_remove(row: Container) -> bool:
+    """Whether a one-off container that is marked `remove` has exited."""
     is_wanted = row.service_id is None and row.launch.labels.get(ONE_OFF_LABEL) == "remove"
     return is_wanted and row.desired != "removed" and row.seen.has_only_exited and row.seen.starts > row.restarts_wanted

@@ -1,7 +1,7 @@
-"""Which launch configs a service had, so that people can compare them and go back to one.
+"""The version history of a service's launch configs, for comparing versions and reverting to one.
 
-Each has a number for as long as it is known: a service that gets an earlier launch config again has its number again.
-The values of environment variables are in here as they are in the service itself.
+A version keeps its number while it is in the history, even if the service returns to it. Values of environment
+variables are stored here just as in the service itself.
 """
 
 from collections.abc import Sequence
@@ -12,7 +12,7 @@ from node.model import ImageBuild, LaunchConfig, LaunchVersion, Service, Sidekic
 
 MAX_VERSIONS = 10
 MAX_BYTES = 32 * 1024
-"""Of all versions of one service: a launch config may be far larger than others."""
+"""Maximum encoded size of one service's history; launch configs vary widely in size."""
 
 _encode = msgspec.msgpack.Encoder().encode
 

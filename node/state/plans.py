@@ -1,8 +1,8 @@
-"""A leader's plan takes effect only if no other plan has since the state that it was made from.
+"""Optimistic concurrency for the leader's plans: a plan is refused if another took effect after it was made.
 
-A plan can be committed late: its leader gave up waiting and planned again, or leads no more.  Both plans would then do
-the same work.  So the state numbers the planned commands that take effect, and a plan carries the next number, as in a
-compare-and-swap.  Only plans count: users and hosts cannot starve the planner, and one of two rivals always wins.
+A plan can be committed late: its leader gave up waiting and planned again, or lost the leadership. Both plans would
+then do the same work. So the state counts the planned commands that take effect, and a plan carries the next number, as
+in a compare-and-swap. Only plans count: users and hosts cannot starve the planner, and one of two rivals always wins.
 """
 
 from collections.abc import Callable

@@ -1,9 +1,9 @@
-"""The one rule for restricted members: what has privileges on a host, and all that can influence it, is read-only.
+"""Prevents escalation by the role `restricted`: privileged containers, and all that can influence them, are read-only.
 
 So are load balancers, which hold private keys, with what they run and serve; their targets and stacks are not.
-`Influences` is a graph of what influences what; `Protection` is all that it reaches from privileged services and
-containers.  `Protection.check` judges the rows that a command has written, whatever the command is, and refuses rows of
-a type that it does not know.  Pure.  docs/security.md, "Restricted members", says what the rule leaves open.
+`InfluenceGraph` records what influences what; `Protection` is all that it reaches from privileged services and
+containers. `Protection.check` validates the rows that any command has written, and refuses unknown row types. Pure.
+docs/security.md, "Restricted members", says what the rule leaves open.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -16,11 +16,11 @@ import msgspec
 from node import model as m
 from node.model import Container, LaunchConfig, RefusedError, Service, State
 from node.model.images import registry_of, split_image
-from node.state.rules.backups import BACKUP_LABEL, backup_labels, origin_of
+from node.state.rules.backups import BACKUP_LABEL, backup_labels, base_volume_name
 from node.state.rules.privileges import PULL_LABEL, host_privileges
 from node.state.rules.published import wanted_ports
 from node.state.traffic.balancers import certificate_ids
-from node.state.traffic.domains import is_built_in
+from node.state.traffic.domains import is_built_in_balancer
 from node.state.traffic.selectors import label_keys, matches, selector_keys
 from node.state.units import launches_of
 
@@ -29,10 +29,10 @@ Kind = Literal[
     "certificate", "port",
 ]  # fmt: skip
 Asset = tuple[Kind, int, str]
-"""A row by its id and without a name, or a name in the environment with this id."""
+"""A node of the graph: (kind, row id, "") for a row, or (kind, environment id, name) for a named resource."""
 
 ASK = "ask an owner or a member of the environment"
-_OTHER_WAYS: Mapping[Kind, str] = {
+_ALTERNATIVES: Mapping[Kind, str] = {
     "stack": "use another stack, or ",
     "volume": "use another volume, or ",
     "secret": "use another secret, or ",
@@ -41,8 +41,18 @@ _OTHER_WAYS: Mapping[Kind, str] = {
 }
 _HARMLESS = (m.Account, m.DomainCertificate, m.EnvironmentKey, m.History)
 """Rows that no container gets anything from.  An account has its preferences."""
-_JUDGED = (m.Stack, Service, Container, m.Secret, m.Registry, m.RegistryCredential, m.PullTask, m.ApiKey, m.Certificate)
-_BASIS: Mapping[type, Any] = {
+_CHECKED_TYPES = (
+    m.Stack,
+    Service,
+    Container,
+    m.Secret,
+    m.Registry,
+    m.RegistryCredential,
+    m.PullTask,
+    m.ApiKey,
+    m.Certificate,
+)
+_EDGE_FIELDS: Mapping[type, Any] = {
     Service: attrgetter(
         *("removed", "launch", "sidekicks", "upgrade", "links", "host_volume"),
         *("selector_link", "selector_container", "balancer"),
@@ -55,7 +65,7 @@ _HOST: Asset = ("service", 0, "")
 
 
 def launches_in(row: Service | Container) -> Iterator[LaunchConfig]:
-    """Yield the launch configs that a row has, or can get back without anyone naming them."""
+    """Yield a row's launch configs, including those that a rollback can restore."""
     if isinstance(row, Container):
         yield row.launch
         return
@@ -69,7 +79,7 @@ def launches_in(row: Service | Container) -> Iterator[LaunchConfig]:
 
 def privileges_of(row: Service | Container) -> Iterator[tuple[str, str]]:
     """Yield the fields that give a row privileges on its host, with their values."""
-    if isinstance(row, Service) and is_built_in(row):
+    if isinstance(row, Service) and is_built_in_balancer(row):
         yield "builtIn", "with the keys of all domains"
     for launch in launches_in(row):
         yield from host_privileges(launch)
@@ -105,7 +115,7 @@ def _shared(row: Service | Container) -> Iterator[Asset]:
     if row.stack_id is not None:
         yield "stack", row.stack_id, ""
     for launch in launches_in(row):
-        yield from (("volume", row.environment_id, origin_of(name)) for name in launch.named_volumes)
+        yield from (("volume", row.environment_id, base_volume_name(name)) for name in launch.named_volumes)
 
 
 def _labels(row: Service | Container) -> Iterator[Asset]:
@@ -157,7 +167,7 @@ def _balancer_edges(row: Service | Container) -> set[tuple[Asset, Asset]]:
     if isinstance(row, Service):
         used += (("certificate", each, "") for each in certificate_ids(row.balancer))
         used += (("selector", row.environment_id, each) for each in _selectors(row) if each)
-        used += _ports(row) if is_built_in(row) else ()
+        used += _ports(row) if is_built_in_balancer(row) else ()
     return {(_HOST, balancer), *((balancer, each) for each in used)}
 
 
@@ -189,10 +199,10 @@ def _moves_tag(launch: LaunchConfig) -> bool:
 
 
 class Protection(msgspec.Struct, frozen=True):
-    """What is protected in one state."""
+    """The assets that are read-only for restricted members in one state."""
 
     reasons: Mapping[Asset, Asset]
-    """Each with the first privileged service or container that it can influence."""
+    """Protected asset → the first privileged service, container or load balancer that it can influence."""
 
     def why_read_only(self, state: State, row: object) -> str | None:
         """Return why restricted members may only read a row, or None.  `state` gives the names."""
@@ -202,7 +212,7 @@ class Protection(msgspec.Struct, frozen=True):
         if asset is None:
             return None
         reason = self.reasons[asset]
-        subject, way = _title(state, reason), _OTHER_WAYS.get(asset[0], "")
+        subject, way = _title(state, reason), _ALTERNATIVES.get(asset[0], "")
         if asset != reason:
             subject = f"{_title(state, asset)} can influence {subject}, which"
         power = "can read private keys" if reason[0] == "balancer" else "has privileges on its host"
@@ -217,7 +227,7 @@ class Protection(msgspec.Struct, frozen=True):
         written = list(written)
         rows = [row for pair in written if not _is_harmless(*pair) for row in pair if row is not None]
         for row in rows:
-            if not isinstance(row, _JUDGED):
+            if not isinstance(row, _CHECKED_TYPES):
                 raise RefusedError("Forbidden", f"your role restricted changes no {m.TABLE_OF[type(row)]}: {ASK}")
             if (why := self.why_read_only(state, row)) is not None:
                 raise RefusedError("Forbidden", why)
@@ -285,7 +295,7 @@ def _title(state: State, asset: Asset) -> str:
     return f"{kind} {name}"
 
 
-class Influences:
+class InfluenceGraph:
     """A mutable index: which assets can influence which.  Its answers do not depend on the order of updates."""
 
     def __init__(self, rows: Iterable[Service | Container] = ()) -> None:
@@ -311,7 +321,7 @@ class Influences:
     def _catch_up(self) -> None:
         waiting, self._waiting = self._waiting, {}
         for (kind, _), (old, new) in waiting.items():
-            if old is None or new is None or _BASIS[kind](old) != _BASIS[kind](new):
+            if old is None or new is None or _EDGE_FIELDS[kind](old) != _EDGE_FIELDS[kind](new):
                 for row, change in ((new, 1), (old, -1)):
                     if row is not None and row.removed is None:
                         for source, target in _edges(row) | _balancer_edges(row):
@@ -330,7 +340,7 @@ class Influences:
 
     @property
     def protection(self) -> Protection:
-        """All that privileged services and containers can be influenced by; it costs as much as there is of that."""
+        """The assets that can influence anything privileged; computed in time proportional to their number."""
         self._catch_up()
         if self._protection is None:
             reasons = {root: root for root in sorted(self._edges.get(_HOST, ()))}
@@ -344,11 +354,11 @@ class Influences:
         return self._protection
 
 
-class ProtectionWatch:
-    """Gives the protection of any state to those who do not see its writes; similar states cost little."""
+class ProtectionCache:
+    """Computes the `Protection` of successive states by diffing them, for callers that do not see the writes."""
 
     def __init__(self) -> None:
-        self._influences = Influences()
+        self._influences = InfluenceGraph()
         self._services: Mapping[int, Service] = {}
         self._containers: Mapping[int, Container] = {}
 

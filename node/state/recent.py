@@ -1,8 +1,8 @@
-"""Results of the latest proposals by their id, so that a proposal that is sent again is applied once.
+"""Deduplication of proposals: stores the latest results by proposal id, so that a retry is applied only once.
 
-The state keeps them in pieces, oldest first, and only the last piece grows: successive states share the others.
-Copying all of them for each new state would be a third of the cost of a single change.  Where the pieces are cut does
-not matter: only the latest MAX_RECENT results count.
+The state keeps them in pieces, oldest first, and only the last piece grows: successive states share the others. Copying
+all of them for each new state would be a third of the cost of a single change. Where the pieces are cut does not
+matter: only the latest MAX_RECENT results count.
 """
 
 from collections.abc import Mapping, Sequence
@@ -21,7 +21,7 @@ def find_result(recent: Pieces, proposal: str) -> Result | None:
     """Return the result of a proposal, None if it is unknown or forgotten."""
     for piece in reversed(recent):
         if proposal in piece:
-            is_gone = piece is recent[0] and proposal in islice(piece, _gone(recent))
+            is_gone = piece is recent[0] and proposal in islice(piece, _count_expired(recent))
             return None if is_gone else piece[proposal]
     return None
 
@@ -33,16 +33,16 @@ def count_results(state: State) -> int:
 
 def join_results(recent: Pieces) -> dict[str, Result]:
     """Return all results that count, oldest first."""
-    return dict(islice((item for piece in recent for item in piece.items()), _gone(recent), None))
+    return dict(islice((item for piece in recent for item in piece.items()), _count_expired(recent), None))
 
 
 def split_results(results: Mapping[str, Result]) -> tuple[dict[str, Result], ...]:
-    """Return the pieces for a state that has these."""
+    """Split results into the pieces in which a state stores them."""
     items = iter(results.items())
     return tuple(iter(lambda: dict(islice(items, PER_PIECE)), {}))
 
 
-def _gone(recent: Pieces) -> int:
+def _count_expired(recent: Pieces) -> int:
     return max(0, sum(map(len, recent)) - MAX_RECENT)
 
 

@@ -15,10 +15,10 @@ from node.state.apply import apply
 from node.state.clock import next_time
 from node.state.codec import encode_state
 from node.state.host_removal import describe_host_data
-from node.state.secrets import drop_lost
+from node.state.secrets import drop_lost_keys
 from node.state.tables.clouds import suspend_machines
 from node.state.tables.hosts import KEY_BYTES, REMEMBER_REMOVED_MS
-from node.state.tables.key_rotations import make_keys_due
+from node.state.tables.key_rotations import request_key_rotation
 from node.state.tables.keys import note_former_holder
 from node.state.txn import Txn
 from protocol.ids import Index, NodeId, Term, new_node_id
@@ -26,9 +26,9 @@ from protocol.raft.messages import SnapshotMeta, make_config
 from protocol.raft.vocabulary import Snapshot
 
 INDEX_GAP = 1 << 32
-"""More entries than a group that is out of sight can add to the longest log that is known."""
+"""Gap before a new group's first index: more than an unreachable group can add to the longest known log."""
 TERM_GAP = 1000
-"""Only saves an election: a follower with a higher term makes the new leader campaign again."""
+"""Added to the highest known term.  It only saves an election, which a follower's higher term would force."""
 MAX_GIVEN_UP = 64
 
 
@@ -67,8 +67,8 @@ def recovered_state(
             txn.set_sealed(node, None)
             note_former_holder(txn, node)
     if lost:
-        make_keys_due(txn, "removal")
-    drop_lost(txn)
+        request_key_rotation(txn, "removal")
+    drop_lost_keys(txn)
     suspend_machines(txn)
     names = {host.node: host.name for host in hosts}
     known = (before.given_up if before else {}) | {node: names.get(node, node[:8]) for node in sorted(lost)}
@@ -79,15 +79,15 @@ def recovered_state(
 
 
 def _placeholder(host: Host, rng: Random) -> Host:
-    """Keep the row, so that services wait for its data; no machine has its new id or can open what is sealed to it."""
+    """Return a placeholder for a lost host, so that services wait for its data; no machine has its new id or key."""
     nobody, key = new_node_id(rng), rng.randbytes(KEY_BYTES)
     return replace(host, node=nobody, seal_key=key, overlay_key=b"", address="", up=False, state="inactive")
 
 
 def first_snapshot(state: State, highest_term: int) -> Snapshot:
-    """Return all that the disk of the founder holds, for a result of `recovered_state`; slow for a large state.
+    """Return the founder's initial snapshot for a result of `recovered_state`; slow for a large state.
 
-    The founder is the only voter, and its leader loop gives votes to others as usual.
+    The founder is the only voter, and its leader loop promotes others as usual.
     """
     record = state.cluster.recovery
     if record is None:

@@ -1,4 +1,4 @@
-"""Which tables refer to which, by the names of their fields: a new row type needs no line here."""
+"""Foreign keys between the state's tables, derived from field names: a new row type needs no code here."""
 
 from collections.abc import Mapping
 from graphlib import TopologicalSorter
@@ -21,7 +21,7 @@ from node.model import (
 )
 from node.state.txn import Txn
 
-_KEPT = (
+_NOT_PURGED = (
     AuditRow, ControlPlane, DomainCertificate, DomainIssuer, EnvironmentKey, ExternalAccount, History, LoginProvider,
     VolumeTask,
 )  # fmt: skip
@@ -31,7 +31,9 @@ _KEPT = (
 def _references() -> Mapping[Table, tuple[tuple[Table, str], ...]]:
     """Return which fields of which tables hold ids of a table, found by name, such as `service_id`."""
     fields = {f"{table.removesuffix('s')}_id".replace("registrie", "registry"): table for table in TABLES}
-    found: dict[Table, list[tuple[Table, str]]] = {table: [] for table, kind in TABLES.items() if kind not in _KEPT}
+    found: dict[Table, list[tuple[Table, str]]] = {
+        table: [] for table, kind in TABLES.items() if kind not in _NOT_PURGED
+    }
     for table in found:
         for field, hint in get_type_hints(TABLES[table]).items():
             if fields.get(field) in found and hint in (int, int | None):

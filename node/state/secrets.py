@@ -1,7 +1,7 @@
-"""Keys of environments and the secrets that are sealed to them.
+"""Queries and garbage collection for environment keys and the secrets sealed (encrypted) to them.
 
-Two rules hold after every command: each secret is sealed to a key that some host of the cluster has, and no old key is
-kept without a secret.  When the last host with a key leaves, its secrets are dropped, and their rows say so.
+Two invariants hold after every command: each secret is sealed to a key that some host of the cluster has, and no old
+key is kept without a secret. When the last host with a key leaves, the `secret` of the affected rows becomes None.
 """
 
 from collections.abc import Iterator
@@ -29,11 +29,11 @@ from node.state.txn import Txn
 
 MAX_SECRET_BYTES = 65 * 1024
 MAX_VALUE_BYTES = 500 * 1024
-"""Of a secret for containers.  The command that seals it again has it twice, and must fit into a log entry."""
+"""Maximum size of a container secret. The command that reseals it contains it twice, and must fit into a log entry."""
 MAX_SEALED_VALUE_BYTES = MAX_VALUE_BYTES + 1024
 
 SECRET_ROW_TYPES = tuple(kind for kind in TABLES.values() if "secret" in kind.__struct_fields__)
-"""A row declares that it holds a secret by the field `secret`.  Its key is then kept, and rotations seal it again."""
+"""Row types with a field `secret`. The keys of their secrets are kept, and key rotations reseal the secrets."""
 
 if TYPE_CHECKING:
 
@@ -69,28 +69,26 @@ def keys_of(tables: Txn | State, environment_id: int) -> list[EnvironmentKey]:
 
 
 def secrets_of(tables: Txn | State, environment_id: int) -> Iterator[tuple[SecretRow, SealedSecret]]:
-    """The rows of an environment that hold a secret, with it."""
+    """Yield `(row, secret)` for each row of an environment that holds a secret."""
     for row in secret_rows(tables):
         if row.environment_id == environment_id and row.secret is not None:
             yield row, row.secret
 
 
 def living_seal_names(tables: Txn | State) -> set[str]:
-    """The names under which copies for hosts of the cluster are stored."""
+    """Return the `seal_name` of every host that is not removed; these names index `EnvironmentKey.copies`."""
     return {host.seal_name for host in tables.table(Host).values() if host.removed is None}
 
 
-def check_secret(
-    txn: Txn, environment_id: int, secret: SealedSecret | None, most_bytes: int = MAX_SECRET_BYTES
-) -> None:
-    """A secret must be sealed to a current key of its environment."""
+def check_secret(txn: Txn, environment_id: int, secret: SealedSecret | None, max_bytes: int = MAX_SECRET_BYTES) -> None:
+    """Raise RefusedError if a secret is too large or not sealed to an existing key of its environment."""
     if secret is None:
         return
     key = txn.table(EnvironmentKey).get(secret.key_id)
     if key is None or key.environment_id != environment_id:
         raise RefusedError("Conflict", "the environment's key has just been changed: try again")
-    if len(secret.box) > most_bytes:
-        raise RefusedError("MaxLengthExceeded", f"a sealed secret has at most {most_bytes} bytes")
+    if len(secret.box) > max_bytes:
+        raise RefusedError("MaxLengthExceeded", f"a sealed secret has at most {max_bytes} bytes")
 
 
 def drop_unused_keys(txn: Txn, environment_id: int) -> None:
@@ -102,7 +100,7 @@ def drop_unused_keys(txn: Txn, environment_id: int) -> None:
             txn.drop(EnvironmentKey, key.id)
 
 
-def drop_lost(txn: Txn) -> None:
+def drop_lost_keys(txn: Txn) -> None:
     """Drop keys that no host has any more, and the secrets that are sealed to them."""
     living = living_seal_names(txn)
     lost = [key for key in txn.table(EnvironmentKey).values() if not living & key.copies.keys()]

@@ -1,4 +1,4 @@
-"""What kinds of services there are, and what each has: read by commands, planners, names and the API alike."""
+"""The kinds of services and their properties, shared by commands, planners, DNS and the API."""
 
 from collections.abc import Mapping
 
@@ -8,10 +8,10 @@ from node.model import LaunchConfig, ServiceConfig, ServiceKind
 
 
 class KindTraits(msgspec.Struct, frozen=True):
-    """One kind."""
+    """The properties of one kind of service."""
 
     label: str
-    """What people call it."""
+    """The kind's name in messages."""
     has_containers: bool
 
 
@@ -22,7 +22,7 @@ KINDS: Mapping[ServiceKind, KindTraits] = {
     "loadBalancerService": KindTraits("load balancer", has_containers=True),
 }
 NO_LAUNCH = LaunchConfig(image_uuid="")
-"""The launch config of what has no containers."""
+"""Placeholder launch config for a service without containers."""
 NO_IMAGE = "rancher/none"
 """The image of a service that has only the containers that it selects."""
 

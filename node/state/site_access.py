@@ -1,4 +1,7 @@
-"""Which provider is in use, who an account is there, and whether it may use the cluster (docs/access.md)."""
+"""Site access: whether an account from an external login provider may use the cluster (docs/access.md).
+
+Also looks up the active provider, external accounts and their memberships in environments.
+"""
 
 from collections.abc import Iterator, Sequence
 from itertools import chain
@@ -19,16 +22,16 @@ def draft_provider(tables: State | Txn) -> LoginProvider | None:
 
 
 def is_type_of(kind: str, identity_type: str) -> bool:
-    """Whether a provider has such identities: `ldapconfig` has `ldap_user`."""
+    """Whether an identity type belongs to a kind of provider, as `ldap_user` belongs to `ldapconfig`."""
     return identity_type.startswith(f"{kind.removesuffix('config')}_")
 
 
-def key_of(identity: ExternalIdentity) -> tuple[str, str]:
+def identity_key(identity: ExternalIdentity) -> tuple[str, str]:
     return identity.type, identity.id
 
 
-def find_external(tables: State | Txn, realm: str, key: tuple[str, str]) -> ExternalAccount | None:
-    """Return the account of a person of a realm."""
+def find_external_account(tables: State | Txn, realm: str, key: tuple[str, str]) -> ExternalAccount | None:
+    """Return the external account with this `(type, id)` key in a provider's realm, or None."""
     rows = tables.table(ExternalAccount).values()
     return next(
         (row for row in rows if row.identity.id == key[1] and (row.identity.type, row.realm) == (key[0], realm)), None
@@ -36,7 +39,7 @@ def find_external(tables: State | Txn, realm: str, key: tuple[str, str]) -> Exte
 
 
 def memberships_of(tables: State | Txn, account_id: int, environment_id: int | None = None) -> Iterator[ProjectMember]:
-    """Yield the memberships of an account, of its person and of their groups, in one environment or in all."""
+    """Yield an account's memberships, direct or by its external identity or groups, in one environment or in all."""
     keys = {("", ACCOUNT_TYPE, f"1a{account_id}")}
     if (external := tables.table(ExternalAccount).get(account_id)) is not None:
         keys.update((external.realm, each.type, each.id) for each in (external.identity, *external.groups))
@@ -46,12 +49,12 @@ def memberships_of(tables: State | Txn, account_id: int, environment_id: int | N
             yield row
 
 
-def is_stranger(state: State, provider: LoginProvider, identities: Sequence[ExternalIdentity]) -> bool:
-    """Whether site access is restricted, and nothing in the cluster names a person or one of their groups."""
-    keys = {*map(key_of, identities)}
+def is_unlisted_user(state: State, provider: LoginProvider, identities: Sequence[ExternalIdentity]) -> bool:
+    """Whether site access is restricted and none of a user's identities is allowed, has an account or is a member."""
+    keys = {*map(identity_key, identities)}
     named = chain(
-        map(key_of, provider.allowed),
-        (key_of(row.identity) for row in state.external_accounts.values()),
+        map(identity_key, provider.allowed),
+        (identity_key(row.identity) for row in state.external_accounts.values()),
         ((row.external_id_type, row.external_id) for row in state.members.values() if row.removed is None),
     )
     return provider.access_mode == "restricted" and keys.isdisjoint(named)
@@ -66,7 +69,7 @@ def has_site_access(tables: State | Txn, account: Account, now_ms: int) -> bool:
         return False
     if provider.access_mode == "unrestricted" or account.kind == "admin":
         return True
-    if {*map(key_of, provider.allowed)} & {*map(key_of, (external.identity, *external.groups))}:
+    if {*map(identity_key, provider.allowed)} & {*map(identity_key, (external.identity, *external.groups))}:
         return True
     # Everybody can make an environment, so one's own does not count.
     environments = tables.table(Environment)

@@ -1,4 +1,4 @@
-"""The writes of a series of commands: tables are copied on the first write, the old state stays as it is.
+"""Copy-on-write transaction over the immutable cluster state, for a series of commands.
 
 Each write is recorded until the end, so that a command that is refused or fails half way can be undone.
 """
@@ -33,13 +33,13 @@ from node.model import (
     State,
     Table,
 )
-from node.state.indexes import Indexes, Named
-from node.state.protection import Influences
+from node.state.indexes import Indexes, NameIndex
+from node.state.protection import InfluenceGraph
 from node.state.recent import RecentResults
 from node.state.resources.allocations import Allocations
 from node.state.resources.domain_claims import DomainClaims
 from node.state.resources.service_ports import ServicePorts
-from node.state.traffic.selectors import Selecting
+from node.state.traffic.selectors import SelectorIndex
 from protocol.ids import NodeId
 
 MAX_WRITES = 10_000
@@ -51,13 +51,13 @@ TOO_MUCH = Refused(
 )
 
 RowT = TypeVar("RowT", bound=Row)
-Written = tuple[Table, Any, Any]
+RowWrite = tuple[Table, Any, Any]
 """One write: a row before and after; None means no row."""
-Mark = tuple[int, int]
+Savepoint = tuple[int, int]
 
 
 class Txn:
-    """Reads include the writes made so far; `finish` returns the new state."""
+    """A transaction on a State. Reads include the writes made so far; `finish` returns the new state."""
 
     def __init__(self, state: State, at: int, indexes: Indexes | None = None) -> None:
         """`indexes` belong to `state` and are updated with each write."""
@@ -75,10 +75,10 @@ class Txn:
         self._forgotten = state.forgotten
         self._last_at = state.last_at
         self._indexes = indexes or Indexes()
-        self._written: list[Written] = []
+        self._written: list[RowWrite] = []
         self._replaced: list[tuple[str, Any]] = []
         """Changed attributes that are not tables, each with its value before."""
-        self._most_written = inf
+        self._write_limit = inf
         self.faults: list[tuple[Any, Exception]] = []
         """Commands whose handler failed, each with its error."""
 
@@ -86,15 +86,15 @@ class Txn:
         """Start the next command, which the leader accepted at `at`."""
         self.at = at
 
-    def bound_writes(self, most: float) -> None:
-        """Refuse to write more than that many rows from here on; for trying a change before it is made."""
-        self._most_written = len(self._written) + most
+    def bound_writes(self, limit: float) -> None:
+        """Refuse to write more than `limit` further rows; used in the dry run of a change."""
+        self._write_limit = len(self._written) + limit
 
-    def mark(self) -> Mark:
-        """Return the current position, for `undo_to`."""
+    def mark(self) -> Savepoint:
+        """Return a savepoint for `undo_to` and `changed_since`."""
         return len(self._written), len(self._replaced)
 
-    def undo_to(self, mark: Mark) -> None:
+    def undo_to(self, mark: Savepoint) -> None:
         """Undo all writes since `mark` in tables and indexes.
 
         Tables are built again from the old state and the remaining writes, so that rows keep their order: the state
@@ -116,10 +116,10 @@ class Txn:
         del self._replaced[replaced:]
 
     def abandon(self) -> None:
-        """Undo all writes in the indexes.  This object must not be used afterwards, except for `leave_copies`."""
+        """Undo all writes in the indexes. This object must not be used afterwards, except for `recycle_copies`."""
         self._indexes.undo([(old, new) for _, old, new in self._written])
 
-    def leave_copies(self) -> None:
+    def recycle_copies(self) -> None:
         """After `abandon`: keep the copied tables for the next writer to the same state."""
         copies = dict(self._tables)
         for table, old, new in reversed(self._written):
@@ -170,11 +170,11 @@ class Txn:
 
     @property
     def allocations(self) -> Allocations:
-        """What containers hold, including the writes so far."""
+        """The index of the names, addresses, ports and slots that containers hold, including the writes so far."""
         return self._indexes.allocations(self.table(Container).values())
 
     @property
-    def named(self) -> Named:
+    def named(self) -> NameIndex:
         """Which names are in use, including the writes so far."""
         return self._indexes.named(self.table(Stack).values(), self.table(Service).values())
 
@@ -184,12 +184,12 @@ class Txn:
         return self._indexes.service_ports(self.table(Service).values())
 
     @property
-    def selecting(self) -> Selecting:
+    def selecting(self) -> SelectorIndex:
         """Which services have selectors, including the writes so far."""
         return self._indexes.selecting(self.table(Service).values())
 
     @property
-    def influences(self) -> Influences:
+    def influences(self) -> InfluenceGraph:
         """What can influence services and containers, including the writes so far."""
         return self._indexes.influences(self.table(Service).values(), self.table(Container).values())
 
@@ -209,7 +209,7 @@ class Txn:
         touched = (Change(table, (old if new is None else new).id) for table, old, new in self._written)
         return tuple(dict.fromkeys(touched))
 
-    def changed_since(self, mark: Mark) -> Iterable[tuple[Any, Any]]:
+    def changed_since(self, mark: Savepoint) -> Iterable[tuple[Any, Any]]:
         """Return the rows written since `mark`, each once: as it was, and as it is now; None means no row."""
         written = self._written[mark[0] :]
         if len(written) == 1:
@@ -222,6 +222,7 @@ class Txn:
 
     @property
     def last_at(self) -> int:
+        """The time of the last proposal whose results were stored."""
         return self._last_at
 
     def result_of(self, proposal: str) -> Result | None:
@@ -230,6 +231,7 @@ class Txn:
 
     @property
     def forgotten(self) -> int:
+        """The number of results that have been evicted from the record of recent proposals."""
         return self._forgotten
 
     def remember(self, results: Mapping[str, Result]) -> None:
@@ -266,12 +268,12 @@ class Txn:
         table = TABLE_OF[kind]
         rows = self._tables.get(table) or self._writable(table)
         old = rows.get(row.id)
-        if (stage := _STAGES.get(kind)) is not None:
-            row = _dated(old, row, self.at, stage)
+        if (stage := _VISIBLE_STATE.get(kind)) is not None:
+            row = _with_since(old, row, self.at, stage)
         if old == row:
             return
-        if len(self._written) >= self._most_written:
-            raise _too_much()
+        if len(self._written) >= self._write_limit:
+            raise _too_many_writes()
         rows[row.id] = row
         self._written.append((table, old, row))
         self._indexes.note(old, row)
@@ -279,26 +281,27 @@ class Txn:
     def drop(self, kind: type[AnyRow], row_id: int) -> None:
         """Delete a row."""
         table = TABLE_OF[kind]
-        if len(self._written) >= self._most_written:
-            raise _too_much()
+        if len(self._written) >= self._write_limit:
+            raise _too_many_writes()
         old = self._writable(table).pop(row_id)
         self._written.append((table, old, None))
         self._indexes.note(old, None)
 
-    def put_beside(self, row: History) -> None:
-        """Write a row that does not count towards the limit of `bound_writes`: what a command may do must not depend on
-        what is noted of it."""
+    def put_uncounted(self, row: History) -> None:
+        """Write a history row outside the limit of `bound_writes`: what a command may do must not depend on its
+        history.
+        """
         rows = self._tables.get("histories") or self._writable("histories")
         old = rows.get(row.id)
         if old is not row and old != row:
-            self._most_written += 1
+            self._write_limit += 1
             rows[row.id] = row
             self._written.append(("histories", old, row))
             self._indexes.note(old, row)
 
-    def drop_beside(self, kind: type[History], row_id: int) -> None:
-        """The same for dropping a row."""
-        self._most_written += 1
+    def drop_uncounted(self, kind: type[History], row_id: int) -> None:
+        """Delete a history row outside the limit of `bound_writes`."""
+        self._write_limit += 1
         self.drop(kind, row_id)
 
     def raise_feature_level(self, level: int) -> None:
@@ -322,6 +325,7 @@ class Txn:
 
     @property
     def sealed(self) -> Mapping[NodeId, bytes]:
+        """The sealed copies of the CA key, by node."""
         return self._base.sealed_ca_keys if self._sealed is None else self._sealed
 
     def note_removed_node(self, node: NodeId, for_ms: int) -> None:
@@ -368,7 +372,7 @@ def _shared_fields(command: type[msgspec.Struct], row: type[Row]) -> tuple[str, 
     return tuple(name for name in command.__struct_fields__ if name in row.__struct_fields__)
 
 
-def _too_much() -> RefusedError:
+def _too_many_writes() -> RefusedError:
     return RefusedError(TOO_MUCH.code, TOO_MUCH.message)
 
 
@@ -379,7 +383,7 @@ def _write(rows: dict[int, Any], old: Any, new: Any) -> None:
         rows[new.id] = new
 
 
-_STAGES: Mapping[type[Any], Callable[[Any], object]] = {
+_VISIBLE_STATE: Mapping[type[Any], Callable[[Any], object]] = {
     Container: lambda row: (
         row.desired,
         row.seen.status,
@@ -394,7 +398,7 @@ _STAGES: Mapping[type[Any], Callable[[Any], object]] = {
 """The fields that determine the state that clients see; when one of them changes, `since` is set."""
 
 
-def _dated(old: Any, new: Any, at: int, stage: Callable[[Any], object]) -> Any:
+def _with_since(old: Any, new: Any, at: int, stage: Callable[[Any], object]) -> Any:
     """Set `since` if the row has entered another state; other changes leave it as it was."""
     since = old.since if old is not None and stage(old) == stage(new) else at
     return new if new.since == since else msgspec.structs.replace(new, since=since)

@@ -1,6 +1,6 @@
-"""Units: a service's container, the primary, and its sidekicks, which have one host and one life.
+"""Helpers and validation for units: a service's primary container and its sidekicks, with one host and lifecycle.
 
-A sidekick may have the volumes or the network of another container of its unit.  Rules: section I of Rancher's
+A sidekick may share the volumes or the network of another container of its unit. Rules: section I of Rancher's
 features, and the v1 API's `secondaryLaunchConfigs`.
 """
 
@@ -27,7 +27,7 @@ def launches_of(launch: LaunchConfig, sidekicks: Iterable[Sidekick]) -> tuple[La
     return launch, *(each.launch for each in sidekicks)
 
 
-def part_named(name: str, parts: Iterable[str]) -> str:
+def resolve_sidekick_name(name: str, parts: Iterable[str]) -> str:
     """Return the sidekick that a launch config means by `name`; "" is the primary, which has the service's name.
 
     The service may have been renamed since: a name that is no sidekick's means the primary.
@@ -35,8 +35,8 @@ def part_named(name: str, parts: Iterable[str]) -> str:
     return next((each for each in parts if each.lower() == name.lower()), "")
 
 
-def uses_of(launch: LaunchConfig) -> tuple[str, ...]:
-    """Return the names of the containers that must be there first."""
+def unit_dependencies(launch: LaunchConfig) -> tuple[str, ...]:
+    """Return the names of the containers whose volumes or network a launch config shares; they must exist first."""
     network = launch.network_launch_config
     return launch.data_volumes_from_launch_configs + (() if network is None else (network,))
 
@@ -50,17 +50,17 @@ def join_ports(launches: Sequence[LaunchConfig]) -> LaunchConfig:
 
 
 def split_ports(launches: Iterable[LaunchConfig], joined: Iterable[T]) -> Iterator[tuple[T, ...]]:
-    """Return for each launch config what belongs to its ports in `join_ports`."""
+    """Undo `join_ports`: split `joined`, which has one item per port, into one tuple per launch config."""
     rest = iter(joined)
     for each in launches:
         yield tuple(islice(rest, len(wanted_ports(each))))
 
 
-def check_alone(launch: LaunchConfig) -> None:
-    """Refuse what only containers of a service can have."""
+def check_standalone(launch: LaunchConfig) -> None:
+    """Raise RefusedError if a standalone container uses options that only a service's containers can have."""
     if launch.is_balancer:
         raise RefusedError("InvalidOption", "a load balancer is a service: see `node lb create`")
-    if launch.network_mode == "container" or uses_of(launch):
+    if launch.network_mode == "container" or unit_dependencies(launch):
         message = "only a service's containers share volumes or a network: make a service with sidekicks"
         raise RefusedError("InvalidOption", message, "networkMode" if launch.network_mode == "container" else None)
 
@@ -76,7 +76,7 @@ def check_unit(service: str, launch: LaunchConfig, sidekicks: Sequence[Sidekick]
         if each.name.lower() in names:
             raise RefusedError("NotUnique", f"two containers of a unit are called {each.name}", "name")
         names[each.name.lower()] = each.launch
-    uses = {name: _needs(wanted, service, names) for name, wanted in names.items()}
+    uses = {name: _dependency_keys(wanted, service, names) for name, wanted in names.items()}
     try:
         if any(uses.values()):
             TopologicalSorter(uses).prepare()
@@ -90,14 +90,14 @@ def check_unit(service: str, launch: LaunchConfig, sidekicks: Sequence[Sidekick]
         check_ports(join_ports(tuple(names.values())).ports)
 
 
-def _needs(launch: LaunchConfig, service: str, names: Mapping[str, LaunchConfig]) -> list[str]:
+def _dependency_keys(launch: LaunchConfig, service: str, names: Mapping[str, LaunchConfig]) -> list[str]:
     """Return the keys in `names` of the containers that must be there first."""
     volumes, network = launch.data_volumes_from_launch_configs, launch.network_launch_config
-    found = [_known(used, service, names, "dataVolumesFromLaunchConfigs") for used in volumes]
-    return found if network is None else [*found, _known(network, service, names, "networkLaunchConfig")]
+    found = [_resolve_key(used, service, names, "dataVolumesFromLaunchConfigs") for used in volumes]
+    return found if network is None else [*found, _resolve_key(network, service, names, "networkLaunchConfig")]
 
 
-def _known(used: str, service: str, names: Mapping[str, LaunchConfig], field: str) -> str:
+def _resolve_key(used: str, service: str, names: Mapping[str, LaunchConfig], field: str) -> str:
     """Return the key in `names` of a container that another one uses."""
     key = service.lower() if used == PRIMARY_LAUNCH_CONFIG else used.lower()
     if key not in names:
@@ -116,17 +116,17 @@ def _check_network(name: str, launch: LaunchConfig, service: str, names: Mapping
     if launch.network_launch_config is None:
         message = f"{name} has the networkMode container: say whose network it shares"
         raise RefusedError("MissingRequired", message, "networkLaunchConfig")
-    other = _known(launch.network_launch_config, service, names, "networkLaunchConfig")
+    other = _resolve_key(launch.network_launch_config, service, names, "networkLaunchConfig")
     if names[other].network_mode == "container":
         message = f"{other} has no network of its own: {name} can share that of {names[other].network_launch_config}"
         raise RefusedError("InvalidReference", message, "networkLaunchConfig")
-    odd = {
+    forbidden = {
         "ports": launch.ports,
         "expose": launch.expose,
         "hostname": launch.hostname,
         "dns": launch.dns,
         "extraHosts": launch.extra_hosts,
     }
-    for field, value in odd.items():
+    for field, value in forbidden.items():
         if value:
             raise RefusedError("InvalidOption", f"{name} has the network of {other}: set {field} there", field)

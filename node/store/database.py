@@ -18,12 +18,12 @@ WAL_LIMIT_BYTES = 8 * 1024 * 1024
 """A write-ahead log that grew in a large transaction is cut to this size."""
 
 
-NONSENSE = (ValueError, TypeError, AttributeError, OverflowError, LookupError, StructError, ProtocolError)
+DECODE_ERRORS = (ValueError, TypeError, AttributeError, OverflowError, LookupError, StructError, ProtocolError)
 """The errors that reading a record raises if its values are missing or of another type."""
 
 
 class Database:
-    """An open file."""
+    """A connection to one SQLite file, configured for durable transactions."""
 
     def __init__(self, path: Path) -> None:
         self.path = path
@@ -83,27 +83,27 @@ class Database:
                 if self._sqlite.in_transaction:
                     self.execute("ROLLBACK")
             if isinstance(error, OSError | sqlite3.DatabaseError):
-                raise self._named(error) from error
+                raise self._translate_error(error) from error
             raise
 
     @contextmanager
     def reading(self) -> Iterator[None]:
-        """Report values that make no sense as damage of the file."""
+        """Translate errors in the block into store errors; a value that cannot be decoded raises CorruptStoreError."""
         try:
-            with self._named_errors():
+            with self._translating_errors():
                 yield
-        except NONSENSE as error:
+        except DECODE_ERRORS as error:
             # If a record header is damaged, SQLite returns values of another type.
             raise CorruptStoreError(self.path, "a record", str(error)) from error
 
     @contextmanager
-    def _named_errors(self) -> Iterator[None]:
+    def _translating_errors(self) -> Iterator[None]:
         try:
             yield
         except (OSError, sqlite3.DatabaseError) as error:
-            raise self._named(error) from error
+            raise self._translate_error(error) from error
 
-    def _named(self, error: OSError | sqlite3.DatabaseError) -> StoreFailedError | CorruptStoreError:
+    def _translate_error(self, error: OSError | sqlite3.DatabaseError) -> StoreFailedError | CorruptStoreError:
         """Return what an SQLite error means for the store."""
         if isinstance(error, OSError):
             return StoreFailedError(self.path, error.strerror or str(error))

@@ -1,4 +1,4 @@
-"""Errors of the disk under the log: it refuses reads or writes (can be repaired), or returns wrong data (cannot)."""
+"""Errors of the log store: I/O failures, which are recoverable, and corrupt or incompatible data."""
 
 from pathlib import Path
 
@@ -23,7 +23,7 @@ class OldDataError(CannotRunError):
     """A log or snapshot is intact, but older than the oldest that this release reads."""
 
 
-class NoRoomError(Exception):
+class DiskSpaceError(Exception):
     """The disk has too little room for a snapshot; nothing was written, and the store keeps working."""
 
     def __init__(self, path: Path, needed: int, free: int) -> None:

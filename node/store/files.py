@@ -10,11 +10,11 @@ from pathlib import Path
 
 from node.runtime.errors import CannotRunError
 
-PRIVATE = 0o600
+PRIVATE_MODE = 0o600
 
 
 class CorruptFileError(CannotRunError):
-    """One of our files has changed; the message names it and says what can be done."""
+    """A file in the data folder is damaged or cannot be decoded; the message names it."""
 
 
 def write_private(path: Path, content: bytes) -> None:
@@ -22,7 +22,7 @@ def write_private(path: Path, content: bytes) -> None:
     temporary = path.with_name(f".{path.name}.new")
     with suppress(FileNotFoundError):
         temporary.unlink()
-    descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW, PRIVATE)
+    descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW, PRIVATE_MODE)
     with os.fdopen(descriptor, "wb") as file:
         file.write(content)
         file.flush()

@@ -1,7 +1,7 @@
-"""Who this node is: its id, keys and certificate, and the cluster it belongs to.
+"""The node's data folder and its stored identity: id, keys, certificate and the cluster that it belongs to.
 
-One checked file, `identity`, is written when a node founds or joins a cluster; a folder without it is unused.  PEM
-copies for the TLS library are next to it.  All files are 0600 in a 0700 folder.
+One checksummed file, `identity`, is written when a node founds or joins a cluster; a folder without it is unused. PEM
+copies for the TLS library are next to it. All files are 0600 in a 0700 folder.
 """
 
 import fcntl
@@ -48,8 +48,10 @@ class Identity(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
     address: str
     """The advertised address; `--advertise` changes it at a later start."""
     address_is_own: bool = True
-    """Whether it was on an interface of this host when it was chosen; if it disappears, the host now has another
-    address."""
+    """Whether `address` was on a local interface when it was chosen.
+
+    If so and it disappears, the host has a new one.
+    """
     peer_port: int
     api_port: int
     overlay_port: int
@@ -59,7 +61,7 @@ class Identity(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
 
 
 def seeds_with(identity: Identity, addresses: Sequence[str]) -> tuple[tuple[str, int], ...]:
-    """Return the seeds with these addresses first; ValueError, with advice, for one that is none."""
+    """Return the gossip seeds with these addresses first; raise ValueError, with advice, for an invalid address."""
     if len(addresses) > MAX_SEEDS:
         raise ValueError(f"name at most {MAX_SEEDS} addresses at a time")
     given = (_parse_seed(text, identity.peer_port) for text in addresses)
@@ -98,7 +100,7 @@ class DataFolder:
 
     @property
     def api_tls_file(self) -> Path:
-        """The same for the API; the cluster's CA has signed it."""
+        """The API server's key and certificate, signed by the cluster's CA, in one PEM file."""
         return self.path / "api.pem"
 
     @property
@@ -107,12 +109,12 @@ class DataFolder:
 
     @property
     def applying_file(self) -> Path:
-        """The log entry that is being applied, so that the next start knows which one ended the daemon."""
+        """The file that records the log entry being applied, so the next start knows which one crashed the daemon."""
         return self.path / "applying"
 
     @property
     def starts_file(self) -> Path:
-        """The place of this folder, and its latest starts."""
+        """The file that records this folder's location and the daemon's latest starts, to detect copies of it."""
         return self.path / "starts"
 
     @property
@@ -126,14 +128,14 @@ class DataFolder:
         return self.path / "former-cas"
 
     def former_cas(self) -> list[bytes]:
-        """Return what that file says; a missing or damaged one says nothing."""
+        """Return the digests in `former_cas_file`; empty if it is missing or damaged."""
         try:
             return [bytes.fromhex(each) for each in self.former_cas_file.read_text().split()]
         except (OSError, ValueError):
             return []
 
     def note_former_ca(self, digest: bytes) -> None:
-        """Add a digest to that file."""
+        """Add a digest to `former_cas_file`."""
         digests = dict.fromkeys((*self.former_cas(), digest))
         write_private(self.former_cas_file, "".join(f"{each.hex()}\n" for each in digests).encode())
 
@@ -189,7 +191,10 @@ class DataFolder:
             ) from None
 
     def save(self, identity: Identity) -> None:
-        """Store `identity` for later starts.  The TLS copy is removed first: it is made again from the identity."""
+        """Store `identity` for later starts.
+
+        The TLS copy is written first, since it can be rebuilt from the identity.
+        """
         write_private(self.tls_file, (identity.key_pem + identity.certificate_pem).encode())
         write_checked(self.identity_file, msgspec.json.encode(identity))
 

@@ -1,4 +1,4 @@
-"""Memory that survives its process: the kernel keeps what was written, without any I/O by the process.
+"""A memory-mapped file as a buffer that survives a crash of the process, without any explicit I/O.
 
 A crash of the machine may lose it or restore an older version, so readers must check it.
 """
@@ -8,16 +8,16 @@ import mmap
 import os
 from pathlib import Path
 
-from node.store.files import PRIVATE
+from node.store.files import PRIVATE_MODE
 
 log = logging.getLogger("corral.store")
 
 
-def open_lasting(path: Path, size: int) -> memoryview:
+def open_persistent_buffer(path: Path, size: int) -> memoryview:
     """Map the first `size` bytes of a file into memory; if that is impossible, use memory that ends with the
     process."""
     try:
-        descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW | os.O_NONBLOCK, PRIVATE)
+        descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW | os.O_NONBLOCK, PRIVATE_MODE)
         try:
             # Allocate its disk space now: if a page has none when it is written, the kernel kills the process.
             os.pwrite(descriptor, os.pread(descriptor, size, 0).ljust(size, b"\0"), 0)

@@ -15,30 +15,37 @@ from msgspec.structs import replace
 from node.runtime.failpoints import failpoint
 from node.store import records
 from node.store.database import Database
-from node.store.errors import CorruptStoreError, NoRoomError, OldDataError, StoreFailedError
+from node.store.errors import CorruptStoreError, DiskSpaceError, OldDataError, StoreFailedError
 from node.store.files import sync_directory, sync_file
-from node.store.mark import Mark
-from node.store.records import FORMAT_VERSION, Position, Stored
-from node.store.replacing import ROOM_BYTES, Content, check_room, finish_replacement, free_bytes, replace_file
+from node.store.mark import WriteCounterFile
+from node.store.records import FORMAT_VERSION, Position, SnapshotRecord
+from node.store.replacing import (
+    MIN_FREE_BYTES,
+    LogContent,
+    check_free_space,
+    finish_replacement,
+    free_bytes,
+    replace_file,
+)
 from protocol.ids import Index
 from protocol.raft.vocabulary import Output, SavedState, Snapshot
 
 CHUNKS_PER_STEP = 4
 """Chunks written or deleted in one transaction: other writes wait for at most a megabyte."""
-RECORDS_SHARE = 16
-"""SQLite's own needs, as a fraction of the chunks' size."""
+OVERHEAD_DIVISOR = 16
+"""SQLite's overhead for a snapshot is estimated as its size divided by this."""
 VACUUM_PAGES = 256
 MANY_FREE_PAGES = 2048
 """Unused pages (of 4 KB) that a file may keep even if they are more than half of it."""
 
 
-class Staging(msgspec.Struct, frozen=True):
+class StagedSnapshot(msgspec.Struct, frozen=True):
     """A snapshot whose chunks are being written; it is used once the store has switched to it."""
 
     snapshot: Snapshot
     generation: int
     opening: int
-    """Counts how often the file was opened, to detect a snapshot from before."""
+    """The store's open count when staging began, to detect that the file has been reopened since."""
 
     def steps(self) -> range:
         """Return the first chunk of each step."""
@@ -46,22 +53,24 @@ class Staging(msgspec.Struct, frozen=True):
 
 
 class LogStore:
-    """The open file.  Call `load` first, then `write` for each output of the core; after a StoreFailedError `load`
-    again."""
+    """Durable storage for the Raft log, vote and snapshot.
+
+    Call `load` first, then `write` for each output of the Raft core. After a StoreFailedError, call `load` again.
+    """
 
     def __init__(self, path: Path, *, must_exist: bool = False, free_bytes: Callable[[Path], int] = free_bytes) -> None:
         """Open the file; create it unless it `must_exist`: a member without its vote could vote twice."""
         self.path = path
         self._free_bytes = free_bytes
         self._database: Database | None = None
-        self._mark: Mark | None = None
-        self._why = ""
-        self._is_doubtful = False
+        self._mark: WriteCounterFile | None = None
+        self._failure_reason = ""
+        self._needs_rewrite = False
         """After a failed flush, or another error that leaves the content of the disk unknown."""
         self._position = Position()
         self._generation = self._next_generation = 0
         self._staged: set[int] = set()
-        self._opening = 0
+        self._open_count = 0
         self._open(must_exist)
 
     @classmethod
@@ -74,7 +83,7 @@ class LogStore:
     def close(self) -> None:
         """Close the file; every finished write is already in it."""
         database, mark, self._database, self._mark = self._database, self._mark, None, None
-        self._why = self._why or "it is closed"
+        self._failure_reason = self._failure_reason or "it is closed"
         if database is not None:
             database.close()
         if mark is not None:
@@ -92,10 +101,10 @@ class LogStore:
     def load_snapshot(self) -> Snapshot | None:
         """Return the latest snapshot, its checksums verified."""
         with self._guarded() as database, database.reading():
-            stored = records.load_stored(database)
+            stored = records.load_snapshot_record(database)
             return Snapshot(stored.meta, records.load_state(database, stored)) if stored else None
 
-    def write(self, output: Output, commit: Index, staging: Staging | None = None) -> None:
+    def write(self, output: Output, commit: Index, staging: StagedSnapshot | None = None) -> None:
         """Write one output durably, in the order of its fields; `commit` is only a hint.
 
         `staging` belongs to `output.install`, if its chunks are already written.
@@ -104,10 +113,10 @@ class LogStore:
         if output.install is not None and staging is None:
             staging = self.stage_all(output.install)
         if staging is not None:
-            self._check_opening(staging)
-        with self._counted() as database:
+            self._check_not_reopened(staging)
+        with self._counted_transaction() as database:
             if output.hard is not None:
-                records.put_hard(database, output.hard)
+                records.put_hard_state(database, output.hard)
             if staging is not None:
                 self._put_stored(database, staging)
             if output.truncate_from is not None:
@@ -123,8 +132,8 @@ class LogStore:
 
     def write_saved(self, saved: SavedState) -> None:
         """Write the first state of a new group, before its first member starts."""
-        with self._counted() as database:
-            records.put_hard(database, saved.hard)
+        with self._counted_transaction() as database:
+            records.put_hard_state(database, saved.hard)
             records.put_entries(database, saved.entries)
             first, last = records.log_span(database)
             self._position = replace(self._position, first=first, last=last)
@@ -139,46 +148,46 @@ class LogStore:
     # A large snapshot is written in steps, so that other writes can run in between.
 
     def check_snapshot_room(self, snapshot: Snapshot) -> None:
-        """Raise NoRoomError if the snapshot would fill the disk: the log needs some room too."""
+        """Raise DiskSpaceError if the snapshot would fill the disk: the log needs some room too."""
         with self._guarded() as database, database.reading():
             (pages,), (page_bytes,) = database.one("PRAGMA freelist_count"), database.one("PRAGMA page_size")
             free = self._free_bytes(self.path)
         size = len(snapshot.state)
-        needed = size + size // RECORDS_SHARE + 2 * ROOM_BYTES - pages * page_bytes
+        needed = size + size // OVERHEAD_DIVISOR + 2 * MIN_FREE_BYTES - pages * page_bytes
         if needed > free:
-            raise NoRoomError(self.path, needed, free)
+            raise DiskSpaceError(self.path, needed, free)
 
-    def begin_staging(self, snapshot: Snapshot) -> Staging:
+    def begin_staging(self, snapshot: Snapshot) -> StagedSnapshot:
         """Start to write a snapshot; it is not used yet."""
         failpoint("snapshot.begun")
         with self._guarded():
-            staging = Staging(snapshot, self._next_generation, self._opening)
+            staging = StagedSnapshot(snapshot, self._next_generation, self._open_count)
             self._staged.add(staging.generation)
             self._next_generation += 1
             return staging
 
-    def stage(self, staging: Staging, first: int) -> None:
+    def stage(self, staging: StagedSnapshot, first: int) -> None:
         """Write the chunks of one step."""
         count = min(CHUNKS_PER_STEP, records.chunk_count(len(staging.snapshot.state)) - first)
-        self._check_opening(staging)
+        self._check_not_reopened(staging)
         with self._guarded() as database, database.transaction():
             records.put_chunks(database, staging.snapshot, staging.generation, first, count)
         failpoint("snapshot.mid-save")
 
-    def stage_all(self, snapshot: Snapshot) -> Staging:
+    def stage_all(self, snapshot: Snapshot) -> StagedSnapshot:
         staging = self.begin_staging(snapshot)
         for first in staging.steps():
             self.stage(staging, first)
         return staging
 
-    def switch(self, staging: Staging) -> None:
-        """Use a staged snapshot, unless there is a later one by now."""
+    def switch(self, staging: StagedSnapshot) -> None:
+        """Make a staged snapshot the current one, unless there is a later one by now."""
         failpoint("snapshot.before-switch")
-        self._check_opening(staging)
+        self._check_not_reopened(staging)
         with self._guarded() as database, database.reading():
-            stored = records.load_stored(database)
+            stored = records.load_snapshot_record(database)
         if stored is None or stored.meta.index < staging.snapshot.meta.index:
-            with self._counted() as database:
+            with self._counted_transaction() as database:
                 self._put_stored(database, staging)
             self._generation = staging.generation
         self._staged.discard(staging.generation)
@@ -209,7 +218,7 @@ class LogStore:
             raise StoreFailedError(self.path, error.strerror or str(error)) from error
         try:
             self._check_format(database, must_exist)
-            self._mark = Mark(self.path.with_name(f"{self.path.name}-mark"))
+            self._mark = WriteCounterFile(self.path.with_name(f"{self.path.name}-mark"))
             self._database = database
         except OSError as error:
             database.close()
@@ -217,7 +226,7 @@ class LogStore:
         except BaseException:
             database.close()
             raise
-        self._opening += 1
+        self._open_count += 1
         self._staged.clear()
 
     def _check_format(self, database: Database, must_exist: bool) -> None:
@@ -242,27 +251,27 @@ class LogStore:
 
     def _open_again(self) -> None:
         """Open the file after a failure, and trust nothing that was held in memory."""
-        check_room(self.path)
+        check_free_space(self.path)
         self._open(must_exist=True)
-        if self._is_doubtful:
+        if self._needs_rewrite:
             # After a failed flush the system's cache may hold data that the disk lacks, marked as written: another
             # flush would succeed and write nothing.  So write everything once more, to a new file.
             with self._guarded() as database:
                 saved, commit = self._load(database)
-            content = Content(saved, commit, self.load_snapshot(), self._position.writes)
+            content = LogContent(saved, commit, self.load_snapshot(), self._position.writes)
             self.close()
             replace_file(self.path, content)
-            self._is_doubtful = False
+            self._needs_rewrite = False
             self._open(must_exist=True)
-        self._why = ""
+        self._failure_reason = ""
 
     def _load(self, database: Database) -> tuple[SavedState, Index]:
         with database.reading():
             _check_file(database)
-            hard = records.load_hard(database)
+            hard = records.load_hard_state(database)
             position = self._position = records.load_position(database)
             self._check_mark()
-            stored = records.load_stored(database)
+            stored = records.load_snapshot_record(database)
             entries = records.load_entries(database)
             self._note_generations(database, stored)
         found = (entries[0].index, entries[-1].index) if entries else (0, 0)
@@ -291,10 +300,10 @@ class LogStore:
             wal = self.path.with_name(f"{self.path.name}-wal")
             raise CorruptStoreError(wal, "its end", f"{lost} of {acknowledged} acknowledged writes are missing")
 
-    def _note_generations(self, database: Database, stored: Stored | None) -> None:
+    def _note_generations(self, database: Database, stored: SnapshotRecord | None) -> None:
         (highest,) = database.one("SELECT max(number) FROM snapshot_chunk")
         self._generation = stored.generation if stored else -1
-        self._next_generation = max((highest or 0) // records.CHUNKS, self._generation) + 1
+        self._next_generation = max((highest or 0) // records.CHUNKS_PER_GENERATION, self._generation) + 1
 
     # Writing.
 
@@ -303,17 +312,17 @@ class LogStore:
         """Stop using the file after the first failure: its content is unknown now."""
         database = self._database
         if database is None:
-            raise StoreFailedError(self.path, self._why)
+            raise StoreFailedError(self.path, self._failure_reason)
         try:
             yield database
         except StoreFailedError as error:
-            self._why = error.why
-            self._is_doubtful = self._is_doubtful or not database.is_full
+            self._failure_reason = error.why
+            self._needs_rewrite = self._needs_rewrite or not database.is_full
             self.close()
             raise
 
     @contextmanager
-    def _counted(self) -> Iterator[Database]:
+    def _counted_transaction(self) -> Iterator[Database]:
         """One durable write.  It has a number, which the mark file stores."""
         before = self._position
         try:
@@ -335,12 +344,12 @@ class LogStore:
             return records.log_span(database)
         return self._position.first, output.append[-1].index if output.append else self._position.last
 
-    def _put_stored(self, database: Database, staging: Staging) -> None:
+    def _put_stored(self, database: Database, staging: StagedSnapshot) -> None:
         snapshot = staging.snapshot
-        records.put_stored(database, Stored(snapshot.meta, len(snapshot.state), staging.generation))
+        records.put_snapshot_record(database, SnapshotRecord(snapshot.meta, len(snapshot.state), staging.generation))
 
-    def _check_opening(self, staging: Staging) -> None:
-        if staging.opening != self._opening:
+    def _check_not_reopened(self, staging: StagedSnapshot) -> None:
+        if staging.opening != self._open_count:
             raise StoreFailedError(self.path, "a snapshot was half written when the file had to be opened again")
 
 

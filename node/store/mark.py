@@ -13,14 +13,14 @@ from zlib import crc32
 NUMBER_BYTES = 8
 
 
-class Mark:
+class WriteCounterFile:
     """The open mark file of one log."""
 
     def __init__(self, path: Path) -> None:
         self._descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
 
     def read(self) -> int:
-        """Return the least number of writes that were acknowledged."""
+        """Return a lower bound on the number of acknowledged writes; 0 if the file is empty or damaged."""
         content = os.pread(self._descriptor, NUMBER_BYTES + 5, 0)
         number = content[:NUMBER_BYTES]
         if content != number + crc32(number).to_bytes(4, "big"):

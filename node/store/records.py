@@ -1,7 +1,7 @@
-"""The tables of format 2 and their records, each with a CRC-32 over all its values.
+"""SQLite schema (format 2) of the Raft log store, and its records, each with a CRC-32 over all its values.
 
-Reads and writes rows and reports the first one that has changed.  node.store.log opens the file and decides what must
-be stable, and in which order.
+Reads raise CorruptStoreError at the first damaged record. node.store.log opens the file and decides what must be
+durable, and in which order.
 """
 
 from collections.abc import Iterator, Sequence
@@ -19,8 +19,8 @@ from protocol.raft.vocabulary import HardState, Snapshot
 
 FORMAT_VERSION = 2
 CHUNK_BYTES = 256 * 1024
-CHUNKS = 1 << 20
-"""The range of numbers for one snapshot's chunks: chunk n of generation g has the number g * CHUNKS + n."""
+CHUNKS_PER_GENERATION = 1 << 20
+"""Chunk n of snapshot generation g is stored under the number g * CHUNKS_PER_GENERATION + n."""
 MISMATCH = "its checksum does not match"
 
 _NONE = Index(0)
@@ -47,7 +47,7 @@ class Position(msgspec.Struct, frozen=True):
     last: int = 0
 
 
-class Stored(msgspec.Struct, frozen=True):
+class SnapshotRecord(msgspec.Struct, frozen=True):
     """The record of a snapshot; its chunks are those of `generation`."""
 
     meta: SnapshotMeta
@@ -66,7 +66,7 @@ def create_tables(database: Database) -> None:
         database.execute(f"CREATE TABLE {table}")
     crc = checksum(b"format", FORMAT_VERSION)
     database.execute("INSERT INTO meta VALUES ('format', ?, ?)", (FORMAT_VERSION, crc))
-    put_hard(database, HardState())
+    put_hard_state(database, HardState())
     put_position(database, Position())
 
 
@@ -76,12 +76,12 @@ def check_format(database: Database) -> None:
         raise CorruptStoreError(database.path, "its format version", MISMATCH)
 
 
-def put_hard(database: Database, hard: HardState) -> None:
+def put_hard_state(database: Database, hard: HardState) -> None:
     crc = checksum((hard.vote or "").encode(), hard.term)
     database.execute("INSERT OR REPLACE INTO hard VALUES (1, ?, ?, ?)", (hard.term, hard.vote, crc))
 
 
-def load_hard(database: Database) -> HardState:
+def load_hard_state(database: Database) -> HardState:
     row = database.one("SELECT term, vote, crc FROM hard")
     if row is None or checksum((row[1] or "").encode(), row[0]) != row[2]:
         raise CorruptStoreError(database.path, "the record of term and vote", MISMATCH if row else "it is missing")
@@ -108,7 +108,7 @@ def put_entries(database: Database, entries: Sequence[Entry]) -> None:
 
 
 def load_entries(database: Database) -> tuple[Entry, ...]:
-    """Return the whole log, of either format."""
+    """Return the whole log; raise CorruptStoreError if an entry is damaged or there is a gap."""
     entries: list[Entry] = []
     wanted, kinds = None, {int(kind): kind for kind in EntryKind}
     for index, term, kind, data, crc in database.execute("SELECT idx, term, kind, data, crc FROM log ORDER BY idx"):
@@ -127,7 +127,7 @@ def log_span(database: Database) -> tuple[int, int]:
     return first or 0, last or 0
 
 
-def put_stored(database: Database, stored: Stored) -> None:
+def put_snapshot_record(database: Database, stored: SnapshotRecord) -> None:
     meta = stored.meta
     config = encode_config(meta.config)
     crc = checksum(config, meta.index, meta.term, stored.size, stored.generation)
@@ -135,14 +135,14 @@ def put_stored(database: Database, stored: Stored) -> None:
     database.execute("INSERT OR REPLACE INTO snapshot VALUES (1, ?, ?, ?, ?, ?, ?)", row)
 
 
-def load_stored(database: Database) -> Stored | None:
+def load_snapshot_record(database: Database) -> SnapshotRecord | None:
     row = database.one("SELECT idx, term, config, size, generation, crc FROM snapshot")
     if row is None:
         return None
     index, term, config, size, generation, crc = row
     if checksum(config, index, term, size, generation) != crc:
         raise CorruptStoreError(database.path, f"the record of the snapshot at index {index}", MISMATCH)
-    return Stored(SnapshotMeta(Index(index), Term(term), decode_config(config)), size, generation)
+    return SnapshotRecord(SnapshotMeta(Index(index), Term(term), decode_config(config)), size, generation)
 
 
 def put_chunks(database: Database, snapshot: Snapshot, generation: int, first: int, count: int) -> None:
@@ -150,7 +150,7 @@ def put_chunks(database: Database, snapshot: Snapshot, generation: int, first: i
     rows = []
     for number in range(first, first + count):
         data = snapshot.state[number * CHUNK_BYTES : (number + 1) * CHUNK_BYTES]
-        key = generation * CHUNKS + number
+        key = generation * CHUNKS_PER_GENERATION + number
         rows.append((key, data, checksum(data, key, snapshot.meta.index)))
     database.execute_many("INSERT INTO snapshot_chunk VALUES (?, ?, ?)", rows)
 
@@ -159,9 +159,9 @@ def chunk_count(size: int) -> int:
     return -(-size // CHUNK_BYTES)
 
 
-def load_state(database: Database, stored: Stored) -> bytes:
+def load_state(database: Database, stored: SnapshotRecord) -> bytes:
     """Return a snapshot's state, with every chunk checked."""
-    what, start = f"the snapshot at index {stored.meta.index}", stored.generation * CHUNKS
+    what, start = f"the snapshot at index {stored.meta.index}", stored.generation * CHUNKS_PER_GENERATION
     # Copying a large state at the end would block all other threads; `getvalue` does not copy.
     state = BytesIO()
     for number, (key, data, crc) in enumerate(_chunks(database, start)):
@@ -178,14 +178,18 @@ def load_state(database: Database, stored: Stored) -> bytes:
 def _chunks(database: Database, start: int) -> Iterator[tuple[int, bytes, int]]:
     yield from database.execute(
         "SELECT number, data, crc FROM snapshot_chunk WHERE number BETWEEN ? AND ? ORDER BY number",
-        (start, start + CHUNKS - 1),
+        (start, start + CHUNKS_PER_GENERATION - 1),
     )
 
 
 def drop_chunks(database: Database, keep: Sequence[int], count: int) -> bool:
     """Delete up to `count` chunks of generations that are not needed; return False if there are none."""
     ranges = " AND ".join("number NOT BETWEEN ? AND ?" for _ in keep) or "1"
-    bounds = [bound for generation in keep for bound in (generation * CHUNKS, (generation + 1) * CHUNKS - 1)]
+    bounds = [
+        bound
+        for generation in keep
+        for bound in (generation * CHUNKS_PER_GENERATION, (generation + 1) * CHUNKS_PER_GENERATION - 1)
+    ]
     cursor = database.execute(
         f"DELETE FROM snapshot_chunk WHERE number IN (SELECT number FROM snapshot_chunk WHERE {ranges} LIMIT ?)",
         (*bounds, count),

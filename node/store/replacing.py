@@ -1,7 +1,6 @@
-"""Writes the log's content to a new file that replaces the old one, and checks that there is room for it.
+"""Atomic replacement of the Raft log file with a rewritten one, and checks for free disk space.
 
-The new file is flushed before it gets its final name.  Once it has that name it is used, even if a crash interrupts the
-rest.
+The new file is flushed before it is renamed to `.next`. From then on it is used, even if a crash interrupts the rest.
 """
 
 import os
@@ -14,16 +13,16 @@ from node.store import records
 from node.store.database import Database
 from node.store.errors import StoreFailedError
 from node.store.files import sync_directory
-from node.store.records import Position, Stored
+from node.store.records import Position, SnapshotRecord
 from protocol.ids import Index
 from protocol.raft.vocabulary import SavedState, Snapshot
 
-ROOM_BYTES = 8 * 1024 * 1024
+MIN_FREE_BYTES = 8 * 1024 * 1024
 """Free space that a node needs before it resumes after a full disk: with less, the disk would soon be full again."""
 CHUNKS_AT_ONCE = 16
 
 
-class Content(msgspec.Struct, frozen=True):
+class LogContent(msgspec.Struct, frozen=True):
     """Everything in a log file."""
 
     saved: SavedState
@@ -32,13 +31,13 @@ class Content(msgspec.Struct, frozen=True):
     writes: int
 
 
-def check_room(path: Path) -> None:
-    """Raise StoreFailedError unless there is some room next to `path`."""
+def check_free_space(path: Path) -> None:
+    """Raise StoreFailedError unless MIN_FREE_BYTES can be allocated next to `path`."""
     probe = path.with_name(f"{path.name}.room")
     try:
         descriptor = os.open(probe, os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
         try:
-            os.posix_fallocate(descriptor, 0, ROOM_BYTES)
+            os.posix_fallocate(descriptor, 0, MIN_FREE_BYTES)
         finally:
             os.close(descriptor)
     except OSError as error:
@@ -57,7 +56,7 @@ def free_bytes(path: Path) -> int:
     return disk.f_bavail * disk.f_frsize
 
 
-def replace_file(path: Path, content: Content) -> None:
+def replace_file(path: Path, content: LogContent) -> None:
     """Write `content` to a new file in the present format, and replace `path`, which is closed."""
     new = path.with_name(f"{path.name}.new")
     try:
@@ -90,13 +89,13 @@ def _remove(path: Path) -> None:
         path.with_name(path.name + end).unlink(missing_ok=True)
 
 
-def _fill(path: Path, content: Content) -> None:
+def _fill(path: Path, content: LogContent) -> None:
     database = Database(path)
     try:
         saved, entries = content.saved, content.saved.entries
         with database.transaction():
             records.create_tables(database)
-            records.put_hard(database, saved.hard)
+            records.put_hard_state(database, saved.hard)
             records.put_entries(database, entries)
             first, last = (entries[0].index, entries[-1].index) if entries else (0, 0)
             records.put_position(database, Position(content.writes, content.commit, first, last))
@@ -112,4 +111,4 @@ def _put_snapshot(database: Database, snapshot: Snapshot) -> None:
         with database.transaction():
             records.put_chunks(database, snapshot, 0, first, min(CHUNKS_AT_ONCE, chunks - first))
     with database.transaction():
-        records.put_stored(database, Stored(snapshot.meta, len(snapshot.state), 0))
+        records.put_snapshot_record(database, SnapshotRecord(snapshot.meta, len(snapshot.state), 0))

@@ -16,17 +16,17 @@ from typing import Any, TypeVar, TypeVarTuple
 import trio
 
 from node.model.timing import backoff
-from node.store.log import LogStore, Staging
+from node.store.log import LogStore, StagedSnapshot
 from protocol.ids import Index
 from protocol.raft.vocabulary import Output, SavedState, Snapshot
 
-SMALL = 4
-"""The loop waits in place for writes of up to this many entries; during longer ones it must serve others."""
-MOMENT_MS = 2
-"""How long the loop waits in place."""
-SLOW_FOR = 64
-"""The most writes that are not waited for in place after a slow one: one after the first slow write, and twice as many
-after each further one in a row."""
+MAX_INLINE_ENTRIES = 4
+"""The event loop blocks (waits inline) for writes of up to this many entries; during larger ones it runs other tasks.
+"""
+INLINE_WAIT_MS = 2
+"""Longest time for which the event loop blocks on a small write."""
+MAX_SKIPPED_WAITS = 64
+"""Maximum number of inline waits skipped after a slow write. The number starts at 1 and doubles with each in a row."""
 
 T = TypeVar("T")
 Ts = TypeVarTuple("Ts")
@@ -37,17 +37,17 @@ class ThreadedStore:
 
     def __init__(self, store: LogStore) -> None:
         self._store = store
-        self._turn = trio.Lock()
+        self._lock = trio.Lock()
         self._jobs = deque[_Job]()
-        self._asked = os.eventfd(0, os.EFD_CLOEXEC)
-        self._done = os.eventfd(0, os.EFD_CLOEXEC | os.EFD_NONBLOCK)
+        self._request_fd = os.eventfd(0, os.EFD_CLOEXEC)
+        self._done_fd = os.eventfd(0, os.EFD_CLOEXEC | os.EFD_NONBLOCK)
         self._poll = select.poll()
-        self._poll.register(self._done, select.POLLIN)
-        self._slow_for, self._slow_calls = 0, 0
-        thread = threading.Thread(target=_work, args=(self._jobs, self._asked, self._done), name="log store")
+        self._poll.register(self._done_fd, select.POLLIN)
+        self._waits_to_skip, self._slow_calls = 0, 0
+        thread = threading.Thread(target=_work, args=(self._jobs, self._request_fd, self._done_fd), name="log store")
         thread.daemon = True
         thread.start()
-        weakref.finalize(self, os.eventfd_write, self._asked, 1)
+        weakref.finalize(self, os.eventfd_write, self._request_fd, 1)
 
     async def load(self) -> tuple[SavedState, Index]:
         return await self._call(self._store.load)
@@ -57,8 +57,8 @@ class ThreadedStore:
 
     async def write(self, output: Output, commit: Index) -> None:
         staging = await self._stage(output.install) if output.install is not None else None
-        is_small = staging is None and len(output.append) <= SMALL
-        await self._call(self._store.write, output, commit, staging, in_place=is_small)
+        is_small = staging is None and len(output.append) <= MAX_INLINE_ENTRIES
+        await self._call(self._store.write, output, commit, staging, inline=is_small)
 
     async def save_snapshot(self, snapshot: Snapshot) -> None:
         await self._call(self._store.check_snapshot_room, snapshot)
@@ -66,28 +66,28 @@ class ThreadedStore:
         while await self._call(self._store.tidy):
             pass
 
-    async def _stage(self, snapshot: Snapshot) -> Staging:
+    async def _stage(self, snapshot: Snapshot) -> StagedSnapshot:
         staging = await self._call(self._store.begin_staging, snapshot)
         for first in staging.steps():
             await self._call(self._store.stage, staging, first)
         return staging
 
-    async def _call(self, function: Callable[[*Ts], T], *args: *Ts, in_place: bool = False) -> T:
+    async def _call(self, function: Callable[[*Ts], T], *args: *Ts, inline: bool = False) -> T:
         await trio.lowlevel.checkpoint_if_cancelled()
         try:
-            self._turn.acquire_nowait()  # Acquiring the lock would cost a round of the event loop, even if it is free.
+            self._lock.acquire_nowait()  # Acquiring the lock would cost a round of the event loop, even if it is free.
         except trio.WouldBlock:
-            await self._turn.acquire()
+            await self._lock.acquire()
         try:
             job = _Job(function, args)
             self._jobs.append(job)
-            os.eventfd_write(self._asked, 1)
-            if not (in_place and self._is_done_in_a_moment()):
+            os.eventfd_write(self._request_fd, 1)
+            if not (inline and self._wait_inline()):
                 with trio.CancelScope(shield=True):  # Wait for the running call: the next one must not overlap it.
-                    await trio.lowlevel.wait_readable(self._done)
-            os.eventfd_read(self._done)
+                    await trio.lowlevel.wait_readable(self._done_fd)
+            os.eventfd_read(self._done_fd)
         finally:
-            self._turn.release()
+            self._lock.release()
         if job.error is not None:
             try:
                 raise job.error
@@ -96,16 +96,16 @@ class ThreadedStore:
         result: T = job.result
         return result
 
-    def _is_done_in_a_moment(self) -> bool:
-        """Wait in place for the running call, unless the disk was slow lately."""
-        if self._slow_for:
-            self._slow_for -= 1
+    def _wait_inline(self) -> bool:
+        """Block briefly for the running call, unless the disk was slow lately; return whether the call has finished."""
+        if self._waits_to_skip:
+            self._waits_to_skip -= 1
             return False
-        if self._poll.poll(MOMENT_MS):
+        if self._poll.poll(INLINE_WAIT_MS):
             self._slow_calls = 0
             return True
         self._slow_calls += 1
-        self._slow_for = backoff(self._slow_calls, 1, SLOW_FOR)
+        self._waits_to_skip = backoff(self._slow_calls, 1, MAX_SKIPPED_WAITS)
         return False
 
 
@@ -126,10 +126,13 @@ class _Job:
             self.error = error
 
 
-def _work(jobs: deque[_Job], asked: int, done: int) -> None:
-    """The thread: asked when there is no job it ends, with the store, to which it has no reference."""
-    while os.eventfd_read(asked) and jobs:
+def _work(jobs: deque[_Job], request_fd: int, done_fd: int) -> None:
+    """Run jobs in the worker thread.
+
+    It holds no reference to the store, whose finalizer stops it by an empty wake-up.
+    """
+    while os.eventfd_read(request_fd) and jobs:
         jobs.popleft().do()
-        os.eventfd_write(done, 1)
-    os.close(asked)
-    os.close(done)
+        os.eventfd_write(done_fd, 1)
+    os.close(request_fd)
+    os.close(done_fd)

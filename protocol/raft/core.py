@@ -12,7 +12,7 @@ from typing import assert_never
 
 from protocol.ids import Index, NodeId, Term
 from protocol.raft.election import Election
-from protocol.raft.following import Following
+from protocol.raft.following import LogReceiver
 from protocol.raft.guests import Guests
 from protocol.raft.leadership import Leadership
 from protocol.raft.log import Log
@@ -47,7 +47,6 @@ from protocol.raft.vocabulary import (
     ConfigRefused,
     Envelope,
     Event,
-    HandingOver,
     IsDown,
     LeaderChanged,
     Limits,
@@ -61,11 +60,12 @@ from protocol.raft.vocabulary import (
     SavedState,
     Snapshot,
     Timing,
+    TransferInProgress,
 )
 
 
 class Raft:
-    """One member's view of the group."""
+    """The Raft state machine of one member."""
 
     def __init__(
         self,
@@ -83,7 +83,7 @@ class Raft:
         self.role = Role.FOLLOWER
         self.leader: NodeId | None = None
         self.parent: NodeId | None = None
-        """The relay from which we last heard of the leader; None if the leader spoke as to a voter."""
+        """The relay that last forwarded the leader's messages to us; None if the leader sends to us directly."""
         self._timing = timing
         self._limits = limits
         self._log = Log(saved.snapshot, saved.entries)
@@ -93,12 +93,12 @@ class Raft:
         self._guests = Guests(timing, limits, is_down)
         self._is_down = is_down
         self._served_at = -inf
-        """When the leader last spoke to us as to a voter."""
-        self._following = Following(self._log, limits)
-        self._asked_reads = 0
+        """When the leader last sent to us directly, without a relay."""
+        self._following = LogReceiver(self._log, limits)
+        self._read_count = 0
         self._reads: list[ReadAnswer] = []
         self._outbox: list[Envelope] = []
-        self._told = self._news()
+        self._reported = self._current_events()
         self.wake_at = self._election.election_deadline(now)
         if self.config.voters == (me,):
             self.wake_at = now  # It is the only voter, so it need not wait for a leader.
@@ -200,21 +200,21 @@ class Raft:
         return {self.leader: self._election.heard_at} if self.leader and self.me in self.config.voters else {}
 
     def keepalives(self) -> tuple[Envelope, ...]:
-        """Return what a leader may say at any time, also while the driver still saves an output: that it leads.
+        """Return heartbeats that a leader may send at any time, even while the driver is still saving an output.
 
-        3.4: they agree with any log, commit nothing, and their answers (`seq` 0) show only who is there.
+        3.4: they match any log and commit nothing, and their replies (`seq` 0) show only liveness.
         """
         if self._leadership is None:
             return ()
-        word = AppendRequest(self.term, Index(0), Term(0), (), Index(0), 0)
-        return tuple(Envelope(peer, word) for peer in sorted(self._leadership.last_heard()))
+        heartbeat = AppendRequest(self.term, Index(0), Term(0), (), Index(0), 0)
+        return tuple(Envelope(peer, heartbeat) for peer in sorted(self._leadership.last_heard()))
 
     # Inputs.
 
     def handle_message(self, sender: NodeId, message: RaftMessage, now: float) -> None:
         """Handle a message.  Messages may come late, twice, in any order, and from former members."""
         # 3.10: a transferee may campaign although the others still hear the leader.
-        if isinstance(message, VoteRequest) and not message.is_transfer and self._is_content(now):
+        if isinstance(message, VoteRequest) and not message.is_transfer and self._has_live_leader(now):
             return
         is_promise = isinstance(message, VoteReply) and message.pre and message.granted
         has_begun = not is_promise and not isinstance(message, PreVoteRequest)  # 9.6: these name a term to come.
@@ -245,7 +245,7 @@ class Raft:
                 assert_never(message)
 
     def handle_idle_reply(self, sender: NodeId, message: RaftMessage, now: float) -> bool:
-        """Handle a message only if no output follows from it, as from most replies to heartbeats; return whether."""
+        """Handle a message only if it causes no output, like most heartbeat replies; return whether it was handled."""
         replication, reply = self._relay if isinstance(message, RelayReply) else self._leadership, unwrap(message)
         if replication is None or not isinstance(reply, AppendReply) or not reply.term == replication.term == self.term:
             return False
@@ -318,7 +318,7 @@ class Raft:
         peers = leadership.status(now)
         for voter in set(config.voters) - set(self.config.voters) - {self.me}:
             if voter not in peers:
-                self._invite(voter, now)  # The word of a relay is not enough.
+                self._invite(voter, now)  # A relay's report is not enough.
             if voter not in peers or not peers[voter].is_caught_up:
                 raise ConfigRefused(f"expected a new voter to have caught up, which {voter} has not")
         index = Index(self.last_index + 1)
@@ -334,9 +334,9 @@ class Raft:
         The answer comes once a majority has shown, after this call, that it knows of no later leader.
         """
         leadership = self._require_leader()
-        self._asked_reads += 1
-        leadership.begin_read(self._asked_reads, now)
-        return self._asked_reads
+        self._read_count += 1
+        leadership.begin_read(self._read_count, now)
+        return self._read_count
 
     def transfer(self, to: NodeId | None, now: float) -> NodeId:
         """3.10: transfer leadership to `to`, or to the voter with the longest log; return which.
@@ -388,17 +388,17 @@ class Raft:
             wake_at=self.wake_at,
         )
 
-    def _news(self) -> tuple[Event, ...]:
+    def _current_events(self) -> tuple[Event, ...]:
         config = ConfigChanged(self.config, self._log.config_index, self.is_config_committed)
         return RoleChanged(self.role, self.term), LeaderChanged(self.leader, self.term), config
 
     def _take_events(self) -> tuple[Event, ...]:
-        told, self._told = self._told, self._news()
-        news: list[Event] = [new for old, new in zip(told, self._told, strict=True) if new != old]
+        previous, self._reported = self._reported, self._current_events()
+        events: list[Event] = [new for old, new in zip(previous, self._reported, strict=True) if new != old]
         if self._leadership is not None:
-            news += self._leadership.lost_logs
+            events += self._leadership.lost_logs
             self._leadership.lost_logs = []
-        return tuple(news)
+        return tuple(events)
 
     # Roles change in the _become_* methods and nowhere else.
 
@@ -447,7 +447,7 @@ class Raft:
             self._become_follower(reached, now)
         return reached == term
 
-    def _is_content(self, now: float) -> bool:
+    def _has_live_leader(self, now: float) -> bool:
         """4.2.3: a member that hears a leader does not help to replace it."""
         return self.is_leader or (self.leader is not None and self._election.hears_leader(now))
 
@@ -457,7 +457,7 @@ class Raft:
                 self._send(voter, request)
 
     def _answer_pre_vote(self, sender: NodeId, request: PreVoteRequest, now: float) -> None:
-        if request.term > self.term and self._is_content(now):
+        if request.term > self.term and self._has_live_leader(now):
             return
         self._send(sender, self._election.answer_pre_vote(request))
 
@@ -485,7 +485,7 @@ class Raft:
 
     # Replication, as a follower.
 
-    def _follows(self, sender: NodeId, now: float) -> bool:
+    def _accept_leader(self, sender: NodeId, now: float) -> bool:
         """Follow the leader of our term.  There is never a second one, so ignore a message that claims so."""
         if self.is_leader or (self.role is Role.FOLLOWER and self.leader not in (None, sender)):
             return False
@@ -500,20 +500,20 @@ class Raft:
             # The former leader learns from our term that it is one. If it leads our term by now, this answers
             # nothing that it asked in this one (6.4), so it carries no `seq`.
             self._send(sender, AppendReply(self.term, False, request.prev_index, Index(0), Term(0), 0))
-        elif self._follows_directly(sender, now):
+        elif self._accept_direct_leader(sender, now):
             self._send(sender, self._following.take_entries(request))
 
     def _answer_chunk(self, sender: NodeId, chunk: SnapshotChunk, now: float) -> None:
         if chunk.term < self.term:
             self._send(sender, SnapshotReply(self.term, chunk.meta.index, 0, False))
-        elif self._follows_directly(sender, now):
+        elif self._accept_direct_leader(sender, now):
             self._send(sender, self._following.take_chunk(chunk))
 
-    def _follows_directly(self, sender: NodeId, now: float) -> bool:
-        if not self._follows(sender, now):
+    def _accept_direct_leader(self, sender: NodeId, now: float) -> bool:
+        if not self._accept_leader(sender, now):
             return False
         self.parent, self._served_at = None, now
-        if self._relay is not None and self._relay.is_forsaken(now):
+        if self._relay is not None and self._relay.is_orphaned(now):
             self._relay = None
         return True
 
@@ -526,7 +526,7 @@ class Raft:
             return
         if isinstance(request, SnapshotChunk) and now - self._served_at < self._timing.election_timeout:
             return  # The chunks of two senders would undo each other.
-        if message.leader == self.me or not self._follows(message.leader, now):
+        if message.leader == self.me or not self._accept_leader(message.leader, now):
             return
         self.parent = sender
         if not self._election.may_campaign:
@@ -537,7 +537,7 @@ class Raft:
             self._relay = None
             self._send(sender, RelayReply(reply, self.commit_index))
         else:
-            relay = self._need_relay()
+            relay = self._ensure_relay()
             relay.pass_on(message, now)
             self._send(sender, RelayReply(reply, *relay.report(now)))
 
@@ -545,23 +545,23 @@ class Raft:
         if self._relay is not None and message.term == self._relay.term == self.term:
             self._relay.handle_reply(sender, message, now)
 
-    def _need_relay(self) -> Relay:
+    def _ensure_relay(self) -> Relay:
         if self._relay is None:
             self._relay = Relay(self.me, self.term, self._log, self._timing, self._limits, self._send, self._is_down)
         return self._relay
 
     def _senders(self) -> list[Replication]:
-        """Return who sends in our name.  A relay of an earlier term rests until the new leader's word arrives."""
+        """Return the active replicators. A relay of an earlier term is idle until the new leader's message arrives."""
         return [each for each in (self._leadership, self._relay) if each is not None and each.term == self.term]
 
     # Replication, as the leader.
 
     def _follow_config(self, now: float) -> None:
-        """Decide which learners we serve as we do voters: all, or in a large group only guests."""
+        """Choose the learners to replicate to directly: all, or in a large group only the guests (see guests.py)."""
         leadership = self._require_leader()
         learners: Collection[NodeId] = self.config.learners
         if self.is_large:
-            relay = self._need_relay()
+            relay = self._ensure_relay()
             relay.lead(now)
             learners = self._guests.choose(learners, relay.report(now)[1], leadership.status(now), now)
         else:
@@ -604,7 +604,7 @@ class Raft:
         leadership = self._require_leader()
         # 3.10: the next leader would need new entries too before it could start.
         if leadership.transferee is not None:
-            raise HandingOver(f"{leadership.transferee} is about to lead; try again once it does")
+            raise TransferInProgress(f"{leadership.transferee} is about to lead; try again once it does")
         return leadership
 
     def _send(self, to: NodeId, message: RaftMessage) -> None:

@@ -8,18 +8,18 @@ from random import Random
 
 from protocol.ids import NodeId, Term
 from protocol.raft.log import Log
-from protocol.raft.messages import LARGEST, PreVoteRequest, VoteReply, VoteRequest
+from protocol.raft.messages import MAX_INT64, PreVoteRequest, VoteReply, VoteRequest
 from protocol.raft.quorum import has_quorum
 from protocol.raft.vocabulary import HardState, Timing
 
-FREE_TERMS = 1 << 62
+TERM_THROTTLE_START = 1 << 62
 """A member follows any message up to this term, as in 3.3.  Elections alone never get this far."""
-TERM_RISE = 1 << 30
-"""Above it, messages raise the term by at most this much a second: a century of lies does not use up the terms."""
+MAX_TERM_RISE = 1 << 30
+"""Maximum rise per second above TERM_THROTTLE_START, so a century of forged messages cannot exhaust the terms."""
 
 
 class Election:
-    """The only owner of the term and of the vote in it."""
+    """A member's election state. Nothing else changes its term and vote."""
 
     def __init__(self, me: NodeId, hard: HardState, log: Log, *, timing: Timing, rng: Random) -> None:
         self._me = me
@@ -45,7 +45,7 @@ class Election:
     @property
     def may_campaign(self) -> bool:
         # 4.2.2: a voter whose removal is not known to be committed may still be needed to commit it.
-        return self.term < LARGEST and any(self._me in config.voters for config in self._log.possible_configs)
+        return self.term < MAX_INT64 and any(self._me in config.voters for config in self._log.possible_configs)
 
     def take_hard(self) -> HardState | None:
         """Return term and vote if they have to be saved."""
@@ -59,11 +59,11 @@ class Election:
         Ignoring high terms would be worse: a liar could drive two members apart, and the one behind could never follow
         the other.  So we go part of the way, and catch up in no more time than the lies lasted.
         """
-        if term <= FREE_TERMS:
+        if term <= TERM_THROTTLE_START:
             return term
         if now >= self._rise_until:
-            self._rise_from, self._rise_until = Term(max(self.term, FREE_TERMS)), now + 1.0
-        return min(term, max(self.term, Term(self._rise_from + TERM_RISE)))
+            self._rise_from, self._rise_until = Term(max(self.term, TERM_THROTTLE_START)), now + 1.0
+        return min(term, max(self.term, Term(self._rise_from + MAX_TERM_RISE)))
 
     def enter(self, term: Term) -> None:
         """Enter a later term, in which we have not voted yet."""
@@ -90,7 +90,7 @@ class Election:
         return now - self.heard_at < self._timing.election_timeout
 
     def note_heard(self, leader: NodeId, now: float) -> None:
-        """`leader` leads our term."""
+        """Record a message from the leader of our term."""
         self.heard_at = now
         if self._hard.vote is None:
             # 3.4: no other member can win this term, so count this as our vote.  If our disk was wiped, we may have
@@ -105,12 +105,12 @@ class Election:
     # Votes for us.
 
     def ask(self) -> PreVoteRequest:
-        """9.6: ask first, so that a member that cannot win does not raise the term of those that have a leader."""
+        """9.6: start a pre-vote, so that a member that cannot win does not raise the term of those with a leader."""
         self._votes = {self._me}
         return PreVoteRequest(Term(self.term + 1), self._log.last_index, self._log.last_term)
 
     def stand(self, *, is_transfer: bool) -> VoteRequest:
-        """Begin a term, and ask for the votes in it."""
+        """Become a candidate: begin the next term, vote for ourselves, and return the request for votes."""
         # 3.4: the vote for ourselves is part of the same durable write as the new term.  Two writes would let a
         # crash in between vote twice.
         self._hard = HardState(Term(self.term + 1), self._me)

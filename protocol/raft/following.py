@@ -11,13 +11,13 @@ from protocol.raft.messages import AppendReply, AppendRequest, SnapshotChunk, Sn
 from protocol.raft.snapshots import IncomingSnapshot
 from protocol.raft.vocabulary import Limits, Snapshot
 
-FREE_INDEXES = 1 << 62
+MAX_NATURAL_INDEX = 1 << 62
 """A snapshot may end at any index up to this one.  No log grows this long by itself."""
-INDEX_RISE = 1 << 40
-"""How far above that, or above our log, it may end: there must be room for later entries."""
+MAX_INDEX_JUMP = 1 << 40
+"""How far beyond MAX_NATURAL_INDEX, or beyond our log, a snapshot may end; later entries need indexes too."""
 
 
-class Following:
+class LogReceiver:
     """The follower's side of replication; outlives terms, because a snapshot may come from several leaders."""
 
     def __init__(self, log: Log, limits: Limits) -> None:
@@ -41,7 +41,7 @@ class Following:
 
     def take_chunk(self, chunk: SnapshotChunk) -> SnapshotReply:
         """5.2: add a chunk of a snapshot, install the snapshot once it is complete, and reply what to send next."""
-        if chunk.meta.index > max(FREE_INDEXES, self._log.last_index) + INDEX_RISE:
+        if chunk.meta.index > max(MAX_NATURAL_INDEX, self._log.last_index) + MAX_INDEX_JUMP:
             raise ProtocolError(f"a snapshot that ends at entry {chunk.meta.index}, from where no log could go on")
         is_news = chunk.meta.index > self._log.commit_index
         # What follows the snapshot has to be applied to it again, so it must still be in our log.

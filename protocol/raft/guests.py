@@ -1,6 +1,7 @@
-"""The few learners of a large group that the leader serves itself for a while, as it does voters.
+"""Selection of guests: Raft learners that the leader of a large group temporarily replicates to directly.
 
-They are those that are about to vote, or need another state, and those that their relay does not reach.
+Other learners get their entries through relays. A learner becomes a guest if it is about to become a voter, needs its
+state replaced, or is not reached by its relay.
 """
 
 from collections.abc import Collection, Mapping, Sequence
@@ -8,23 +9,23 @@ from math import inf
 
 from protocol.ids import NodeId
 from protocol.raft.messages import Straggler
-from protocol.raft.relay import silent_ones
+from protocol.raft.relay import unreached_learners
 from protocol.raft.vocabulary import IsDown, Limits, PeerStatus, ProgressState, Timing
 
 
 class Guests:
-    """Who they are, and until when."""
+    """Tracks which learners are guests, and until when."""
 
     def __init__(self, timing: Timing, limits: Limits, is_down: IsDown) -> None:
         self._timing = timing
-        self._most = limits.guests
+        self._max_guests = limits.guests
         self._is_down = is_down
         self._until: dict[NodeId, float] = {}
-        """Also of former guests, so that all get a turn."""
+        """When each guest expires. Former guests stay listed, so that all learners get a turn."""
 
     def invite(self, learner: NodeId, now: float) -> None:
-        """Serve a learner that the leader itself needs; there are as many places again for these."""
-        if len(self._present(now)) < 2 * self._most:
+        """Make a learner a guest at the leader's own request, for which twice the usual limit applies."""
+        if len(self._present(now)) < 2 * self._max_guests:
             self._until[learner] = now + self._timing.relay_timeout
 
     def choose(
@@ -34,9 +35,9 @@ class Guests:
         served: Mapping[NodeId, PeerStatus],
         now: float,
     ) -> list[NodeId]:
-        """Return the guests.  One stays while it replies to the leader, and needs it."""
+        """Update and return the guests. A guest is renewed while it replies and still needs direct replication."""
         timeout = self._timing.election_timeout
-        silent = silent_ones(stragglers, self._timing)
+        silent = unreached_learners(stragglers, self._timing)
         for guest in self._present(now):
             status = served.get(guest)
             is_in_need = status is not None and (guest in silent or status.state is ProgressState.SNAPSHOT)
@@ -44,7 +45,7 @@ class Guests:
                 self._until[guest] = now + self._timing.relay_timeout
         waiting = [node for node in silent if node not in served and not self._is_down(node)]
         waiting.sort(key=lambda node: (self._until.get(node, -inf), node))
-        for node in waiting[: max(0, self._most - len(self._present(now)))]:
+        for node in waiting[: max(0, self._max_guests - len(self._present(now)))]:
             self._until[node] = now + self._timing.relay_timeout
         if self._until:
             self._until = {node: self._until[node] for node in sorted(self._until.keys() & learners)}

@@ -16,11 +16,11 @@ from protocol.raft.quorum import quorum_value
 from protocol.raft.replication import Replication
 from protocol.raft.vocabulary import Limits, LogLost, ProgressState, ReadAnswer, Send, Timing, TransferRefused
 
-_Word = TypeVar("_Word", bound=float)
+_Value = TypeVar("_Value", bound=float)
 
 
 class Leadership(Replication):
-    """The leader's view, during one term, of the members that it speaks to itself."""
+    """The leader's replication state, for one term, of the members that it sends to directly."""
 
     def __init__(self, me: NodeId, term: Term, log: Log, *, timing: Timing, limits: Limits, send: Send) -> None:
         super().__init__(term, log, timing=timing, limits=limits)
@@ -29,13 +29,13 @@ class Leadership(Replication):
         self._asked_at = -inf
         """When the first heartbeats were sent after a majority had last replied."""
         self._reads: list[tuple[int, int, Index]] = []
-        """Of each read: its number, the last `seq` sent before it, and its index."""
+        """Pending reads, each as its number, the last `seq` sent before it, and its index."""
         self.lost_logs: list[LogLost] = []
         """Events about members that have lost their logs, for the next output."""
         self.transferee: NodeId | None = None
         """3.10: the voter to which leadership is being transferred, until `_transfer_until`."""
         self._transfer_until = inf
-        self._is_transferee_told = False
+        self._is_timeout_now_sent = False
         self.first_index = Index(log.last_index + 1)
         """The index of this leader's first entry."""
 
@@ -61,7 +61,7 @@ class Leadership(Replication):
     def is_cut_off(self, now: float) -> bool:
         """6.2: whether no majority of the voters has replied to our heartbeats for an election timeout.
 
-        A leader that stood still itself, with its machine or all machines, has not asked: it does so first.
+        A leader that was paused itself, alone or with all machines, has sent no heartbeats, and sends some first.
         """
         heard_at, timeout = self._quorum_heard_at(now), self._timing.election_timeout
         return now - heard_at >= timeout and heard_at < self._asked_at <= now - timeout / 2
@@ -75,9 +75,9 @@ class Leadership(Replication):
     def _heard_at(self, peer: NodeId, now: float) -> float:
         return now if peer == self._me else self._trusted(peer, self._progress[peer].heard_at, -inf)
 
-    def _trusted(self, peer: NodeId, word: _Word, nothing: _Word) -> _Word:
+    def _trusted(self, peer: NodeId, value: _Value, default: _Value) -> _Value:
         """3.8: a voter that has lost its log may have lost its vote too: it does not count until it is a learner."""
-        return nothing if self._progress[peer].has_lost_log else word
+        return default if self._progress[peer].has_lost_log else value
 
     # 6.4: reads that need no entry in the log.
 
@@ -93,9 +93,9 @@ class Leadership(Replication):
         """Return the reads that a majority has confirmed."""
         if not self._reads:
             return []
-        heard = quorum_value(self._log.config, self._heard_seq)
-        ready = [ReadAnswer(number, index) for number, seq, index in self._reads if seq < heard]
-        self._reads = [read for read in self._reads if read[1] >= heard]
+        confirmed_seq = quorum_value(self._log.config, self._heard_seq)
+        ready = [ReadAnswer(number, index) for number, seq, index in self._reads if seq < confirmed_seq]
+        self._reads = [read for read in self._reads if read[1] >= confirmed_seq]
         return ready
 
     def fail_reads(self) -> list[ReadAnswer]:
@@ -125,7 +125,7 @@ class Leadership(Replication):
             )
         if transferee == self.transferee:
             return transferee  # Already under way; asking again must not block proposals for longer.
-        self.transferee, self._transfer_until, self._is_transferee_told = transferee, now + timeout, False
+        self.transferee, self._transfer_until, self._is_timeout_now_sent = transferee, now + timeout, False
         self._replicate_to(transferee, self._progress[transferee], now)
         self._send_timeout_now()
         return transferee
@@ -135,16 +135,16 @@ class Leadership(Replication):
         return min(now + self._timing.heartbeat_interval, self._transfer_until)
 
     def _send_timeout_now(self) -> None:
-        if self.transferee is None or self.transferee not in self._progress or self._is_transferee_told:
+        if self.transferee is None or self.transferee not in self._progress or self._is_timeout_now_sent:
             return
         # 3.10: with the whole log it can win, and it has everything that was proposed here.
         if self._progress[self.transferee].match == self._log.last_index:
-            self._is_transferee_told = True
+            self._is_timeout_now_sent = True
             self._transmit(self.transferee, TimeoutNow(self.term))
 
     def _check_transfer(self, now: float) -> None:
         """Tell the transferee again, in case the message was lost; give up after an election timeout."""
-        self._is_transferee_told = False
+        self._is_timeout_now_sent = False
         if now >= self._transfer_until:
             self.transferee, self._transfer_until = None, inf
         self._send_timeout_now()

@@ -14,11 +14,11 @@ from protocol.raft.vocabulary import Limits
 
 
 class Log:
-    """Entries from `base_index` + 1 on; of the base only its term is known."""
+    """The in-memory Raft log: entries from `base_index` + 1 on. Of the base entry, only the term is known."""
 
     def __init__(self, snapshot: SnapshotMeta | None, entries: Sequence[Entry]) -> None:
         self.snapshot = snapshot or SnapshotMeta(Index(0), Term(0), EMPTY_CONFIG)
-        self.base_index, self.base_term, self._entries = _settle(self.snapshot, entries)
+        self.base_index, self.base_term, self._entries = _validate_saved(self.snapshot, entries)
         self.commit_index = self.snapshot.index
         self.applied_index = self.snapshot.index
         self._configs = [(self.snapshot.index, self.snapshot.config)]
@@ -130,7 +130,7 @@ class Log:
         return tuple(self._entries[index - self.base_index :])
 
     def bytes_after(self, index: Index) -> int:
-        """Return the payload of all entries after `index`, which must not be before the base."""
+        """Return the total payload size of the entries after `index`, which must not be before the base."""
         return sum(len(entry.data) for entry in self._entries[index - self.base_index :])
 
     def compact(self, meta: SnapshotMeta, limits: Limits, held: Index | None = None) -> None:
@@ -216,7 +216,7 @@ class Log:
                 self._configs.append((entry.index, decode_config(entry.data)))
 
 
-def _settle(snapshot: SnapshotMeta, entries: Sequence[Entry]) -> tuple[Index, Term, list[Entry]]:
+def _validate_saved(snapshot: SnapshotMeta, entries: Sequence[Entry]) -> tuple[Index, Term, list[Entry]]:
     """Return base index, base term and entries of a log on disk; ValueError if they do not fit together."""
     for position, entry in enumerate(entries):
         if entry.index != entries[0].index + position:

@@ -32,12 +32,12 @@ MAX_DEPTH = 16
 MAX_MESSAGE_BYTES = MAX_ENTRY_BYTES + (64 << 10)
 """The largest encoded message: the largest entry, or a chunk with its configuration, and some room."""
 
-LARGEST = (1 << 63) - 1
+MAX_INT64 = (1 << 63) - 1
 """The largest term, index or count: what a signed number of 64 bits holds, as on the disk."""
 
-_Term = Annotated[Term, Meta(ge=0, le=LARGEST)]
-_Index = Annotated[Index, Meta(ge=0, le=LARGEST)]
-_Count = Annotated[int, Meta(ge=0, le=LARGEST)]
+_Term = Annotated[Term, Meta(ge=0, le=MAX_INT64)]
+_Index = Annotated[Index, Meta(ge=0, le=MAX_INT64)]
+_Count = Annotated[int, Meta(ge=0, le=MAX_INT64)]
 _NodeId = Annotated[NodeId, Meta(pattern=r"\A[0-9a-f]{32}\Z")]
 
 
@@ -62,7 +62,7 @@ class Entry(Struct, frozen=True, array_like=True):
 
 
 class Config(Struct, frozen=True, array_like=True, tag=1):
-    """Who votes and who only follows; both sorted and disjoint. Build one with `make_config`."""
+    """The group's membership: voters and learners, sorted and disjoint. Build one with `make_config`."""
 
     voters: Annotated[tuple[_NodeId, ...], Meta(max_length=MAX_VOTERS)]
     learners: Annotated[tuple[_NodeId, ...], Meta(max_length=MAX_LEARNERS)]
@@ -114,7 +114,7 @@ class VoteRequest(Struct, frozen=True, array_like=True, tag=2):
 
 
 class VoteReply(Struct, frozen=True, array_like=True, tag=3):
-    """Answers both; a granted pre-vote has the term of the request, every other reply the voter's own."""
+    """The reply to a vote or pre-vote request. A granted pre-vote has the request's term, others the voter's own."""
 
     term: _Term
     granted: bool
@@ -160,13 +160,13 @@ class SnapshotChunk(Struct, frozen=True, array_like=True, tag=6):
     offset: Annotated[int, Meta(ge=0, le=MAX_SNAPSHOT_BYTES)]
     data: Annotated[bytes, Meta(max_length=MAX_CHUNK_BYTES)]
     piece_crc: Annotated[int, Meta(ge=0, le=0xFFFFFFFF)] | None = None
-    """None from a sender of an earlier version."""
+    """CRC-32 of `data`; None from a sender of an earlier version."""
     replaces: bool = False
     """The receiver must install it even if it has applied as much: its state differs from that of the others."""
 
 
 class SnapshotReply(Struct, frozen=True, array_like=True, tag=7):
-    """`done`: the follower has everything up to `index`; else it waits for the chunk at `offset`."""
+    """The reply to a chunk. If `done`, the follower has everything up to `index`; else it expects `offset` next."""
 
     term: _Term
     index: _Index

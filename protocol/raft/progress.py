@@ -11,7 +11,7 @@ from protocol.raft.vocabulary import Limits, PeerStatus, ProgressState
 
 
 class Progress:
-    """Invariant: `match` < `next`, and `match` only grows."""
+    """Replication progress of one member. Invariant: `match` < `next`, and only `reset_match` lowers `match`."""
 
     def __init__(self, next_index: Index, now: float) -> None:
         self.match = Index(0)
@@ -67,7 +67,7 @@ class Progress:
         self.inflight_bytes = 0
 
     def has_room(self, limits: Limits) -> bool:
-        """May a request with entries leave now?"""
+        """Whether flow control allows another request with entries now."""
         if self.state is ProgressState.PROBE:
             return not self.is_probing
         return len(self.inflight) < limits.window and self.inflight_bytes < limits.inflight_bytes

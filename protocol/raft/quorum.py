@@ -18,9 +18,9 @@ def majority(voters: int) -> int:
     return voters // 2 + 1
 
 
-def has_quorum(config: Config, those: Collection[NodeId]) -> bool:
-    """Do `those` contain a majority of the voters?"""
-    return bool(config.voters) and sum(voter in those for voter in config.voters) >= majority(len(config.voters))
+def has_quorum(config: Config, nodes: Collection[NodeId]) -> bool:
+    """Whether `nodes` include a majority of the voters."""
+    return bool(config.voters) and sum(voter in nodes for voter in config.voters) >= majority(len(config.voters))
 
 
 def quorum_value(config: Config, value_of: Callable[[NodeId], _Value]) -> _Value:

@@ -33,12 +33,15 @@ from protocol.raft.vocabulary import IsDown, Limits, PeerStatus, ProgressState, 
 SILENT_ROUNDS = 6
 """Heartbeats without a reply after which a child is replaced.  Not seconds: the pause may have been our own."""
 LAGGING_ROUNDS = 12
-"""The same for a child that lags or reaches few.  It doubles with each replacement, since all may need a snapshot."""
+"""Heartbeats after which a child is replaced if it lags or reaches little of its span.
+
+It doubles with each replacement, since all may need a snapshot.
+"""
 MAX_DOUBLINGS = 8
-EARLY = 0.6
+MIN_ROUND_FRACTION = 0.6
 """The part of the heartbeat interval after which a message of the parent starts the next round."""
 
-EVERYONE = Span(NodeId("0" * 32), NodeId("f" * 32))
+FULL_SPAN = Span(NodeId("0" * 32), NodeId("f" * 32))
 
 
 @dataclass(slots=True, eq=False)
@@ -46,7 +49,7 @@ class _Branch:
     """A span, and how well its child serves it."""
 
     members: Sequence[NodeId]
-    """Those of the span, with the child."""
+    """The learners of the span, including the child."""
     span: Span
     heard_at: float
     """When this child or an earlier one last replied."""
@@ -57,7 +60,7 @@ class _Branch:
 
 
 class Relay(Replication):
-    """One member's children.  It outlives terms: what they have of the committed entries stays true."""
+    """Replicates committed entries to this member's children in the tree. Their progress stays valid across terms."""
 
     def __init__(
         self, me: NodeId, term: Term, log: Log, timing: Timing, limits: Limits, send: Send, is_down: IsDown
@@ -69,7 +72,7 @@ class Relay(Replication):
         self._leader_commit = Index(0)
         self._split_for: tuple[Span, Config] | None = None
         self._branches: dict[NodeId, _Branch] = {}
-        """By child."""
+        """The branches, keyed by the child that serves each."""
         self._failed_at: dict[NodeId, float] = {}
         self._round_at = -inf
 
@@ -83,19 +86,21 @@ class Relay(Replication):
 
     def lead(self, now: float) -> None:
         """Be the root of the tree."""
-        self._split(EVERYONE, now)
+        self._split(FULL_SPAN, now)
 
     def pass_on(self, message: Relayed, now: float) -> None:
-        """Our parent has spoken, and the log has what it sent."""
-        is_due = message.term != self.term or now - self._round_at >= EARLY * self._timing.heartbeat_interval
+        """Forward a message from our parent, whose content the log already has, to our children."""
+        is_due = (
+            message.term != self.term or now - self._round_at >= MIN_ROUND_FRACTION * self._timing.heartbeat_interval
+        )
         self.term, self._leader, self._leader_commit = message.term, message.leader, message.commit
         self._split(message.span, now)
         if is_due:
             self.send_heartbeats(now)
         self.replicate(now)
 
-    def is_forsaken(self, now: float) -> bool:
-        """Whether we are nobody's child any more."""
+    def is_orphaned(self, now: float) -> bool:
+        """Whether no parent has sent to us for `relay_timeout`."""
         return now - self._round_at >= self._timing.relay_timeout
 
     # The shape of the tree.
@@ -136,7 +141,7 @@ class Relay(Replication):
 
     def _reaches_few(self, branch: _Branch) -> bool:
         """Whether most of a span is silent to its child, though gossip hears them: then the fault is the child's."""
-        silent = silent_ones(branch.report.stragglers if branch.report else (), self._timing)
+        silent = unreached_learners(branch.report.stragglers if branch.report else (), self._timing)
         # A few become guests of the leader, which costs the rest of the span nothing.
         return sum(not self._is_down(node) for node in silent) > max(len(branch.members) / 2, self._limits.guests)
 
@@ -171,7 +176,7 @@ class Relay(Replication):
             self.handle_append_reply(peer, reply, now)
 
     def report(self, now: float) -> tuple[Index, tuple[Straggler, ...]]:
-        """Return the last entry that our whole span has apart from the stragglers, and those."""
+        """Return the last index that our whole span has, apart from the stragglers, and the stragglers."""
         match, stragglers = self._end, list[Straggler]()
         for child, branch in self._branches.items():
             progress = self._progress[child]
@@ -194,8 +199,8 @@ class Relay(Replication):
         return known | children
 
 
-def silent_ones(stragglers: Sequence[Straggler], timing: Timing) -> set[NodeId]:
-    """Return those that the tree has not reached for an election timeout."""
+def unreached_learners(stragglers: Sequence[Straggler], timing: Timing) -> set[NodeId]:
+    """Return the stragglers that the tree has not reached for an election timeout."""
     return {each.node for each in stragglers if (each.silent_ms or 0) >= timing.election_timeout * 1000}
 
 

@@ -15,7 +15,7 @@ from protocol.raft.vocabulary import Limits, PeerStatus, ProgressState, Snapshot
 
 
 class Replication(ABC):
-    """What we know of the logs of the members that we send to."""
+    """Base class of Leadership and Relay: tracks the progress of members, and sends them entries and snapshots."""
 
     def __init__(self, term: Term, log: Log, *, timing: Timing, limits: Limits) -> None:
         self.term = term
@@ -97,8 +97,8 @@ class Replication(ABC):
 
     def _has_all(self, progress: Progress) -> bool:
         """Whether a member needs nothing now, which is so after most calls."""
-        is_told = progress.sent_commit >= self._log.commit_index
-        return is_told and progress.state is ProgressState.REPLICATE and progress.next > self._end
+        has_commit = progress.sent_commit >= self._log.commit_index
+        return has_commit and progress.state is ProgressState.REPLICATE and progress.next > self._end
 
     def _send_append(self, peer: NodeId, prev: Index, prev_term: Term) -> None:
         self._send(peer, AppendRequest(self.term, prev, prev_term, (), self._log.commit_index, self._next_seq()))
@@ -180,6 +180,7 @@ class Replication(ABC):
     # Snapshots.  The driver loads one on demand.  All followers share it, and it is dropped after the last one.
 
     def take_load_request(self) -> bool:
+        """Return whether the driver must load the latest snapshot, and clear the request."""
         wanted, self._load_wanted = self._load_wanted, False
         return wanted
 

@@ -28,11 +28,11 @@ class IncomingSnapshot:
     """The one snapshot on its way to us; the first chunk of another one replaces it."""
 
     def __init__(self) -> None:
-        self._of: object = None
+        self._identity: object = None
         self._pieces = BytesIO()
         self._crc = 0
-        self.spoilt_pieces = self.spoilt_wholes = 0
-        """Snapshots that failed their CRC-32: a fault of memory, disk or network that TLS does not cover."""
+        self.corrupt_chunks = self.corrupt_snapshots = 0
+        """Counts of CRC-32 failures: faults of memory, disk or network that TLS does not cover."""
 
     @property
     def offset(self) -> int:
@@ -41,14 +41,14 @@ class IncomingSnapshot:
 
     def accept(self, chunk: SnapshotChunk) -> Snapshot | None:
         """Add a chunk if it is the next one; return the whole once it is complete and correct."""
-        of = (chunk.meta, chunk.size, chunk.crc)
-        if of != self._of:
+        identity = (chunk.meta, chunk.size, chunk.crc)
+        if identity != self._identity:
             self._forget()
-            self._of = of
+            self._identity = identity
         if chunk.offset != self.offset:
             return None
         if chunk.piece_crc is not None and chunk.piece_crc != crc32(chunk.data):
-            self.spoilt_pieces += 1
+            self.corrupt_chunks += 1
             return None
         self._pieces.write(chunk.data)
         self._crc = crc32(chunk.data, self._crc)
@@ -57,9 +57,9 @@ class IncomingSnapshot:
         # `getvalue` makes no copy; a copy would take a second for the largest state.
         is_whole = self._crc == chunk.crc
         whole = Snapshot(chunk.meta, self._pieces.getvalue(), self._crc, chunk.replaces) if is_whole else None
-        self.spoilt_wholes += whole is None
+        self.corrupt_snapshots += whole is None
         self._forget()
         return whole
 
     def _forget(self) -> None:
-        self._of, self._pieces, self._crc = None, BytesIO(), 0
+        self._identity, self._pieces, self._crc = None, BytesIO(), 0

@@ -1,6 +1,7 @@
-"""What the driver gives the Raft core and gets from it: saved state, settings, outputs, events, refusals.
+"""The types exchanged between the Raft core and its driver: saved state, settings, outputs, events and errors.
 
-Words only.  The order in which an Output is to be obeyed is part of the contract and written at its fields.
+The order in which an Output must be carried out is part of the contract, and is documented there. Section numbers are
+those of Ongaro's dissertation.
 """
 
 from collections.abc import Callable
@@ -62,7 +63,7 @@ class TransferRefused(ProtocolError):
     """Leadership cannot be transferred to that member."""
 
 
-class HandingOver(ProtocolError):
+class TransferInProgress(ProtocolError):
     """3.10: the leader takes no proposals during a leadership transfer; try again within a second."""
 
 
@@ -91,7 +92,7 @@ def bootstrap(me: NodeId) -> SavedState:
 
 
 class Timing(msgspec.Struct, frozen=True):
-    """Spans in seconds. The defaults suit a LAN and event loops that are sometimes late by a few hundred ms."""
+    """Raft's timeouts, in seconds. The defaults suit a LAN and event loops that may be late by a few hundred ms."""
 
     election_timeout: float = 1.0
     """Silence after which a follower campaigns; for as long after a leader's message it refuses votes."""
@@ -122,7 +123,7 @@ class Limits:
     batch_bytes: int = MAX_BATCH_BYTES
     batch_entries: int = MAX_BATCH_ENTRIES
     window: int = 8
-    """AppendRequests with entries on their way to one follower."""
+    """Maximum number of AppendRequests with entries in flight to one follower."""
     inflight_bytes: int = 4 << 20
     """Payload on its way to one follower; above it the leader waits for a reply."""
     chunk_bytes: int = MAX_CHUNK_BYTES
@@ -132,11 +133,11 @@ class Limits:
     keep_entries: int = 1024
     """Entries kept behind a snapshot, so that a slow follower needs no snapshot."""
     keep_bytes: int = 32 << 20
-    """Payload of those entries at the most: a follower that lags behind more gets a snapshot."""
+    """Maximum payload of the `keep_entries`; a follower that lags further gets a snapshot."""
     hold_entries: int = 65536
     """Most entries kept after a snapshot that is being sent; without them a gap would follow it."""
     hold_bytes: int = 256 << 20
-    """Payload of those entries at the most."""
+    """Maximum payload of the `hold_entries`."""
     uncommitted_entries: int = 2048
     """Entries that wait for a majority, after which the leader refuses proposals.
 
@@ -157,6 +158,8 @@ DEFAULT_LIMITS = Limits()
 
 
 class Envelope(msgspec.Struct, frozen=True):
+    """An outgoing message with its recipient."""
+
     to: NodeId
     message: RaftMessage
 

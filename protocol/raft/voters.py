@@ -48,7 +48,7 @@ class HostView:
     """Members that are alive but cannot save anything, and since when the leader knows."""
 
     @property
-    def useless_since(self) -> dict[NodeId, float]:
+    def unavailable_since(self) -> dict[NodeId, float]:
         """Members that acknowledge nothing because they are dead or read-only, and since when."""
         return {**self.dead_since, **self.read_only_since}
 
@@ -66,18 +66,18 @@ def plan_voters(config: Config, view: HostView, now: float, replace_after: float
     A majority of the proposed voters always works.  A dead or read-only voter keeps its vote until a learner can take
     its place: dropping it before would gain nothing, and it may come back.
     """
-    useless_since = view.useless_since
+    unavailable_since = view.unavailable_since
     members, voters = (sum(node not in view.removed for node in each) for each in (config.members, config.voters))
     target = min(view.wanted or wanted_voters(members), members, MAX_VOTERS)
-    fit = [n for n in config.learners if n in view.caught_up and n not in useless_since and n not in view.lost_log]
+    fit = [n for n in config.learners if n in view.caught_up and n not in unavailable_since and n not in view.lost_log]
     candidates = [node for node in fit if node not in view.drained and node not in view.removed]
-    lost = [v for v in config.voters if now - useless_since.get(v, now) >= replace_after and v != view.me]
-    forgetful = [voter for voter in config.voters if voter in view.lost_log and voter != view.me]
+    lost = [v for v in config.voters if now - unavailable_since.get(v, now) >= replace_after and v != view.me]
+    without_log = [voter for voter in config.voters if voter in view.lost_log and voter != view.me]
     drained = [voter for voter in config.voters if voter in view.drained and voter != view.me]
     plan = None
-    if forgetful:
+    if without_log:
         # 3.8: it forgot its vote and might vote twice in a term.  As a learner it can catch up and vote again.
-        plan = _demote(config, forgetful[0], "has lost a part of its log")
+        plan = _demote(config, without_log[0], "has lost a part of its log")
     elif voters > target:
         plan = _demote_spare(config, view)
     elif drained and candidates:
@@ -88,9 +88,9 @@ def plan_voters(config: Config, view: HostView, now: float, replace_after: float
         plan = _demote(config, lost[0], f"is {what}, and a learner can take its place")
     elif voters < target and _is_worth_adding(voters, len(candidates)):
         plan = _promote(config, _best(config, candidates, view), f"{members} hosts should have {target}")
-    elif plain := _plain_voter(config, candidates, view):
+    elif plain := _unpreferred_voter(config, candidates, view):
         plan = _move_vote(config, plain, [n for n in candidates if n in view.preferred], view)
-    if plan is None or not has_quorum(plan.config, set(plan.config.voters) - useless_since.keys()):
+    if plan is None or not has_quorum(plan.config, set(plan.config.voters) - unavailable_since.keys()):
         return None
     return plan
 
@@ -101,18 +101,18 @@ def _is_worth_adding(voters: int, candidates: int) -> bool:
 
 
 def _move_vote(config: Config, drained: NodeId, candidates: Collection[NodeId], view: HostView) -> VoterPlan:
-    # In before out, but for an even number on the way: the drained voter is alive, and its vote good until then.
+    # Promote first, then demote once the number is even: the drained voter is alive, so its vote counts until then.
     if len(config.voters) % 2 == 0:
         return _demote(config, drained, "another votes in its place")
     return _promote(config, _best(config, candidates, view), f"it takes the vote of {drained}")
 
 
-def _plain_voter(config: Config, candidates: Collection[NodeId], view: HostView) -> NodeId | None:
+def _unpreferred_voter(config: Config, candidates: Collection[NodeId], view: HostView) -> NodeId | None:
     """Return a voter that has to make room for a preferred host; None if no such host waits."""
     plain = [voter for voter in config.voters if voter not in view.preferred and voter != view.me]
     if not plain or not set(candidates) & set(view.preferred):
         return None
-    return max(plain, key=lambda v: (v in view.useless_since, _voters_in_zone(config, view, v), v))
+    return max(plain, key=lambda v: (v in view.unavailable_since, _voters_in_zone(config, view, v), v))
 
 
 def _best(config: Config, candidates: Collection[NodeId], view: HostView) -> NodeId:
@@ -121,17 +121,17 @@ def _best(config: Config, candidates: Collection[NodeId], view: HostView) -> Nod
 
 def _demote_spare(config: Config, view: HostView) -> VoterPlan:
     spare = [voter for voter in config.voters if voter != view.me]
-    gone = max(
+    demoted = max(
         spare,
         key=lambda v: (
-            v in view.useless_since,
+            v in view.unavailable_since,
             v in view.drained,
             v not in view.preferred,
             _voters_in_zone(config, view, v),
             v,
         ),
     )
-    return _demote(config, gone, f"{len(config.members)} hosts need fewer voters")
+    return _demote(config, demoted, f"{len(config.members)} hosts need fewer voters")
 
 
 def _voters_in_zone(config: Config, view: HostView, node: NodeId) -> int:

@@ -1,8 +1,9 @@
-"""Handles claims about members: only here a member's state changes, a broadcast is queued or an event arises.
+"""SWIM's state transitions: applies claims (Alive, Suspect, Dead and Left messages) to the member table.
 
-Sends nothing and reads no clock.  Rules: SWIM 4.2 (suspicion, incarnations), Lifeguard (confirmation, local health),
-memberlist (revival), and one of our own: a Dead claim counts as all confirmations, but each host still waits until its
-own suspicion ends.  So a host that was cut off and believes all others dead harms no member when it comes back.
+Only here does a member's state change, a broadcast get queued or an event arise. Sends nothing and reads no clock.
+Rules: SWIM 4.2 (suspicion, incarnations), Lifeguard (confirmation, local health), memberlist (revival), and one of our
+own: a Dead claim counts as all confirmations, but each host still waits until its own suspicion expires. So a host that
+was cut off and believes all others dead harms no member when it comes back.
 """
 
 from collections.abc import Callable
@@ -41,11 +42,11 @@ from protocol.swim.messages import (
 from protocol.swim.suspicion import Suspicion
 from protocol.swim.timing import SwimTiming
 
-FREE_INCARNATIONS: Final = 2**53
+INCARNATION_THROTTLE_START: Final = 2**53
 """A claim may raise a member's incarnation up to this; seconds since 1970 are far below it."""
-CLAIM_RISE: Final = 16
-"""Above it, one claim raises another member's incarnation by at most this much, so that it can still refute."""
-MAX_STRANGERS: Final = 8
+MAX_INCARNATION_RISE: Final = 16
+"""Maximum rise of an incarnation per claim above INCARNATION_THROTTLE_START, so that its member can still refute."""
+MAX_UNKNOWN_MEMBERS: Final = 8
 """Members in the table that are not known as hosts: new hosts, or invented ones.
 
 All members probe an invented host in vain.  That lowers their local health, so they notice a real death later.
@@ -65,7 +66,7 @@ class Membership:
         self.queue = BroadcastQueue()
         self.is_host: Callable[[NodeId], bool] = lambda node: True
         """Whether a node is a known host; only a few others are admitted."""
-        self._strangers: set[NodeId] = set()
+        self._unknown_members: set[NodeId] = set()
         self._events: list[Event] = []
         self.queue.put(mine.node, encode_message(self.my_claim()))
 
@@ -82,7 +83,10 @@ class Membership:
         return Alive(mine.node, mine.incarnation, mine.meta)
 
     def accusation(self, node: NodeId) -> Claim | None:
-        """Return the claim against a member that it has to know first, because only it can refute it."""
+        """Return the Suspect, Dead or Left claim about a member, if any.
+
+        The claim is sent to that member first, because only the member can refute it.
+        """
         row = self.table.rows.get(node)
         if row is None or node == self.table.me:
             return None
@@ -101,7 +105,7 @@ class Membership:
         """Handle a claim; return whether its sender has old news of us and needs our own claim."""
         if claim.node == self.table.me:
             return self._handle_about_us(claim, now)
-        claim = self._within_reach(claim)
+        claim = self._clamp_incarnation(claim)
         match claim:
             case Alive():
                 self._handle_alive(claim, now)
@@ -113,7 +117,7 @@ class Membership:
                 self._handle_left(claim, now)
         return False
 
-    def handle_record(self, record: Record, teller: NodeId, now: float) -> bool:
+    def handle_record(self, record: Record, sender: NodeId, now: float) -> bool:
         """Handle a row of another member's table; ignore dead and departed members that we do not know.
 
         Otherwise two hosts would keep reminding each other of a dead member.
@@ -124,9 +128,9 @@ class Membership:
                 return self.handle(Alive(node, incarnation, record.meta), now)
             case MemberState.SUSPECT:
                 behind = self.handle(Alive(node, incarnation, record.meta), now)
-                return self.handle(Suspect(node, incarnation, teller), now) or behind
+                return self.handle(Suspect(node, incarnation, sender), now) or behind
             case MemberState.DEAD:
-                return self.handle(Dead(node, incarnation, teller), now)
+                return self.handle(Dead(node, incarnation, sender), now)
             case MemberState.LEFT:
                 return self.handle(Left(node, incarnation), now)
 
@@ -153,7 +157,7 @@ class Membership:
         for node, ends_at in self._deadlines():
             if ends_at <= now:
                 row = self.table.rows[node]
-                self._die(row, Dead(node, row.incarnation, self.table.me), now)
+                self._mark_dead(row, Dead(node, row.incarnation, self.table.me), now)
 
     def next_expiry(self) -> float:
         """Return when the first suspicion ends, unless something changes."""
@@ -177,10 +181,10 @@ class Membership:
         needed = min(self.timing.confirmations, self.table.healthy_others())
         return [(node, running.ends_at(needed, shortest, longest)) for node, running in self.suspicions.items()]
 
-    def _within_reach(self, claim: Claim) -> Claim:
+    def _clamp_incarnation(self, claim: Claim) -> Claim:
         """Return the claim with an incarnation that its member can still exceed."""
         row = self.table.rows.get(claim.node)
-        highest = max(FREE_INCARNATIONS, row.incarnation if row else 0) + CLAIM_RISE
+        highest = max(INCARNATION_THROTTLE_START, row.incarnation if row else 0) + MAX_INCARNATION_RISE
         if claim.incarnation <= highest:
             return claim
         return msgspec.structs.replace(claim, incarnation=Incarnation(min(highest, MAX_INCARNATION)))
@@ -195,8 +199,8 @@ class Membership:
             case Alive(incarnation=theirs, meta=meta):
                 # A higher incarnation, or other metadata in ours, comes from before our restart.
                 refute = theirs > mine.incarnation or (theirs == mine.incarnation and meta != mine.meta)
-                # Above FREE_INCARNATIONS others need not have our incarnation, only our metadata.
-                behind = refute or meta != mine.meta or theirs < min(mine.incarnation, FREE_INCARNATIONS)
+                # Above INCARNATION_THROTTLE_START others need not have our incarnation, only our metadata.
+                behind = refute or meta != mine.meta or theirs < min(mine.incarnation, INCARNATION_THROTTLE_START)
             case Suspect(incarnation=theirs) | Dead(incarnation=theirs) | Left(incarnation=theirs):
                 refute = theirs >= mine.incarnation
                 behind = True
@@ -243,10 +247,12 @@ class Membership:
         """Whether to admit a member: a known host always, another only while there are few."""
         if self.is_host(node):
             return True
-        self._strangers = {each for each in self._strangers if each in self.table.rows and not self.is_host(each)}
-        if len(self._strangers) >= MAX_STRANGERS:
+        self._unknown_members = {
+            each for each in self._unknown_members if each in self.table.rows and not self.is_host(each)
+        }
+        if len(self._unknown_members) >= MAX_UNKNOWN_MEMBERS:
             return False
-        self._strangers.add(node)
+        self._unknown_members.add(node)
         return True
 
     def _handle_suspect(self, claim: Suspect, now: float, *, hastened: bool = False) -> None:
@@ -271,7 +277,7 @@ class Membership:
         if row is None or not row.yields_to(MemberState.DEAD, claim.incarnation):
             return
         if row.is_gone:
-            self._die(row, claim, now)
+            self._mark_dead(row, claim, now)
             return
         running = self.suspicions.get(claim.node)
         is_news = running is None or not running.hastened or running.incarnation != claim.incarnation
@@ -279,7 +285,7 @@ class Membership:
         if is_news:
             self.queue.put(claim.node, encode_message(claim))
 
-    def _die(self, row: GossipMember, claim: Dead, now: float) -> None:
+    def _mark_dead(self, row: GossipMember, claim: Dead, now: float) -> None:
         fresh = GossipMember(
             row.node, row.meta, MemberState.DEAD, claim.incarnation, row.changed_at if row.is_gone else now
         )

@@ -73,7 +73,7 @@ class SwimOutput(msgspec.Struct, frozen=True):
 
 
 class Swim:
-    """One member's view of the group."""
+    """The SWIM state machine of one member."""
 
     def __init__(
         self, me: NodeId, meta: Meta, *, timing: SwimTiming, rng: Random, now: float, incarnation: Incarnation
@@ -120,16 +120,16 @@ class Swim:
         """Our incarnation; it helps to keep it across restarts, but is not necessary."""
         return self._group.table.mine.incarnation
 
-    def know_hosts(self, is_host: Callable[[NodeId], bool]) -> None:
+    def set_host_check(self, is_host: Callable[[NodeId], bool]) -> None:
         """Set the check for known hosts; only a few other nodes are admitted as members."""
         self._group.is_host = is_host
 
-    def know_refused(self, is_refused: Callable[[NodeId], bool]) -> None:
+    def set_refusal_check(self, is_refused: Callable[[NodeId], bool]) -> None:
         """Set the check for nodes whose datagrams are dropped."""
         self._is_refused = is_refused
 
-    def know_watched(self, watched: Watched) -> None:
-        """Set how to learn which members are heard anyway, and need few pings."""
+    def set_watched(self, watched: Watched) -> None:
+        """Set the callback that lists the members which other traffic shows to be alive; they need few pings."""
         self._prober.watched = watched
 
     @property
@@ -170,7 +170,7 @@ class Swim:
         self._notice_stall(now)
         self._group.expire(now)
         if self._group.table.mine.state is not MemberState.LEFT:
-            self._handle_timers_of_the_living(now)
+            self._handle_active_timers(now)
         if now >= self._gossip_at:
             self._gossip(now)
         self._collect()
@@ -220,12 +220,12 @@ class Swim:
                 case MemberJoined(member):
                     self._prober.note_newcomer(member.node)
                 case MemberSuspected(member):
-                    self._look_into(member)
+                    self._maybe_probe_suspect(member)
                 case _:
                     pass
             self._events.append(event)
 
-    def _look_into(self, suspect: GossipMember) -> None:
+    def _maybe_probe_suspect(self, suspect: GossipMember) -> None:
         # Not in the papers: some members probe a suspect next, so that it is confirmed or refuted before its turn
         # comes in their rounds.
         healthy = max(1, self._group.table.healthy_others())
@@ -245,7 +245,7 @@ class Swim:
     def _handle_probe(self, message: Message, packet: Packet, now: float) -> list[Message]:
         match message:
             case Ping(seq=seq, target=target) if target == self.me:
-                self._greet(packet.sender, now)
+                self._sync_if_unknown(packet.sender, now)
                 return [ProbeAck(seq, self.me)]
             case PingRequest():
                 self._send(self._prober.handle_request(message, packet.sender, now))
@@ -268,12 +268,12 @@ class Swim:
             self._joining = None
         return behind
 
-    def _greet(self, stranger: NodeId, now: float) -> None:
+    def _sync_if_unknown(self, sender: NodeId, now: float) -> None:
         # A member that we do not know: sync soon, as we may have missed gossip.
-        if stranger not in self.members and len(self.members) < MAX_MEMBERS:
+        if sender not in self.members and len(self.members) < MAX_MEMBERS:
             self._sync_at = min(self._sync_at, now + self._timing.gossip_interval)
 
-    def _handle_timers_of_the_living(self, now: float) -> None:
+    def _handle_active_timers(self, now: float) -> None:
         outgoing, accused = self._prober.handle_timer(now)
         if accused is not None:
             self._group.accuse(accused, now)
@@ -304,7 +304,7 @@ class Swim:
         accused = self._accused(now)
         for node in self._rng.sample(accused, min(self._timing.gossip_fanout, len(accused))):
             if self._rng.random() * healthy < ACCUSERS_PER_TICK:
-                self._post(self.members[node].address, node, [], with_news=False)
+                self._post(self.members[node].address, node, [], with_broadcasts=False)
         others = self._group.table.others()
         for row in self._rng.sample(others, min(self._timing.gossip_fanout, len(others))):
             if self._group.queue:
@@ -329,7 +329,7 @@ class Swim:
         for body in encode_table(kind, seq, self._group.table, peer, self._rng):
             self._outbox.append(Datagram(to, encode_packet(self.me, [body])))
 
-    def _post(self, to: Address, node: NodeId, messages: Sequence[Message], *, with_news: bool = True) -> None:
+    def _post(self, to: Address, node: NodeId, messages: Sequence[Message], *, with_broadcasts: bool = True) -> None:
         """Send messages and the broadcasts that fit; a suspect is first told of the suspicion."""
         accusation = self._group.accusation(node)
         if accusation is not None:
@@ -342,7 +342,7 @@ class Swim:
             bodies.append(body)
             room -= len(body)
         limit = transmit_limit(self._timing.retransmit_multiplier, len(self.alive) + 1)
-        if with_news:
+        if with_broadcasts:
             bodies += self._group.queue.take(room, limit)
         if bodies:
             self._outbox.append(Datagram(to, encode_packet(self.me, bodies)))

@@ -14,43 +14,43 @@ class MemberJoined(msgspec.Struct, frozen=True):
 
 
 class MemberUpdated(msgspec.Struct, frozen=True):
-    """Its metadata changed: address, labels, release."""
+    """A member's metadata changed: address, labels or release."""
 
     member: GossipMember
 
 
 class MemberSuspected(msgspec.Struct, frozen=True):
-    """It may be dead; it still counts as alive."""
+    """A member is suspected to be dead; it still counts as alive."""
 
     member: GossipMember
 
 
 class MemberCleared(msgspec.Struct, frozen=True):
-    """It refuted the suspicion."""
+    """A suspected member refuted the suspicion."""
 
     member: GossipMember
 
 
 class MemberDied(msgspec.Struct, frozen=True):
-    """It is dead, as far as this host knows."""
+    """This host declared a member dead."""
 
     member: GossipMember
 
 
 class MemberRevived(msgspec.Struct, frozen=True):
-    """It was declared dead and is alive."""
+    """A member that was declared dead is alive again."""
 
     member: GossipMember
 
 
 class MemberLeft(msgspec.Struct, frozen=True):
-    """It has left."""
+    """A member left the group gracefully."""
 
     member: GossipMember
 
 
 class MemberForgotten(msgspec.Struct, frozen=True):
-    """It was gone for so long that it is forgotten."""
+    """A dead or departed member was dropped from the member table."""
 
     member: GossipMember
 

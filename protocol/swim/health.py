@@ -25,5 +25,5 @@ class LocalHealth:
         self.score = max(0, self.score - 1)
 
     def stretch(self, span: float) -> float:
-        """Return `span` adapted to this host's health."""
+        """Return a duration multiplied by `score + 1`."""
         return span * (self.score + 1)

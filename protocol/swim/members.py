@@ -34,6 +34,7 @@ class GossipMember:
 
     @property
     def is_gone(self) -> bool:
+        """Whether the member is dead or has left."""
         return self.state >= MemberState.DEAD
 
     def yields_to(self, state: MemberState, incarnation: int) -> bool:
@@ -48,7 +49,7 @@ class MemberTable:
         self.me = mine.node
         self._rows: dict[NodeId, GossipMember] = {mine.node: mine}
         self._gone: dict[NodeId, None] = {}
-        """In the order in which they went."""
+        """The dead and departed members, as an ordered set, oldest first."""
         self._alive: frozenset[NodeId] | None = None
         self._others: list[GossipMember] | None = None
         self._healthy: set[NodeId] = set()

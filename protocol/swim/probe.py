@@ -55,7 +55,7 @@ class _Relay:
 
 
 class Prober:
-    """The probe under way, the round it belongs to, and the relays for others."""
+    """Runs SWIM's failure detection probes, and relays indirect probes for other members."""
 
     def __init__(self, table: MemberTable, timing: SwimTiming, health: LocalHealth, rng: Random, now: float) -> None:
         self._table = table
@@ -94,7 +94,7 @@ class Prober:
             if now >= probe.ends_at:
                 accused = self._fail(probe)
             elif now >= probe.indirect_at and probe.asked < 0:
-                outgoing += self._ask_others(probe)
+                outgoing += self._probe_indirectly(probe)
         if now >= self._next_at:
             outgoing += self._begin(now)
         return outgoing, accused
@@ -138,13 +138,13 @@ class Prober:
     def _begin(self, now: float) -> list[Outgoing]:
         interval = self._health.stretch(self._timing.probe_interval)
         self._next_at = now + interval
-        heard = self.watched()
-        target = self._newly_silent(heard, now) or self._next_target()
+        last_received = self.watched()
+        target = self._newly_silent(last_received, now) or self._next_target()
         self._began_at, self._probe = now, None
         if target is None:
             return []
-        self._is_skipped = now < heard.get(target, -inf) + self._timing.silent_after and self._may_skip(target)
-        if target in heard:
+        self._is_skipped = now < last_received.get(target, -inf) + self._timing.silent_after and self._may_skip(target)
+        if target in last_received:
             self._skips = self._skips + 1 if self._is_skipped else 0
         if self._is_skipped:
             return []
@@ -152,15 +152,17 @@ class Prober:
         self._probe = _Probe(target, self.next_seq(), now + timeout, now + interval)
         return [(target, Ping(self._probe.seq, target))]
 
-    def _newly_silent(self, heard: Mapping[NodeId, float], now: float) -> NodeId | None:
+    def _newly_silent(self, last_received: Mapping[NodeId, float], now: float) -> NodeId | None:
         """Return one of the watched members that have fallen silent since the last probe."""
         after = self._timing.silent_after
-        silent = [node for node, at in heard.items() if self._began_at < at + after <= now and self._is_alive(node)]
+        silent = [
+            node for node, at in last_received.items() if self._began_at < at + after <= now and self._is_alive(node)
+        ]
         return self._rng.choice(silent) if silent else None
 
     def _may_skip(self, node: NodeId) -> bool:
-        # A suspect learns of the suspicion from the ping, and only answered pings mend our own health.  Of two
-        # members each is the only one to notice a death, so it does not wait for silence first.
+        # A suspect learns of the suspicion from the ping, and only acked pings restore our own health. In a group of
+        # two, each member is the only one to notice a death, so it does not wait for silence first.
         is_well = self._is_alive(node) and not self._health.score
         return self._skips < MAX_SKIPS and is_well and self._table.healthy_others() > 1
 
@@ -191,7 +193,7 @@ class Prober:
             if self._is_skipped or (self._probe is not None and self._probe.answered):
                 self._next_at = min(self._next_at, now)
 
-    def _ask_others(self, probe: _Probe) -> list[Outgoing]:
+    def _probe_indirectly(self, probe: _Probe) -> list[Outgoing]:
         others = [row for row in self._table.others() if row.node != probe.target]
         healthy = [row.node for row in others if row.state is MemberState.ALIVE]
         helpers = self._rng.sample(healthy, min(self._timing.indirect_probes, len(healthy)))

@@ -18,7 +18,7 @@ def suspicion_timeout(confirmed: int, needed: int, shortest: float, longest: flo
 
 
 class Suspicion:
-    """One running suspicion."""
+    """The timer and the accusers of one suspected member."""
 
     __slots__ = ("accusers", "hastened", "incarnation", "started_at")
 
@@ -35,7 +35,7 @@ class Suspicion:
         return next(iter(self.accusers))
 
     def confirm(self, accuser: NodeId, enough: int) -> bool:
-        """Note another accuser; return whether others have to know."""
+        """Record another accuser; return whether the confirmation should be broadcast."""
         if accuser in self.accusers or len(self.accusers) > enough:
             return False
         self.accusers[accuser] = None

@@ -6,13 +6,13 @@ import msgspec
 
 
 class SwimTiming(msgspec.Struct, frozen=True):
-    """All spans in seconds. Members of one group should agree on them, but nothing breaks if they do not."""
+    """SWIM's parameters, with durations in seconds. Members should agree on them, but nothing breaks if they differ."""
 
     probe_interval: float = 0.5
     probe_timeout: float = 0.2
     """How long to wait for a direct ack before the indirect probes."""
     silent_after: float = 0.35
-    """When a member that other messages watch counts as silent; somewhat more than the time between two of those."""
+    """Silence after which a member watched by Raft's heartbeats is probed out of turn; longer than their interval."""
     indirect_probes: int = 3
     gossip_interval: float = 0.2
     gossip_fanout: int = 3

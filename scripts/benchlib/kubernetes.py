@@ -85,7 +85,7 @@ def _certificates(host: Host, authorities: pki.KubeAuthorities) -> dict[str, byt
     made = {}
     for leaf in layout.leaves_of(layout.node_name(host), host.address):
         own = f"pki/{leaf.component}"
-        made[f"{own}/{leaf.file}"] = pki.keep_leaf(b"", leaf, authorities, utc(time.time()))
+        made[f"{own}/{leaf.file}"] = pki.ensure_leaf(b"", leaf, authorities, utc(time.time()))
         made[f"{own}/{layout.KUBECONFIG}"] = files.render_kubeconfig(f"https://127.0.0.1:{layout.API_PORT}").encode()
         made |= {f"{own}/{name}": authorities.certificates[signer].encode() for signer, name in layout.CA_FILES.items()}
     key = authorities.accounts_key

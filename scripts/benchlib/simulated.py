@@ -18,7 +18,7 @@ from random import Random
 import trio
 
 from node.config import FEATURE_LEVEL, VERSION
-from node.membership.conversation import Conversation
+from node.membership.conversation import AnonymousConnection
 from node.peers.credentials import TlsContexts, stranger_context
 from node.peers.datagrams import UdpDatagrams
 from node.peers.link import Link, LinkHooks
@@ -311,7 +311,9 @@ async def _be_admitted(real: RealCluster, node: NodeId, meta: swim.Meta, rng: Ra
     request = JoinRequest(proof, new_csr(node, key), facts, public, public, {"corral.vote": "no"})
     where = rng.choice(list(real.daemons.values()))
     async with await trio.open_tcp_stream(*where, local_address=meta.address) as tcp:
-        reply = await Conversation(trio.SSLStream(tcp, stranger_context(real.ca_pem)), *where).ask(Kind.JOIN, request)
+        reply = await AnonymousConnection(trio.SSLStream(tcp, stranger_context(real.ca_pem)), *where).ask(
+            Kind.JOIN, request
+        )
     if not isinstance(reply, JoinReply):
         raise TypeError(f"{meta.name} was not admitted: {reply}")
     file = real.folder / f"{node}.pem"

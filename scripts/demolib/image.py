@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 
 from node.config import Folders
-from node.installation.container import IMAGE, run_line
+from node.installation.container import IMAGE, docker_run_command
 from scripts.demolib.cluster import Cluster, NotSoError, eventually
 from scripts.lablib import Lab, LabError
 from scripts.lablib.layout import REPO
@@ -26,7 +26,7 @@ def load_image(lab: Lab, hosts: Sequence[str]) -> None:
 
 def run_node(cluster: Cluster, host: str, *words: str, image: str = IMAGE, variables: Sequence[str] = ()) -> None:
     """Run `corral WORDS` from the image, and wait until the host is active."""
-    cluster.lab.exec(host, ["sh", "-c", run_line(words, Folders(), image, variables)])
+    cluster.lab.exec(host, ["sh", "-c", docker_run_command(words, Folders(), image, variables)])
     wait_until_active(cluster, host)
 
 

@@ -1,7 +1,7 @@
 """The table of what Rancher's clients can do here: why something cannot be done is what the definitions say."""
 
 from node.api.definitions import BY_ID
-from node.state.rules.configs import LABELS_LATER
+from node.state.rules.configs import UNSUPPORTED_LABELS
 
 WORKS = "works"
 ROWS = (
@@ -46,7 +46,7 @@ def _verdict(type_id: str = "", part: str = "") -> str:
 def why_not(type_id: str, part: str = "") -> str | None:
     """Return why a type, or a field, action or label of it, cannot be used yet; None if it can."""
     if type_id == "label":
-        return LABELS_LATER.get(part)
+        return UNSUPPORTED_LABELS.get(part)
     definition = BY_ID[type_id]
     if not part:
         return definition.later

@@ -3,7 +3,7 @@
 from collections import defaultdict
 from pathlib import Path
 
-from node.compose.keys import KEYS, Key
+from node.compose.keys import KEYS, KeySupport
 
 TEMPLATE = Path(__file__).with_name("compose.template.md")
 
@@ -12,7 +12,7 @@ def render_compose() -> str:
     """Return the page."""
     lines = ["| in | keys | are | how, or why |", "| --- | --- | --- | --- |"]
     for section, keys in KEYS.items():
-        alike: dict[Key, list[str]] = defaultdict(list)
+        alike: dict[KeySupport, list[str]] = defaultdict(list)
         for name, key in keys.items():
             alike[key].append(f"`{name}`")
         lines += [

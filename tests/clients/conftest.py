@@ -8,7 +8,7 @@ from trio.testing import MockClock
 
 from node.api.sockets.feed import Feed
 from node.api.sockets.socket_routes import SocketRoute
-from node.api.sockets.subscribe import subscribing
+from node.api.sockets.subscribe import subscribe_handler
 from tests.clients.rancher_cli import RancherCli
 from tests.clients.rancher_compose import RancherCompose, Wanted
 from tests.clients.wire import Wire, serving
@@ -57,7 +57,7 @@ async def server(autojump_clock: MockClock) -> AsyncIterator[Server]:
     assert key is not None
     feed = Feed(replica.now_ms, lambda: replica.applied_index)
     replica.listeners.append(feed.note)
-    api = Client(replica, sockets={"subscribe": SocketRoute(subscribing(feed))}, offload=_at_once).api
+    api = Client(replica, sockets={"subscribe": SocketRoute(subscribe_handler(feed))}, offload=_at_once).api
     async with serving(api) as dial, trio.open_nursery() as nursery:
         nursery.start_soon(live, replica)
         await nursery.start(feed.run)

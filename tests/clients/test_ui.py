@@ -8,7 +8,7 @@ import trio
 
 from node.api.sockets.feed import Feed
 from node.api.sockets.socket_routes import SocketRoute
-from node.api.sockets.subscribe import subscribing
+from node.api.sockets.subscribe import subscribe_handler
 from tests.clients.ui import Ui, UiError
 from tests.clients.wire import Dial, Wire, serving
 from tests.fakes.replica import FakeReplica
@@ -25,7 +25,7 @@ async def dial() -> AsyncIterator[Dial]:
     admit(replica)
     feed = Feed(replica.now_ms, lambda: replica.applied_index)
     replica.listeners.append(feed.note)
-    api = Client(replica, sockets={"subscribe": SocketRoute(subscribing(feed))}).api
+    api = Client(replica, sockets={"subscribe": SocketRoute(subscribe_handler(feed))}).api
     async with serving(api) as dial, trio.open_nursery() as nursery:
         await nursery.start(feed.run)
         yield dial

@@ -6,8 +6,8 @@ import pytest
 from hypothesis import example, given, strategies as st
 
 from dns import foreign, wire
-from dns.answer import Chase, Decision, Forward, Reply, answer_query, parse_reverse
-from dns.ready import make_ready
+from dns.answer import ChaseCname, Decision, Forward, Reply, answer_query, parse_reverse
+from dns.ready import prepare_reply
 from dns.zone import Alias, Aname, Record, Zone, is_name, make_zone, parse_networks
 from tests.dns.questions import DB_1, SHOP, WEB_1, WEB_2, addresses_in, ask, make_shop, read
 
@@ -20,7 +20,7 @@ def decide(message: bytes, zone: Zone | None = None, suffixes: tuple[str, ...] |
 def reply_to(message: bytes, zone: Zone | None = None, suffixes: tuple[str, ...] | None = SHOP, **how: bool) -> bytes:
     decision = decide(message, zone, suffixes, **how)
     assert isinstance(decision, Reply)
-    return message[:2] + make_ready(decision, Random(1)).take()
+    return message[:2] + prepare_reply(decision, Random(1)).take()
 
 
 def crowd(count: int, prefix: str = "10.42.9.") -> Zone:
@@ -191,7 +191,7 @@ def test_aname_is_answered_with_addresses_under_the_name_that_was_asked() -> Non
 def test_alias_of_a_name_outside_is_chased() -> None:
     zone = make_zone(1, {"db.shop.rancher.internal": Alias("db.example.com")})
     decision = decide(ask("db"), zone)
-    assert isinstance(decision, Chase)
+    assert isinstance(decision, ChaseCname)
     assert (decision.target, len(decision.aliases)) == ("db.example.com", 1)
     assert str(read(reply_to(ask("db", "CNAME"), zone)).rr[0].rdata) == "db.example.com."
 
@@ -212,7 +212,7 @@ def test_name_for_others_follows_a_cname_among_them_only_if_none_has_an_address(
     }
     zone = make_zone(1, {**names, db: (DB_1,)})
     chase = decide(ask("only"), zone)
-    assert isinstance(chase, Chase)
+    assert isinstance(chase, ChaseCname)
     assert chase.target == "db.example.com"
     assert addresses_in(reply_to(ask("mixed"), zone)) == [DB_1]
 
@@ -230,6 +230,6 @@ def test_every_name_that_the_zone_accepts_is_encoded_unchanged(name: str) -> Non
     pointer = reply_to(ask("1.0.42.10.in-addr.arpa", "PTR"), make_zone(1, {name: ("10.42.0.1",)}))
     assert read(pointer).rr[0].rdata.label.label == labels
     chase = decide(ask("db"), make_zone(1, {"db.rancher.internal": Alias(name)}), ())
-    if isinstance(chase, Chase):  # Otherwise the target is inside our domain.
+    if isinstance(chase, ChaseCname):  # Otherwise the target is inside our domain.
         assert read(foreign.answer_chase(chase, None, 512)).rr[0].rdata.label.label == labels
         assert read(foreign.encode_question(chase.query, 1, chase.target)).q.qname.label == labels

@@ -4,14 +4,14 @@ from pathlib import Path
 
 import pytest
 
-from dns.keep import StateError, encode_kept, load_in_steps, load_zone, write_kept
+from dns.keep import ZoneFileError, encode_zone_file, load_in_steps, load_zone, write_zone_file
 from dns.zone import make_zone
 from tests.dns.questions import WEB_1, make_shop
 
 
 def test_kept_zone_comes_back_with_its_reverse_names(tmp_path: Path) -> None:
-    write_kept(tmp_path / "zone", encode_kept(make_shop(1)))
-    write_kept(tmp_path / "zone", encode_kept(make_shop(2)))
+    write_zone_file(tmp_path / "zone", encode_zone_file(make_shop(1)))
+    write_zone_file(tmp_path / "zone", encode_zone_file(make_shop(2)))
     kept = load_zone(tmp_path / "zone")
     assert kept == make_shop(2)
     assert kept is not None
@@ -21,14 +21,14 @@ def test_kept_zone_comes_back_with_its_reverse_names(tmp_path: Path) -> None:
 
 def test_large_zone_is_kept_in_pieces_and_not_read_without_one_of_them(tmp_path: Path) -> None:
     zone = make_zone(3, {f"n{number}.rancher.internal": (WEB_1,) for number in range(2000)}, scopes={WEB_1: ("a",)})
-    magic, first, *pieces = encode_kept(zone)
+    magic, first, *pieces = encode_zone_file(zone)
     assert len(pieces) > 5
-    write_kept(tmp_path / "zone", (magic, first, *pieces))
+    write_zone_file(tmp_path / "zone", (magic, first, *pieces))
     assert load_zone(tmp_path / "zone") == zone
     assert len(list(load_in_steps(tmp_path / "zone"))) == len(pieces), "a pause after each"
     for wrong in ((first, *pieces[:-1]), (first, *pieces[1:]), pieces, (first, *pieces, pieces[-1]), (first,), ()):
-        write_kept(tmp_path / "zone", (magic, *wrong))
-        with pytest.raises(StateError):
+        write_zone_file(tmp_path / "zone", (magic, *wrong))
+        with pytest.raises(ZoneFileError):
             load_zone(tmp_path / "zone")
 
 
@@ -47,7 +47,7 @@ def test_no_file_is_no_zone(tmp_path: Path) -> None:
 )
 def test_broken_file_is_named_and_not_used(tmp_path: Path, spoil: object, why: str) -> None:
     path = tmp_path / "zone"
-    write_kept(path, encode_kept(make_shop()))
+    write_zone_file(path, encode_zone_file(make_shop()))
     path.write_bytes(spoil(path.read_bytes()))  # type: ignore[operator]
-    with pytest.raises(StateError, match=why):
+    with pytest.raises(ZoneFileError, match=why):
         load_zone(path)

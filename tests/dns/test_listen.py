@@ -74,7 +74,7 @@ async def test_idle_stream_is_closed_at_its_deadline(autojump_clock: MockClock) 
 
 async def test_streams_of_one_asker_are_bounded() -> None:
     async with listening() as (responder, port):
-        streams = [await trio.open_tcp_stream("127.0.0.1", port) for _ in range(bounds.MAX_STREAMS_PER_ASKER)]
+        streams = [await trio.open_tcp_stream("127.0.0.1", port) for _ in range(bounds.MAX_STREAMS_PER_CLIENT)]
         extra = await trio.open_tcp_stream("127.0.0.1", port)
         assert await read_stream(extra) == b""
         assert responder.counts["dropped"] == 1

@@ -58,35 +58,35 @@ def test_stranger_never_gets_a_table() -> None:
 def test_tables_of_askers_are_bounded() -> None:
     responder = Responder(Upstreams([], Random(1)), Random(1))
     responder.use_zone(make_shop(allow=("10.0.0.0/8",)))
-    for number in range(bounds.MAX_ASKERS + 10):
+    for number in range(bounds.MAX_CACHED_CLIENTS + 10):
         reply_of(responder, ask("db.shop"), f"10.1.{number // 256}.{number % 256}")
-    assert len(responder.tables) <= bounds.MAX_ASKERS
+    assert len(responder.tables) <= bounds.MAX_CACHED_CLIENTS
 
 
 def test_asker_with_too_many_questions_outside_fails_at_once_and_others_do_not() -> None:
     responder = make_responder("192.0.2.53")
-    for _ in range(bounds.MAX_OUTSIDE_PER_ASKER):
+    for _ in range(bounds.MAX_FORWARDS_PER_CLIENT):
         assert isinstance(responder.respond(ask("example.com"), WEB_1), Forward)
-        responder.claim_outside(WEB_1)
+        responder.reserve_forward(WEB_1)
     assert read(reply_of(responder, ask("example.com"))).header.rcode == wire.SERVFAIL
     assert isinstance(responder.respond(ask("example.com"), "10.42.1.99"), Forward)
 
 
 def test_questions_outside_are_bounded_for_all_together() -> None:
     responder = make_responder("192.0.2.53")
-    for number in range(bounds.MAX_OUTSIDE):
-        responder.claim_outside(f"10.42.1.{number % 100}")
+    for number in range(bounds.MAX_FORWARDS):
+        responder.reserve_forward(f"10.42.1.{number % 100}")
     assert read(reply_of(responder, ask("example.com"), "10.42.1.200")).header.rcode == wire.SERVFAIL
 
 
 async def test_answered_question_frees_its_place() -> None:
     async with outside_resolver() as resolver:
         responder = make_responder(resolver.server)
-        for _ in range(bounds.MAX_OUTSIDE_PER_ASKER + 5):
+        for _ in range(bounds.MAX_FORWARDS_PER_CLIENT + 5):
             outside = responder.respond(ask("example.com"), WEB_1)
             assert isinstance(outside, Forward)
-            responder.claim_outside(WEB_1)
-            reply = await responder.ask_outside(outside, WEB_1)
+            responder.reserve_forward(WEB_1)
+            reply = await responder.forward(outside, WEB_1)
             assert addresses_in(reply) == ["192.0.2.0"]
 
 
@@ -95,21 +95,21 @@ async def test_question_given_up_frees_its_place() -> None:
         responder = make_responder(resolver.server)
         outside = responder.respond(ask("example.com"), WEB_1)
         assert isinstance(outside, Forward)
-        responder.claim_outside(WEB_1)
+        responder.reserve_forward(WEB_1)
         with trio.move_on_after(0.01):
-            await responder.ask_outside(outside, WEB_1)
+            await responder.forward(outside, WEB_1)
     responder.use_zone(make_shop(upstreams=("192.0.2.53",)))
-    for _ in range(bounds.MAX_OUTSIDE_PER_ASKER):
+    for _ in range(bounds.MAX_FORWARDS_PER_CLIENT):
         assert isinstance(responder.respond(ask("example.com"), WEB_1), Forward)
-        responder.claim_outside(WEB_1)
+        responder.reserve_forward(WEB_1)
 
 
 async def ask_outside(responder: Responder, message: bytes) -> int:
     """Return the response code to a question that is forwarded."""
     outside = responder.respond(message, WEB_1)
     assert isinstance(outside, Forward)
-    responder.claim_outside(WEB_1)
-    return int(read(await responder.ask_outside(outside, WEB_1)).header.rcode)
+    responder.reserve_forward(WEB_1)
+    return int(read(await responder.forward(outside, WEB_1)).header.rcode)
 
 
 @pytest.mark.parametrize("rcode", [wire.SERVFAIL, wire.REFUSED, wire.NOTIMP])
@@ -153,8 +153,8 @@ async def test_answer_that_is_passed_on_has_no_authority() -> None:
         responder = make_responder(resolver.server)
         outside = responder.respond(ask("example.com"), WEB_1)
         assert isinstance(outside, Forward)
-        responder.claim_outside(WEB_1)
-        reply = read(await responder.ask_outside(outside, WEB_1))
+        responder.reserve_forward(WEB_1)
+        reply = read(await responder.forward(outside, WEB_1))
     assert (reply.header.aa, len(reply.rr)) == (0, 1)
 
 
@@ -171,6 +171,6 @@ async def test_garbage_from_outside_is_a_failure(cut: int) -> None:
         responder = make_responder(resolver.server)
         outside = responder.respond(ask("example.com"), WEB_1)
         assert isinstance(outside, Forward)
-        responder.claim_outside(WEB_1)
-        reply = await responder.ask_outside(outside, WEB_1)
+        responder.reserve_forward(WEB_1)
+        reply = await responder.forward(outside, WEB_1)
     assert read(reply).header.rcode == wire.SERVFAIL

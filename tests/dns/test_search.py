@@ -2,7 +2,7 @@
 
 import pytest
 
-from dns.search import Askers, expand_name, find_name, is_kept_inside
+from dns.search import AllowedClients, expand_name, find_name, is_internal_name
 from tests.dns.questions import SHOP, STRANGER, WEB_1, make_shop
 
 
@@ -38,11 +38,11 @@ def test_service_without_containers_is_found_so_that_it_is_not_asked_outside() -
     [("gone.rancher.internal", True), ("shop_web_9", True), ("intranet", False), ("_sip.example.com", False)],
 )
 def test_unknown_name_is_kept_inside_when_it_can_only_be_ours(name: str, kept: bool) -> None:
-    assert is_kept_inside(make_shop(), name) is kept
+    assert is_internal_name(make_shop(), name) is kept
 
 
 def test_asker_has_its_list_an_empty_one_by_prefix_or_may_not_ask() -> None:
-    askers = Askers(make_shop())
+    askers = AllowedClients(make_shop())
     assert askers.suffixes_of(WEB_1) == SHOP
     assert askers.suffixes_of("10.42.1.77") == ()
     assert askers.suffixes_of(STRANGER) is None

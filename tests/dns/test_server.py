@@ -222,23 +222,23 @@ async def test_server_that_nobody_can_reach_is_ended_by_its_lock(
     async with running(options) as client:
         pid = (await client.status()).pid
         options.control.unlink()
-        await control.end_server(options.control)
+        await control.terminate_server(options.control)
         with trio.fail_after(30):
             while is_alive(pid):
                 await trio.sleep(0.02)
-        await control.end_server(options.control)
+        await control.terminate_server(options.control)
 
 
 async def test_process_that_is_no_dns_server_is_not_signalled(
     options: ServerOptions, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(control, "STOP_TIMEOUT", 0.05)
-    with control.lock_of(options.control).open("w") as lock:
+    with control.lock_path_of(options.control).open("w") as lock:
         lock.write(f"{os.getpid()}\n")
         lock.flush()
         fcntl.flock(lock, fcntl.LOCK_EX)
         with pytest.raises(ControlError, match="does not end"):
-            await control.end_server(options.control)
+            await control.terminate_server(options.control)
 
 
 async def test_broken_state_file_is_named_in_the_log_and_the_server_starts_empty(options: ServerOptions) -> None:
@@ -259,7 +259,7 @@ async def test_stop_removes_the_socket_and_frees_the_lock(options: ServerOptions
             while is_alive(pid):
                 await trio.sleep(0.02)
         assert not options.control.exists()
-        assert control.lock_of(options.control).read_bytes() == b""
+        assert control.lock_path_of(options.control).read_bytes() == b""
         with pytest.raises(ControlError, match="no DNS server answers"):
             await ControlClient.connect(options.control)
 
@@ -311,7 +311,7 @@ async def test_address_in_use_is_said_in_the_status_and_taken_when_free(options:
 
 async def test_server_that_loads_slowly_is_waited_for(options: ServerOptions, monkeypatch: pytest.MonkeyPatch) -> None:
     """Only a server that holds the lock and is silent has the short limit."""
-    monkeypatch.setattr(control, "TAKEN_TIMEOUT", 0.001)
+    monkeypatch.setattr(control, "LOCK_HELD_TIMEOUT", 0.001)
     async with running(options) as client:
         assert (await client.status()).version == options.release
 

@@ -10,10 +10,10 @@ from dns.zone import (
     Alias,
     Aname,
     GapError,
-    NextZone,
     Record,
     Zone,
     ZoneChange,
+    ZoneUpdater,
     apply_change,
     diff_zones,
     make_zone,
@@ -58,7 +58,7 @@ def test_large_change_comes_in_numbered_parts_that_fit_a_message() -> None:
     assert [change.part for change in changes] == list(range(len(changes)))
     assert [change.more for change in changes] == [True] * (len(changes) - 1) + [False]
     assert all(len(encode_frame(change)) <= MAX_FRAME_BYTES for change in changes)
-    following = NextZone(old)
+    following = ZoneUpdater(old)
     for change in changes:
         following.add(change)
     assert following.finish() == new

@@ -22,14 +22,14 @@ from node.model import (
     Service,
     State,
 )
-from node.model.sealing import draw_key, seal_key_to, seal_secret
+from node.model.sealing import generate_key_pair, seal_key_to, seal_secret
 from node.model.secret_purposes import certificate_purpose
 from protocol.ids import NodeId
 from tests.fakes.states import grown, launch, with_stack
 
 BALANCER = 100
-SEAL_PRIVATE, _SEAL_PUBLIC = draw_key(Random(1))
-_PRIVATE, _PUBLIC = draw_key(Random(2))
+SEAL_PRIVATE, _SEAL_PUBLIC = generate_key_pair(Random(1))
+_PRIVATE, _PUBLIC = generate_key_pair(Random(2))
 _COPIES = {_SEAL_PUBLIC.hex(): seal_key_to(_SEAL_PUBLIC, _PRIVATE, Random(3))}
 KEY = EnvironmentKey(id=1, uuid="key", created=0, environment_id=ENVIRONMENT, public=_PUBLIC, copies=_COPIES)
 EMPTY = replace(with_stack(grown(2)), environment_keys={1: KEY})

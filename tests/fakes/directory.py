@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from threading import Event
 
-from node.auth.providers.provider import LoginRefused, Person, ProviderError, ProviderIdentity
+from node.auth.providers.provider import LoginRefused, ProviderError, ProviderIdentity, ProviderUser
 
 OPS = ProviderIdentity("openldap_group", "g-1", "ops", "Operations")
 SERVICE_PASSWORD = "of the service account"
@@ -14,14 +14,14 @@ SERVICE_PASSWORD = "of the service account"
 class FakeDirectory:
     """The password of each person is their login, backwards."""
 
-    people: dict[str, Person] = field(default_factory=dict)
+    people: dict[str, ProviderUser] = field(default_factory=dict)
     failure: ProviderError | None = None
     hangs_until: Event | None = None
     passwords_seen: list[str] = field(default_factory=list)
     secret: str = ""
 
     def add(self, login: str, *groups: ProviderIdentity, id: str = "", token: str = "") -> None:
-        self.people[login] = Person(
+        self.people[login] = ProviderUser(
             ProviderIdentity("openldap_user", id or f"id-{login}", login, login.title()), groups, token
         )
 
@@ -37,14 +37,14 @@ class FakeDirectory:
         if self.secret != SERVICE_PASSWORD:
             raise ProviderError("bind", "the service account's password is wrong")
 
-    def log_in(self, login: str, password: str) -> Person:
+    def log_in(self, login: str, password: str) -> ProviderUser:
         self.passwords_seen.append(password)
         self.check()
         if login not in self.people or password != login[::-1]:
             raise LoginRefused("wrong password")
         return self.people[login]
 
-    def confirm(self, person: Person) -> Person:
+    def confirm(self, person: ProviderUser) -> ProviderUser:
         self.check()
         for each in self.people.values():
             if each.identity.id == person.identity.id:

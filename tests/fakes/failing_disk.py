@@ -4,7 +4,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
-from node.store.errors import NoRoomError, StoreFailedError
+from node.store.errors import DiskSpaceError, StoreFailedError
 from protocol.ids import Index
 from protocol.raft.vocabulary import Output, SavedState, Snapshot
 from tests.sim.cluster_parts import SimDisk
@@ -49,7 +49,7 @@ class FailingDisk(SimDisk):
     async def save_snapshot(self, snapshot: Snapshot) -> None:
         self._check()
         if self.free is not None and self.free < len(snapshot.state):
-            raise NoRoomError(Path("state.db"), len(snapshot.state), self.free)
+            raise DiskSpaceError(Path("state.db"), len(snapshot.state), self.free)
         await super().save_snapshot(snapshot)
 
     def _check(self, output: Output | None = None) -> None:

@@ -13,7 +13,7 @@ from node.state.indexes import indexes_of
 from node.state.launch_history import MAX_VERSIONS, versions_of
 from node.state.resources.addresses import parse_subnet
 from node.state.resources.ports import HostPorts
-from node.state.tables.accounts import PROVIDER
+from node.state.tables.accounts import PROVIDER_SETTING
 from node.state.tables.members import find_account
 
 
@@ -187,7 +187,7 @@ def _check_access(state: State) -> None:
             account = find_account(state, owned.account_id)
             assert account is not None
             assert owned.removed is not None or account.removed is None
-    if state.settings.get(PROVIDER) is not None:
+    if state.settings.get(PROVIDER_SETTING) is not None:
         assert any(_can_administer(state, row) for row in state.passwords.values()), "no administrator can log in"
 
 

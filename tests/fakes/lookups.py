@@ -6,7 +6,7 @@ from random import Random
 from dns.responder import Responder
 from dns.upstream import Upstreams
 from node.model import Container
-from node.plan.host.lookup import Lookup, LookupFailed, Try
+from node.plan.host.lookup import Lookup, LookupAttempt, LookupFailed
 from tests.dns.outside import answer
 from tests.dns.questions import WEB_1, make_shop
 
@@ -35,8 +35,8 @@ class FakeLookups:
         search = "search shop.rancher.internal web.shop.rancher.internal rancher.internal"
         resolv_conf = f"{search}\nnameserver 169.254.169.250\n"
         if self.is_mute:
-            silent = Try("169.254.169.250", 3.0, error="no answer within 3 s")
+            silent = LookupAttempt("169.254.169.250", 3.0, error="no answer within 3 s")
             return Lookup(resolv_conf, (silent,), ("192.0.2.53",))
         reply = self.responder.respond(query, WEB_1)
         said = reply if isinstance(reply, bytes) and not self.has_other else answer(query)
-        return Lookup(resolv_conf, (Try("169.254.169.250", 0.0012, said),), ("192.0.2.53",))
+        return Lookup(resolv_conf, (LookupAttempt("169.254.169.250", 0.0012, said),), ("192.0.2.53",))

@@ -6,14 +6,14 @@ from dataclasses import replace
 import trio
 
 from node.plan.host.overlay import plan_overlay, report_overlay
-from node.plan.host.overlay_model import Facts, Findings, OverlayConfig, OverlayReport, Underlay
+from node.plan.host.overlay_model import NetworkFacts, OverlayConfig, OverlayReport, OverlaySupport, Underlay
 from tests.fakes.overlay_host import OverlayHost
 
 
 class OverlayInMemory:
     """Keeps the contract of the real `Overlay`; a test may change `host.facts` and call `wake_watchers`."""
 
-    def __init__(self, facts: Facts, *, now: float = 0.0) -> None:
+    def __init__(self, facts: NetworkFacts, *, now: float = 0.0) -> None:
         self.host = OverlayHost(facts)
         self.now = now
         self.applied: list[OverlayConfig | None] = []
@@ -52,13 +52,13 @@ class OverlayInMemory:
         finally:
             self._wakes.remove(wake)
 
-    async def probe(self, network: str, port: int, ours: tuple[str, ...] = ()) -> Findings:
+    async def probe(self, network: str, port: int, ours: tuple[str, ...] = ()) -> OverlaySupport:
         """Find a host that has all that an overlay needs, without WireGuard in its kernel."""
         await trio.lowlevel.checkpoint()
         mtus = {link.name: link.mtu for link in self.host.facts.links}
         carriers = (at for at in self.host.facts.addresses if at.link not in ("lo", "corral0", *ours))
         underlays = tuple(Underlay(at.link, at.address, mtus[at.link]) for at in carriers)
-        return Findings(False, True, "/usr/bin/wireguard-go", True, None, (), underlays, False)
+        return OverlaySupport(False, True, "/usr/bin/wireguard-go", True, None, (), underlays, False)
 
     def wake_watchers(self) -> None:
         """Wake the tasks that watch."""

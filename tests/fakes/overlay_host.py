@@ -6,8 +6,8 @@ from typing import Any, TypeVar
 from node.plan.host.overlay_model import (
     MARK,
     ROUTE_PROTOCOL,
-    Facts,
     Interface,
+    NetworkFacts,
     WireGuard,
     WireGuardPeer,
 )
@@ -41,7 +41,7 @@ T = TypeVar("T")
 class OverlayHost:
     """Facts that change as steps are carried out; `wireguard_kind` is what this kernel makes of a WireGuard link."""
 
-    def __init__(self, facts: Facts, wireguard_kind: str = "tun") -> None:
+    def __init__(self, facts: NetworkFacts, wireguard_kind: str = "tun") -> None:
         self.facts = facts
         self.wireguard_kind = wireguard_kind
 

@@ -4,7 +4,7 @@ from random import Random
 
 from node.commands import AnyCommand, Batch, Proposal
 from node.model import Refused, Result, State
-from node.plan.leader.quotas.limits import DEFAULT_QUOTAS, Quotas, fitting, why_over
+from node.plan.leader.quotas.limits import DEFAULT_QUOTAS, Quotas, commands_within_quota, reserve_quota
 from node.plan.leader.quotas.usage import QuotaUsage
 from node.plan.leader.rounds import ClusterView
 from node.state import apply_proposals
@@ -13,7 +13,7 @@ from tests.fakes.states import reports
 
 
 class JudgingLeader:
-    """A state that grows only by what `why_over` lets through."""
+    """A state that grows only by what `reserve_quota` lets through."""
 
     def __init__(self, state: State, quotas: Quotas = DEFAULT_QUOTAS) -> None:
         self.state, self.quotas, self.usage = state, quotas, QuotaUsage()
@@ -26,7 +26,7 @@ class JudgingLeader:
         """Return what becomes of a command; one that there is no room for is not applied."""
         self._proposals += 1
         proposal = f"p{self._proposals}"
-        if (refused := why_over(self.usage, self.state, command, proposal, self.quotas)) is not None:
+        if (refused := reserve_quota(self.usage, self.state, command, proposal, self.quotas)) is not None:
             return refused
         return self._apply(Proposal(id=proposal, at=self.at, command=command))
 
@@ -34,7 +34,7 @@ class JudgingLeader:
         """Have planners and agents do what is to be done now."""
         for _ in range(rounds):
             planned = plan(self.state, ClusterView(), self.at, self._rng)
-            if commands := fitting(self.usage, self.state, planned, self.quotas):
+            if commands := commands_within_quota(self.usage, self.state, planned, self.quotas):
                 assert not isinstance(self.ask(Batch(commands=commands)), Refused)
             for report in reports(self.state):
                 assert not isinstance(self.ask(report), Refused)

@@ -11,11 +11,11 @@ import msgspec
 
 from node.commands import AnyCommand, Batch, Observation, ReportContainers, ReportHost
 from node.model import Container, ContainerStatus, Done, EngineProblem, Host, Service, State
-from node.plan.engine_health import GRACE, answers
+from node.plan.engine_health import GRACE, is_engine_responsive
 from node.plan.leader.rounds import ClusterView, Planner
 from node.state import apply
 from node.state.jobs import has_ended
-from node.state.tables.drains import as_its_host_runs_it
+from node.state.tables.drains import with_effective_desired
 from node.state.tables.secret_files import secrets_by_name, secrets_version
 from tests.fakes.invariants import check_invariants
 from tests.fakes.states import done
@@ -74,7 +74,7 @@ class ServiceWorld:
         self._plan()
         check_invariants(self.state)
         for host in self.state.hosts.values():
-            if host.removed is None and host.id not in self.dead and answers(host):
+            if host.removed is None and host.id not in self.dead and is_engine_responsive(host):
                 self._work(host)
         rows = [row for row in self.state.containers.values() if row.removed is None and row.seen.status == "running"]
         twice = [address for address, count in Counter(row.address for row in rows).items() if address and count > 1]
@@ -116,7 +116,7 @@ class ServiceWorld:
     def _next(self, row: Container, rows: Iterable[Container]) -> ContainerStatus:
         """What the agent reports of a container after its next step, as `plan_host` would have it."""
         was = row.seen
-        match as_its_host_runs_it(self.state.hosts[row.host_id or 0], row).desired:
+        match with_effective_desired(self.state.hosts[row.host_id or 0], row).desired:
             case "removed":
                 return _seen(was, "exited" if was.status == "running" else "gone")
             case "stopped":

@@ -11,7 +11,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 
 from node.capabilities.domains.acme import keys
-from node.capabilities.domains.acme.internet import AcmeOrder, AcmeOutcome, Internet
+from node.capabilities.domains.acme.internet import AcmeNetwork, AcmeOrder, AcmeOutcome
 from node.capabilities.domains.certifier import DomainCertifier
 from node.capabilities.keys.secret_keys import command_for
 from node.commands import AnyCommand, UpdateService
@@ -67,7 +67,7 @@ class Site(FakeReplica):
         return row
 
     def certifier(
-        self, number: int, internet: Internet | None, now_ms: Callable[[], int] | None = None
+        self, number: int, internet: AcmeNetwork | None, now_ms: Callable[[], int] | None = None
     ) -> DomainCertifier:
         me, rng = node_id(number), Random(self.rng.random())
         made = DomainCertifier(me, seal_private(number), self, internet, now_ms or self.now_ms, rng)
@@ -75,7 +75,7 @@ class Site(FakeReplica):
         return made
 
     @asynccontextmanager
-    async def running(self, internet: Internet | None, *numbers: int) -> AsyncIterator[None]:
+    async def running(self, internet: AcmeNetwork | None, *numbers: int) -> AsyncIterator[None]:
         """Run these hosts, or all; they die at the end of the block."""
         async with trio.open_nursery() as nursery:
             for number in numbers or self.state.hosts:
@@ -84,7 +84,7 @@ class Site(FakeReplica):
             nursery.cancel_scope.cancel()
 
 
-class FakeInternet(Internet):
+class FakeInternet(AcmeNetwork):
     """Names lead to `answers`; orders take `seconds` and end with `failure`, or with a certificate of 90 days."""
 
     def __init__(self, site: Site) -> None:

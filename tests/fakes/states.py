@@ -31,7 +31,7 @@ from node.model import (
 from node.plan.leader.pull_tasks import pulls_of_host
 from node.ports import ConsensusView
 from node.state import apply
-from node.state.tables.drains import as_its_host_runs_it
+from node.state.tables.drains import with_effective_desired
 from protocol.ids import Index, NodeId, Term, new_node_id
 
 CLUSTER_ID = "c0" * 16
@@ -153,7 +153,7 @@ def reports(state: State) -> list[ReportContainers | ReportPull]:
             Observation(container_id=row.id, seen=seen)
             for row in state.containers.values()
             if row.host_id == host.id and row.removed is None
-            if row.seen != (seen := seen_as_wanted(as_its_host_runs_it(host, row)))
+            if row.seen != (seen := seen_as_wanted(with_effective_desired(host, row)))
         )
         if seen:
             found.append(ReportContainers(node=host.node, observations=seen))

@@ -14,7 +14,7 @@ from typing import Any, cast
 import msgspec
 from msgspec.structs import replace
 
-from node.capabilities.orchestrators.keeper import KeeperOutside
+from node.capabilities.orchestrators.keeper import KeeperDependencies
 from node.capabilities.orchestrators.swarm.docker_api import DockerSwarm
 from node.capabilities.orchestrators.swarm.keeper import SwarmKeeper
 from node.capabilities.orchestrators.swarm.membership import hosts_of, status_of
@@ -22,7 +22,7 @@ from node.capabilities.orchestrators.swarm.model import (
     HOST_LABEL,
     Availability,
     LocalSwarm,
-    Survival,
+    SurvivalReport,
     SwarmNode,
     with_port,
 )
@@ -228,7 +228,7 @@ class SwarmWorld:
             raise OrchestratorError(str(error)) from None
 
     def restart(self, number: int) -> None:
-        outside = KeeperOutside(
+        outside = KeeperDependencies(
             replica=cast(Any, _OwnReplica(self.replica, number)),
             engine=cast(Any, None),
             folder=self.folder / str(number),
@@ -302,7 +302,7 @@ class SwarmWorld:
         """Do as the API does; return whether the new swarm is empty."""
         on = [each for each in self.hosts if self.dockers[each.id].is_on]
         answers = {each.id: await self.keepers[each.id].answer(each, b'{"type":"AskSurvival"}') for each in on}
-        said = {number: msgspec.json.decode(answer, type=Survival) for number, answer in answers.items()}
+        said = {number: msgspec.json.decode(answer, type=SurvivalReport) for number, answer in answers.items()}
         row = self.environment
         plan = plan_recovery(row.swarm, self.hosts, said)
         assert row.swarm is not None

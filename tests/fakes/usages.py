@@ -18,7 +18,7 @@ BUSY = Usage(
 
 @dataclass(slots=True)
 class FakeUsages:
-    """Stands in for node.capabilities.monitoring.usage.Usages."""
+    """Stands in for node.capabilities.monitoring.usage.HostUsageCache."""
 
     asked: list[int] = field(default_factory=list)
     _known: dict[int, SeenUsage] = field(default_factory=dict)

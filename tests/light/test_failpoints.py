@@ -16,7 +16,7 @@ from functools import partial
 
 import pytest
 
-from node.consensus.crash_loop import MAX_ENDS
+from node.consensus.crash_loop import MAX_CRASHES
 from node.runtime.failpoints import SITES, SNAPSHOT_VARIABLE, VARIABLE
 from scripts.lightlib.cluster import LightCluster, LightNode, NotSoError, eventually, run_node
 from scripts.lightlib.failover import STACKS, Writer
@@ -154,7 +154,7 @@ def test_node_that_dies_three_times_at_an_entry_answers_read_only_until_it_is_to
         assert node.ask("POST", STACKS, {"name": name}).status == 201
     light.kill(node)
     deadly = {VARIABLE: "consensus.within-apply"}
-    for _ in range(MAX_ENDS):
+    for _ in range(MAX_CRASHES):
         light.start(node, wait=False, variables=deadly)
         assert wait_dead(node) == -signal.SIGKILL
     for _ in range(2):  # A kill now counts for nothing, and lifts nothing.

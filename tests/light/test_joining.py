@@ -12,7 +12,7 @@ import msgspec
 import pytest
 import trio
 
-from node.cli.joining.join import Joining, JoinRefusedError, join_cluster
+from node.cli.joining.join import JoinRefusedError, JoinSettings, join_cluster
 from node.config import Folders
 from node.engine.memory import MemoryEngine
 from protocol.join import Endpoint, Finding, KernelFeatures, decode_join_info, encode_join_info
@@ -206,9 +206,9 @@ def test_port_in_use_is_named_with_how_to_find_its_holder(
             says(run_node("start", *newcomer.flags()), 1, "in use on this host", "nothing was written")
 
 
-def joining_of(newcomer: LightNode) -> Joining:
+def joining_of(newcomer: LightNode) -> JoinSettings:
     kernel = KernelFeatures(wireguard_kernel=True, wireguard_go=True, vxlan=True, tun=True, nft=True)
-    return Joining(
+    return JoinSettings(
         name=newcomer.name,
         address=newcomer.address,
         underlay_mtu=1500,

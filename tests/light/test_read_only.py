@@ -4,7 +4,7 @@ import signal
 
 import pytest
 
-from node.consensus.crash_loop import MAX_ENDS
+from node.consensus.crash_loop import MAX_CRASHES
 from node.runtime.failpoints import SNAPSHOT_VARIABLE, VARIABLE
 from scripts.lightlib.cluster import LightCluster, LightNode, eventually, run_node
 from scripts.lightlib.failover import STACKS
@@ -25,7 +25,7 @@ def says_read_only(node: LightNode, name: str) -> bool:
 
 def make_read_only(light: LightCluster, node: LightNode) -> None:
     """Have the daemon die at one entry until it leaves that alone."""
-    for _ in range(MAX_ENDS):
+    for _ in range(MAX_CRASHES):
         light.start(node, wait=False, variables={VARIABLE: "consensus.within-apply"})
         assert wait_dead(node) == -signal.SIGKILL
     light.start(node, wait=False)

@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from node.membership.api_certificate import Shown
+from node.membership.api_certificate import ActiveCertificate
 from protocol.pki import certificate_from_der, names_of
 from scripts.lightlib.cluster import CLUSTER, ROOT, LightCluster, LightNode, eventually, run_node
 from tests.node.peers.certificates import ca_pem, show
@@ -95,7 +95,7 @@ def test_host_joins_and_a_client_trusts_by_digest_over_https(light: LightCluster
 def test_certificate_of_the_operators_is_shown_until_it_is_taken_back(light: LightCluster, tmp_path: Path) -> None:
     own = ssl.create_default_context(cadata=ca_pem())
     file, address = tmp_path / "api.pem", f"{light.network}.1"
-    show(Shown(), tmp_path, "corral.example.org", address)
+    show(ActiveCertificate(), tmp_path, "corral.example.org", address)
     file.chmod(0o600)
     node = light.found("--access-control", "none", "--api-cert", str(file), "--api-key-file", str(file))
     assert names_shown(node, own) == ("corral.example.org", address)

@@ -16,7 +16,7 @@ from pathlib import Path
 
 import msgspec
 
-from node.plan.host.overlay_model import Findings, OverlayConfig, OverlayReport
+from node.plan.host.overlay_model import OverlayConfig, OverlayReport, OverlaySupport
 from tests.live import overlay_driver
 
 ROOT = Path(__file__).parents[2]
@@ -122,9 +122,9 @@ class Host(Space):
         """Look without a configuration."""
         return msgspec.json.decode(self.drive("inspect"), type=OverlayReport)
 
-    def probe(self) -> Findings:
+    def probe(self) -> OverlaySupport:
         """Find out what the host offers."""
-        return msgspec.json.decode(self.drive("probe"), type=Findings)
+        return msgspec.json.decode(self.drive("probe"), type=OverlaySupport)
 
     def picture(self) -> dict[str, object]:
         """Return all that an overlay could leave behind."""

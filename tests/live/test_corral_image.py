@@ -12,7 +12,7 @@ import pytest
 from node.capabilities.monitoring.container_path import CHECK
 from node.config import Folders
 from node.installation import wheels
-from node.installation.container import IMAGE, run_line
+from node.installation.container import IMAGE, docker_run_command
 from protocol.tokens import new_join_token, render_token
 from scripts.demolib.cluster import Cluster, eventually
 from scripts.demolib.image import corral, load_image, log_of, run_node, wait_until_active
@@ -78,10 +78,11 @@ def test_hosts_are_described_as_they_are_outside_the_container(story: Story) -> 
     assert (second["labels"]["zone"], second["labels"]["owner"]) == ("b", "R&D")
     story.sh("h2", "echo 'nameserver 192.0.2.53' >/run/resolv.conf; ln -sf /run/resolv.conf /etc/resolv.conf")
     look = (
-        "from node.membership.claims import find_place; "
+        "from node.membership.claims import fingerprint_location; "
         "from node.network.names.resolvers import HostResolvers; import pathlib; "
         "from node.capabilities.monitoring.machine import Machine; "
-        "print(find_place(pathlib.Path('/var/lib/corral')), HostResolvers().current(), Machine()._spaces().keys())"
+        "print(fingerprint_location(pathlib.Path('/var/lib/corral')), "
+        "HostResolvers().current(), Machine()._spaces().keys())"
     )
     inside = story.sh("h2", f'docker exec corral python -c "{look}"')
     assert "192.0.2.53" in inside
@@ -185,11 +186,13 @@ def test_domains_stable_addresses_and_metadata_work(story: Story) -> None:
 
 def test_member_with_the_token_of_another_cluster_is_told_lines_that_it_can_run(story: Story) -> None:
     token = render_token(new_join_token("1a5", bytes(32), Random(5)))
-    line = run_line(["join", "h2", "--token", token], Folders()).replace("-d --name corral --restart=always", "--rm")
+    line = docker_run_command(["join", "h2", "--token", token], Folders()).replace(
+        "-d --name corral --restart=always", "--rm"
+    )
     said = story.sh("h1", f"{line} 2>&1 || true")
     assert "the token is not from there" in said
-    assert run_line(["start"], Folders()) in said
-    assert run_line(["leave", "--force"], Folders()) in said
+    assert docker_run_command(["start"], Folders()) in said
+    assert docker_run_command(["leave", "--force"], Folders()) in said
 
 
 @pytest.mark.tier(4)
@@ -219,7 +222,7 @@ def test_container_whose_host_has_left_ends_for_good_and_leaves_nothing(story: S
 
 
 def test_line_without_the_data_folder_makes_no_node_and_is_told_the_right_one(story: Story) -> None:
-    right = run_line(story.join, Folders())
+    right = docker_run_command(story.join, Folders())
     story.sh("h2", right.replace("-v /var/lib/corral:/var/lib/corral ", ""))
     try:
         status = "docker inspect corral -f '{{.State.Status}} {{.State.ExitCode}}'"
@@ -242,7 +245,7 @@ def test_node_of_the_image_hands_out_its_wheel(story: Story) -> None:
 @pytest.mark.tier(4)
 def test_stopped_node_leaves_by_another_container(story: Story) -> None:
     story.sh("h1", "docker stop corral")
-    story.sh("h1", run_line(["leave", "--force", "--yes"], Folders()).replace(" -it ", " "))
+    story.sh("h1", docker_run_command(["leave", "--force", "--yes"], Folders()).replace(" -it ", " "))
     assert story.sh("h1", "docker inspect corral -f '{{.HostConfig.RestartPolicy.Name}}'") == "no"
     assert story.sh("h1", "docker start corral >/dev/null; docker wait corral") == "1"
     assert story.cluster.docker_names("h1", running=False) == ["corral"]

@@ -13,9 +13,9 @@ from typing import Any, cast
 import pytest
 from trio.testing import MockClock
 
-from node.capabilities.orchestrators.keeper import KeeperOutside
+from node.capabilities.orchestrators.keeper import KeeperDependencies
 from node.capabilities.orchestrators.kubernetes import layout, pki
-from node.capabilities.orchestrators.kubernetes.care import Care
+from node.capabilities.orchestrators.kubernetes.care import KubeObjectReconciler
 from node.capabilities.orchestrators.kubernetes.finder import ApiFinder
 from node.commands import DrainHost, MarkHostDown, MarkHostUp, RemoveHost, SetHostState, StopDrainedHost, UpdateHost
 from protocol.pki import utc
@@ -76,7 +76,7 @@ def write_keys(plane: Plane) -> Path:
     leaves = [layout.Leaf("corral", f"{name}.pem", "cluster", name, group) for name, group in groups.items()]
     leaves += [leaf for leaf in layout.leaves_of("h", plane.address) if leaf.component == "kube-apiserver"]
     for leaf in leaves:
-        (own / leaf.file).write_bytes(pki.keep_leaf(b"", leaf, authorities, utc(time.time())))
+        (own / leaf.file).write_bytes(pki.ensure_leaf(b"", leaf, authorities, utc(time.time())))
     for signer, name in layout.CA_FILES.items():
         (own / name).write_text(authorities.certificates[signer])
     (own / layout.ACCOUNTS_KEY).write_text(authorities.accounts_key)
@@ -130,11 +130,11 @@ class Hosts:
     def __init__(self, plane: Plane) -> None:
         self.replica, finder, unused = FakeReplica(running()), ApiFinder(plane.folder), cast("Any", None)
         finder.target = plane.address
-        outside = KeeperOutside(
+        outside = KeeperDependencies(
             replica=self.replica, engine=unused, folder=plane.folder, ask=unused, seal_private=b"",
             now_ms=self.replica.now_ms, rng=Random(1), offload=unused,
         )  # fmt: skip
-        self.cares = {number: Care(outside, finder.connect) for number in (1, 2)}
+        self.cares = {number: KubeObjectReconciler(outside, finder.connect) for number in (1, 2)}
 
     async def step(self, number: int = 1) -> str:
         waits = await self.cares[number].step(self.replica.state, self.replica.state.hosts[number])

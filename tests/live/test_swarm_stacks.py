@@ -9,7 +9,7 @@ import msgspec
 import pytest
 import trio
 
-from node.capabilities.orchestrators.keeper import KeeperOutside
+from node.capabilities.orchestrators.keeper import KeeperDependencies
 from node.capabilities.orchestrators.swarm import stacks
 from node.capabilities.orchestrators.swarm.stack_messages import StackRequest
 from node.model import Host
@@ -71,7 +71,7 @@ async def client(lab: Lab, tmp_path: Path) -> AsyncIterator[Client]:
     manager = Manager()
     made = await swarm_client(manager)
     async with client_of(lab) as engine:
-        outside = KeeperOutside(
+        outside = KeeperDependencies(
             replica=made.api._replica, engine=engine, folder=tmp_path, ask=manager.ask,
             seal_private=PRIVATE, now_ms=lambda: 0, rng=Random(0), offload=trio.to_thread.run_sync,
         )  # fmt: skip

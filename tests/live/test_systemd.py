@@ -21,7 +21,7 @@ INSTALL = """
 from pathlib import Path
 from node.installation import layout, releases, wheels
 Path("/run/other.whl").write_bytes(wheels.make_wheel() + bytes(1))
-place = layout.find_place()
+place = layout.find_install_dir()
 place.make_current(releases.install_release(place, Path("/run/other.whl")))
 """
 

@@ -13,7 +13,7 @@ async def follow(tunnel: str) -> None:
     forwarder = vips.VipForwarder("corral0")
     while line := await trio.to_thread.run_sync(sys.stdin.readline):
         targets, is_current, is_later = json.loads(line)
-        vips.CHECK_EVERY = 0 if is_later else inf
+        vips.DRIFT_CHECK_INTERVAL = 0 if is_later else inf
         await forwarder.apply({vip: (vip, tuple(each)) for vip, each in targets.items()}, tunnel, is_current=is_current)
         sys.stdout.write(f"{forwarder.problem!r}\n")
         sys.stdout.flush()

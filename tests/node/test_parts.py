@@ -26,8 +26,8 @@ from node.api.audit.writer import AuditWriter
 from node.api.serving import api_part
 from node.api.sockets.feed import Feed
 from node.auth.providers.calls import ProviderCalls
-from node.auth.providers.confirmations import Confirmations
-from node.capabilities.alerts.dispatcher import Alerts
+from node.auth.providers.confirmations import AccountConfirmer
+from node.capabilities.alerts.dispatcher import AlertDispatcher
 from node.capabilities.balancers.part import Balancers
 from node.capabilities.catalog.part import Catalogs
 from node.capabilities.catalog.store import ArchiveStore
@@ -43,7 +43,7 @@ from node.capabilities.monitoring.problem_reporter import ProblemReporter
 from node.capabilities.redeploys.redeployer import Redeployer
 from node.capabilities.state_backups.restored import RestoredHosts
 from node.capabilities.volumes.backups.part import VolumeBackups
-from node.capabilities.volumes.inventory import Volumes
+from node.capabilities.volumes.inventory import VolumeInventory
 from node.capabilities.volumes.mover import VolumeMover
 from node.commands import (
     AddCatalogSource,
@@ -65,17 +65,17 @@ from node.host.agent import Agent
 from node.host.disk_watch import DiskWatch
 from node.host.engine_health import EngineHealth
 from node.host.health_checks import HealthChecks
-from node.membership.api_certificate import OwnFiles
+from node.membership.api_certificate import FileCertificateSource
 from node.membership.conversation import OtherCaError
 from node.membership.probes import ProbeService
 from node.membership.readmission import Rejoiner
 from node.model import DEFAULT_ENVIRONMENT_ID, AlertMessage, AlertReceiver, ExternalIdentity, HealthCheck, NextCa
-from node.network.names.zone_feeder import Names
+from node.network.names.zone_feeder import ZoneFeeder
 from node.network.overlay.reconciler import OverlayLoop
 from node.peers.datagrams import UdpDatagrams
 from node.peers.rpc import LinkDownError, PeerCaller
 from node.peers.streams import Streams
-from node.plan.leader.quotas.usage import PIECE_ROWS
+from node.plan.leader.quotas.usage import ROWS_PER_STEP
 from node.ports import DiskSpace, EngineError, EngineVolume
 from node.runtime.supervisor import Supervisor
 from node.runtime.wakeup import Wakeup
@@ -394,7 +394,7 @@ async def upgrade_is_followed(folder: Path) -> None:
 async def volumes_are_measured(folder: Path) -> None:
     fault, replica = Fault(), test_image_puller.Replica(grown(1))
     engine = MemoryEngine(now_ms, named_volumes={"db": EngineVolume("db", True, 7)})
-    part = Volumes(replica, fault.within(engine, "measure_volumes"), link := LoopbackLink(node_id(1)))
+    part = VolumeInventory(replica, fault.within(engine, "measure_volumes"), link := LoopbackLink(node_id(1)))
     link.serve(part.part)
     async with supervised("volumes", part.run):
         fault.is_armed = True
@@ -432,7 +432,7 @@ async def names_are_published(folder: Path) -> None:
     fault, server = Fault(), FakeServer()
     async with leading_alone() as consensus:
         dead = fault.before(frozenset)
-        part = Names(ME, consensus, dead, ServerOptions(folder), now_ms, Wakeup(), find_server=server.find)
+        part = ZoneFeeder(ME, consensus, dead, ServerOptions(folder), now_ms, Wakeup(), find_server=server.find)
         async with supervised("names", part.run):
             await strike(fault, part.wakeup)
             await until(lambda: bool(server.zones))
@@ -576,7 +576,7 @@ async def api_certificate_is_shown(folder: Path) -> None:
     fault.is_armed = True
     async with supervised("API certificate", signed.run):
         await until(lambda: signed.shown.certificate is not None, seconds=4000)
-    own = OwnFiles(folder / "api.pem", folder / "api.pem", fault.before(leader.now))
+    own = FileCertificateSource(folder / "api.pem", folder / "api.pem", fault.before(leader.now))
     async with supervised("API certificate", own.run):
         await strike(fault)
         await until(lambda: own.shown.certificate is not None, seconds=4000)  # Time jumps while threads read.
@@ -673,13 +673,13 @@ async def states_are_compared(folder: Path) -> None:
 
 
 async def usage_is_counted(folder: Path) -> None:
-    fault, watch, state = Fault(), QuotaWatch(), crowded(5 * PIECE_ROWS)
+    fault, watch, state = Fault(), QuotaWatch(), crowded(5 * ROWS_PER_STEP)
     async with supervised("quotas", watch.run):
         watch.note(state, ())
         watch.usage = fault.within(watch.usage, "catch_up")
         await strike(fault)
         await until(lambda: not watch.usage.is_behind)
-        assert watch.usage.share(DEFAULT_ENVIRONMENT_ID).rows["containers"] == 5 * PIECE_ROWS
+        assert watch.usage.share(DEFAULT_ENVIRONMENT_ID).rows["containers"] == 5 * ROWS_PER_STEP
 
 
 async def snapshot_is_made(folder: Path) -> None:
@@ -812,7 +812,7 @@ async def account_is_confirmed(folder: Path) -> None:
     site.apply(AdmitPerson(uuid="a", provider_id=1, identity=gone, valid_ms=1, sets_up=True))
     directory = FakeDirectory(secret=SERVICE_PASSWORD)
     calls = ProviderCalls(ClusterSecrets(b"", site, site.rng), lambda *config: directory, timeout=inf)
-    confirmations = Confirmations(site.consensus.node, fault.within(site, "submit"), calls, site.now_ms)
+    confirmations = AccountConfirmer(site.consensus.node, fault.within(site, "submit"), calls, site.now_ms)
     async with supervised("confirmations", confirmations.run):
         await strike(fault)
         await until(lambda: not any(row.confirmed_until for row in site.state.external_accounts.values()), seconds=4000)
@@ -829,7 +829,9 @@ async def alert_is_sent(folder: Path) -> None:
         sent.append(message.status)
 
     link = cast("Any", Silent())
-    alerts = Alerts(fault.within(site, "submit"), problems, send, link, folder / "alerts", run_here, lambda: False)
+    alerts = AlertDispatcher(
+        fault.within(site, "submit"), problems, send, link, folder / "alerts", run_here, lambda: False
+    )
     async with supervised("alerts", alerts.run):
         await strike(fault)
         await until(lambda: sent == ["firing"], seconds=4000)
@@ -928,7 +930,7 @@ async def test_part_that_fails_once_begins_again_and_does_its_work(
 )
 def test_daemon_says_why_it_ends_and_what_to_do(error: Exception, words: str) -> None:
     others = [] if isinstance(error, KeyError) else [OSError("lost"), error]
-    told = daemon.why_ended(ExceptionGroup("", [ExceptionGroup("", [*others, error])]))
+    told = daemon.describe_fatal_errors(ExceptionGroup("", [ExceptionGroup("", [*others, error])]))
     assert words in told
     assert "hunter2" not in told
 

@@ -21,7 +21,7 @@ from dns.messages import Full
 from node.commands import Proposal, decode_command, decode_proposal, encode_command, encode_proposal
 from node.consensus.leadership_transfer import TRANSFER
 from node.consensus.proposals import SUBMIT, UNREADABLE
-from node.membership.admission import RENEW, Renewal
+from node.membership.admission import RENEW, RenewalRequest
 from node.peers import stream_messages as streams
 from node.peers.rpc import msgpack_codec
 from node.ports import ERR, OUT, LogLine
@@ -68,7 +68,7 @@ def _read_stream(data: bytes) -> list[wire.Frame]:
 def _load_zone(body: bytes) -> Any:
     """Keep bytes under a right checksum after a zone's first part, so that what is behind it is tried too."""
     path = Path(gettempdir()) / f"corral-zone-{os.getpid()}"
-    head = b"".join(islice(keep.encode_kept(make_shop()), 2))
+    head = b"".join(islice(keep.encode_zone_file(make_shop()), 2))
     try:
         path.write_bytes(head + len(body).to_bytes(4, "big") + crc32(body).to_bytes(4, "big") + body)
         return list(keep.load_in_steps(path)), keep.load_zone(path)
@@ -153,7 +153,7 @@ def _wire_decoders() -> tuple[Decoder, ...]:
         Decoder(
             "RENEW.request.decode",
             RENEW.request.decode,
-            tuple(RENEW.request.encode(Renewal(b"csr", for_api=each)) for each in (False, True)),
+            tuple(RENEW.request.encode(RenewalRequest(b"csr", for_api=each)) for each in (False, True)),
         ),
         *(
             Decoder(
@@ -210,8 +210,8 @@ def _key_decoders() -> tuple[Decoder, ...]:
     once = seal.new_private_key(KEY[::-1])
     box = seal.seal_to(seal.public_of(private), b"secret", ephemeral_private=once, nonce=NONCE)
     sealed = seal.seal_datagram(ring, b"hello", bytes(seal.NONCE_BYTES))
-    kept = seal.seal_kept(KEY, b"secret", nonce=NONCE, context=b"5")
-    question = probe.encode_question(KEY[:16], 1)
+    kept = seal.seal_stored(KEY, b"secret", nonce=NONCE, context=b"5")
+    question = probe.encode_probe_request(KEY[:16], 1)
     token = tokens.new_join_token("1a5", bytes(range(32)), Random(1))
     return (
         Decoder("tokens.parse_token", _text(tokens.parse_token), (tokens.render_token(token).encode(),)),
@@ -222,10 +222,10 @@ def _key_decoders() -> tuple[Decoder, ...]:
             (sealed,),
         ),
         Decoder("seal.open_sealed", lambda data: seal.open_sealed(private, data), (box,)),
-        Decoder("seal.open_kept", lambda data: seal.open_kept([KEY], data, context=b"5"), (kept,)),
+        Decoder("seal.open_stored", lambda data: seal.open_stored([KEY], data, context=b"5"), (kept,)),
         Decoder(
-            "probe.decode_answer",
-            lambda data: probe.decode_answer(KEY[:16], data),
+            "probe.decode_probe_response",
+            lambda data: probe.decode_probe_response(KEY[:16], data),
             (question,),
         ),
         Decoder("pki.node_id_of", pki.node_id_of, (der,)),
@@ -264,8 +264,8 @@ def _dns_decoders() -> tuple[Decoder, ...]:
             (frame_error,),
         ),
         Decoder("dns.messages.decode_body", dns_messages.decode_body, (body,), (frame_error,)),
-        Decoder("dns.keep.load_zone", _load_zone, (rest,), (keep.StateError,)),
-        Decoder("dns.keep.load_in_steps", _load_zone, (rest,), (keep.StateError,)),
+        Decoder("dns.keep.load_zone", _load_zone, (rest,), (keep.ZoneFileError,)),
+        Decoder("dns.keep.load_in_steps", _load_zone, (rest,), (keep.ZoneFileError,)),
     )
 
 

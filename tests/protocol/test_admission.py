@@ -173,4 +173,4 @@ def test_refusal_carries_the_code_of_its_first_failure_and_counts_the_rest(check
     [(0, "0 s"), (119, "119 s"), (120, "2 min"), (3600, "60 min"), (9000, "2.5 h"), (200000, "2.31 d")],
 )
 def test_span_reads_as_a_person_would_say_it(seconds: float, text: str) -> None:
-    assert admission.render_span(seconds) == text
+    assert admission.render_duration(seconds) == text

@@ -167,14 +167,14 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "a removed host keeps the gossip key",
         "node.state.tables.hosts",
-        'make_keys_due(txn, "removal")',
+        'request_key_rotation(txn, "removal")',
         "pass",
         CLUSTER,
     ),
     Bug(
         "a new gossip key is used before all hosts have it",
         "node.capabilities.keys.plan",
-        "awaited_hosts(state) and waited < PATIENCE",
+        "awaited_hosts(state) and waited < STEP_TIMEOUT",
         "False",
         CLUSTER,
     ),
@@ -198,7 +198,7 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "a host does not report anonymous volumes",
         "node.plan.host.agent",
-        "        anonymous_volumes=bounded(there.anonymous_volumes),\n",
+        "        anonymous_volumes=limit_anonymous_volumes(there.anonymous_volumes),\n",
         "",
         SERVICES,
     ),
@@ -273,13 +273,13 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "pre-vote promised beside a leader",
         CORE,
-        "        if request.term > self.term and self._is_content(now):\n            return\n",
+        "        if request.term > self.term and self._has_live_leader(now):\n            return\n",
         "",
     ),
     Bug(
         "whoever hears a leader helps to replace it",
         CORE,
-        "        if isinstance(message, VoteRequest) and not message.is_transfer and self._is_content(now):\n"
+        "        if isinstance(message, VoteRequest) and not message.is_transfer and self._has_live_leader(now):\n"
         "            return\n",
         "",
     ),
@@ -305,7 +305,7 @@ BUGS: tuple[Bug, ...] = (
         "quorum of those who answer",
         "protocol.raft.quorum",
         ">= majority(len(config.voters))",
-        ">= majority(len(those))",
+        ">= majority(len(nodes))",
     ),
     Bug("majority off by one", "protocol.raft.quorum", "return voters // 2 + 1", "return (voters + 1) // 2"),
     # Replication.
@@ -361,8 +361,8 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "read without asking a majority",
         LEADERSHIP,
-        "heard = quorum_value(self._log.config, self._heard_seq)",
-        "heard = inf",
+        "confirmed_seq = quorum_value(self._log.config, self._heard_seq)",
+        "confirmed_seq = inf",
     ),
     Bug(
         "leadership handed to one that lags",
@@ -429,8 +429,8 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "promises kept in memory when the disk failed",
         "node.consensus.driver",
-        "            raft = await (self._begin_again(raft) if failed is None else self._recover(raft, failed))\n",
-        "            await (self._begin_again(raft) if failed is None else self._recover(raft, failed))\n"
+        "            raft = await (self._restart_core(raft) if failed is None else self._recover(raft, failed))\n",
+        "            await (self._restart_core(raft) if failed is None else self._recover(raft, failed))\n"
         "            self._context.raft = raft\n",
         CLUSTER,
     ),
@@ -445,7 +445,7 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "notice of a commit never sent",
         "node.consensus.commit_notifier",
-        "self.due = min(self.due, now + HOLD) if self._held else inf",
+        "self.due = min(self.due, now + MAX_NOTICE_DELAY) if self._held else inf",
         "self.due = inf",
         CLUSTER,
     ),
@@ -517,14 +517,14 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "names of hosts that are back forgotten",
         "node.plan.host.names",
-        "changed, self._lost = self._lost ^ lost, lost",
-        "changed, self._lost = lost - self._lost, lost",
+        "changed, self._lost_hosts = self._lost_hosts ^ lost, lost",
+        "changed, self._lost_hosts = lost - self._lost_hosts, lost",
         STATE,
     ),
     Bug(
         "alias left at the old name of a service",
         "node.plan.host.aliases",
-        "self._moved[service_id] = None\n        return True",
+        "self._changed[service_id] = None\n        return True",
         "return True",
         STATE,
     ),
@@ -629,7 +629,7 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "last administrator locked out",
         "node.state.tables.accounts",
-        'if row.kind != "admin" or txn.settings.get(PROVIDER) is None:',
+        'if row.kind != "admin" or txn.settings.get(PROVIDER_SETTING) is None:',
         "if True:",
         STATE,
     ),
@@ -792,7 +792,7 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "member that falls silent waits for its turn",
         "protocol.swim.probe",
-        "self._newly_silent(heard, now) or self._next_target()",
+        "self._newly_silent(last_received, now) or self._next_target()",
         "self._next_target()",
         GOSSIP,
     ),
@@ -843,8 +843,8 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "removed host keeps its vote for a moment",
         "node.plan.leader.members",
-        "if node in gone]\n",
-        "if node in gone and node not in lately_removed]\n",
+        "if node in removed]\n",
+        "if node in removed and node not in lately_removed]\n",
         CLUSTER,
     ),
     Bug(
@@ -858,42 +858,42 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "terms used up by a liar",
         ELECTION,
-        "        if term <= FREE_TERMS:\n",
+        "        if term <= TERM_THROTTLE_START:\n",
         "        if True:\n",
         LIES,
     ),
     Bug(
         "term that is too far ahead refused for good",
         ELECTION,
-        "return min(term, max(self.term, Term(self._rise_from + TERM_RISE)))",
-        "return term if term <= max(self.term, FREE_TERMS) + TERM_RISE else self.term",
+        "return min(term, max(self.term, Term(self._rise_from + MAX_TERM_RISE)))",
+        "return term if term <= max(self.term, TERM_THROTTLE_START) + MAX_TERM_RISE else self.term",
         LIES,
     ),
     Bug(
         "snapshot without room for a log behind it",
         "protocol.raft.following",
-        "if chunk.meta.index > max(FREE_INDEXES, self._log.last_index) + INDEX_RISE:",
+        "if chunk.meta.index > max(MAX_NATURAL_INDEX, self._log.last_index) + MAX_INDEX_JUMP:",
         "if False:",
         LIES,
     ),
     Bug(
         "death that nobody can refute",
         "protocol.swim.claims",
-        "        claim = self._within_reach(claim)\n",
+        "        claim = self._clamp_incarnation(claim)\n",
         "",
         LIES,
     ),
     Bug(
         "invented members taken in without a bound",
         "protocol.swim.claims",
-        "        if len(self._strangers) >= MAX_STRANGERS:\n",
+        "        if len(self._unknown_members) >= MAX_UNKNOWN_MEMBERS:\n",
         "        if False:\n",
         LIES,
     ),
     Bug(
         "entries dated by the leader's own clock",
         "node.consensus.clocks",
-        "return own_ms if abs(theirs - own_ms) <= APART_MS else theirs",
+        "return own_ms if abs(theirs - own_ms) <= MAX_SKEW_MS else theirs",
         "return own_ms",
         LIES,
     ),
@@ -1107,7 +1107,7 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "replacement of unhealthy containers ignores the strategy",
         "node.plan.leader.services.recovery",
-        "if _may_go(each, healthy)]",
+        "if _may_replace(each, healthy)]",
         "]",
         STATE_AND_SERVICES,
     ),
@@ -1213,15 +1213,15 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "restart goes on before the last batch serves",
         "node.plan.leader.services.restarts",
-        "if busy or kept.is_lacking:",
-        "if kept.is_lacking:",
+        "if busy or status.is_lacking:",
+        "if status.is_lacking:",
         SERVICES,
     ),
     Bug(
         "service shrinks before its successor serves",
         "node.plan.leader.services.to_service_upgrades",
-        "if not is_ready or _shrinks(plan, going):",
-        "if _shrinks(plan, going):",
+        "if not is_ready or _shrinks(plan, outgoing):",
+        "if _shrinks(plan, outgoing):",
         SERVICES,
     ),
     Bug(
@@ -1283,7 +1283,7 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "upgrade ends a rollback that is on its way",
         "node.state.tables.upgrades",
-        "    if rolls_back_well(row):\n",
+        "    if is_rollback_progressing(row):\n",
         "    if False:\n",
         SERVICES,
     ),
@@ -1339,7 +1339,7 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "drain moves all containers at once",
         "node.plan.leader.services.migration",
-        "max(1, service.scale // SHARE) - len(moving))",
+        "max(1, service.scale // BATCH_DIVISOR) - len(moving))",
         "service.scale)",
         SERVICES,
     ),
@@ -1353,15 +1353,15 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "one observer decides on health",
         "node.state.tables.health",
-        "if 2 * (len(said) - up) > len(observers):",
-        "if len(said) > up:",
+        "if 2 * (len(votes) - up) > len(observers):",
+        "if len(votes) > up:",
         SERVICES,
     ),
     Bug(
         "unhealthy containers replaced all at once",
         RECOVERY,
-        "ripe[: max(0, max(1, service.scale // SHARE) - busy)]",
-        "ripe",
+        "replaceable[: max(0, max(1, service.scale // BATCH_DIVISOR) - busy)]",
+        "replaceable",
         SERVICES,
     ),
     Bug(
@@ -1396,14 +1396,14 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "failed migration takes back the upgrade before it, too",
         "node.state.tables.upgrades",
-        "    if not _give_place_back(txn, row, row.upgrade):\n",
+        "    if not _restore_superseded(txn, row, row.upgrade):\n",
         "    if True:\n",
         SERVICES,
     ),
     Bug(
         "upgrade waits for ever for a migration that has failed",
         "node.plan.leader.services.dependencies",
-        "if wait.is_in_vain:",
+        "if wait.is_permanent:",
         "if False:",
         SERVICES,
     ),
@@ -1432,8 +1432,8 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "drained host runs containers past its deadline",
         "node.state.tables.drains",
-        'replace(row, desired="stopped") if runs_nothing(host) and row.desired == "running" else row',
-        "replace(row)",
+        "why_held(host, row) or is_past_drain_deadline(host)",
+        "why_held(host, row)",
         STATE_AND_SERVICES,
     ),
     Bug(
@@ -1520,7 +1520,7 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "later containers resolve the tag again",
         "node.state.builds",
-        "    if is_now and image not in service.builds:\n",
+        "    if is_current and image not in service.builds:\n",
         "    if False:\n",
         SERVICES,
     ),

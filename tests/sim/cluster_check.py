@@ -11,7 +11,7 @@ import trio
 from dns.zone import NAMESERVER_ADDRESS, Zone
 from node.capabilities.monitoring.plan.problems import undated_problems
 from node.commands import decode_proposal
-from node.consensus.clocks import Clocks
+from node.consensus.clocks import VoterClocks
 from node.model import Container, Service, State, host_of_node
 from node.plan.host.names import render_names
 from node.plan.host.peers import render_overlay
@@ -21,7 +21,7 @@ from node.ports import EngineContainer
 from node.state import state_digest
 from node.state.clock import MAX_BACK_MS
 from node.state.secrets import keys_of
-from node.state.service_states import STAGES
+from node.state.service_states import STATE_TRAITS
 from protocol.ids import Index, NodeId
 from protocol.raft.core import Raft
 from protocol.raft.messages import EntryKind
@@ -232,7 +232,7 @@ class Checker(Watcher):
 
     def _why_engines_differ(self, cluster: Cluster, state: State) -> str | None:
         for service in state.services.values():
-            if STAGES[service.state].runs and (lack := _lacks(service, state)):
+            if STATE_TRAITS[service.state].runs and (lack := _lacks(service, state)):
                 return lack
         for host in cluster.members():
             row = host_of_node(state, host.node)
@@ -329,7 +329,7 @@ def _why_hosts_lag(members: list[SimHost], state: State) -> str | None:
         view, consensus = host.life.node._monitoring.reporter.view(), host.life.consensus
         problems = {each.key for each in undated_problems(state, view, consensus.time_ms())}
         clock = (host.node, *consensus._times())
-        heard_of = {*consensus._clocks.alarms(*clock)} - {*Clocks().alarms(*clock)}
+        heard_of = {*consensus._clocks.alarms(*clock)} - {*VoterClocks().alarms(*clock)}
         # The end of a fault or of a clock alarm is rightly written to the log, so the idle time begins after it.
         # Waiting for it excuses nothing: the time to settle has a limit.
         is_done = {

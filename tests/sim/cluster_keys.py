@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 import trio
 
 from node.auth.ring import SIGNING
-from node.capabilities.keys.plan import PATIENCE
+from node.capabilities.keys.plan import STEP_TIMEOUT
 from node.capabilities.keys.shared_keys import NO_ROTATION, progress_of_rotation
 from node.model import State
 from protocol.ids import NodeId
@@ -32,7 +32,7 @@ class KeyWatch:
         progress, now = progress_of_rotation(rotation), trio.current_time()
         self._reached[host.node] = max(progress, self._reached.get(host.node, progress))
         before = (progress[0], progress[1] - 1)
-        if progress not in self._steps and before in self._steps and now < self._steps[before][0] + PATIENCE:
+        if progress not in self._steps and before in self._steps and now < self._steps[before][0] + STEP_TIMEOUT:
             # A removed host must not get the key, and its row may be purged before any state has shown it as down.
             present = {row.node for row in state.hosts.values() if row.removed is None}
             for node in (rotation.copies.keys() & present) - self._steps[before][1]:

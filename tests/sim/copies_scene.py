@@ -15,7 +15,7 @@ from typing import Any, cast
 import trio
 
 from node.commands import AnyCommand
-from node.membership.claims import Claims, Place
+from node.membership.claims import Claims, LocationFingerprint
 from node.model import Done, Host, Refused, RefusedError, State, host_of_node
 from node.peers.rpc import PeerCaller
 from node.ports import Unavailable
@@ -122,11 +122,11 @@ class Machine:
         world, folder = self.world, self.world.folder / self.address
         start = f"{world.rng.getrandbits(64):x}"
         machine = f"{self.address}"
-        place = Place(machine, f"{machine} {self.system}")
+        place = LocationFingerprint(machine, f"{machine} {self.system}")
         identity: Any = SimpleNamespace(current=SimpleNamespace(node=self.node, name="h", address=self.address))
         me = cast(Any, self)
         self.claims = Claims(identity, me, me, start, place, folder / "starts")
-        await self.claims.before_part()
+        await self.claims.claim_at_startup()
         world.note("runs", self.address)
         await self.claims.run()
 

@@ -14,7 +14,7 @@ from random import Random
 from msgspec.structs import replace
 
 from node.store.errors import CorruptStoreError
-from node.store.log import LogStore, Staging
+from node.store.log import LogStore, StagedSnapshot
 from node.store.records import CHUNK_BYTES
 from protocol.ids import Index, NodeId, Term
 from protocol.raft.messages import Entry, EntryKind, SnapshotMeta, make_config
@@ -47,7 +47,7 @@ class DiskStory:
         self._folder = in_memory_folder()
         self._generation = 0
         self._trace = sha256()
-        self._stagings: list[tuple[Staging, list[int]]] = []
+        self._stagings: list[tuple[StagedSnapshot, list[int]]] = []
         """Snapshots that are half written, and their steps to come."""
 
     @property

@@ -4,7 +4,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from node.auth.sessions import issue_session, read_session
-from node.membership.admission import Renewal
+from node.membership.admission import RenewalRequest
 from node.peers.rpc import LinkDownError, RequestFailedError
 from node.plan.api_names import API_NAMES_LABEL
 from node.ports import Unavailable
@@ -41,7 +41,7 @@ class ApiUsers:
 
     async def _certify(self, host: "Host") -> None:
         with suppress(LinkDownError, RequestFailedError, Unavailable, ProtocolError):
-            signed = await host.renewal.ask_certificate(Renewal(new_csr(host.node, new_key()), for_api=True))
+            signed = await host.renewal.request_certificate(RenewalRequest(new_csr(host.node, new_key()), for_api=True))
             self._look_at(host, signed)
 
     def _look_at(self, host: "Host", signed: bytes) -> None:

@@ -14,10 +14,17 @@ from node.consensus.driver import Consensus
 from node.consensus.leader_loop import LeaderLoop
 from node.membership.admission import Admission
 from node.membership.certificate_renewal import RENEW_RETRY, CertificateRenewal
-from node.membership.conversation import Conversation
+from node.membership.conversation import AnonymousConnection
 from node.membership.local_identity import LocalIdentity
-from node.membership.preflight import AskVersion, Local, PairReport, ProbeTarget, _judge_port, judge_mtu
-from node.membership.probes import ProbeService, Reached
+from node.membership.preflight import (
+    AskVersion,
+    LocalRequirements,
+    PairReport,
+    ProbeTarget,
+    _port_finding,
+    check_path_mtu,
+)
+from node.membership.probes import PortProbeResult, ProbeService
 from node.membership.readmission import Readmission
 from node.peers.credentials import TlsContexts
 from node.peers.link import LinkHooks
@@ -39,7 +46,7 @@ from protocol.pki import (
     renew_at,
     utc,
 )
-from protocol.probe import ANSWER_BYTES, ProbeKeys, decode_answer, encode_question
+from protocol.probe import RESPONSE_BYTES, ProbeKeys, decode_probe_response, encode_probe_request
 from protocol.seal import Keyring
 from protocol.wire import FrameReader
 from tests.fakes.consensus import run_here
@@ -210,17 +217,17 @@ async def probe(world: World, me: str, target: ProbeTarget, key: bytes) -> PairR
     keys, arrived = world.probed.get(target.address), 0
     for sequence in range(PROBES):
         await trio.sleep(world.wires.latency())
-        asked = encode_question(key, sequence, target.mtu)
-        world.asked.add(asked[:ANSWER_BYTES])
+        asked = encode_probe_request(key, sequence, target.mtu)
+        world.asked.add(asked[:RESPONSE_BYTES])
         for question in world.wires.carry(asked):
             answer = keys.answer(question, trio.current_time()) if keys else None
-            is_real = question[:ANSWER_BYTES] in world.asked
+            is_real = question[:RESPONSE_BYTES] in world.asked
             world.wires.check.require(answer is None or is_real, "a probe is answered that nobody sent")
             for packet in world.wires.carry(answer) if answer else ():
-                said = decode_answer(key, packet)
+                said = decode_probe_response(key, packet)
                 arrived = max(arrived, said.arrived_bytes if said else 0)
-    port = _judge_port(me, target, "peer port", "UDP", target.peer_port, Reached(0.01 if arrived else None))
-    return PairReport((port, judge_mtu(me, target.name, arrived or None, target.mtu)), arrived or None)
+    port = _port_finding(me, target, "peer port", "UDP", target.peer_port, PortProbeResult(0.01 if arrived else None))
+    return PairReport((port, check_path_mtu(me, target.name, arrived or None, target.mtu)), arrived or None)
 
 
 @dataclass(eq=False)
@@ -247,17 +254,17 @@ class Newcomer(JoinHostIO):
     now: Callable[[], float]
     rng: Random
 
-    async def look(self, local: Local, ask_version: AskVersion) -> tuple[Finding, ...]:
+    async def look(self, local: LocalRequirements, ask_version: AskVersion) -> tuple[Finding, ...]:
         return ()
 
-    async def connect(self, peers: Sequence[Endpoint], ca_pem: str) -> Conversation:
+    async def connect(self, peers: Sequence[Endpoint], ca_pem: str) -> AnonymousConnection:
         wires = self.world.wires
         me = Trust(certificates_from_pem(ca_pem), self.now)
         for peer in peers:
             await trio.sleep(wires.latency())
             there = wires.door_at(peer.address)
             if there is not None and (channel := wires.meet(self.address, there, me, node=None)):
-                return Conversation(cast(Any, channel), peer.address, peer.port)
+                return AnonymousConnection(cast(Any, channel), peer.address, peer.port)
         raise DecodeError("no member's peer port answers")
 
     def listener(self, keys: ProbeKeys, facts: JoinFacts, address: str) -> Listener:

@@ -11,10 +11,10 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.asymmetric.types import CertificatePublicKeyTypes
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
-from node.cli.joining.join import Joining, JoinRefusedError, join_cluster
+from node.cli.joining.join import JoinRefusedError, JoinSettings, join_cluster
 from node.config import FEATURE_LEVEL, VERSION
 from node.engine.memory import MemoryEngine
-from node.membership.conversation import Conversation
+from node.membership.conversation import AnonymousConnection
 from node.model import host_of_node
 from node.peers.outbox import NETWORK_ERRORS
 from protocol.admission import proof_of, refusal_of
@@ -145,7 +145,7 @@ class Newcomers:
         story.check.attempts[name] = Attempt(token)
         address = f"192.0.2.{name[1:]}"
         newcomer = Newcomer(story.world, address, lambda: story.wall() + skew, Random(f"{story.seed} {name}"))
-        joining = Joining(
+        joining = JoinSettings(
             name=name,
             address=address,
             underlay_mtu=1500,
@@ -199,7 +199,7 @@ class Newcomers:
 
     # Those who know the protocol and keep to none of its rules.
 
-    async def _converse(self) -> tuple[Newcomer, Conversation] | None:
+    async def _converse(self) -> tuple[Newcomer, AnonymousConnection] | None:
         story = self._story
         newcomer = Newcomer(story.world, "203.0.113.9", story.wall, self._rng)
         peers = [Endpoint(host.identity.address, 8090) for host in story.up()]

@@ -33,7 +33,7 @@ from node.membership.bootstrap import ClusterSettings, bootstrap_cluster
 from node.model import DEFAULT_ENVIRONMENT_ID, HostFacts, RefusedError, State, host_of_node
 from node.peers.rpc import LinkDownError, RequestFailedError
 from node.plan.authorization import authorize_command
-from node.plan.tokens import Maker, new_token_uuid
+from node.plan.tokens import TokenCreator, new_token_uuid
 from node.ports import Unavailable
 from node.state import apply_proposals
 from node.store.identity import DataFolder
@@ -226,9 +226,9 @@ class EntryStory:
     async def make_token(self, days: float, uses: int | None = None, *, is_sure: bool = False) -> None:
         """With `is_sure` it rests on neither the environment nor the account that may have ended."""
         environment = self.rng.choice([DEFAULT_ENVIRONMENT_ID, DEFAULT_ENVIRONMENT_ID, 7])
-        maker = self.rng.choice([Maker(), Maker("account", ANN)])
+        maker = self.rng.choice([TokenCreator(), TokenCreator("account", ANN)])
         if is_sure:
-            environment, maker = DEFAULT_ENVIRONMENT_ID, Maker()
+            environment, maker = DEFAULT_ENVIRONMENT_ID, TokenCreator()
         token = new_join_token(f"1a{environment}", ca_digest(self.ca), self.rng)
         ends = self.wall() + days * DAY
         self.check.keep_token(token, ends, maker, uses)
@@ -262,7 +262,7 @@ class EntryStory:
 
     async def _demote(self) -> None:
         """An administrator loses her rights, or gets them back."""
-        maker = Maker("account", ANN)
+        maker = TokenCreator("account", ANN)
         is_user = maker in self.check.ended
         if await self.ask_for(UpdateAccount(id=ANN, kind="admin" if is_user else "user")):
             self._end(maker, is_over=not is_user)

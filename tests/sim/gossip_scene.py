@@ -81,7 +81,7 @@ class GossipStory:
 
     def _hear_heartbeats(self) -> None:
         leader, *others = self.cluster.hosts
-        leader.swim.know_watched(lambda: self._heard)
+        leader.swim.set_watched(lambda: self._heard)
         self._heard |= {host.node: self.cluster.now for host in others if host.is_up and not host.is_paused}
 
     def _watch(self, seconds: float) -> None:

@@ -12,15 +12,15 @@ from random import Random
 
 from msgspec.structs import replace
 
-from node.consensus.clocks import Clocks, with_time
+from node.consensus.clocks import VoterClocks, with_time
 from node.state.clock import next_time
 from protocol.errors import DecodeError, ProtocolError
 from protocol.ids import Incarnation, Index, NodeId, Term
 from protocol.raft.core import Raft
-from protocol.raft.election import TERM_RISE
+from protocol.raft.election import MAX_TERM_RISE
 from protocol.raft.messages import (
-    LARGEST,
     MAX_DEPTH,
+    MAX_INT64,
     AppendReply,
     AppendRequest,
     PreVoteRequest,
@@ -39,10 +39,10 @@ from protocol.raft.messages import (
     encode_message,
     make_config,
 )
-from protocol.raft.relay import EVERYONE
+from protocol.raft.relay import FULL_SPAN
 from protocol.raft.snapshots import OutgoingSnapshot
 from protocol.raft.vocabulary import Snapshot
-from protocol.swim.claims import MAX_STRANGERS
+from protocol.swim.claims import MAX_UNKNOWN_MEMBERS
 from protocol.swim.messages import (
     MAX_INCARNATION,
     Alive,
@@ -63,7 +63,7 @@ from tests.sim.raft_story import RECOVERY, TROUBLE
 from tests.sim.swim_cluster import Host
 from tests.sim.tree_scene import TreeStory
 
-EXTREMES = (0, 1, 1 << 31, 1 << 53, (1 << 62) - 1, 1 << 62, (1 << 62) + 1, LARGEST - 1, LARGEST)
+EXTREMES = (0, 1, 1 << 31, 1 << 53, (1 << 62) - 1, 1 << 62, (1 << 62) + 1, MAX_INT64 - 1, MAX_INT64)
 INVENTED = 100
 """Members that the liar makes up at one time."""
 
@@ -111,16 +111,16 @@ class LyingMember(BoldStory):
         def number() -> int:
             return rng.choice(EXTREMES)
 
-        term = Term(rng.choice([*EXTREMES, raft.term, raft.term + 1, raft.term + TERM_RISE]))
+        term = Term(rng.choice([*EXTREMES, raft.term, raft.term + 1, raft.term + MAX_TERM_RISE]))
         index, other_term, granted = Index(number()), Term(number()), rng.random() < 0.5
-        meta = SnapshotMeta(Index(LARGEST), Term(1), make_config([self._liar]))
+        meta = SnapshotMeta(Index(MAX_INT64), Term(1), make_config([self._liar]))
         lies: Sequence[RaftMessage] = (
             VoteRequest(term, index, other_term, granted),
             PreVoteRequest(term, index, other_term),
             VoteReply(term, granted, True),
             VoteReply(term, False, False),
             AppendRequest(term, Index(0), Term(0), (), Index(number()), number()),
-            AppendRequest(term, Index(LARGEST), other_term, (), Index(number()), number()),
+            AppendRequest(term, Index(MAX_INT64), other_term, (), Index(number()), number()),
             AppendReply(term, granted, index, Index(number()), other_term, number()),
             SnapshotReply(term, index, number(), granted),
             SnapshotChunk(term, replace(meta, index=max(Index(1), index)), 100, 0, 0, b"never whole"),
@@ -149,7 +149,7 @@ class LyingRelay(LyingMember, TreeStory):
                 self._anybody(), self._anybody(), tuple(self._anybody() for _ in range(rng.choice([0, MAX_DEPTH])))
             )
             leader = rng.choice([raft.leader or raft.me, self._anybody()])
-            return Relayed(lie, leader, Index(rng.choice(EXTREMES)), rng.choice([span, EVERYONE]))
+            return Relayed(lie, leader, Index(rng.choice(EXTREMES)), rng.choice([span, FULL_SPAN]))
         if isinstance(lie, AppendReply | SnapshotReply) and rng.random() < 0.5:
             return replace(self._report(raft), reply=lie)
         return lie
@@ -166,7 +166,7 @@ class LyingRelay(LyingMember, TreeStory):
         return RelayReply(reply, index(), tuple(stragglers))
 
     def _anybody(self) -> NodeId:
-        return self._lies.choice([*sorted(self.cluster.members), EVERYONE.first, EVERYONE.last])
+        return self._lies.choice([*sorted(self.cluster.members), FULL_SPAN.first, FULL_SPAN.last])
 
 
 class LyingGossip(GossipStory):
@@ -183,7 +183,7 @@ class LyingGossip(GossipStory):
 
     def _watch(self, seconds: float) -> None:
         for host in self.cluster.hosts:
-            host.swim.know_hosts(self._hosts.__contains__)
+            host.swim.set_host_check(self._hosts.__contains__)
         if self.cluster.now < self._quiet_from:
             self._lie()
         super()._watch(seconds)
@@ -221,7 +221,7 @@ class LyingGossip(GossipStory):
 
     def _check(self, host: Host) -> None:
         super()._check(host)
-        most = len(self._hosts) + MAX_STRANGERS
+        most = len(self._hosts) + MAX_UNKNOWN_MEMBERS
         self._require(len(host.swim.members) <= most, f"{host.number} knows {len(host.swim.members)} members")
 
 
@@ -242,12 +242,12 @@ class LyingClocks:
             now += rng.choice([0.1, 5.0, 600.0])
             right = first + int(now * 1000)
             if number % 20 == 0:
-                wrong, shown = rng.choice(voters), rng.choice([1, right // 2, 2 * right, LARGEST])
+                wrong, shown = rng.choice(voters), rng.choice([1, right // 2, 2 * right, MAX_INT64])
             clocks = {voter: shown if voter == wrong else right + rng.randint(-9000, 9000) for voter in voters}
-            leader, told, fewest = rng.choice(voters), Clocks(), len(voters) // 2 + 1
+            leader, told, fewest = rng.choice(voters), VoterClocks(), len(voters) // 2 + 1
             if number % 50 == 10:
                 # As the only voter of earlier days had it: of two clocks none could tell which is right.
-                last, fewest = LARGEST, len(voters)
+                last, fewest = MAX_INT64, len(voters)
             for voter in rng.sample(voters, rng.randint(fewest, len(voters))):
                 if voter != leader:
                     told.note(voter, with_time(VoteReply(Term(1), True, False), clocks[voter]), now)

@@ -22,7 +22,7 @@ from node.model import Done, Refused, RefusedError, State
 from node.peers.stream_ends import MemoryStreamEnd, StreamClosed, memory_stream
 from node.peers.stream_messages import Ended
 from node.peers.streams import StreamFailed
-from node.plan.leader.placement.arrival import find_cargoes
+from node.plan.leader.placement.arrival import find_migration_groups
 from node.plan.leader.rounds import ClusterView, Planner
 from node.ports import CopyPass, EngineError, Unavailable
 from node.runtime.error_groups import first_error
@@ -218,7 +218,7 @@ class MovesStory:
         state = self.log[-1]
         source = state.hosts[self.runs_on or 0]
         target = self.rng.choice([host.id for host in self.hosts if host.id != source.id])
-        (cargo,) = find_cargoes(state, source)
+        (cargo,) = find_migration_groups(state, source)
         uuid = f"move-{len(self.log)}"
         asked = c.MoveVolume(uuid=uuid, host_id=source.id, target_id=target, volumes=cargo.volumes, overwrites=True)
         assert isinstance(result := self.commit(asked), Done), result

@@ -22,7 +22,7 @@ from node.commands import AdmitHost, InitCluster, SealCaKey, SingleCommand
 from node.config import API_PORT, FEATURE_LEVEL, Folders
 from node.consensus.errors import ErrorLog
 from node.membership.admission import ROLE, seal_ca_key
-from node.membership.claims import Place
+from node.membership.claims import LocationFingerprint
 from node.model import DEFAULT_ENVIRONMENT_ID, HealthCheck
 from node.network.names.resolvers import HostResolvers
 from node.network.names.zone_feeder import ZoneServer
@@ -187,7 +187,7 @@ def make_node(folder: Path, seeds: Sequence[tuple[str, int]], zones: ZoneServer,
         return ()
 
     usual = {
-        "place": Place(folder.name, folder.name),
+        "place": LocationFingerprint(folder.name, folder.name),
         "peer_listeners": [],
         "open_api_listeners": open_api_listeners,
         "find_dns_server": find_dns_server,

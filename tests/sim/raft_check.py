@@ -166,7 +166,7 @@ class Checker:
         """5.2: a snapshot arrives as it was sent, unless it was damaged on the way."""
         assert member.raft is not None
         member.has_spoilt = member.has_spoilt or is_spoiling
-        spoilt = member.raft._following.incoming.spoilt_wholes
+        spoilt = member.raft._following.incoming.corrupt_snapshots
         self.require(spoilt == 0 or member.has_spoilt, f"{member.name[0]} put a snapshot together wrongly")
 
     def check_contact(self, member: Member, now: float, bound: float) -> None:

@@ -21,9 +21,9 @@ from node.commands import (
     SingleCommand,
 )
 from node.engine.memory import MemoryEngine, first_digest
-from node.host.agent import carry_out
+from node.host.agent import execute_action
 from node.model import DEFAULT_ENVIRONMENT_ID, Container, Done, HostFacts, State
-from node.model.sealing import copy_key, draw_key
+from node.model.sealing import copy_key, generate_key_pair
 from node.plan.host.agent import plan_host
 from node.plan.host.agent_steps import (
     AgentMemory,
@@ -116,7 +116,7 @@ def _founded() -> State:
     for number in range(1, HOSTS + 1):
         state = done(state, replace(admit(number), seal_key=public_of(_seal_private(number))))
         state = done(state, ReportHost(node=node_id(number), facts=HostFacts(memory_bytes=MEMORY)))
-    private, public = draw_key(rng)
+    private, public = generate_key_pair(rng)
     copies = {name: box for host in state.hosts.values() for name, box in copy_key(private, host, rng).items()}
     key = AddEnvironmentKey(uuid="key", environment_id=DEFAULT_ENVIRONMENT_ID, after=0, public=public, copies=copies)
     return with_stack(done(state, key))
@@ -243,7 +243,7 @@ class World:
         for action in due:
             self.note(f"h{machine.id}", type(action).__name__, action.key[:8], action.why)
             try:
-                result = await carry_out(machine.engine, action, _seal_private(machine.id))
+                result = await execute_action(machine.engine, action, _seal_private(machine.id))
             except EngineError as error:
                 machine.memory = note_failed(machine.memory, action, error.code, str(error), self.now)
             else:

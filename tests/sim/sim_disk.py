@@ -15,7 +15,7 @@ from typing import Literal
 
 import trio
 
-from node.store.errors import NoRoomError, StoreFailedError
+from node.store.errors import DiskSpaceError, StoreFailedError
 from node.store.log import LogStore
 from protocol.ids import Index
 from protocol.raft.vocabulary import Output, SavedState, Snapshot
@@ -113,7 +113,7 @@ class StoreDisk:
 
     async def save_snapshot(self, snapshot: Snapshot) -> None:
         if self.free is not None and self.free < len(snapshot.state):
-            raise NoRoomError(self.path, len(snapshot.state), self.free)
+            raise DiskSpaceError(self.path, len(snapshot.state), self.free)
         await self._put(lambda: self._opened().save_snapshot(snapshot), lambda disk: keep(disk, snapshot))
 
     async def _put(self, act: Callable[[], None], shadow: Callable[[Disk], None]) -> None:

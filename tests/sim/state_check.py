@@ -14,8 +14,8 @@ from node.plan.host.names import DOMAIN, MAX_LABEL, NameRenderer, is_preferred, 
 from node.state import apply_proposal, state_digest
 from node.state.clock import MAX_BACK_MS
 from node.state.rules.privileges import host_privileges
-from node.state.tables.drains import runs_nothing
-from node.state.units import uses_of
+from node.state.tables.drains import is_past_drain_deadline
+from node.state.units import unit_dependencies
 from protocol.ids import NodeId
 from tests.fakes.invariants import check_invariants
 from tests.sim.state_history import HistoryChecker
@@ -141,7 +141,7 @@ class StateChecker:
     def _check_containers(self, state: State) -> None:
         """Note which containers an agent may stop; each must fit on its host and stay there."""
         for row in state.containers.values():
-            is_quiet = row.host_id is not None and runs_nothing(state.hosts[row.host_id])
+            is_quiet = row.host_id is not None and is_past_drain_deadline(state.hosts[row.host_id])
             if row.killed_start is not None:
                 self._killed.add((row.uuid, row.killed_start))
             if row.desired != "running" or row.removed is not None or row.restarts_wanted or is_quiet:
@@ -265,11 +265,11 @@ class StateChecker:
                 needed = [
                     each
                     for each in wanted.values()
-                    if each is row or (uses_of(row.launch) and each.deployment_unit == row.deployment_unit)
+                    if each is row or (unit_dependencies(row.launch) and each.deployment_unit == row.deployment_unit)
                 ]
                 may_lack = any(self._may_lack_image(each, host) for each in needed)
                 may_lack |= row.desired == "running" and any(lacks_value(state, each) for each in needed)
-                is_to_run = row.desired == "running" and not runs_nothing(host)
+                is_to_run = row.desired == "running" and not is_past_drain_deadline(host)
                 differs = is_to_run != (status == "running") and not may_have_ended and not may_lack
                 if row.desired == "removed" or differs:
                     return f"{row.name} on {seat.name} is {status}, not {row.desired}"

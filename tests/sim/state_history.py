@@ -4,7 +4,7 @@ from collections import defaultdict
 
 from node.commands import Proposal, SingleCommand
 from node.model import HISTORY_KINDS, TABLES, Container, Done, State, history_id
-from node.state.history import cut
+from node.state.history import truncate_field
 
 ACTS = 5
 """Changes of an object by people that it remembers at least."""
@@ -33,7 +33,7 @@ class HistoryChecker:
             return None
         is_part = isinstance(new, Container) and new.service_id is not None
         found = history_id("service", new.service_id) if is_part else history_id(kind, new.id)
-        acts = self._acts[found] = [*self._acts[found], (cut(command.who, "who"), state.last_at)][-ACTS:]
+        acts = self._acts[found] = [*self._acts[found], (truncate_field(command.who, "who"), state.last_at)][-ACTS:]
         events = state.histories[found].events
         for who, at in acts:
             if not any(event.who == who and (event.first or event.at) <= at <= event.at for event in events):

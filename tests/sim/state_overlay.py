@@ -11,10 +11,10 @@ from node.model import Host, State, host_of_node
 from node.plan.host.overlay import OverlayPlan, plan_overlay, report_overlay
 from node.plan.host.overlay_model import (
     ROUTE_PROTOCOL,
-    Facts,
     Interface,
     InterfaceAddress,
     Mode,
+    NetworkFacts,
     OverlayConfig,
     gateway_of,
 )
@@ -146,7 +146,7 @@ def _neighbours(state: State, host: Host) -> dict[NodeId, str]:
     return {row.node: row.subnet for row in rows if row.id != host.id}
 
 
-def _bare(seat: Seat) -> Facts:
+def _bare(seat: Seat) -> NetworkFacts:
     """A host with an underlay and Docker's bridge."""
     assert seat.state is not None
     host = host_of_node(seat.state, seat.node)
@@ -154,4 +154,4 @@ def _bare(seat: Seat) -> Facts:
     if host is not None:
         addresses.append(InterfaceAddress("corral0", gateway_of(host.subnet), 24, "corral0"))
     links = (Interface("eth0", "", 1500, True), Interface("corral0", "bridge", 1440, True))
-    return Facts(links, tuple(addresses), iptables=dict.fromkeys(CHAINS, ()), ip_forward=False)
+    return NetworkFacts(links, tuple(addresses), iptables=dict.fromkeys(CHAINS, ()), ip_forward=False)

@@ -13,7 +13,7 @@ from typing import get_args
 import msgspec
 from msgspec.structs import replace
 
-from node.auth.sessions import SESSION_MS, Session, times_ended
+from node.auth.sessions import SESSION_MS, Session, cluster_session_counter
 from node.commands import (
     AnyCommand,
     Batch,
@@ -31,7 +31,7 @@ from node.commands import (
 )
 from node.config import FEATURE_LEVEL
 from node.engine.memory import PRIVATE_REGISTRY
-from node.host.agent import carry_out
+from node.host.agent import execute_action
 from node.model import DEFAULT_ENVIRONMENT_ID, ContainerStatus, EngineHealth, host_of_node
 from node.plan.authorization import authorize_command
 from node.plan.host.agent import plan_host
@@ -254,7 +254,7 @@ class StateStory:
                 self.now + seat.skew_ms + self.rng.choice([10_000, 10_000, 60_000, SESSION_MS]),
             )
             assert seat.state is not None
-            counter = account.sessions + times_ended(seat.state)
+            counter = account.sessions + cluster_session_counter(seat.state)
             self.check.sessions.append(Session(account.id, counter, f"s{number}", ends))
 
     def _plan(self, _: Seat) -> None:
@@ -327,7 +327,7 @@ class StateStory:
         action = seat.busy.pop(self.rng.randrange(len(seat.busy)))
         self.check.acts(seat, action)
         try:
-            result = await carry_out(seat.engine, action, seat.seal_private)
+            result = await execute_action(seat.engine, action, seat.seal_private)
         except EngineError as error:
             seat.memory = note_failed(seat.memory, action, error.code, str(error), self.now)
         else:

@@ -3,7 +3,7 @@
 from node.commands import ChangeStackUpgrade, RemoveHost, RollBackFailedUpgrade, SetContainerDesired, SingleCommand
 from node.model import Container, Service, State
 from node.state.resources.volumes import MOVE_LABEL
-from node.state.service_states import STAGES
+from node.state.service_states import STATE_TRAITS
 
 OWN_DATA = "data:/data"
 """A volume that is only on the container's host."""
@@ -82,7 +82,7 @@ def why_wrong_end(before: State | None, state: State) -> str | None:
 
 def is_stuck(service: Service) -> bool:
     """Whether a service is still on its way somewhere without a reason that a person could see to."""
-    is_resting = service.state in STAGES[service.state].settles and service.state in (
+    is_resting = service.state in STATE_TRAITS[service.state].settles and service.state in (
         *("inactive", "active", "activating", "updating-active", "upgraded", "canceled-upgrade"),
     )
     # Only an upgrade needs a successor: its rollback does not.

@@ -20,7 +20,7 @@ from node.config import FEATURE_LEVEL
 from node.engine.memory import PRIVATE_REGISTRY
 from node.model import DEFAULT_ENVIRONMENT_ID, TABLES, Domain, HealthCheck, HostFacts, LaunchConfig, Sidekick, State
 from node.state.rules.privileges import PULL_LABEL
-from node.state.service_states import Move, states_before
+from node.state.service_states import ServiceAction, states_allowing
 from node.state.units import PRIMARY_LAUNCH_CONFIG
 from tests.fakes.states import LOADED, node_id
 from tests.sim.state_parts import IMAGE, PRIVATE_IMAGE, admission
@@ -249,11 +249,11 @@ def some(low: int, high: int) -> Draw:
     return lambda wisher: wisher.rng.randint(low, high)
 
 
-def ready_for(move: Move) -> Draw:
+def ready_for(move: ServiceAction) -> Draw:
     """Mostly a service whose state allows the move: chance alone seldom gets through all steps of an upgrade."""
 
     def draw(wisher: Wisher) -> int:
-        ready = [row.id for row in wisher.state.services.values() if row.state in states_before(move)]
+        ready = [row.id for row in wisher.state.services.values() if row.state in states_allowing(move)]
         return wisher.rng.choice(ready) if ready and wisher.rng.random() < 0.8 else wisher.row("services")
 
     return draw

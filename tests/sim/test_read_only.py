@@ -6,7 +6,7 @@ import pytest
 import trio
 
 from node.commands import SetSetting
-from node.plan.host.problems import WELL_AFTER
+from node.plan.host.problems import HEALTHY_AFTER
 from node.plan.leader.quotas.log_limit import LAST_RETRY
 from protocol.ids import NodeId
 from protocol.raft.voters import REPLACE_AFTER
@@ -74,7 +74,7 @@ async def stay_full(cluster: Cluster, host: SimHost) -> None:
     assert len(voters(cluster)) == VOTERS
     replaced = voters(cluster)
     host.disk.trouble = None
-    await trio.sleep(WELL_AFTER + 10)
+    await trio.sleep(HEALTHY_AFTER + 10)
     assert voters(cluster) == replaced
 
 

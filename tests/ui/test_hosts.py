@@ -10,7 +10,7 @@ from playwright.sync_api import Page, expect
 from node.capabilities.monitoring.plan.usage_history import LENGTHS, STEPS, UsageReading, used_between
 from node.capabilities.monitoring.usage_ring import UsageRing
 from node.config import Folders
-from node.installation.container import run_line
+from node.installation.container import docker_run_command
 from node.ports import UsageCounters
 from scripts.lightlib.cluster import LightCluster, LightNode
 from tests.ui.conftest import NETWORK, address_of, wait_state
@@ -86,7 +86,9 @@ def test_host_joins_by_the_pasted_line_and_appears(page: Page, tmp_path: Path) -
         expect(page.get_by_text("sha256sum")).to_contain_text("| sudo env CATTLE_HOST_LABELS='owner=the shop' sh -s")
         contained = shlex.split(page.get_by_text("sudo docker run").inner_text())
         words = ["join", first.url, "--token", contained[-1]]
-        assert contained[1:] == shlex.split(run_line(words, Folders(), variables=["CATTLE_HOST_LABELS=owner=the shop"]))
+        assert contained[1:] == shlex.split(
+            docker_run_command(words, Folders(), variables=["CATTLE_HOST_LABELS=owner=the shop"])
+        )
         line = page.get_by_text(f"corral join {first.url}").inner_text()
         assert line.endswith(" --detach")
         assert contained[-1] in shlex.split(line)

@@ -10,7 +10,7 @@ import trio
 from playwright.sync_api import Browser, Page
 
 from node.api.routes import make_routes
-from node.api.sockets.proxying import Proxying
+from node.api.sockets.proxying import ContainerProxy
 from node.http.server.messages import HttpLimits, Request
 from node.http.server.server import ConnectionPool
 from node.http.server.websocket import handshake_headers
@@ -40,7 +40,7 @@ class Node:
     async def serve(self, started: Queue[Callable[[], None]]) -> None:
         scene = await with_page()
         self.token = (await scene.access("proxy"))["token"]
-        proxying = Proxying(
+        proxying = ContainerProxy(
             Streams(ME, scene.replica, self.engine, NoLink()), scene.replica, KEYS, scene.replica.now_ms
         )
         routes = make_routes(scene.client.api, proxying)

@@ -1,1 +1,1 @@
-"""The audit log's entries of API requests."""
+"""Audit logging of API requests: building entries, redacting secrets, and writing them in batches."""

@@ -11,7 +11,7 @@ from typing import Any
 
 import msgspec
 
-from node.api.audit.redaction import HIDDEN, is_telling, to_text, without_secrets
+from node.api.audit.redaction import HIDDEN, is_sensitive_name, to_bounded_json, without_secrets
 from node.api.calls.access import login_of
 from node.api.calls.call import Call
 from node.api.calls.ids import format_id, parse_id
@@ -29,8 +29,8 @@ from node.state.tables.members import find_account
 
 UI_NAMES = {"environment": "stack", "project": "environment"}
 """Types that have another name in the UI than in the API."""
-UNTOLD = ("publish", "scripts", "userPreference")
-READING = ("exportconfig", "images", "logs", "lookup")
+UNAUDITED_TYPES = ("publish", "scripts", "userPreference")
+UNAUDITED_ACTIONS = ("exportconfig", "images", "logs", "lookup")
 """Actions that change nothing, give no access and test no secret.  All others are logged."""
 
 _VERBS = {"POST": "create", "PUT": "update", "DELETE": "delete"}
@@ -39,7 +39,7 @@ _ID = re.compile(r"[\w.:!-]{1,100}\Z")
 
 @dataclass(slots=True)
 class AuditedRequest:
-    """What is known of a request other than GET."""
+    """A request other than GET, with the context that its audit entry needs."""
 
     request: Request
     method: str
@@ -47,11 +47,11 @@ class AuditedRequest:
     params: list[tuple[str, str]] = field(default_factory=list)
     caller: Caller = ANONYMOUS
     call: Call | None = None
-    """The resource before the change; None for an unknown caller."""
+    """The call, whose state has the resource as it was before the change; None for an unknown caller."""
 
 
-def is_worth(status: int) -> bool:
-    """Whether an answer with this status is logged."""
+def is_audited_status(status: int) -> bool:
+    """Return whether a response with this HTTP status is logged."""
     return status < 400 or status in (401, 403, 429) or status >= 500
 
 
@@ -59,7 +59,7 @@ def entry_of(
     audited: AuditedRequest, response: Response, state: State, host: Host | None, now: int
 ) -> AuditEntry | None:
     """Return the audit entry for a request and its answer, or None."""
-    if not is_worth(response.status):
+    if not is_audited_status(response.status):
         return None
     body = _object(response.body)
     if (audited.path.type or "").lower() in ("token", "tokens"):
@@ -67,7 +67,7 @@ def entry_of(
     found = _subject(audited)
     if found is None or body.get("type") == STACK_PLAN.id:
         return None
-    definition, verb, taken = found
+    definition, verb, input_type = found
     caller = audited.caller
     resource_id = _resource_id(audited.path, body)
     is_known = caller.kind != "anonymous"
@@ -82,9 +82,11 @@ def entry_of(
         resource_type=definition.id,
         resource_id=resource_id,
         code=response.status,
-        request=_kept(taken, _sent(audited), resource_id) if is_known else "",
-        response=_kept(BY_ID.get(str(body.get("type"))), body, resource_id) if is_known else "",
-        before=_kept(definition, _before(audited, definition, body), resource_id) if response.status < 400 else "",
+        request=_redacted_json(input_type, _request_body(audited), resource_id) if is_known else "",
+        response=_redacted_json(BY_ID.get(str(body.get("type"))), body, resource_id) if is_known else "",
+        before=_redacted_json(definition, _previous_values(audited, definition, body), resource_id)
+        if response.status < 400
+        else "",
     )
 
 
@@ -100,7 +102,7 @@ def _subject(audited: AuditedRequest) -> tuple[Definition, str, Definition | Non
     """Return the changed type, the kind of change, and the type of the request's body."""
     path = audited.path
     definition = BY_PATH.get((path.type or "").lower())
-    if definition is None or definition.id in UNTOLD:
+    if definition is None or definition.id in UNAUDITED_TYPES:
         return None
     wanted = next((value for name, value in audited.params if name == "action"), None)
     if audited.method == "POST" and path.link is not None:
@@ -109,13 +111,13 @@ def _subject(audited: AuditedRequest) -> tuple[Definition, str, Definition | Non
     if audited.method != "POST" or path.id is None or wanted is None:
         return definition, _VERBS[audited.method], definition
     action = next((each for each in definition.actions if each.name == wanted.lower()), None)
-    if action is None or action.name in READING:
+    if action is None or action.name in UNAUDITED_ACTIONS:
         return None
     return definition, action.name, definition if action.name == "update" else BY_ID.get(action.input or "")
 
 
-def _before(audited: AuditedRequest, definition: Definition, body: Mapping[str, Any]) -> Mapping[str, Any]:
-    """Return the earlier values of the state and of the fields that were sent, where the answer has others."""
+def _previous_values(audited: AuditedRequest, definition: Definition, body: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Return the earlier values of `state` and of the fields that were sent, where the response differs."""
     call, path = audited.call, audited.path
     is_one = path.id is not None and path.link is None and body.get("type") in BY_ID
     row = definition.find(call, path.id or "") if call and is_one and definition.find else None
@@ -123,7 +125,7 @@ def _before(audited: AuditedRequest, definition: Definition, body: Mapping[str, 
     if call is None or values is None:
         return {}
     old = values(call, row)
-    found = {name: old[name] for name in (*_sent(audited), "state") if name in old and name in body}
+    found = {name: old[name] for name in (*_request_body(audited), "state") if name in old and name in body}
     # Converted to JSON and back, so that tuples compare as lists.
     found = msgspec.json.decode(msgspec.json.encode(found))
     return {name: value for name, value in found.items() if value != body[name]}
@@ -131,11 +133,11 @@ def _before(audited: AuditedRequest, definition: Definition, body: Mapping[str, 
 
 def _resource_id(path: ResourcePath, body: Mapping[str, Any]) -> str | None:
     """Return the id of the created or changed resource, from the answer or else from the request."""
-    made = body.get("id") if body.get("type") != "error" else None
+    resource_id = body.get("id") if body.get("type") != "error" else None
     audited = path.id if path.link is None else None
-    if audited is not None and (made is None or parse_id(audited) != parse_id(str(made))):
-        made = audited
-    return made if isinstance(made, str) and _ID.match(made) else None
+    if audited is not None and (resource_id is None or parse_id(audited) != parse_id(str(resource_id))):
+        resource_id = audited
+    return resource_id if isinstance(resource_id, str) and _ID.match(resource_id) else None
 
 
 def _environment(
@@ -177,37 +179,39 @@ def _name(state: State, account_id: int | None) -> str:
     return login_of(state, account_id) or (account and account.name) or format_id("account", account_id) or ""
 
 
-def _sent(audited: AuditedRequest) -> Mapping[str, Any]:
+def _request_body(audited: AuditedRequest) -> Mapping[str, Any]:
     try:
         return parse_body(audited.request, audited.params)
     except ApiError:
         return {}
 
 
-def _kept(definition: Definition | None, body: Mapping[str, Any], resource_id: str | None) -> str:
+def _redacted_json(definition: Definition | None, body: Mapping[str, Any], resource_id: str | None) -> str:
     """Return the JSON that the log keeps of a body."""
     if body.get("type") == "error":
         # Without the detail, which may repeat input.
-        return to_text({name: body[name] for name in ("type", "status", "code", "fieldName") if name in body}, MAX_TEXT)
+        return to_bounded_json(
+            {name: body[name] for name in ("type", "status", "code", "fieldName") if name in body}, MAX_TEXT
+        )
     if definition is None:
         return "{}"
-    kept = without_secrets(definition.id, body)
-    if definition.id in ("setting", "activeSetting") and is_telling(resource_id or ""):
-        kept |= {name: HIDDEN for name in ("value", "activeValue") if name in kept}
-    return to_text(kept, MAX_TEXT)
+    redacted = without_secrets(definition.id, body)
+    if definition.id in ("setting", "activeSetting") and is_sensitive_name(resource_id or ""):
+        redacted |= {name: HIDDEN for name in ("value", "activeValue") if name in redacted}
+    return to_bounded_json(redacted, MAX_TEXT)
 
 
 def _entry_of_login(
     audited: AuditedRequest, body: Mapping[str, Any], status: int, state: State, now: int
 ) -> AuditEntry | None:
-    """A login, a failed login or a logout; if the login does not exist, its name is not kept."""
+    """Return the entry for a login, failed login or logout.  A login name that does not exist is not recorded."""
     is_login = audited.method == "POST"
     account_id = parse_id(str(body.get("accountId"))) if is_login else audited.caller.account_id
-    login = str(_sent(audited).get("code")).partition(":")[0].lower()
+    login = str(_request_body(audited).get("code")).partition(":")[0].lower()
     row = next((each for each in state.passwords.values() if each.login.lower() == login), None)
     row = row if is_login and account_id in (None, row and row.account_id) else None  # The name is only a claim.
     who = row.login if row else _name(state, account_id)
-    meant = row.account_id if row else account_id
+    target_id = row.account_id if row else account_id
     return AuditEntry(
         created=now,
         event=LOGIN if is_login else LOGOUT,
@@ -216,6 +220,6 @@ def _entry_of_login(
         auth_type="TokenAuth" if status < 400 else None,
         client=audited.request.client,
         resource_type="account",
-        resource_id=format_id("account", meant),
+        resource_id=format_id("account", target_id),
         code=status,
     )

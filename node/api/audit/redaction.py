@@ -1,7 +1,7 @@
-"""Removes secrets from requests and answers before they are logged.
+"""Redacts secrets from request and response bodies before they enter the audit log.
 
-Hidden are passwords, secrets that are shown once, fields in which users write secrets, fields with telling names, and
-the values of free maps except labels.  In doubt a value is hidden: a secret that was removed from a service would
+It hides passwords, secrets that are shown once, fields in which users write secrets, fields with sensitive names, and
+the values of free-form maps except labels.  In doubt a value is hidden: a secret that was removed from a service would
 otherwise remain readable in the audit log.
 """
 
@@ -17,13 +17,13 @@ from node.api.definitions import BY_ID
 from node.api.definitions.definition import Field
 
 HIDDEN = "(hidden)"
-CUT = "…"
+ELLIPSIS = "…"
 MAX_KEPT = 64
 """The most entries of a list or a map that are kept."""
 MAX_CHARS = 1024
 """The longest text that is kept; longer ones are files or keys."""
 
-_TELLING = re.compile(r"pass|pwd|secret|token|credential|private|auth|jwt|cookie|key\Z", re.IGNORECASE)
+_SENSITIVE_NAME = re.compile(r"pass|pwd|secret|token|credential|private|auth|jwt|cookie|key\Z", re.IGNORECASE)
 _WRAPPED = re.compile(r"(?:array|map)\[(.+)\]\Z")
 _WORD = re.compile(r"\S+")
 _SECRETS = (
@@ -37,9 +37,9 @@ _SECRETS = (
 _SUSPICIOUS = re.compile(r"://|basic|bearer|pass|pwd|secret|token|credential|auth|key", re.IGNORECASE)
 
 
-def is_telling(name: str) -> bool:
+def is_sensitive_name(name: str) -> bool:
     """Whether a field of this name probably contains a secret."""
-    return _TELLING.search(name) is not None
+    return _SENSITIVE_NAME.search(name) is not None
 
 
 class _Rule(msgspec.Struct, frozen=True):
@@ -63,8 +63,8 @@ def _rules(type_id: str) -> Mapping[str, _Rule]:
 def _rule(name: str, spec: Field) -> _Rule:
     wrapped = _WRAPPED.match(spec.type)
     inner = wrapped[1] if wrapped else spec.type
-    is_telling_text = spec.type in ("string", "array[string]") and is_telling(name)
-    is_hidden = spec.type == "password" or spec.is_once or spec.is_private or is_telling_text
+    is_sensitive_text = spec.type in ("string", "array[string]") and is_sensitive_name(name)
+    is_hidden = spec.type == "password" or spec.is_once or spec.is_private or is_sensitive_text
     is_free = not inner.startswith(("enum", "date", "reference["))
     return _Rule(is_hidden, inner if inner in BY_ID else None, name == "labels", is_free)
 
@@ -72,14 +72,14 @@ def _rule(name: str, spec: Field) -> _Rule:
 def without_secrets(type_id: str, body: Mapping[str, Any]) -> dict[str, Any]:
     """Return the fields that are set, with secrets hidden."""
     rules = _rules(type_id)
-    return {name: _keep(rules[name], value) for name, value in body.items() if name in rules and _is_set(value)}
+    return {name: _redact(rules[name], value) for name, value in body.items() if name in rules and _is_set(value)}
 
 
 def _is_set(value: Any) -> bool:
     return bool(value) or value is False or value == 0
 
 
-def _keep(rule: _Rule, value: Any) -> Any:
+def _redact(rule: _Rule, value: Any) -> Any:
     if rule.is_hidden:
         return HIDDEN
     match value:
@@ -88,33 +88,35 @@ def _keep(rule: _Rule, value: Any) -> Any:
         case Mapping() if rule.inner is not None:
             return without_secrets(rule.inner, value)
         case Mapping():
-            return _keep_map(value, shows=rule.shows)
+            return _redact_map(value, shows_values=rule.shows)
         case list():
-            return _keep_list(value, rule.inner)
+            return _redact_list(value, rule.inner)
     return value
 
 
-def _keep_map(items: Mapping[str, Any], *, shows: bool) -> dict[str, Any]:
+def _redact_map(items: Mapping[str, Any], *, shows_values: bool) -> dict[str, Any]:
     """Keep all names, but values only where they are meant to be seen."""
     return {
-        name[:MAX_CHARS]: _scrub(value) if shows and isinstance(value, str) and not is_telling(name) else HIDDEN
+        name[:MAX_CHARS]: _scrub(value)
+        if shows_values and isinstance(value, str) and not is_sensitive_name(name)
+        else HIDDEN
         for name, value in islice(items.items(), MAX_KEPT)
     }
 
 
-def _keep_list(items: Sequence[Any], inner: str | None) -> list[Any]:
-    kept: list[Any] = []
+def _redact_list(items: Sequence[Any], inner: str | None) -> list[Any]:
+    redacted: list[Any] = []
     for item in items[:MAX_KEPT]:
         match item:
             case str():
-                kept.append(_scrub(item))
+                redacted.append(_scrub(item))
             case Mapping() if inner is not None:
-                kept.append(without_secrets(inner, item))
+                redacted.append(without_secrets(inner, item))
             case int() | float():
-                kept.append(item)
+                redacted.append(item)
             case _:
-                kept.append(HIDDEN)
-    return kept if len(items) <= MAX_KEPT else [*kept, CUT]
+                redacted.append(HIDDEN)
+    return redacted if len(items) <= MAX_KEPT else [*redacted, ELLIPSIS]
 
 
 def _scrub(text: str) -> str:
@@ -136,26 +138,28 @@ def _without_login(match: re.Match[str]) -> str:
     return f"{word[:begin]}{HIDDEN}{word[end:]}" if 3 <= begin < end else word
 
 
-def to_text(body: Mapping[str, Any], longest: int) -> str:
-    """Return JSON of at most `longest` bytes: cut long texts first, then leave out the longest fields."""
+def to_bounded_json(body: Mapping[str, Any], max_bytes: int) -> str:
+    """Return JSON of at most `max_bytes` bytes: cut long texts first, then leave out the longest fields."""
     text = msgspec.json.encode(body)
-    if len(text) <= longest:
+    if len(text) <= max_bytes:
         return text.decode()
-    parts = {name: msgspec.json.encode(_cut(value)) for name, value in body.items()}
-    room = longest - len(f'"{CUT}":"{CUT}"'.encode()) - 2
+    parts = {name: msgspec.json.encode(_truncate(value)) for name, value in body.items()}
+    room = max_bytes - len(f'"{ELLIPSIS}":"{ELLIPSIS}"'.encode()) - 2
     for name in sorted(parts, key=lambda name: len(parts[name]), reverse=True):
         if sum(len(msgspec.json.encode(name)) + len(part) + 2 for name, part in parts.items()) <= room:
             break
         del parts[name]
-    return msgspec.json.encode({**{name: msgspec.Raw(part) for name, part in parts.items()}, CUT: CUT}).decode()
+    return msgspec.json.encode(
+        {**{name: msgspec.Raw(part) for name, part in parts.items()}, ELLIPSIS: ELLIPSIS}
+    ).decode()
 
 
-def _cut(value: Any) -> Any:
+def _truncate(value: Any) -> Any:
     match value:
         case str() if len(value) > MAX_KEPT:
-            return value[:MAX_KEPT] + CUT
+            return value[:MAX_KEPT] + ELLIPSIS
         case Mapping():
-            return {name: _cut(each) for name, each in value.items()}
+            return {name: _truncate(each) for name, each in value.items()}
         case list():
-            return [_cut(each) for each in value]
+            return [_truncate(each) for each in value]
     return value

@@ -18,23 +18,23 @@ from node.ports import Replica, Unavailable
 from node.runtime.wakeup import Wakeup
 from protocol.ids import NodeId
 
-GATHER = 0.5
+BATCH_DELAY = 0.5
 """Seconds in which entries are collected for one command."""
 MAX_WAITING = 1000
-MAX_TOGETHER = 64
-REFUSED_EVERY = 60.0
+MAX_BATCH = 64
+REFUSAL_REPORT_INTERVAL = 60.0
 """Seconds between two reports of refusals; the first after a quiet time is written at once."""
 MAX_ATTEMPTS = 3
 """After so many unexpected errors, entries are dropped: they would block the log for good."""
 MAX_REFUSED = 60
 """Kinds of refusals to known callers in one report; the others are counted together."""
-MAX_STRANGERS = 20
+MAX_ANONYMOUS_REFUSED = 20
 """Kinds of refusals to unknown callers in one report."""
 
 log = logging.getLogger("corral.audit")
 
 
-class Tally:
+class RefusalCounter:
     """Counts refusals; those of the same kind become one entry."""
 
     def __init__(self, at_most: int) -> None:
@@ -66,8 +66,8 @@ class Backlog:
         self._entries: deque[AuditEntry] = deque()
         self._since = inf
         """When the oldest waiting entry was added."""
-        self._refused = Tally(MAX_REFUSED)
-        self._strangers = Tally(MAX_STRANGERS)
+        self._refused = RefusalCounter(MAX_REFUSED)
+        self._anonymous_refused = RefusalCounter(MAX_ANONYMOUS_REFUSED)
         self._refused_at = -inf
         """When refusals may be reported again."""
         self._lost = 0
@@ -78,7 +78,7 @@ class Backlog:
         self._latest = max(entry.created, self._latest + 1)
         entry = msgspec.structs.replace(entry, created=self._latest)
         if entry.code >= 400:
-            (self._strangers if entry.auth_type is None else self._refused).add(entry)
+            (self._anonymous_refused if entry.auth_type is None else self._refused).add(entry)
         elif len(self._entries) < MAX_WAITING:
             self._entries.append(entry)
             self._since = min(self._since, now)
@@ -92,23 +92,23 @@ class Backlog:
         self._lost += entries
 
     def due_at(self) -> float:
-        """When there is something to write."""
-        if len(self._entries) >= MAX_TOGETHER:
+        """Return the time at which the next batch is due; infinity if nothing is waiting."""
+        if len(self._entries) >= MAX_BATCH:
             return -inf
-        refused_at = self._refused_at if self._refused or self._strangers else inf
-        return min(self._since + GATHER, refused_at)
+        refused_at = self._refused_at if self._refused or self._anonymous_refused else inf
+        return min(self._since + BATCH_DELAY, refused_at)
 
     def take(self, now: float) -> tuple[AuditEntry, ...]:
         """Return the entries to write now, and remove them from the backlog."""
-        taken = [self._entries.popleft() for _ in range(min(MAX_TOGETHER, len(self._entries)))]
+        taken = [self._entries.popleft() for _ in range(min(MAX_BATCH, len(self._entries)))]
         self._since = now if self._entries else inf
         if self._lost and not self._entries:
             self._latest += 1
             taken.append(AuditEntry(created=self._latest, event="audit.lost", times=self._lost))
             self._lost = 0
-        if now >= self._refused_at and (self._refused or self._strangers):
-            taken += self._refused.take() + self._strangers.take()
-            self._refused_at = now + REFUSED_EVERY
+        if now >= self._refused_at and (self._refused or self._anonymous_refused):
+            taken += self._refused.take() + self._anonymous_refused.take()
+            self._refused_at = now + REFUSAL_REPORT_INTERVAL
         return tuple(taken)
 
 
@@ -123,7 +123,7 @@ class AuditWriter:
         self._attempts = 0
         """How often these entries have failed with an unexpected error."""
         self._wakeup = Wakeup()
-        self._turn = trio.Lock()
+        self._lock = trio.Lock()
 
     def note(self, entry: AuditEntry) -> None:
         """Add an entry to write soon; never blocks."""
@@ -147,7 +147,7 @@ class AuditWriter:
                 log.exception("the audit log could not be written: please report this")
 
     async def _write(self, now: float) -> None:
-        async with self._turn:
+        async with self._lock:
             # Send entries of an interrupted attempt again: the state accepts each entry only once.
             self._sending = self._sending or self._backlog.take(now)
             try:
@@ -157,7 +157,7 @@ class AuditWriter:
                 raise
 
     def _note_failed(self) -> None:
-        """Drop entries that fail each time."""
+        """Count a failed write, and drop the batch after MAX_ATTEMPTS."""
         self._attempts += 1
         if self._attempts >= MAX_ATTEMPTS:
             log.error("%d entries are missing in the audit log: each attempt to write them failed", len(self._sending))

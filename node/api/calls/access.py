@@ -18,9 +18,9 @@ from node.api.calls.second_factors import OpenSecret, use_approval, use_code
 from node.auth.devices import NONCE_BITS, Device, read_device, sign_device
 from node.auth.password_rule import why_weak
 from node.auth.passwords import MAX_PASSWORD_CHARS, Lane, Passwords, TooManyWaiting
-from node.auth.providers.calls import VALID_MS, ProviderCalls, stored, stored_groups
-from node.auth.providers.provider import LoginRefused, Person, ProviderError, Redirect
-from node.auth.sessions import Session, issue_session, times_ended
+from node.auth.providers.calls import VALID_MS, ProviderCalls, stored_groups, stored_identity
+from node.auth.providers.provider import LoginRefused, ProviderError, ProviderUser, Redirect
+from node.auth.sessions import Session, cluster_session_counter, issue_session
 from node.auth.throttle import LoginAttempt, Throttle
 from node.commands import AdmitPerson, CreateOwnEnvironment, EndAllSessions, EndSession, SetPassword
 from node.http.server.errors import ApiError
@@ -28,20 +28,20 @@ from node.model import Account, LoginProvider, Password, RefusedError, SealedSec
 from node.model.sealing import seal_secret
 from node.ports import Replica, Unavailable
 from node.state.secrets import keys_of
-from node.state.site_access import RESTRICTED, is_stranger
-from node.state.tables.accounts import MAX_LOGIN, PROVIDER
+from node.state.site_access import RESTRICTED, is_unlisted_user
+from node.state.tables.accounts import MAX_LOGIN, PROVIDER_SETTING
 from node.state.tables.members import find_account, is_member
 
 KEY_TIMEOUT = 5.0
 SIGNED_IN = "signed in"
-"""The device of callers who are logged in, but must confirm their password."""
+"""The pseudo device under which logged-in callers are throttled when they confirm their password."""
 
 log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
 class NewSession:
-    """A new session."""
+    """The result of a successful login: session token, account and device cookie."""
 
     token: str = field(repr=False)
     account: Account
@@ -87,7 +87,7 @@ class Access:
         return self._keys()
 
     async def hash(self, login: str, password: str, field: str) -> str:
-        """Return the hash of a new password, for the state; ApiError if it is too weak.  All new ones pass here."""
+        """Hash a new password for the state; raise ApiError if it is too weak.  All new passwords pass here."""
         if len(password) > MAX_PASSWORD_CHARS:
             raise ApiError("MaxLengthExceeded", f"a password has at most {MAX_PASSWORD_CHARS} characters", field=field)
         if (weak := why_weak(password, login, self._replica.state.settings)) is not None:
@@ -97,7 +97,7 @@ class Access:
         except TooManyWaiting as busy:
             raise _too_many(str(busy), 1.0) from None
 
-    async def hash_again(self, account_id: int, login: str, password: str, address: str) -> str:
+    async def reuse_or_hash(self, account_id: int, login: str, password: str, address: str) -> str:
         """Return the stored hash if the account already has this login and password, else a new one."""
         row = _password_of(self._replica.state, login)
         if row is not None and row.account_id == account_id and await self.is_right(row, password, address):
@@ -122,10 +122,13 @@ class Access:
 
     async def is_right(self, row: Password, password: str, address: str) -> bool:
         """Verify the password of a logged-in caller, subject to the throttle."""
-        return await self._compare(row, LoginAttempt(row.login, address, row.account_id, SIGNED_IN), password)
+        return await self._verify_throttled(row, LoginAttempt(row.login, address, row.account_id, SIGNED_IN), password)
 
     async def use_code(self, account_id: int, code: str, status: int = 403) -> None:
-        """After a right password: raise ApiError if the account has a second factor and this is not its code."""
+        """Verify and consume the account's second-factor code, if it needs one, or raise ApiError.
+
+        Call this only after the password has been verified.
+        """
         await use_code(self._replica, self._open_secret, account_id, code, self._now_ms(), status)
 
     async def log_in_approved(self, secret: str) -> NewSession:
@@ -141,23 +144,23 @@ class Access:
         row = _password_of(state, login)
         device = None if row is None else self._device_of(row, cookie)
         attempt = LoginAttempt(login, address, row.account_id if row else None, device.nonce if device else None)
-        is_right = await self._compare(row, attempt, password)
+        is_right = await self._verify_throttled(row, attempt, password)
         account = None if row is None else find_account(state, row.account_id)
         can_act = account is not None and account.state == "active" and account.kind in ("admin", "user")
-        if row is None or account is None or not (is_right and can_act) or state.settings.get(PROVIDER) is None:
+        if row is None or account is None or not (is_right and can_act) or state.settings.get(PROVIDER_SETTING) is None:
             log.info("login refused for %r from %s", login[:60], address or "this host")
             raise ApiError("Unauthorized", "the login or the password is wrong")
         await self.use_code(account.id, second_factor, 401)
         return await self._start_session(account, row.login, device)
 
-    async def log_in_at(
+    async def log_in_at_directory(
         self, provider: LoginProvider, code: str, address: str, cookie: str | None = None
     ) -> NewSession:
-        """Like `log_in`, at a directory.  The caller of a draft must be an administrator: see `admit`."""
+        """Like `log_in`, against an LDAP directory.  Only an administrator may use a draft provider: see `admit`."""
         login, _, password = code.partition(":")
         if not login or not password or len(login) > MAX_LOGIN or len(password) > MAX_PASSWORD_CHARS:
             raise ApiError("Unauthorized", "expected code as `user:password`")
-        sets_up, name = provider.state == "draft", _folded(login)
+        sets_up, name = provider.state == "draft", _normalize_login(login)
         rows = self._replica.state.external_accounts.values()
         known = next(
             (row.id for row in rows if row.identity.login.lower() == name and row.realm == provider.realm), None
@@ -179,7 +182,7 @@ class Access:
         return await self.admit(provider, person, device)
 
     async def log_in_by_code(self, provider: LoginProvider, code: str, address: str) -> NewSession:
-        """Log in with a code that a client has fetched itself.  Those of `/v1/login` fail: they need a verifier."""
+        """Log in with an OAuth code that the client has obtained.  Codes of `/v1/login` fail: they need a verifier."""
         sets_up, plain = provider.state == "draft", Redirect("", "", "", "")
         try:
             person = await self.providers.call(
@@ -191,14 +194,14 @@ class Access:
             raise provider_failure(error, sets_up=sets_up) from None
         return await self.admit(provider, person)
 
-    async def admit(self, provider: LoginProvider, person: Person, device: Device | None = None) -> NewSession:
-        """Return a session for whom a provider has just let in; RefusedError if the cluster does not.
+    async def admit(self, provider: LoginProvider, person: ProviderUser, device: Device | None = None) -> NewSession:
+        """Return a session for a user whom a provider has authenticated; raise RefusedError if access is denied.
 
-        A draft becomes active, and the person an administrator: pass one only if an administrator has asked for that.
+        A draft provider becomes active, and the user an administrator: pass a draft only at an administrator's request.
         """
-        identity, groups = stored(person.identity), stored_groups(person)
+        identity, groups = stored_identity(person.identity), stored_groups(person)
         # Refused commands take room in the log too, and everybody has an account at GitHub.
-        if provider.state == "active" and is_stranger(self._replica.state, provider, (identity, *groups)):
+        if provider.state == "active" and is_unlisted_user(self._replica.state, provider, (identity, *groups)):
             raise RefusedError("Forbidden", RESTRICTED)
         done = await self._replica.submit(
             AdmitPerson(
@@ -216,8 +219,8 @@ class Access:
         return await self._start_session(account, person.identity.login or f"1a{account.id}", device)
 
     async def _start_session(self, account: Account, login: str, device: Device | None) -> NewSession:
-        """`account` is as it was when the login was checked: what has ended its sessions since then ends this one."""
-        await self._greet(account, login)
+        """Issue a session.  `account` dates from the login check, so any revocation since then applies to it too."""
+        await self._ensure_default_environment(account, login)
         return self._new_session(account, device)
 
     def _new_session(self, account: Account, device: Device | None = None) -> NewSession:
@@ -227,7 +230,7 @@ class Access:
             cluster_id=self._replica.state.cluster.id,
             session_id=f"{self._rng.getrandbits(128):032x}",
             now_ms=self._now_ms(),
-            ended=times_ended(self._replica.state),
+            ended=cluster_session_counter(self._replica.state),
         )
         device = device or Device(account.id, f"{self._rng.getrandbits(NONCE_BITS):016x}")
         return NewSession(token, account, sign_device(self.keys, device))
@@ -236,7 +239,7 @@ class Access:
         device = read_device(self.keys, cookie)
         return device if device is not None and device.account_id == row.account_id else None
 
-    async def _compare(self, row: Password | None, attempt: LoginAttempt, password: str) -> bool:
+    async def _verify_throttled(self, row: Password | None, attempt: LoginAttempt, password: str) -> bool:
         if (wait := self._throttle.start(attempt, self._clock())) > 0:
             raise _too_many("too many wrong passwords", wait)
         lane: Lane = "known" if self._throttle.knows(attempt) else "strangers"
@@ -251,16 +254,18 @@ class Access:
             renewed = SetPassword(
                 id=row.id, old_hash=row.secret_hash, secret_hash=await self._passwords.hash(password), is_same=True
             )
-            await self._try(renewed)
+            await self._submit_best_effort(renewed)
         return verdict.is_right
 
-    async def _greet(self, account: Account, login: str) -> None:
+    async def _ensure_default_environment(self, account: Account, login: str) -> None:
         """Give an account without any membership a project of its own."""
         if is_member(self._replica.state, account.id):
             return
         uuids = [f"{self._rng.getrandbits(128):032x}" for _ in range(2)]
         name = f"{login[: MAX_LOGIN - 16]}-Default"
-        await self._try(CreateOwnEnvironment(uuid=uuids[0], account_id=account.id, name=name, member_uuid=uuids[1]))
+        await self._submit_best_effort(
+            CreateOwnEnvironment(uuid=uuids[0], account_id=account.id, name=name, member_uuid=uuids[1])
+        )
 
     async def log_out(self, session: Session) -> None:
         """End one session on all nodes."""
@@ -269,7 +274,7 @@ class Access:
         )
 
     async def log_out_everywhere(self, session: Session) -> None:
-        """End all sessions of an account, as a new password does: set the one that it has once more."""
+        """Revoke all sessions of an account; for a local account, by setting its current password again."""
         if session.account_id in self._replica.state.external_accounts:
             await self._replica.submit(EndAllSessions(id=session.account_id))
             return
@@ -279,7 +284,7 @@ class Access:
             raise ApiError("Conflict", "the account has no password any more, which has ended its sessions")
         await self._replica.submit(SetPassword(id=row.id, old_hash=row.secret_hash, secret_hash=row.secret_hash))
 
-    async def _try(self, command: Any) -> None:
+    async def _submit_best_effort(self, command: Any) -> None:
         """Submit a command that can also wait until the next login."""
         try:
             await self._replica.submit(command)
@@ -305,13 +310,13 @@ def is_local_login(state: State, code: str) -> bool:
     return any(row.removed is None and row.login.lower() == wanted for row in state.passwords.values())
 
 
-def _folded(login: str) -> str:
+def _normalize_login(login: str) -> str:
     """Return one form for the spellings that a directory takes for the same login, so that they share a throttle."""
     return " ".join(normalize("NFKC", login).rpartition("\\")[2].lower().split())
 
 
 def provider_failure(error: ProviderError, *, sets_up: bool) -> ApiError:
-    """Return the answer for a provider without a verdict; only an administrator who sets it up learns why."""
+    """Return the API error for a failed provider call; only an administrator who sets it up sees the cause."""
     if sets_up:
         return ApiError("ProviderFailed", f"the step {error.step} has failed: {error}", field=error.step, status=422)
     log.warning("the login provider fails at the step %s: %s", error.step, error)

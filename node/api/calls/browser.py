@@ -22,7 +22,7 @@ SESSION_COOKIE = "token"
 """Written by a script of Rancher's UI, or set at the login: node.api.resources.session_tokens."""
 API_HOST = "api.host"
 """The setting with the cluster's public URL."""
-OF_BROWSERS = ("accept-language", "cookie", "referer", "sec-fetch-mode", "sec-fetch-site")
+BROWSER_HEADERS = ("accept-language", "cookie", "referer", "sec-fetch-mode", "sec-fetch-site")
 """Headers that scripts and Rancher's clients never send.  Browsers always send the first, which pages cannot remove."""
 
 _COOKIE_VALUE = re.compile(r"[0-9A-Za-z_-]{1,64}\Z")
@@ -43,20 +43,20 @@ def wants_html(request: Request, params: Sequence[tuple[str, str]]) -> bool:
     return is_browser(request) and "json" not in accept and ("*/*" in accept or "html" in accept)
 
 
-def check_intent(request: Request, method: str, urls: Urls) -> None:
+def check_csrf(request: Request, method: str, urls: Urls) -> None:
     """Refuse a change that another site has caused (403 InvalidCSRFToken)."""
     if method == "GET" and request.method in ("GET", "HEAD"):
         return
-    said, cookie = request.header("x-api-csrf"), cookie_of(request, COOKIE)
+    header_token, cookie = request.header("x-api-csrf"), cookie_of(request, COOKIE)
     if cookie is not None:
-        if said is None or not hmac.compare_digest(said.encode(), cookie.encode()):
+        if header_token is None or not hmac.compare_digest(header_token.encode(), cookie.encode()):
             raise ApiError("InvalidCSRFToken", "send the cookie CSRF's value as header X-API-CSRF", status=403)
-    elif _is_from_elsewhere(request, urls):
+    elif _is_cross_site(request, urls):
         # For requests caused by other sites, browsers leave out cookies, so that they look like those of plain clients.
         raise ApiError("InvalidCSRFToken", "another site's page asked for this change", status=403)
 
 
-def _is_from_elsewhere(request: Request, urls: Urls) -> bool:
+def _is_cross_site(request: Request, urls: Urls) -> bool:
     origin = request.header("origin")
     if origin is not None:
         # Compare only the host: a proxy that ends TLS may not report the scheme.
@@ -64,7 +64,7 @@ def _is_from_elsewhere(request: Request, urls: Urls) -> bool:
     return (request.header("sec-fetch-site") or "none").lower() not in ("none", "same-origin")
 
 
-def check_name(request: Request, state: State) -> None:
+def check_host_header(request: Request, state: State) -> None:
     """Refuse a browser's request under a host name that is not known to be ours (403).
 
     For callers without credentials.  Any site can have its name point to a node (DNS rebinding).  Its page then has the
@@ -72,7 +72,7 @@ def check_name(request: Request, state: State) -> None:
     """
     host = request.header("host") or ""
     # Over TLS, the browser has checked the name in the certificate.
-    if request.scheme == "https" or not _is_of_browser(request) or _is_own_name(_without_port(host), state):
+    if request.scheme == "https" or not _has_browser_headers(request) or _is_own_name(_without_port(host), state):
         return
     raise ApiError(
         "Forbidden",
@@ -82,8 +82,8 @@ def check_name(request: Request, state: State) -> None:
     )
 
 
-def _is_of_browser(request: Request) -> bool:
-    if is_browser(request) or any(name in OF_BROWSERS for name, _ in request.headers):
+def _has_browser_headers(request: Request) -> bool:
+    if is_browser(request) or any(name in BROWSER_HEADERS for name, _ in request.headers):
         return True
     # Websocket libraries send Origin, too.
     return request.header("origin") is not None and request.header("upgrade") is None
@@ -93,8 +93,8 @@ def _is_own_name(name: str, state: State) -> bool:
     # Names without a dot cannot be registered on the internet; only the local name server answers for them.
     if _is_address(name) or "." not in name:
         return True
-    told = state.settings.get(API_HOST, "").lower().rpartition("://")[2].partition("/")[0]
-    return name in (_without_port(told), *known_names(state))
+    configured_host = state.settings.get(API_HOST, "").lower().rpartition("://")[2].partition("/")[0]
+    return name in (_without_port(configured_host), *known_names(state))
 
 
 def _without_port(host: str) -> str:
@@ -112,7 +112,7 @@ def _is_address(name: str) -> bool:
     return True
 
 
-def new_cookie(request: Request, urls: Urls, rng: Random) -> tuple[str, str] | None:
+def new_csrf_cookie(request: Request, urls: Urls, rng: Random) -> tuple[str, str] | None:
     """Return the header that sets the CSRF cookie; None for other clients, and for browsers that have it."""
     if not is_browser(request) or cookie_of(request, COOKIE) is not None:
         return None

@@ -1,4 +1,4 @@
-"""The context of an API call for the definitions: caller, environment, state and URLs."""
+"""`Call`, the per-request context that API resource definitions receive: caller, environment, state and URLs."""
 
 import uuid
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
@@ -14,8 +14,8 @@ from node.api.derived.index import Index
 from node.api.operations import NodeOperations
 from node.api.sockets.merged_logs import MergedLogs
 from node.auth.access import Caller
-from node.auth.ring import Signing
-from node.capabilities.alerts.dispatcher import AlertPost
+from node.auth.ring import SigningKeys
+from node.capabilities.alerts.dispatcher import AlertSender
 from node.capabilities.balancers.counters import BalancerCounters
 from node.capabilities.catalog.part import Catalogs
 from node.capabilities.clouds.machines import CloudMachines
@@ -24,14 +24,14 @@ from node.capabilities.keys.cluster_secrets import ClusterSecrets
 from node.capabilities.keys.join_secrets import JoinSecrets
 from node.capabilities.keys.secret_comparer import SecretComparer
 from node.capabilities.monitoring.problem_list import ProblemList
-from node.capabilities.monitoring.usage import Usages
+from node.capabilities.monitoring.usage import HostUsageCache
 from node.capabilities.monitoring.usage_history import UsageHistory
 from node.capabilities.orchestrators.part import Orchestrator
 from node.capabilities.self_upgrade.wheel_store import WheelStore
 from node.capabilities.state_backups.part import StateBackups
 from node.capabilities.state_backups.restored import RestoredHosts
 from node.capabilities.volumes.backups.repositories import Repositories
-from node.capabilities.volumes.inventory import Volumes
+from node.capabilities.volumes.inventory import VolumeInventory
 from node.config import PlainHttp
 from node.model import (
     AuditEntry,
@@ -47,7 +47,7 @@ SHOW_REMOVED_MS = 300_000
 
 
 class Urls(msgspec.Struct, frozen=True):
-    """The URLs for an answer, with the address and the scope that the client has used."""
+    """Builds the URLs in a response, with the address and the scope that the client has used."""
 
     base: str
     """`http://h1:8080`, without a trailing slash."""
@@ -63,13 +63,13 @@ class Urls(msgspec.Struct, frozen=True):
 
 
 class NodeContext(msgspec.Struct, frozen=True, kw_only=True):
-    """All that the API uses of the node that answers; most answers need little, so facts are computed on demand."""
+    """The parts of this node that the API uses.  Most responses need few facts, so these are computed on demand."""
 
     replica: Replica
     now_ms: Callable[[], int]
     rng: Random
     access: Access
-    keys: Signing
+    keys: SigningKeys
     """The keys that sign tickets."""
     join_info: Callable[[], bytes]
     """Returns the body of `GET /v1/join`."""
@@ -83,7 +83,7 @@ class NodeContext(msgspec.Struct, frozen=True, kw_only=True):
     """How often this node refused invalid input, by kind."""
     slow_steps: Callable[[], int] = int
     dns_counts: Callable[[], Mapping[str, int]] = dict
-    usages: Usages
+    usages: HostUsageCache
     usage_history: UsageHistory
     plain_http: PlainHttp = "anywhere"
     """From where this node accepts plain HTTP."""
@@ -96,11 +96,11 @@ class NodeContext(msgspec.Struct, frozen=True, kw_only=True):
     logs: MergedLogs
     images: LocalImages
     comparer: SecretComparer
-    volumes: Volumes
+    volumes: VolumeInventory
     repositories: Repositories
     catalogs: Catalogs
     cluster_secrets: ClusterSecrets
-    alerts: AlertPost
+    alerts: AlertSender
     clouds: CloudMachines
     orchestrator: Orchestrator
     backups: StateBackups
@@ -110,12 +110,12 @@ class NodeContext(msgspec.Struct, frozen=True, kw_only=True):
     bundle: Callable[[], Awaitable[bytes]]
     """Returns a debug bundle: node.capabilities.monitoring.bundles."""
     rejoin: Callable[[str | None, Sequence[Endpoint]], Awaitable[None]] | None = None
-    """Root's word on a host that is locked out: node.membership.readmission."""
+    """Lets root make this host rejoin when it is locked out of the cluster: node.membership.readmission."""
 
 
 @dataclass(frozen=True, slots=True)
 class Call:
-    """Everything that an answer depends on."""
+    """The context of one API request: everything that its response depends on."""
 
     state: State
     now: int
@@ -140,7 +140,7 @@ class Call:
     is_viewed: bool = False
     """Whether an administrator views things as another role."""
     fetched: Sequence[Any] = ()
-    """The rows of the type that is asked for, if they come from outside the state."""
+    """The rows of the requested type, if they come from outside the state."""
 
     @property
     def consensus(self) -> ConsensusView:
@@ -155,7 +155,7 @@ class Call:
         return self.node.rng
 
     @property
-    def keys(self) -> Signing:
+    def keys(self) -> SigningKeys:
         return self.node.keys
 
     def owns(self, environment_id: int | None) -> bool:

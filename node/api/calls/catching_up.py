@@ -1,7 +1,7 @@
-"""Before a node refuses credentials, it catches up with the leader: they may have been made a moment ago elsewhere.
+"""Catches up with the leader before credentials are refused: they may have just been created on another node.
 
-Anybody can send wrong credentials, so all who wait share one question to the leader, and questions are APART.  Unknown
-and wrong keys wait alike, so the time does not show which keys exist.
+Anybody can send wrong credentials, so all waiters share one linearizable read, and reads are MIN_READ_INTERVAL apart.
+Unknown and wrong keys wait alike, so the timing does not reveal which keys exist.
 """
 
 from collections.abc import Awaitable, Callable
@@ -12,32 +12,32 @@ import trio
 
 from node.ports import Unavailable
 
-APART = 0.1
-"""Seconds between two questions to the leader."""
+MIN_READ_INTERVAL = 0.1
+"""Shortest time between two linearizable reads, in seconds."""
 TIMEOUT = 2.0
 """Seconds after which a request is judged by what this node knows."""
 
 
 class CatchUp:
-    """One object for each node."""
+    """Coalesces and rate-limits the linearizable reads of requests with refused credentials.  One per node."""
 
     def __init__(self, linearizable_read: Callable[[float], Awaitable[None]]) -> None:
         self._read = linearizable_read
-        self._turn = trio.Lock()
-        self._asked = 0
-        self._answered = 0
-        """The number of the last question that has ended."""
+        self._lock = trio.Lock()
+        self._last_started = 0
+        self._last_finished = 0
+        """The sequence number of the last read that has finished."""
         self._next_at = -inf
 
     async def wait(self) -> None:
-        """Return when this node has all that was confirmed before this call, or after TIMEOUT."""
-        too_early = self._asked
+        """Wait until this node has applied everything committed before this call, for at most TIMEOUT."""
+        started_before = self._last_started
         with trio.move_on_after(TIMEOUT):
-            async with self._turn:
-                if self._answered > too_early:
+            async with self._lock:
+                if self._last_finished > started_before:
                     return
                 await trio.sleep_until(self._next_at)
-                self._asked, self._next_at = self._asked + 1, trio.current_time() + APART
+                self._last_started, self._next_at = self._last_started + 1, trio.current_time() + MIN_READ_INTERVAL
                 with suppress(Unavailable):
                     await self._read(TIMEOUT)
-                self._answered = self._asked
+                self._last_finished = self._last_started

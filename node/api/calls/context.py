@@ -11,7 +11,7 @@ from node.api.calls.call import Urls
 from node.api.calls.ids import format_id, parse_id
 from node.api.definitions.definition import Role
 from node.api.definitions.rights import VIEWABLE, strongest
-from node.auth.access import Caller, Credentials, decide
+from node.auth.access import Caller, Credentials, authenticate_caller
 from node.http.server.errors import ApiError
 from node.http.server.messages import Request
 from node.model import State
@@ -36,23 +36,23 @@ def caller_of(
     enforce = (request.header("x-enforce-authentication") or "").lower() == "true"
     cookie, authorization = session_cookie(request), request.header("authorization")
     given = Credentials(authorization, request.is_local, enforce, cookie or query.get("token"), request.certificate)
-    caller = decide(given, state, keys, now_ms, lasting=lasting)
-    if caller.session is None and cookie is not None and _repeats_key(request):
-        person = decide(Credentials(enforce=True, token=cookie), state, keys, now_ms)
-        caller = caller if person.session is None else person
+    caller = authenticate_caller(given, state, keys, now_ms, lasting=lasting)
+    if caller.session is None and cookie is not None and _may_be_cached_key(request):
+        session_caller = authenticate_caller(Credentials(enforce=True, token=cookie), state, keys, now_ms)
+        caller = caller if session_caller.session is None else session_caller
     if caller.key_id is not None and (only := state.api_keys[caller.key_id].proxy_for) is not None:
         prefix = f"/r/projects/{format_id('project', only)}/"
         if not request.path.startswith(prefix):
-            try_ = "`node apikey create` makes one for the API"
-            raise ApiError("Forbidden", f"this key is for kubectl or Docker, and works only at {prefix}: {try_}")
+            hint = "`node apikey create` makes one for the API"
+            raise ApiError("Forbidden", f"this key is for kubectl or Docker, and works only at {prefix}: {hint}")
     return caller
 
 
-def _repeats_key(request: Request) -> bool:
-    """Whether a browser may have added a key that was once typed into its password dialog.
+def _may_be_cached_key(request: Request) -> bool:
+    """Return whether a browser may have added a key that was once typed into its password dialog.
 
-    A session counts more than such a key: otherwise, people who log in would still act as the key, or be refused if it
-    was deleted.
+    A session takes precedence over such a key: otherwise, users who log in would still act as the key, or be refused if
+    it was deleted.
     """
     return request.header("authorization") is not None and is_browser(request) and not request.is_local
 
@@ -73,7 +73,7 @@ def unauthorized(request: Request) -> ApiError:
     """
     is_quiet = (request.header("x-api-no-challenge") or "").lower() == "true" or request.header("upgrade") is not None
     headers = () if is_quiet else (CHALLENGE,)
-    if session_cookie(request) is not None and (request.header("authorization") is None or _repeats_key(request)):
+    if session_cookie(request) is not None and (request.header("authorization") is None or _may_be_cached_key(request)):
         return ApiError("SessionEnded", "this session is over: log in again", status=401, headers=headers)
     return ApiError("Unauthorized", headers=headers)
 

@@ -1,9 +1,9 @@
-"""Ids as clients see them: `1` + the type's letters + the row's number."""
+"""Formats and parses the API's resource ids, such as `1s7`: `1` + the type's letters + the row's number."""
 
 import re
 
 PREFIXES: dict[str, str] = {}
-"""By the id of a type.  Each definition in node.api.definitions adds its own."""
+"""The id prefix (`1s`) of each resource type.  Each definition in node.api.definitions adds its own."""
 
 ADMIN_ACCOUNT = "1a1"
 """Rancher's administrator account, which owns everything outside of environments."""

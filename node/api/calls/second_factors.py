@@ -1,9 +1,9 @@
-"""Checks second factors and approvals of logins, and uses them up through the log."""
+"""Verifies second-factor codes (TOTP, recovery) and login approvals, and consumes them through the Raft log."""
 
 from collections.abc import Callable
 
 from node.auth import approvals, totp
-from node.auth.sessions import times_ended
+from node.auth.sessions import cluster_session_counter
 from node.commands import TrySecondFactor, UseLoginApproval
 from node.http.server.errors import ApiError
 from node.model import Account, SealedSecret, SecondFactor
@@ -22,9 +22,10 @@ def wrong_code(status: int) -> ApiError:
 
 
 async def use_code(replica: Replica, open_: OpenSecret, account_id: int, code: str, now: int, status: int) -> None:
-    """Return if the account needs no code, or this one is right.  Only for callers who have given the password.
+    """Verify and consume a second-factor code, if the account needs one; raise ApiError if it is missing or wrong.
 
-    Right and wrong codes both go through the log before the answer: nobody learns of a guess that is not counted.
+    Only for callers who have given the password.  Right and wrong codes are both committed before the response, so
+    nobody learns the result of a guess that was not counted.
     """
     if (row := factor_of(replica.state, account_id)) is None:
         return
@@ -51,11 +52,11 @@ def _step_of(row: SecondFactor, open_: OpenSecret, code: str, now: int) -> int |
 
 
 async def use_approval(replica: Replica, secret: str, now: int) -> Account:
-    """Return the account that has approved the login with this secret, as it was then.
+    """Consume the approval of the login with this secret, and return the approving account as it was before.
 
-    The status of `not yet` is that of RFC 8628, and keeps polling out of the audit log.
+    A pending approval raises ApiError with status 400, as in RFC 8628, which keeps polling out of the audit log.
     """
-    request, ended = approvals.request_of(secret), times_ended(replica.state)
+    request, ended = approvals.request_of(secret), cluster_session_counter(replica.state)
     for account in replica.state.accounts.values():
         approval = account.approval
         if approval is None or approval.request != request:

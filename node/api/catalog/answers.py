@@ -1,4 +1,7 @@
-"""Answers requests to `/v1-catalog`.  Anyone who may use `/v1` may read it; only `upgrades` is of an environment."""
+"""The request handler of `/v1-catalog`, the API for stack templates.
+
+Anyone who may use `/v1` may read it; only `upgrades` is scoped to an environment.
+"""
 
 import zlib
 from collections.abc import Callable, Mapping, Sequence
@@ -23,12 +26,12 @@ from node.ports import Unavailable
 from node.state.tables.catalog import BUILTIN, sources_of
 
 MAX_FILE_BYTES = 1024 * 1024
-"""Of an icon or a README."""
-MAX_WORDS = 10
+"""Largest icon or README that is served."""
+MAX_SEARCH_WORDS = 10
 
 _ICON_TYPES = {"svg": "svg+xml", "png": "png", "jpg": "jpeg", "jpeg": "jpeg", "gif": "gif", "webp": "webp"}
 _ICON_TYPES |= {"ico": "x-icon"}
-_INERT = (
+_SANDBOX_HEADERS = (
     ("Content-Security-Policy", "default-src 'none'; style-src 'unsafe-inline'; img-src data:; sandbox"),
     ("X-Content-Type-Options", "nosniff"),
 )
@@ -37,13 +40,13 @@ _PLURALS = {"catalog": "catalogs", "template": "templates", "templateVersion": "
 
 
 class CatalogApi:
-    """One object for each node."""
+    """Serves `/v1-catalog`, and caches the rendered templates of each source.  One per node."""
 
     def __init__(self, v1: Handler) -> None:
         self._v1 = v1
         self._rendered: dict[str, RenderedCatalog] = {}
         self._thread = trio.CapacityLimiter(1)
-        """For what reads the files of templates: each further thread would take its share of the interpreter."""
+        """Limits the reading of template files to one thread: more would compete for the GIL."""
 
     async def answer(self, call: Call, request: Request, method: str) -> Response:
         """Answer the request of a known caller."""
@@ -60,7 +63,7 @@ class CatalogApi:
         except (TemplateError, ComposeError) as error:
             raise ApiError("InvalidFormat", f"the template cannot be used: {one_line(str(error), 1000)}") from None
         is_version = content_type == JSON and identity.count(":") == 2
-        return _response(call, request, content_type, body, is_kept=not is_version)
+        return _response(call, request, content_type, body, is_cacheable=not is_version)
 
     async def _read(self, call: Call, kind: str, identity: str, link: str) -> tuple[str, bytes]:
         if kind in ("templates", "templateversions") and identity:
@@ -119,8 +122,8 @@ class CatalogApi:
             for number, (source, *rest) in ids.items():
                 if source in catalogs and len(rest) == 2 and (listed := catalogs[source].listed.get(rest[0])):
                     files = ComposeFiles(stacks[number].docker_compose or "", stacks[number].rancher_compose or "")
-                    said = catalogs[source].render_upgrades(listed.template, rest[1], files)
-                    rows.append({"id": format_id("environment", number), "type": "upgrade", **said})
+                    upgrades = catalogs[source].render_upgrades(listed.template, rest[1], files)
+                    rows.append({"id": format_id("environment", number), "type": "upgrade", **upgrades})
             return _json(call, _collection("upgrades", rows))
 
         return await trio.to_thread.run_sync(render, limiter=self._thread)
@@ -151,10 +154,10 @@ def _json(call: Call, body: Json) -> tuple[str, bytes]:
     return JSON, with_base(msgspec.json.encode(body), call.urls.base)
 
 
-def _response(call: Call, request: Request, content_type: str, body: bytes, *, is_kept: bool) -> Response:
-    headers = [("X-API-Schemas", f"{call.urls.base}/v1-catalog/schemas"), *_INERT]
-    headers.append(("Cache-Control", "private, no-cache" if is_kept else "no-store"))
-    if is_kept:
+def _response(call: Call, request: Request, content_type: str, body: bytes, *, is_cacheable: bool) -> Response:
+    headers = [("X-API-Schemas", f"{call.urls.base}/v1-catalog/schemas"), *_SANDBOX_HEADERS]
+    headers.append(("Cache-Control", "private, no-cache" if is_cacheable else "no-store"))
+    if is_cacheable:
         tag = f'W/"{zlib.crc32(body):x}-{len(body):x}"'
         headers.append(("ETag", tag))
         if tag in (request.header("if-none-match") or ""):
@@ -182,7 +185,7 @@ def _schema(name: str) -> Json:
 
 
 def _catalog(source: str) -> Json:
-    """Without its URL, which only administrators see."""
+    """Render a source as a `catalog` resource, without its git URL, which only administrators see."""
     url = f"{ROOT}/catalogs/{source}"
     return {"id": source, "type": "catalog", "name": source, "links": {"self": url, "templates": f"{url}/templates"}}
 
@@ -193,7 +196,7 @@ def _list_templates(call: Call, catalogs: Sequence[RenderedCatalog], problems: M
     categories = sorted({name for each in rows for name in each.categories})
     for passes in _filters(query):
         rows = list(filter(passes, rows))
-    if words := query.get("q", "").split()[:MAX_WORDS]:
+    if words := query.get("q", "").split()[:MAX_SEARCH_WORDS]:
         rows = [each for each in rows if all(word in each.words for word in words)]
         rows.sort(key=lambda each: (each.template.folder.lower() not in words, words[0] not in each.names))
     url = f"{ROOT}/templates"

@@ -1,7 +1,7 @@
-"""The templates of one commit of a source, as JSON.  All that reads their files runs in a thread.
+"""Renders the templates of a catalog source (a git repository) as JSON.  Code that reads files runs in a thread.
 
-The rows of lists are encoded once for each commit.  Their URLs begin with a mark, which `with_base` replaces: the
-address depends on the request.  A template is a stranger's, so what lists show of it is short and printable.
+List rows are encoded once per commit.  Their URLs begin with a placeholder, which `with_base` replaces, because the
+address depends on the request.  Templates are untrusted, so the text that lists show is kept short and printable.
 """
 
 import re
@@ -40,9 +40,9 @@ def with_base(text: bytes, base: str) -> bytes:
     return text.replace(msgspec.json.encode(ROOT)[:-1], f'"{base}{ROOT[1:]}'.encode())
 
 
-def one_line(text: str, most: int = MAX_NAME_CHARS) -> str:
-    """Return a stranger's text as a short line that any terminal may print."""
-    return _UNPRINTABLE.sub(" ", text[:most]).strip()
+def one_line(text: str, max_chars: int = MAX_NAME_CHARS) -> str:
+    """Return untrusted text as one short line that is safe to print on a terminal."""
+    return _UNPRINTABLE.sub(" ", text[:max_chars]).strip()
 
 
 def _url(identity: str) -> str:
@@ -51,18 +51,18 @@ def _url(identity: str) -> str:
 
 @dataclass(frozen=True, slots=True)
 class ListedTemplate:
-    """A template with what lists need of it."""
+    """A template with its encoded list row (`text`) and its search terms."""
 
     template: Template
     text: msgspec.Raw
     categories: tuple[str, ...]
-    """In lower case, as the next two."""
+    """The categories in lower case; `names` and `words` are lower-case too."""
     names: str
     words: str
 
 
 class RenderedCatalog:
-    """One commit of a source."""
+    """The templates of one commit of a catalog source, rendered as API resources."""
 
     def __init__(self, source: str, files: Files, templates: Sequence[Template]) -> None:
         self.source, self.files = source, files

@@ -132,36 +132,36 @@ SERVICE_KINDS: Mapping[ServiceKind, Definition] = {
     "externalService": EXTERNAL_SERVICE,
     "loadBalancerService": LOAD_BALANCER_SERVICE,
 }
-"""The type under which each kind shows; `services` lists all of them."""
+"""The resource type of each kind of service; the collection `services` lists all of them."""
 
 BY_ID = {definition.id: definition for definition in DEFINITIONS}
 BY_PATH = {
     **{definition.id.lower(): definition for definition in DEFINITIONS},
     **{definition.plural.lower(): definition for definition in DEFINITIONS},
 }
-"""By the name in a path, singular or plural, in lower case."""
+"""Definitions by their name in a URL path, singular or plural, in lower case."""
 
 LINKED_ONLY = {"agents": "agent"}
 """Links that a project shows even if the caller cannot see the type; they lead to empty lists."""
 
 
-def definition_of_row(row: Any, asked: Definition) -> Definition:
-    """Return the type of a row in a list of `asked`; for a base type, that is the row's own type."""
-    return CONTAINER if asked.is_base else changed_as(row, asked)
+def definition_of_row(row: Any, requested: Definition) -> Definition:
+    """Return the type of a row in a list of `requested`; for a base type, that is the row's own type."""
+    return CONTAINER if requested.is_base else definition_for_changes(row, requested)
 
 
-def listed_types(asked: Definition) -> tuple[Definition, ...]:
-    """Return the types of the rows in a list of `asked`."""
-    if asked is SERVICE:
+def listed_types(requested: Definition) -> tuple[Definition, ...]:
+    """Return the types of the rows in a list of `requested`."""
+    if requested is SERVICE:
         return tuple(SERVICE_KINDS.values())
-    if asked is ACCOUNT:
+    if requested is ACCOUNT:
         return (ACCOUNT, PROJECT)
-    return (CONTAINER,) if asked.is_base else (asked,)
+    return (CONTAINER,) if requested.is_base else (requested,)
 
 
-def changed_as(row: Any, asked: Definition) -> Definition:
+def definition_for_changes(row: Any, requested: Definition) -> Definition:
     """Return the type whose rules hold for changes: an environment among accounts is a project, and a service is of
     its kind."""
-    if asked is SERVICE and row is not None:
+    if requested is SERVICE and row is not None:
         return SERVICE_KINDS[row.kind]
-    return PROJECT if asked is ACCOUNT and isinstance(row, Environment) else asked
+    return PROJECT if requested is ACCOUNT and isinstance(row, Environment) else requested

@@ -1,4 +1,4 @@
-"""Accounts, passwords, and local access control."""
+"""API resources for accounts, passwords and local access control."""
 
 from collections.abc import Callable
 from operator import attrgetter
@@ -34,8 +34,8 @@ from node.commands import (
 from node.http.server.errors import ApiError
 from node.model import ADMIN_ACCOUNT_ID, Account, Environment, Password
 from node.state.site_access import active_provider
-from node.state.tables.accounts import ACCESS_MODE, LOCAL_AUTH, PROVIDER
-from node.state.tables.members import ACCOUNT_TYPE, all_accounts, find_account, is_fixed
+from node.state.tables.accounts import ACCESS_MODE_SETTING, LOCAL_AUTH, PROVIDER_SETTING
+from node.state.tables.members import ACCOUNT_TYPE, all_accounts, find_account, is_fixed_account
 from node.state.tables.second_factors import factor_of
 
 _STATE = Literal["active", "inactive", "removed", "purged"]
@@ -107,13 +107,13 @@ def _remove_account(call: Call, row: Account) -> SetAccountState:
     return SetAccountState(id=row.id, state="removed")
 
 
-def _may_go(call: Call, row: Account) -> bool:
+def _may_remove(call: Call, row: Account) -> bool:
     """Whether an account may be removed; the cluster's own accounts may not."""
-    return not is_fixed(row.id)
+    return not is_fixed_account(row.id)
 
 
-def _may_stop(call: Call, row: Account) -> bool:
-    return row.id == ADMIN_ACCOUNT_ID or _may_go(call, row)
+def _may_deactivate(call: Call, row: Account) -> bool:
+    return row.id == ADMIN_ACCOUNT_ID or _may_remove(call, row)
 
 
 ACCOUNT = Definition(
@@ -138,8 +138,8 @@ ACCOUNT = Definition(
     actions=(
         Action("update", _ACTIVE | _INACTIVE, output="account", command=_update_account),
         Action("activate", _INACTIVE, output="account", command=_set_account("active")),
-        Action("deactivate", _ACTIVE, output="account", command=_set_account("inactive"), when=_may_stop),
-        Action("remove", _INACTIVE, output="account", command=_set_account("removed"), when=_may_go),
+        Action("deactivate", _ACTIVE, output="account", command=_set_account("inactive"), when=_may_deactivate),
+        Action("remove", _INACTIVE, output="account", command=_set_account("removed"), when=_may_remove),
         Action("purge", frozenset({"removed"}), output="account", command=_set_account("purged")),
     ),
     acl={"admin": "crud", "project": "r"},
@@ -152,7 +152,7 @@ ACCOUNT = Definition(
     update=_update_account,
     delete=_remove_account,
     delete_states=_ACTIVE | _INACTIVE,
-    is_admins=True,
+    keeps_admin_rights=True,
 )
 
 
@@ -171,7 +171,7 @@ def _may_see_password(call: Call, row: Password) -> bool:
 
 
 def _check_may_add_login(call: Call, account_id: int) -> None:
-    """A new login would take the name from a person of the provider, or set a password without the second factor."""
+    """Refuse non-administrators if a new login could take a provider user's name, or bypass the second factor."""
     is_guarded = active_provider(call.state) is not None or factor_of(call.state, account_id) is not None
     if is_guarded and call.caller.kind != "admin":
         raise ApiError("Forbidden", "with a login provider or a second factor, only an administrator adds a login")
@@ -262,7 +262,7 @@ PASSWORD = Definition(
     create=_create_password,
     update=_update_password,
     delete=lambda call, row: UpdatePassword(id=row.id, state="removed"),
-    is_admins=True,
+    keeps_admin_rights=True,
 )
 
 
@@ -275,8 +275,8 @@ class LocalAuth(msgspec.Struct, frozen=True):
 def _local_values(call: Call, row: LocalAuth) -> Values:
     admin = find_account(call.state, ADMIN_ACCOUNT_ID)
     return {
-        "accessMode": call.state.settings.get(ACCESS_MODE, "unrestricted"),
-        "enabled": not call.state.cluster.open_access and call.state.settings.get(PROVIDER) == LOCAL_AUTH,
+        "accessMode": call.state.settings.get(ACCESS_MODE_SETTING, "unrestricted"),
+        "enabled": not call.state.cluster.open_access and call.state.settings.get(PROVIDER_SETTING) == LOCAL_AUTH,
         "name": None if admin is None else admin.name,
         "password": None,
         "username": login_of(call.state, ADMIN_ACCOUNT_ID),
@@ -301,7 +301,7 @@ def _configure(call: Call, data: Input) -> Creation:
             member_uuid=member_uuid,
             login=data["username"],
             name=data.get("name") or data["username"],
-            secret_hash=await access.hash_again(ADMIN_ACCOUNT_ID, data["username"], data["password"], call.client),
+            secret_hash=await access.reuse_or_hash(ADMIN_ACCOUNT_ID, data["username"], data["password"], call.client),
             is_trial=is_trial,
         )
 
@@ -324,5 +324,5 @@ LOCAL_AUTH_CONFIG = Definition(
     values=_local_values,
     create=_configure,
     identify=lambda row: None,
-    is_admins=True,
+    keeps_admin_rights=True,
 )

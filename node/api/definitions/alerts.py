@@ -1,6 +1,7 @@
-"""`alertReceiver` and `alertSilence`, types of Corral's own.  A receiver's URL and login are never returned.
+"""The API resources `alertReceiver` and `alertSilence`, which Corral adds to Rancher's API.
 
-Outside of all environments they are the cluster's, and for administrators.  An environment's are changed by its owners.
+Those outside of all environments are cluster-wide, and for administrators; an environment's are changed by its owners.
+A receiver's URL and login are never returned.
 """
 
 from typing import Any, get_args
@@ -21,12 +22,15 @@ from node.model.secret_purposes import receiver_purpose
 from node.state.tables.alerts import MAX_SILENCE_SECONDS, MAX_TEXT
 
 _ACTIVE = frozenset({"active"})
-_ASK = "alerts are set up by the environment's owners and by administrators"
+_ACCESS_HINT = "alerts are set up by the environment's owners and by administrators"
 _SECRETS = ("url", "username", "password", "from", "to", "authority")
 
 
 def _scope_for_new(call: Call) -> int:
-    """Every user may make environments, but not give them hosts: so strangers cannot make the hosts send anything."""
+    """Return the scope of a new receiver or silence; refuse non-administrators if the environment has no host.
+
+    Every user may create environments, but not add hosts: so untrusted users cannot make the hosts send anything.
+    """
     hosts = (row for row in call.state.hosts.values() if row.environment_id == call.scope and row.removed is None)
     if call.caller.kind != "admin" and not any(hosts):
         raise ApiError("Conflict", "this environment has no host: add one first")
@@ -132,8 +136,8 @@ ALERT_RECEIVER = Definition(
     },
     actions=(Action("test", _ACTIVE, output="alertReceiver", answer=_test),),
     acl={"admin": "crd", "owner": "crd", "project": "r"},
-    is_admins=True,
-    whom_to_ask=_ASK,
+    keeps_admin_rights=True,
+    access_hint=_ACCESS_HINT,
     rows=rows_of("alert_receivers"),
     find=find_in("alert_receivers"),
     may_see=lambda call, row: call.owns(row.scope),
@@ -155,8 +159,8 @@ ALERT_SILENCE = Definition(
         "byAdmin": define("boolean", description="only then does it hold for the cluster's receivers too"),
     },
     acl={"admin": "crd", "owner": "crd", "project": "r"},
-    is_admins=True,
-    whom_to_ask=_ASK,
+    keeps_admin_rights=True,
+    access_hint=_ACCESS_HINT,
     rows=rows_of("alert_silences"),
     find=find_in("alert_silences"),
     may_see=lambda call, row: call.owns(row.scope),

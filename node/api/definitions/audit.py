@@ -1,4 +1,4 @@
-"""The audit log.  Only nodes write entries."""
+"""The read-only API resource `auditLog`.  Only nodes write entries."""
 
 from node.api.calls.call import Call
 from node.api.calls.ids import ADMIN_ACCOUNT, format_id

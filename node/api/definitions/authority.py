@@ -1,4 +1,4 @@
-"""The cluster's CA in the API: its rotation, and the return of hosts that have no valid certificate."""
+"""API actions and types for the cluster's CA: its rotation, and readmission of hosts without a valid certificate."""
 
 import ssl
 from typing import get_args
@@ -20,7 +20,7 @@ MAX_HOSTS = 1000
 
 
 def authority_values(call: Call) -> Values | None:
-    """Return the CA and how far its rotation is, if the caller is an administrator."""
+    """Return the CA and the progress of its rotation; None unless the caller is an administrator."""
     if call.caller.kind != "admin":
         return None
     state, rotation = call.state, call.state.cluster.ca_rotation
@@ -79,7 +79,7 @@ _INPUTS = {
 }
 AUTHORITY = (
     *(
-        Definition(id=name, plural=f"{name}s", fields=fields, acl={"admin": "c"}, is_admins=True)
+        Definition(id=name, plural=f"{name}s", fields=fields, acl={"admin": "c"}, keeps_admin_rights=True)
         for name, fields in _INPUTS.items()
     ),
     Definition(

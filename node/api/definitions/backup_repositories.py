@@ -1,4 +1,4 @@
-"""The repository in which an environment has its backups; its password and credentials are never returned."""
+"""The API resource `backupRepository`: an environment's restic repository.  Its credentials are never returned."""
 
 from collections.abc import Sequence
 
@@ -21,7 +21,7 @@ from node.runtime.slices import in_slices
 from node.state.resources.volumes import is_within, shared_folders
 from node.state.tables.backup_repositories import MAX_LOCATION, check_location
 
-LOST = "its password is lost, because the last host that could read it is gone: set the repository again"
+PASSWORD_LOST = "its password is lost, because the last host that could read it is gone: set the repository again"
 _ACTIVE = frozenset({"active"})
 _KEYS = {
     "password": "password",
@@ -47,13 +47,13 @@ class VolumeList(msgspec.Struct, frozen=True):
 
 
 def _values(call: Call, row: BackupRepository) -> Values:
-    message = LOST if row.secret is None and row.removed is None else None
+    message = PASSWORD_LOST if row.secret is None and row.removed is None else None
     values = common_values(row, kind="backupRepository", owner=row.environment_id, state=row.state, message=message)
     return {**values, **dict.fromkeys(_KEYS), "location": row.location}
 
 
 def _create(call: Call, data: Input) -> Creation:
-    """The repository is tried first, so that a mistake does not replace one that works."""
+    """Set the environment's repository after testing it, so that a mistake does not replace one that works."""
     location, environment_id = data["location"], environment_for_new(call)
     check_location(location)
     keys = {name: data[field] for field, name in _KEYS.items() if data.get(field)}
@@ -137,7 +137,7 @@ SNAPSHOT_LIST = Definition(
     fields={"snapshots": define("array[json]", description=_SNAPSHOTS)},
     acl={"admin": "", "project": ""},
     values=lambda call, row: {"snapshots": msgspec.to_builtins(row.snapshots)},
-    is_fleeting=True,
+    is_ephemeral=True,
 )
 _VOLUMES = "`volume` (as snapshots call it), `name` (as Docker does), `hostId`, `host`, `isShared`, `users`"
 BACKUP_VOLUME_LIST = Definition(
@@ -146,6 +146,6 @@ BACKUP_VOLUME_LIST = Definition(
     fields={"volumes": define("array[json]", description=_VOLUMES)},
     acl={"admin": "", "project": ""},
     values=lambda call, row: {"volumes": [_volume_values(call.state, each) for each in row.volumes]},
-    is_fleeting=True,
+    is_ephemeral=True,
 )
 BACKUP_REPOSITORIES = (BACKUP_REPOSITORY, BACKUP_VOLUME_LIST, SNAPSHOT_LIST, SNAPSHOT_LIST_INPUT)

@@ -6,7 +6,7 @@ from node.api.calls.call import Call
 from node.api.calls.ids import format_id
 from node.api.definitions.definition import File, Values
 from node.api.definitions.services import containers_of
-from node.capabilities.balancers.plan.status import Counts, TargetStatus, judged
+from node.capabilities.balancers.plan.status import Counts, TargetStatus, mark_failing_targets
 from node.http.server.messages import Response
 from node.model import Service
 
@@ -32,7 +32,7 @@ def _target(call: Call, row: TargetStatus) -> Values:
 async def _write(call: Call, row: Service) -> Response:
     running = [each for each in containers_of(call, row) if each.seen.status == "running" and each.removed is None]
     hosts = (call.state.hosts[host_id] for host_id in sorted({each.host_id or 0 for each in running}))
-    status = judged(await call.node.balancers.status_of(row.id, [host for host in hosts if host.up]))
+    status = mark_failing_targets(await call.node.balancers.status_of(row.id, [host for host in hosts if host.up]))
     targets = [_target(call, each) for each in status.targets]
     values = {"type": "balancerStatus", "containers": len(running), "answered": status.containers}
     values |= {**_counts(status), "targets": targets}

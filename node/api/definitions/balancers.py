@@ -1,4 +1,4 @@
-"""Load balancers: services that run HAProxy, with port rules, certificates and Rancher's links."""
+"""The API resource `loadBalancerService`: a service that runs HAProxy, with port rules, certificates and links."""
 
 from dataclasses import replace
 from typing import Any, get_args
@@ -52,8 +52,8 @@ _RULE_NAMES = {field: api_name(field) for field in PortRule.__struct_fields__}
 
 
 def _rule_of(data: Input) -> PortRule:
-    said = {field: data[name] for field, name in _RULE_NAMES.items() if data.get(name) is not None}
-    return msgspec.convert(said | {"hostname": said.get("hostname", "").lower()}, PortRule)
+    fields = {field: data[name] for field, name in _RULE_NAMES.items() if data.get(name) is not None}
+    return msgspec.convert(fields | {"hostname": fields.get("hostname", "").lower()}, PortRule)
 
 
 def _rule_values(rule: PortRule) -> Values:
@@ -63,21 +63,21 @@ def _rule_values(rule: PortRule) -> Values:
 
 
 def _config_of(data: Input, old: BalancerConfig) -> BalancerConfig:
-    """Return a balancer's configuration with what a request names; null empties a field."""
-    said: dict[str, Any] = {}
+    """Return `old` updated with the fields in the request; null clears a field."""
+    fields: dict[str, Any] = {}
     if "portRules" in data:
-        said["port_rules"] = tuple(map(_rule_of, data["portRules"] or ()))
+        fields["port_rules"] = tuple(map(_rule_of, data["portRules"] or ()))
     if "certificateIds" in data:
-        said["certificate_ids"] = tuple(dict.fromkeys(data["certificateIds"] or ()))
+        fields["certificate_ids"] = tuple(dict.fromkeys(data["certificateIds"] or ()))
     if "defaultCertificateId" in data:
-        said["default_certificate_id"] = data["defaultCertificateId"]
+        fields["default_certificate_id"] = data["defaultCertificateId"]
     if "loadBalancerConfig" in data:
         config = data["loadBalancerConfig"] or {}
         custom, policy = config.get("haproxyConfig") or {}, config.get("lbCookieStickinessPolicy")
         given = {name: value for name, value in (policy or {}).items() if value is not None}
-        said["stickiness"] = None if policy is None else Stickiness(**given)
-        said |= {f"custom_{section}": custom.get(section) or "" for section in ("global", "defaults")}
-    return msgspec.structs.replace(old, **said)
+        fields["stickiness"] = None if policy is None else Stickiness(**given)
+        fields |= {f"custom_{section}": custom.get(section) or "" for section in ("global", "defaults")}
+    return msgspec.structs.replace(old, **fields)
 
 
 def _config_values(config: BalancerConfig) -> Values | None:
@@ -139,8 +139,8 @@ def _upgrade(call: Call, row: Service, data: Input) -> AnyCommand:
     return command
 
 
-def _own(action: Action) -> Action:
-    """Return an action of services as balancers have it."""
+def _adapt_action(action: Action) -> Action:
+    """Return the load balancer's variant of a service action."""
     if action.input is not None and "ServiceLink" in action.input:
         return replace(action, input=action.input.replace("ServiceLink", "LoadBalancerServiceLink"))
     if action.name in ("update", "upgrade"):
@@ -148,14 +148,14 @@ def _own(action: Action) -> Action:
     return action
 
 
-_LACKING = ("domains", "domainWarnings", "secondaryLaunchConfigs", "selectorContainer")
+_OMITTED_FIELDS = ("domains", "domainWarnings", "secondaryLaunchConfigs", "selectorContainer")
 
 LOAD_BALANCER_SERVICE = replace(
     SERVICE,
     id="loadBalancerService",
     plural="loadBalancerServices",
     fields={
-        **{name: spec for name, spec in SERVICE.fields.items() if name not in _LACKING},
+        **{name: spec for name, spec in SERVICE.fields.items() if name not in _OMITTED_FIELDS},
         "builtIn": define("boolean", description="whether it serves the environment's domains", is_filter=False),
         "certificateIds": define(
             "array[reference[certificate]]", CREATE | UPDATE | NULLABLE, max_items=MAX_SERVED_CERTIFICATES
@@ -167,7 +167,7 @@ LOAD_BALANCER_SERVICE = replace(
         ),
     },
     files=(*SERVICE.files, BALANCER_STATUS),
-    actions=tuple(map(_own, SERVICE.actions)),
+    actions=tuple(map(_adapt_action, SERVICE.actions)),
     rows=RowsOf("services", lambda row: row.kind == "loadBalancerService"),
     find=find_of_kind("loadBalancerService"),
     values=_values,

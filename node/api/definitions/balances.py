@@ -1,4 +1,4 @@
-"""How containers move to other hosts: the link `moves`, Corral's own, says which should, and `migrate` moves one."""
+"""Rebalancing containers across hosts: Corral's link `moves` proposes moves, and the action `migrate` makes one."""
 
 from node.api.calls.call import Call
 from node.api.calls.ids import format_id
@@ -9,7 +9,7 @@ from node.http.server.errors import ApiError
 from node.model import Container
 from node.plan.leader.builder import Steps
 from node.plan.leader.placement.explaining import allocations_of
-from node.plan.leader.placement.staying import AwaitedJobs, why_none_moves
+from node.plan.leader.placement.staying import AwaitedJobs, why_unit_pinned
 from node.plan.leader.services.balancing import Move, find_moves
 
 
@@ -41,31 +41,33 @@ BALANCE = Definition(
     fields={"moves": define("array[json]", description="the moves that even out hosts and zones, in their order")},
     acl={"admin": "", "project": ""},
     values=_values,
-    is_fleeting=True,
+    is_ephemeral=True,
 )
 BALANCE_OF_PROJECT = Relationship(
     "moves",
     "balance",
     lambda call, row: call.index.found(_moves, row.id, None),
-    prepare=lambda call, row: call.index.work_out(_moves, row.id, None),
+    prepare=lambda call, row: call.index.precompute(_moves, row.id, None),
 )
 BALANCE_OF_SERVICE = Relationship(
     "moves",
     "balance",
     lambda call, row: call.index.found(_moves, row.environment_id, row.id),
-    prepare=lambda call, row: call.index.work_out(_moves, row.environment_id, row.id),
+    prepare=lambda call, row: call.index.precompute(_moves, row.environment_id, row.id),
 )
 
 
 def _migrate(call: Call, row: Container, data: Input) -> MoveContainer:
     service = None if row.service_id is None else call.state.services.get(row.service_id)
-    unit = [each for each in call.index.containers_of_service.get(row.service_id or 0, ()) if _is_beside(each, row)]
-    if data.get("hostId") is not None and (why := why_none_moves(AwaitedJobs(call.state), service, unit or [row])):
+    unit = [
+        each for each in call.index.containers_of_service.get(row.service_id or 0, ()) if _is_in_same_unit(each, row)
+    ]
+    if data.get("hostId") is not None and (why := why_unit_pinned(AwaitedJobs(call.state), service, unit or [row])):
         raise ApiError("InvalidOption", f"{row.title} stays on its host: {why}", field="hostId")
     return MoveContainer(id=row.id, host_id=data.get("hostId"))
 
 
-def _is_beside(one: Container, other: Container) -> bool:
+def _is_in_same_unit(one: Container, other: Container) -> bool:
     return one.removed is None and one.deployment_unit == other.deployment_unit
 
 

@@ -1,6 +1,7 @@
-"""The git repositories with templates, for administrators; also as Rancher's setting `catalog.url`.
+"""The API resource `catalogSource`: a git repository with stack templates, managed by administrators.
 
-A repository is fetched before it becomes a source, so that a mistake is refused at once and replaces nothing.
+The sources can also be read and written as Rancher's setting `catalog.url`.  A repository is fetched before it becomes
+a source, so that a mistake is refused at once and replaces nothing.
 """
 
 import msgspec
@@ -113,7 +114,9 @@ def read_url_setting(state: State) -> str:
 
 
 def write_url_setting(call: Call, value: str) -> Deferred:
-    """Make the sources those of `NAME=URL,…`.  One whose URL stays keeps its branch and its login."""
+    """Return a command that replaces the sources by the list `NAME=URL,…`.  A source with an unchanged URL keeps its
+    branch and its login.
+    """
     wanted: dict[str, str] = {}
     for entry in filter(None, map(str.strip, value.split(","))):
         name, _, url = entry.rpartition("=")
@@ -180,8 +183,8 @@ CATALOG_SOURCE = Definition(
     create=_create,
     update=lambda call, row, data: lambda access: _change(call, row, data),
     delete=_remove,
-    is_admins=True,
-    whom_to_ask="only administrators see and change the sources of catalogs",
+    keeps_admin_rights=True,
+    access_hint="only administrators see and change the sources of catalogs",
 )
 KNOWN_CATALOG_SOURCE = Definition(
     id="knownCatalogSource",
@@ -192,6 +195,6 @@ KNOWN_CATALOG_SOURCE = Definition(
     find=lambda call, text: next((each for each in KNOWN_SOURCES if each.id == text), None),
     identify=lambda row: row.id,
     values=lambda call, row: {"name": row.id, "url": row.url, "description": row.description},
-    is_admins=True,
+    keeps_admin_rights=True,
 )
 CATALOG_SOURCES = (CATALOG_SOURCE, KNOWN_CATALOG_SOURCE)

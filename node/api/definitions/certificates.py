@@ -1,4 +1,7 @@
-"""TLS certificates for services; their fields are read from the certificate, and the private key is never returned."""
+"""The API resource `certificate`: a TLS certificate for services.
+
+Its fields are parsed from the certificate; the private key is never returned.
+"""
 
 from datetime import UTC, datetime
 
@@ -44,21 +47,21 @@ def _values(call: Call, row: Certificate) -> Values:
     )
     values |= {"cert": row.cert, "certChain": row.chain, "key": None}
     try:
-        said = describe(row.cert)
+        parsed = describe(row.cert)
     except BadCertificate:
         return values  # Written by a later release with other rules.
     return {
         **values,
-        "CN": said.common_name,
-        "algorithm": said.algorithm,
-        "certFingerprint": said.fingerprint,
-        "expiresAt": _text(said.ends),
-        "issuedAt": _text(said.begins),
-        "issuer": said.issuer,
-        "keySize": said.key_bits,
-        "serialNumber": str(said.serial),
-        "subjectAlternativeNames": list(said.names),
-        "version": str(said.version),
+        "CN": parsed.common_name,
+        "algorithm": parsed.algorithm,
+        "certFingerprint": parsed.fingerprint,
+        "expiresAt": _text(parsed.ends),
+        "issuedAt": _text(parsed.begins),
+        "issuer": parsed.issuer,
+        "keySize": parsed.key_bits,
+        "serialNumber": str(parsed.serial),
+        "subjectAlternativeNames": list(parsed.names),
+        "version": str(parsed.version),
     }
 
 
@@ -79,7 +82,7 @@ def _message(call: Call, row: Certificate) -> str | None:
 
 
 def _create(call: Call, data: Input) -> Creation:
-    cert, chain, key, number = data["cert"], data.get("certChain"), data["key"], call.draw_uuid()
+    cert, chain, key, uuid = data["cert"], data.get("certChain"), data["key"], call.draw_uuid()
     environment_id = environment_for_new(call)
     try:
         check_pair(cert, key, chain)
@@ -88,20 +91,20 @@ def _create(call: Call, data: Input) -> Creation:
 
     async def seal(access: Access) -> AnyCommand:
         return CreateCertificate(
-            uuid=number,
+            uuid=uuid,
             environment_id=environment_id,
             name=data["name"],
             description=data.get("description"),
             cert=cert,
             chain=chain,
-            secret=await access.seal(environment_id, key, certificate_purpose(number)),
+            secret=await access.seal(environment_id, key, certificate_purpose(uuid)),
         )
 
     return Creation(seal)
 
 
 def _update(call: Call, row: Certificate, data: Input) -> AnyCommand | Deferred:
-    """A new certificate needs a new key, unless it has the same one as before."""
+    """Update a certificate.  A new one must come with its private key, unless that is the stored key."""
     cert, key = data.get("cert") or row.cert, data.get("key")
     chain = data.get("certChain", row.chain)
     try:

@@ -1,7 +1,7 @@
-"""The action `clientconfig` of a project: a new key, in the files that kubectl or Docker's client need for the proxy.
+"""The project action `clientconfig`: creates an API key, and returns it as a kubeconfig or as Docker's TLS files.
 
-Such files end up in other systems, so the key works only at this environment's proxy.  It belongs to the caller's
-account, whose role it follows; without an account, to the environment.
+Such files end up in other systems, so the key works only at this environment's Kubernetes or Swarm proxy.  It belongs
+to the caller's account, whose role it follows; without an account, to the environment.
 """
 
 import base64
@@ -23,7 +23,7 @@ from node.plan.authority import trusted_cas
 
 
 class ClientConfig(msgspec.Struct, frozen=True):
-    """What a client needs; it is shown once."""
+    """The configuration files and proxy URL for kubectl or Docker's client; they are shown only once."""
 
     name: str
     url: str
@@ -48,7 +48,7 @@ CLIENT_CONFIG = Definition(
     },
     acl={"admin": "r", "project": "r"},
     values=_values,
-    is_fleeting=True,
+    is_ephemeral=True,
 )
 
 

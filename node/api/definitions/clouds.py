@@ -1,6 +1,6 @@
-"""Machines at cloud providers, and what the providers offer; for administrators (docs/clouds.md).
+"""The API resources `machine` and `cloudProvider`, with which administrators provision hosts (docs/clouds.md).
 
-Keys are tried before they are stored: with wrong ones a machine could never be removed.
+Cloud credentials ("keys") are tested before they are stored: with wrong ones a machine could never be removed.
 """
 
 import shlex
@@ -13,7 +13,14 @@ import msgspec
 from node.api.calls.access import Access
 from node.api.calls.call import Call
 from node.api.calls.ids import format_id
-from node.api.definitions.common import MACHINE_STATES, common_fields, common_values, find_in, refused, rows_of
+from node.api.definitions.common import (
+    MACHINE_STATES,
+    common_fields,
+    common_values,
+    find_in,
+    rows_of,
+    unavailable_actions,
+)
 from node.api.definitions.definition import (
     Action,
     Creation,
@@ -36,18 +43,18 @@ from node.installation.wheels import digests
 from node.membership.join_script.user_data import labels_text
 from node.model import CloudMachine, SealedSecret
 from node.model.secret_purposes import cloud_purpose
-from node.state.tables.clouds import host_on
+from node.state.tables.clouds import host_of_machine
 from protocol.join import JoinLabels
 
 T = TypeVar("T")
 MAX_LABEL_CHARS = 4096
-"""Of all labels together, as they are quoted: EC2 takes 16 KB of user data."""
+"""Most characters of all labels together, shell-quoted: EC2 takes 16 KB of user data."""
 _ENGINE = "Docker is installed from the image's distribution, with its defaults"
 _CONFIGS = {f"{driver}Config": driver for driver in DRIVERS}
 _LIVE = frozenset({"creating", "bootstrapping", "active", "error"})
 
 
-def _given(data: Input) -> tuple[str, Input]:
+def _driver_config(data: Input) -> tuple[str, Input]:
     """Return the driver, and those of its settings that are not empty."""
     named = [name for name in _CONFIGS if data.get(name) is not None]
     if len(named) != 1:
@@ -56,7 +63,7 @@ def _given(data: Input) -> tuple[str, Input]:
 
 
 def _account_of(call: Call, driver: str, row: CloudMachine) -> Input:
-    """Return the keys of a machine with all that says where they are sent."""
+    """Return a machine's credentials, with the settings that determine where they are sent."""
     if row.driver != driver:
         raise ApiError("InvalidReference", f"{row.name} is at {row.driver}, not at {driver}", field="keysFrom")
     try:
@@ -79,7 +86,7 @@ def _settings(driver: str, given: Input) -> CloudSettings:
 
 
 def _read(call: Call, data: Input) -> tuple[str, CloudSettings]:
-    driver, given = _given(data)
+    driver, given = _driver_config(data)
     if data.get("keysFrom") is not None:
         row = call.state.machines[data["keysFrom"]]
         account = _account_of(call, driver, row)
@@ -90,16 +97,16 @@ def _read(call: Call, data: Input) -> tuple[str, CloudSettings]:
     return driver, _settings(driver, given)
 
 
-async def _ask(call: Call, driver: str, settings: CloudSettings, question: Callable[[Cloud], T]) -> T:
+async def _call_cloud(call: Call, driver: str, settings: CloudSettings, operation: Callable[[Cloud], T]) -> T:
     try:
-        answer: T = await call.node.clouds.ask(driver, settings, question)
+        answer: T = await call.node.clouds.ask(driver, settings, operation)
     except CloudError as error:
         raise ApiError("InvalidOption", f"{driver}: {error}", field=f"{driver}Config") from None
     return answer
 
 
 async def _seal(call: Call, driver: str, settings: CloudSettings) -> tuple[Input, SealedSecret]:
-    """Return the settings without the keys, and the keys."""
+    """Return the settings without the credentials, and the sealed credentials."""
     public: Input = msgspec.to_builtins(settings)
     keys = msgspec.json.encode({name: public.pop(name) for name in settings.KEYS}).decode()
     return public, await call.node.cluster_secrets.seal(keys, cloud_purpose(driver, public))
@@ -116,7 +123,7 @@ def _join_url(call: Call) -> str:
 
 
 def _labels(data: Input) -> dict[str, str]:
-    """Refuse now what the provider or the join would refuse later, when the machine is paid for."""
+    """Return validated host labels; the provider or the join would only refuse them once the machine costs money."""
     try:
         labels: dict[str, str] = msgspec.convert(data.get("labels") or {}, JoinLabels)
     except msgspec.ValidationError as error:
@@ -133,8 +140,8 @@ def _create(call: Call, data: Input) -> Creation:
     (driver, settings), url, uuid = _read(call, data), _join_url(call), call.draw_uuid()
     labels = _labels(data)
 
-    async def wish(access: Access) -> AnyCommand:
-        await _ask(call, driver, settings, lambda cloud: cloud.find(uuid))
+    async def make_command(access: Access) -> AnyCommand:
+        await _call_cloud(call, driver, settings, lambda cloud: cloud.find(uuid))
         public, secret = await _seal(call, driver, settings)
         return CreateMachine(
             uuid=uuid,
@@ -150,11 +157,11 @@ def _create(call: Call, data: Input) -> Creation:
             dependencies=(await call.node.offload(digests))[1],
         )
 
-    return Creation(wish)
+    return Creation(make_command)
 
 
 def _update(call: Call, row: CloudMachine, data: Input) -> AnyCommand | Deferred:
-    """Only the keys change.  Those of another account would report that nothing is left of the machine."""
+    """Replace a machine's credentials.  Those of another account are refused: they would report it as destroyed."""
     given = data.get(f"{row.driver}Config") or {}
     keys = {name: given[name] for name in DRIVERS[row.driver][0].KEYS if given.get(name)}
     if not keys and row.secret is not None:
@@ -162,7 +169,7 @@ def _update(call: Call, row: CloudMachine, data: Input) -> AnyCommand | Deferred
     settings = _settings(row.driver, row.settings | keys)
 
     async def replace_keys(access: Access) -> AnyCommand:
-        if not await _ask(call, row.driver, settings, lambda cloud: cloud.find(row.uuid)) and row.instance:
+        if not await _call_cloud(call, row.driver, settings, lambda cloud: cloud.find(row.uuid)) and row.instance:
             advice = f"if it is gone, use `node host rm {row.name} --keep-machine`"
             raise ApiError("Conflict", f"these keys do not see instance {row.instance.id}: {advice}")
         return SetMachineKeys(id=row.id, secret=(await _seal(call, row.driver, settings))[1])
@@ -175,7 +182,7 @@ def _remove(call: Call, row: CloudMachine, data: Input | None = None) -> AnyComm
 
 
 def _values(call: Call, row: CloudMachine) -> Values:
-    host, found, message = host_on(call.state, row), row.instance, row.message
+    host, found, message = host_of_machine(call.state, row), row.instance, row.message
     if not message and row.state == "removing" and call.now < row.quiet_after:
         message = f"an instance may still appear: looking for {(row.quiet_after - call.now) // 60_000 + 1} more min"
     failed = row.state == "error"
@@ -205,17 +212,19 @@ def _config(driver: str) -> Definition:
             type_, CREATE | NULLABLE, default=default or None, max_length=longest, description=needed
         )
     fields |= {name: define("string", CREATE | NULLABLE, later=why) for name, why in kind.REFUSED.items()}
-    return Definition(id=f"{driver}Config", plural=f"{driver}Configs", fields=fields, acl={"admin": ""}, is_admins=True)
+    return Definition(
+        id=f"{driver}Config", plural=f"{driver}Configs", fields=fields, acl={"admin": ""}, keeps_admin_rights=True
+    )
 
 
 async def _offers(call: Call, driver: str, data: Input) -> Offers:
     config = f"{driver}Config"
     _, settings = _read(call, {"keysFrom": data.get("keysFrom"), config: data.get(config) or {}})
-    return await _ask(call, driver, settings, lambda cloud: cloud.offers())
+    return await _call_cloud(call, driver, settings, lambda cloud: cloud.offers())
 
 
 def _hosts(call: Call, row: CloudMachine) -> list[Any]:
-    return list(filter(None, [host_on(call.state, row)]))
+    return list(filter(None, [host_of_machine(call.state, row)]))
 
 
 _KEYS_FROM = define(
@@ -270,11 +279,11 @@ MACHINE = Definition(
             output="machine",
             command=lambda call, row, data: RemoveMachine(id=row.id, keeps_instance=True),
         ),
-        *refused("physicalHost", "the leader takes these steps", "bootstrap", "create", "error"),
+        *unavailable_actions("physicalHost", "the leader takes these steps", "bootstrap", "create", "error"),
     ),
     # Rancher's command line and pages list machines for everybody.  Only administrators find any.
     acl={"admin": "crud", "project": "r"},
-    is_admins=True,
+    keeps_admin_rights=True,
     rows=rows_of("machines"),
     find=find_in("machines"),
     may_see=lambda call, row: call.caller.kind == "admin" and call.owns(row.host_environment_id),
@@ -294,7 +303,7 @@ MACHINES = (
             Action("offers", frozenset({"active"}), "cloudOffersInput", "cloudOffers", answer=_offers, status=200),
         ),
         acl={"admin": "r"},
-        is_admins=True,
+        keeps_admin_rights=True,
         rows=lambda call: list(DRIVERS),
         find=lambda call, text: text if text in DRIVERS else None,
         identify=str,
@@ -305,7 +314,7 @@ MACHINES = (
         plural="cloudOffersInputs",
         fields={**{name: define(name, CREATE | NULLABLE) for name in _CONFIGS}, "keysFrom": _KEYS_FROM},
         acl={"admin": ""},
-        is_admins=True,
+        keeps_admin_rights=True,
     ),
     Definition(
         id="cloudOffers",
@@ -314,8 +323,8 @@ MACHINES = (
             ("regions", "sizes", "images"), define("array[json]", description="each with `id` and `description`")
         ),
         acl={"admin": ""},
-        is_admins=True,
+        keeps_admin_rights=True,
         values=lambda call, row: msgspec.to_builtins(row),
-        is_fleeting=True,
+        is_ephemeral=True,
     ),
 )

@@ -1,4 +1,4 @@
-"""`cluster`, a type of Corral's own: one row with this node's view of its cluster."""
+"""The API resource `cluster`, which Corral adds to Rancher's API: one row with this node's view of its cluster."""
 
 import hashlib
 from collections.abc import Mapping
@@ -43,21 +43,21 @@ def _progress_values(call: Call, node: NodeId, follower: FollowerView | None) ->
 
 
 def _member_values(call: Call, node: NodeId, host: Host | None, follower: FollowerView | None) -> Values:
-    heard = call.members.get(node)
+    member = call.members.get(node)
     view = call.consensus
-    status = None if heard is None else heard.status
+    status = None if member is None else member.status
     return {
         "type": "clusterMember",
         **_progress_values(call, node, follower),
-        "featureLevel": None if heard is None else heard.feature_level,
-        "address": heard.address if heard is not None else host.address if host is not None else None,
+        "featureLevel": None if member is None else member.feature_level,
+        "address": member.address if member is not None else host.address if host is not None else None,
         "hostId": None if host is None else format_id("host", host.id),
-        "hostName": host.name if host is not None else heard.name if heard is not None else None,
+        "hostName": host.name if host is not None else member.name if member is not None else None,
         "nodeId": node,
         "role": "voter" if node in view.voters else "learner" if node in view.learners else None,
         # A removed host falls silent with the next gossip key, perhaps before it could say that it leaves.
         "status": "left" if status == "dead" and node in call.state.removed_nodes else status,
-        "version": heard.version if heard is not None else None,
+        "version": member.version if member is not None else None,
     }
 
 
@@ -214,7 +214,7 @@ CLUSTER = Definition(
     find=_find,
     values=_values,
     may_change=lambda call, row: call.caller.kind == "admin",
-    is_admins=True,
+    keeps_admin_rights=True,
 )
 CLUSTER_MEMBER = Definition(
     id="clusterMember",
@@ -243,7 +243,7 @@ CONTACT_INPUT = Definition(
         )
     },
     acl={"admin": "c"},
-    is_admins=True,
+    keeps_admin_rights=True,
 )
 LEAVE_INPUT = Definition(
     id="leaveInput",
@@ -253,7 +253,7 @@ LEAVE_INPUT = Definition(
         "loseData": define("boolean", CREATE, default=False, description="needed if the host holds data"),
     },
     acl={"admin": "c"},
-    is_admins=True,
+    keeps_admin_rights=True,
 )
 TRANSFER_LEADER_INPUT = Definition(
     id="transferLeaderInput",
@@ -264,19 +264,19 @@ TRANSFER_LEADER_INPUT = Definition(
         )
     },
     acl={"admin": "c"},
-    is_admins=True,
+    keeps_admin_rights=True,
 )
 DOCTOR_INPUT = Definition(
     id="doctorInput",
     plural="doctorInputs",
     fields={"hostId": define("reference[host]", CREATE | NULLABLE, description="the host to examine; without it, all")},
     acl={"admin": "c"},
-    is_admins=True,
+    keeps_admin_rights=True,
 )
 DOCTOR_REPORT = Definition(
     id="doctorReport",
     plural="doctorReports",
     fields={"findings": define("array[json]")},
     acl={"admin": ""},
-    is_admins=True,
+    keeps_admin_rights=True,
 )

@@ -1,4 +1,4 @@
-"""Fields and states that most types have, and helper functions for the definitions.
+"""Fields, states and helper functions shared by the API's resource definitions.
 
 Lists of states contain all states of a state machine in docs/processes.md, so that clients find every name they know.
 """
@@ -41,9 +41,9 @@ MACHINE_STATES = (
 MAP_STATES = ("activating", "active", "removed", "removing", "requested")
 
 DEFAULT_PROCESSES = ("activate", "create", "deactivate", "purge", "remove", "restore", "update")
-"""The processes that most resources support."""
+"""The lifecycle actions (Rancher's "processes") that most resources support."""
 LABEL_CHARS = "a-zA-Z0-9-"
-LEAVING = frozenset({"removing", "removed", "purging", "purged"})
+REMOVAL_STATES = frozenset({"removing", "removed", "purging", "purged"})
 
 
 TRANSITION_FIELDS = {
@@ -75,7 +75,7 @@ def common_values(
 ) -> Values:
     """Return the values of the common fields; states such as `requested`, `removing`, `rolling-back` are
     transitioning."""
-    is_moving = state == "requested" or (state.partition("-")[0].endswith("ing") and state != "running")
+    is_transitioning = state == "requested" or (state.partition("-")[0].endswith("ing") and state != "running")
     return {
         "accountId": format_id("project", owner) or ADMIN_ACCOUNT,
         "created": row.created,
@@ -84,8 +84,8 @@ def common_values(
         "name": getattr(row, "name", None) or None,
         "removed": row.removed,
         "state": state,
-        "transitioning": "error" if failed else "yes" if is_moving else "no",
-        "transitioningMessage": message or ("In Progress" if is_moving else None),
+        "transitioning": "error" if failed else "yes" if is_transitioning else "no",
+        "transitioningMessage": message or ("In Progress" if is_transitioning else None),
         "transitioningProgress": None,
         "uuid": row.uuid,
     }
@@ -130,7 +130,7 @@ def account_of(call: Call, row: Any) -> Any:
     return call.state.environments.get(row.environment_id)
 
 
-def none_yet(call: Call, row: Any) -> tuple[()]:
+def no_rows(call: Call, row: Any) -> tuple[()]:
     """Follow a link to a type that has no resources."""
     return ()
 
@@ -146,6 +146,6 @@ def text_or_keep(data: dict[str, Any], name: str) -> str | None:
     return (data[name] or "") if name in data else None
 
 
-def refused(output: str, why: str, *names: str, input: str | None = None) -> tuple[Action, ...]:
+def unavailable_actions(output: str, why: str, *names: str, input: str | None = None) -> tuple[Action, ...]:
     """Return actions that are in the schema but never available, all for the same reason."""
     return tuple(Action(name, input=input, output=output, later=why) for name in names)

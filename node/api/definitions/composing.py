@@ -1,7 +1,6 @@
-"""A stack's services as compose files: the action `exportconfig`, and the link `composeConfig` to an archive with both
-files.
+"""Export of a stack as compose files: the action `exportconfig`, and the link `composeConfig` to a zip archive.
 
-node.compose.write writes them from the current state, and not from the files that the stack was created with.
+node.compose.write generates them from the current state, not from the files that the stack was created with.
 """
 
 import io
@@ -10,10 +9,10 @@ from functools import partial
 
 from node.api.calls.call import Call
 from node.api.calls.ids import format_id
-from node.api.definitions.common import LEAVING, STACK_STATES
+from node.api.definitions.common import REMOVAL_STATES, STACK_STATES
 from node.api.definitions.definition import Action, Definition, File, Input, Values, define
 from node.api.definitions.field_flags import CREATE, NULLABLE
-from node.compose.project import DOCKER_FILE, RANCHER_FILE, ComposeFiles, described
+from node.compose.project import DOCKER_FILE, RANCHER_FILE, ComposeFiles, to_compose_service
 from node.http.server.errors import ApiError
 from node.model import Service, Stack
 from node.runtime.checkpoints import list_off_loop, off_loop
@@ -29,7 +28,7 @@ COMPOSE_CONFIG = Definition(
     fields={name: define("string", is_private=True) for name in ("dockerComposeConfig", "rancherComposeConfig")},
     acl={"admin": "", "project": ""},
     values=_compose_values,
-    is_fleeting=True,
+    is_ephemeral=True,
 )
 COMPOSE_CONFIG_INPUT = Definition(
     id="composeConfigInput",
@@ -41,11 +40,11 @@ COMPOSE_CONFIG_INPUT = Definition(
 
 def _exported(call: Call, row: Stack, chosen: set[int]) -> list[Service]:
     """Return the chosen services by name, or all services of the stack if none are chosen."""
-    services = {one.id: one for one in call.index.services_of_stack.get(row.id, ()) if one.state not in LEAVING}
-    if strange := chosen - services.keys():
-        detail = f"stack {row.name} has no service {format_id('service', min(strange))}"
+    services = {one.id: one for one in call.index.services_of_stack.get(row.id, ()) if one.state not in REMOVAL_STATES}
+    if unknown := chosen - services.keys():
+        detail = f"stack {row.name} has no service {format_id('service', min(unknown))}"
         raise ApiError("InvalidReference", detail, field="serviceIds")
-    # The built-in balancer comes by itself wherever the services with domains go.
+    # The built-in balancer is left out: it is created automatically wherever services have domains.
     own = (one for one in services.values() if one.balancer is None or not one.balancer.is_built_in)
     return sorted((one for one in own if not chosen or one.id in chosen), key=lambda one: one.name)
 
@@ -55,7 +54,7 @@ async def _export(call: Call, row: Stack, data: Input) -> ComposeFiles:
     from node.compose.write import write_files
 
     chosen = _exported(call, row, set(data.get("serviceIds") or ()))
-    services = await list_off_loop(described(call.state, one) for one in chosen)
+    services = await list_off_loop(to_compose_service(call.state, one) for one in chosen)
     parts = await list_off_loop(write_files(row.name, services))
     return await off_loop(lambda: ComposeFiles("".join(p.docker for p in parts), "".join(p.rancher for p in parts)))
 
@@ -75,7 +74,7 @@ def _zipped(files: ComposeFiles) -> bytes:
 
 EXPORT_CONFIG = Action(
     "exportconfig",
-    frozenset(STACK_STATES) - LEAVING,
+    frozenset(STACK_STATES) - REMOVAL_STATES,
     input="composeConfigInput",
     output="composeConfig",
     answer=_export,

@@ -1,4 +1,4 @@
-"""Containers, and `instance`, the base type with which lists show them.
+"""The API resource `container`, and its base type `instance`.
 
 A container's state follows from its desired state and what its host has reported.
 """
@@ -10,13 +10,13 @@ from node.api.calls.ids import format_id
 from node.api.definitions.balances import MIGRATE
 from node.api.definitions.common import (
     CONTAINER_STATES,
-    LEAVING,
+    REMOVAL_STATES,
     account_of,
     common_fields,
     common_values,
     find_in,
     may_see_owned,
-    none_yet,
+    no_rows,
     rows_of,
     text_or_keep,
 )
@@ -30,7 +30,7 @@ from node.api.definitions.networking import labels_named
 from node.api.definitions.stacks import environment_for_new
 from node.api.definitions.streams import CONTAINER_LINKS, CONTAINER_STREAMS
 from node.api.definitions.usage import USAGE_FILE
-from node.api.derived.conditions import CONDITION, container_condition, describe_silence
+from node.api.derived.conditions import CONDITION, container_condition, describe_unknown_condition
 from node.api.derived.container_states import container_message
 from node.api.derived.exits import EXIT_CAUSES, exit_cause, exit_reason
 from node.api.derived.rows import Label, Volume, mounts_of, ports_of, volumes_on
@@ -38,27 +38,27 @@ from node.commands import AnyCommand, CreateContainer, RestartContainer, SetCont
 from node.http.server.errors import ApiError
 from node.model import Container, Host, Service
 from node.plan.conditions import container_state
-from node.plan.engine_health import answers, describe_engine
+from node.plan.engine_health import describe_engine, is_engine_responsive
 from node.plan.host.spec import render_labels
 from node.state.builds import build_in_use
 from node.state.protection import privileges_of
 from node.state.resources.holds import why_held
 from node.state.rules.published import mapping_text, wanted_ports
-from node.state.tables.drains import as_its_host_runs_it, runs_nothing
+from node.state.tables.drains import is_past_drain_deadline, with_effective_desired
 from node.state.tables.health import container_health
 
 
 def _values(call: Call, row: Container) -> Values:
     host = None if row.host_id is None else call.state.hosts.get(row.host_id)
-    state = container_state(row if host is None else as_its_host_runs_it(host, row))
+    state = container_state(row if host is None else with_effective_desired(host, row))
     condition = container_condition(call, row)
-    of_host = describe_silence(call, row) if condition == "unknown" else _engine_message(call, row)
+    host_message = describe_unknown_condition(call, row) if condition == "unknown" else _engine_message(call, row)
     values = common_values(
         row,
         kind="container",
         owner=row.environment_id,
         state=state,
-        message=of_host or container_message(row, state),
+        message=host_message or container_message(row, state),
         failed=state == "error",
     )
     return {
@@ -69,7 +69,7 @@ def _values(call: Call, row: Container) -> Values:
         "createIndex": row.create_index or None,
         "environmentId": format_id("environment", row.stack_id),
         "deploymentUnitUuid": row.deployment_unit or None,
-        "exitCause": None if of_host else exit_cause(row),
+        "exitCause": None if host_message else exit_cause(row),
         "exitCode": row.seen.exit_code,
         "exitReason": exit_reason(row),
         "externalId": row.seen.external_id,
@@ -104,9 +104,9 @@ def _engine_message(call: Call, row: Container) -> str | None:
     host = None if row.host_id is None else call.state.hosts.get(row.host_id)
     if host is None or row.desired != "running" or row.seen.status == "running" or row.removed:
         return None
-    if runs_nothing(host):
+    if is_past_drain_deadline(host):
         return f"{host.name} is drained: `node host activate {host.name}` starts it again"
-    if answers(host):
+    if is_engine_responsive(host):
         return why_held(host, row)
     return f"{host.name}: {describe_engine(host)}" if host.up else None
 
@@ -117,7 +117,7 @@ def _create(call: Call, data: Input) -> Creation:
             uuid=call.draw_uuid(),
             environment_id=environment_for_new(call),
             name=data.get("name") or "",
-            # The command's `start` says it for a stand-alone container.
+            # For a standalone container, `startOnCreate` is the command's `start`.
             launch=launch_of({**data, "startOnCreate": None}),
             description=data.get("description"),
             start=data["startOnCreate"],
@@ -166,14 +166,14 @@ def _labels(call: Call, row: Container) -> Iterator[Label | None]:
 
 
 def _volumes(call: Call, row: Container) -> Iterator[Volume | None]:
-    yield from call.index.work_out(volumes_on, row.host_id)
+    yield from call.index.precompute(volumes_on, row.host_id)
     known = call.index.found(volumes_on, row.host_id)
     numbers = dict.fromkeys(mount.volume_id for mount in mounts_of(row))
     yield from (known[number] for number in numbers if number in known)
 
 
 _SETTLED = frozenset({"running", "paused", "stopped", "error"})
-_KEPT = frozenset(CONTAINER_STATES) - LEAVING
+_LIVE_STATES = frozenset(CONTAINER_STATES) - REMOVAL_STATES
 _HEALTH = "the hosts that check a container set its health"
 
 _COMMON = {
@@ -185,16 +185,16 @@ _COMMON = {
 }
 _LINKS = (
     Relationship("account", "project", account_of),
-    Relationship("healthcheckInstanceHostMaps", "healthcheckInstanceHostMap", none_yet, many=True),
+    Relationship("healthcheckInstanceHostMaps", "healthcheckInstanceHostMap", no_rows, many=True),
     Relationship("hosts", "host", _host, many=True),
     Relationship("instanceLabels", "label", _labels, many=True),
-    Relationship("instanceLinks", "instanceLink", none_yet, many=True),
+    Relationship("instanceLinks", "instanceLink", no_rows, many=True),
     Relationship("mounts", "mount", lambda call, row: mounts_of(row), many=True),
     Relationship("ports", "port", lambda call, row: ports_of(row), many=True),
-    Relationship("serviceEvents", "serviceEvent", none_yet, many=True),
+    Relationship("serviceEvents", "serviceEvent", no_rows, many=True),
     Relationship("serviceExposeMaps", "serviceExposeMap", maps_of_container, many=True),
     Relationship("services", "service", _services, many=True),
-    Relationship("targetInstanceLinks", "instanceLink", none_yet, many=True),
+    Relationship("targetInstanceLinks", "instanceLink", no_rows, many=True),
     Relationship("volumes", "volume", _volumes, many=True),
     *CONTAINER_LINKS,
 )
@@ -273,7 +273,7 @@ CONTAINER = Definition(
     create=_create,
     update=_update,
     delete=_remove,
-    delete_states=_KEPT,
+    delete_states=_LIVE_STATES,
 )
 
 INSTANCE = Definition(

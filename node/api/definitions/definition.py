@@ -1,7 +1,8 @@
-"""The records that define a resource type: fields, links, actions, rights, and the functions for its rows.
+"""The records that declare an API resource type: fields, links, actions, rights, and the functions for its rows.
 
 The other modules of node.api.definitions create them.  Schemas, input checks, filters and output are derived from them,
-so that each field is described only once.
+so that each field is described only once.  A function that works "with pauses" is an iterator that yields None now and
+then, so that its caller can let other tasks run.
 """
 
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
@@ -24,6 +25,7 @@ Role = Literal[
 node.api.definitions.rights derives the others."""
 
 Values = dict[str, Any]
+"""The field values of a resource in a response, by their API names."""
 Input = dict[str, Any]
 """A checked request body: only known fields, converted, with references as row ids."""
 
@@ -45,13 +47,14 @@ class Field(msgspec.Struct, frozen=True):
     max_length: int | None = None
     valid_chars: str | None = None
     max_items: int | None = None
-    """Of an array whose entries take long to read."""
+    """Most entries of an array; set where entries are costly to parse."""
     description: str | None = None
     is_once: bool = False
     """Shown only in the response to its creation."""
     is_private: bool = False
-    """It holds a secret, or users write some into it, such as arguments of commands: the audit log leaves it out."""
+    """Whether the audit log hides the value: it is a secret, or may contain one, as command arguments do."""
     is_filter: bool = True
+    """Whether collections may be filtered by this field."""
     admin_only: bool = False
     """Not in the schemas inside an environment's scope."""
     admin_create: bool = False
@@ -75,7 +78,10 @@ def define(type_: str, flags: FieldFlag = FieldFlag.READ_ONLY, **more: Any) -> F
 
 @dataclass(frozen=True, slots=True)
 class Relationship:
-    """A relationship; `follow` returns the linked row (None: no link) or, if `many`, the linked rows, with pauses."""
+    """A link to other resources.
+
+    `follow` returns the linked row (None: no link) or, if `many`, the linked rows, with pauses.
+    """
 
     name: str
     type: str
@@ -100,11 +106,11 @@ class File(msgspec.Struct, frozen=True):
 
 
 Deferred = Callable[[Any], Awaitable[AnyCommand]]
-"""A command that takes long to make; it gets node.api.calls.access.Access, to hash or verify a password."""
+"""An async function that builds a command; it gets node.api.calls.access.Access, to hash or seal secrets."""
 
 
 class Effect(msgspec.Struct, frozen=True):
-    """A change of something outside the state, in the place of a command; `run` returns the row to answer with."""
+    """A side effect outside the state, used in place of a command; `run` returns the row for the response."""
 
     run: Callable[[], Awaitable[Any]]
 
@@ -118,6 +124,7 @@ class Action:
     input: str | None = None
     output: str | None = None
     command: Callable[[Call, Any, Input], AnyCommand | Deferred] | None = None
+    """For actions that change the state: returns the command to submit."""
     operate: Callable[[NodeOperations, Input], Awaitable[Values]] | None = None
     """For actions that concern this node and not the state."""
     access: Callable[[Call, Any, Input], Any] | None = None
@@ -140,7 +147,7 @@ class Action:
 
 
 class Creation(msgspec.Struct, frozen=True):
-    """A command that creates a row, and values that only the first answer shows."""
+    """The result of `Definition.create`: the command, and in `reveal` values that only its response shows."""
 
     command: AnyCommand | Deferred | Effect
     reveal: Values = msgspec.field(default_factory=dict)
@@ -150,13 +157,13 @@ class Creation(msgspec.Struct, frozen=True):
 
 @dataclass(frozen=True, slots=True, kw_only=True, eq=False)
 class Definition:
-    """A resource type.  Each exists once and is equal only to itself, so that derived values can be cached."""
+    """An API resource type.  Each exists once and is equal only to itself, so that derived values can be cached."""
 
     id: str
     plural: str
     fields: Mapping[str, Field]
     prefix: str | None = None
-    """Begins the ids of its rows: `1s` for service 3, `1s3`."""
+    """The prefix of its resource ids: with `1s`, service 3 is `1s3`."""
     links: tuple[Relationship, ...] = ()
     files: tuple[File, ...] = ()
     actions: tuple[Action, ...] = ()
@@ -173,31 +180,34 @@ class Definition:
     fetch: Callable[[Call], Awaitable[Sequence[Any]]] | None = None
     """Returns rows that the state lacks altogether, for `Call.fetched`."""
     is_written_back: bool = False
-    """Clients read all its rows and send them back as the new ones: lists leave out removed rows at once, or they
-    would return."""
+    """Whether clients read all rows and send them back as the new set.
+
+    Lists then omit removed rows at once, or these would be recreated.
+    """
     may_see: Callable[[Call, Any], bool] = lambda call, row: True
     may_change: Callable[[Call, Any], bool] = lambda call, row: True
     """Whether the caller may update, delete or run actions on a row that it sees."""
     identify: Callable[[Any], str | None] | None = None
     """Returns a row's id, if that is not letters and a number; None if the row has none."""
     values: Callable[[Call, Any], Values] | None = None
+    """Returns the field values of a row, for a response."""
     create: Callable[[Call, Input], Creation] | None = None
     update: Callable[[Call, Any, Input], AnyCommand | Deferred | Effect] | None = None
     delete: Callable[[Call, Any], AnyCommand | Deferred | Effect] | None = None
     delete_states: frozenset[str] | None = None
     """States in which DELETE is allowed; None for all but those of a removal."""
-    is_admins: bool = False
+    keeps_admin_rights: bool = False
     """Administrators keep their rights on this type inside an environment's scope."""
-    whom_to_ask: str | None = None
+    access_hint: str | None = None
     """Advice for callers who lack the type but might expect it."""
     later: str | None = None
     """Why clients cannot create or change resources of this type, although Rancher's can."""
-    is_fleeting: bool = False
-    """Its rows are made for one answer: they have neither id nor URL."""
+    is_ephemeral: bool = False
+    """Whether its rows exist only for one response, and have neither id nor URL."""
     shown_as: str | None = None
-    """The type that its resources name, if that is another one."""
+    """The `type` that its resources show, if that differs from `id`."""
     is_base: bool = False
-    """Its rows are shown with their own types."""
+    """Whether this is a base type, whose rows are shown with their concrete types."""
     is_socket: bool = False
     """Its URL is that of a websocket."""
 

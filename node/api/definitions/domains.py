@@ -1,4 +1,4 @@
-"""Domains: read-only views of the field `domains` of services, and of Traefik's labels."""
+"""The read-only API resource `domain`, derived from the field `domains` of services and from Traefik's labels."""
 
 from typing import get_args
 

@@ -7,11 +7,11 @@ from node.api.calls.call import Call
 from node.api.calls.ids import format_id
 from node.api.definitions.definition import Definition, Values, define
 from node.api.definitions.field_flags import NULLABLE
-from node.api.derived.reach import runs
+from node.api.derived.reach import is_container_running
 from node.model import Container
 
 MAX_ENDPOINTS = 1000
-"""For one service or host; the containers list all of their ports."""
+"""Most endpoints shown for one service or host; the containers list all of their ports."""
 
 PUBLIC_ENDPOINT = Definition(
     id="publicEndpoint",
@@ -39,7 +39,9 @@ def endpoints_of(call: Call, containers: Iterable[Container]) -> list[Values]:
             "serviceId": format_id("service", row.service_id),
         }
         for row in containers
-        if runs(call, row) and row.host_id is not None and (host := call.state.hosts.get(row.host_id)) is not None
+        if is_container_running(call, row)
+        and row.host_id is not None
+        and (host := call.state.hosts.get(row.host_id)) is not None
         for port in row.ports
     )
     return list(islice(endpoints, MAX_ENDPOINTS))

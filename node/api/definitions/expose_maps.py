@@ -1,7 +1,7 @@
-"""What a service's name stands for, as maps: its containers, those that it adopts, or its external addresses.
+"""The API resource `serviceExposeMap`: links a service to an own or adopted container, or to an external address.
 
-The map of a service's own container is that container's row: `1sem5` for `1i5`.  The others are derived.  Their ids are
-made of the service's and their target's, so one that was dropped is still found, as `removed`.
+The map of a service's own container is that container's row: `1sem5` for `1i5`.  The others are derived.  Their ids
+combine those of service and target, so a map that was dropped is still found, as `removed`.
 """
 
 from collections.abc import Iterable, Iterator
@@ -19,11 +19,11 @@ from node.api.definitions.field_flags import NULLABLE
 from node.api.derived.rows import uuid_of
 from node.model import Container, Service
 from node.runtime.checkpoints import filter_rows
-from node.state.service_states import STAGES
+from node.state.service_states import STATE_TRAITS
 from node.state.traffic.selectors import adopts
 
-PER_SERVICE = 10**9
-"""Ids of derived maps; those below are containers'."""
+IDS_PER_SERVICE = 10**9
+"""The size of each service's id range for derived maps; smaller ids are those of containers."""
 
 
 class DerivedMap(msgspec.Struct, frozen=True):
@@ -37,7 +37,7 @@ class DerivedMap(msgspec.Struct, frozen=True):
 
     @property
     def id(self) -> int:
-        return self.service.id * PER_SERVICE + self.number
+        return self.service.id * IDS_PER_SERVICE + self.number
 
     @property
     def environment_id(self) -> int:
@@ -60,10 +60,10 @@ ExposeMap = Container | DerivedMap
 
 
 def _external_maps(row: Service) -> list[DerivedMap]:
-    if row.external is None or not STAGES[row.state].runs:
+    if row.external is None or not STATE_TRAITS[row.state].runs:
         return []
     targets = filter(None, (*row.external.addresses, row.external.hostname))
-    return [DerivedMap(row, crc32(each.encode()) % PER_SERVICE, target=each) for each in targets]
+    return [DerivedMap(row, crc32(each.encode()) % IDS_PER_SERVICE, target=each) for each in targets]
 
 
 def _derived_maps(call: Call, services: Iterable[Service | None]) -> Iterator[DerivedMap | None]:
@@ -99,14 +99,14 @@ def maps_of_environment(call: Call, environment_id: int) -> Iterator[ExposeMap |
 
 
 class _AllMaps(RowsOf, frozen=True):
-    """Subscribers hear only of the maps that are rows of the table."""
+    """The `rows` function for all maps.  Subscribers get events only for those that are container rows."""
 
     def __call__(self, call: Call) -> Any:
         return chain(super().__call__(call), _derived_maps(call, call.index.rows("services")))
 
 
 def _find(call: Call, text: str) -> ExposeMap | None:
-    service_id, number = divmod(parse_id(text) or 0, PER_SERVICE)
+    service_id, number = divmod(parse_id(text) or 0, IDS_PER_SERVICE)
     row, service = call.state.containers.get(number), call.state.services.get(service_id)
     if not service_id:
         return row if row is not None and row.service_id is not None else None

@@ -1,4 +1,4 @@
-"""External services: names for addresses or a host name outside the cluster."""
+"""The API resource `externalService`: a DNS name for addresses or a host name outside the cluster."""
 
 from dataclasses import replace
 
@@ -19,7 +19,7 @@ _MISSING_FIELDS = ("assignServiceIpAddress", "retainIp", "selectorLink")
 
 
 def _target_of(data: Input, before: ExternalTarget) -> ExternalTarget:
-    """Lay what a request says over a target; null clears a field."""
+    """Return `before` updated with the fields in the request; null clears a field."""
     hostname = text_or_keep(data, "hostname")
     return ExternalTarget(
         addresses=tuple(data.get("externalIpAddresses", before.addresses) or ()),

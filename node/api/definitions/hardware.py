@@ -29,23 +29,23 @@ _MEMORY = {
 def info_of(call: Call, row: Host) -> Values:
     """Return what is known about a host; unknown values are left out."""
     facts = row.facts
-    seen = call.node.usages.latest(row.id)
+    sample = call.node.usages.latest(row.id)
     parts: Values = {
         "osInfo": {
             "dockerVersion": _docker(facts),
             "kernelVersion": facts.kernel,
             "operatingSystem": facts.os,
         },
-        "cpuInfo": _processors(facts, seen),
-        "memoryInfo": _memory(facts, seen),
-        "diskInfo": _disks(facts, seen),
+        "cpuInfo": _processors(facts, sample),
+        "memoryInfo": _memory(facts, sample),
+        "diskInfo": _disks(facts, sample),
         "corral": {
             "dockerApi": facts.docker_api,
             "gpus": facts.gpus or None,
             "mtu": facts.mtu or None,
             "overlay": facts.overlay_kind,
             "reachable": is_reachable(call, row),
-            "usageAt": None if seen is None else format_time(seen.at),
+            "usageAt": None if sample is None else format_time(sample.at),
             "version": facts.node_version,
         },
     }
@@ -63,24 +63,24 @@ def _docker(facts: HostFacts) -> str | None:
     return f"Docker version {facts.docker_version}{build}"
 
 
-def _processors(facts: HostFacts, seen: SeenUsage | None) -> Values:
+def _processors(facts: HostFacts, sample: SeenUsage | None) -> Values:
     return {
         "count": facts.cpus or None,
-        "cpuCoresPercentages": [] if seen is None else seen.usage.cores,
-        "loadAvg": None if seen is None else seen.usage.load,
+        "cpuCoresPercentages": [] if sample is None else sample.usage.cores,
+        "loadAvg": None if sample is None else sample.usage.load,
         "mhz": facts.cpu_mhz or None,
         "modelName": facts.cpu_model or None,
     }
 
 
-def _memory(facts: HostFacts, seen: SeenUsage | None) -> Values:
-    told = {} if seen is None else seen.usage.memory
-    amounts = {_MEMORY[name]: size // MIB for name, size in told.items() if name in _MEMORY}
+def _memory(facts: HostFacts, sample: SeenUsage | None) -> Values:
+    reported = {} if sample is None else sample.usage.memory
+    amounts = {_MEMORY[name]: size // MIB for name, size in reported.items() if name in _MEMORY}
     return {"memTotal": facts.memory_bytes // MIB or None, **amounts}
 
 
-def _disks(facts: HostFacts, seen: SeenUsage | None) -> Values:
-    spaces = {} if seen is None else seen.usage.disks
+def _disks(facts: HostFacts, sample: SeenUsage | None) -> Values:
+    spaces = {} if sample is None else sample.usage.disks
     return {
         "dockerStorageDriver": facts.storage_driver or None,
         "fileSystems": {device: {"capacity": size // MIB} for device, size in facts.file_systems.items()},

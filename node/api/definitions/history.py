@@ -1,6 +1,6 @@
-"""What happened to hosts, stacks, services and containers.  The state has the events; no one writes them by the API.
+"""The read-only API resource `historyEvent`: what happened to hosts, stacks, services and containers.
 
-Fields that audit logs have too have the same names, so that clients that show those can show these.
+Fields shared with `auditLog` have the same names, so that clients that show audit logs can show these events too.
 """
 
 from node.api.calls.call import Call
@@ -8,22 +8,22 @@ from node.api.calls.ids import format_id, parse_id
 from node.api.definitions.common import may_see_owned
 from node.api.definitions.definition import Definition, Values, define
 from node.api.definitions.field_flags import NULLABLE
-from node.api.derived.histories import API_TYPES, Told, containers_of, describe, events_of
+from node.api.derived.histories import API_TYPES, HistoryEventRow, containers_of, describe, events_of
 
 
-def _find(call: Call, text: str) -> Told | None:
+def _find(call: Call, text: str) -> HistoryEventRow | None:
     number = parse_id(text)
-    return next((told for told in events_of(call.state, None) if told is not None and told.id == number), None)
+    return next((row for row in events_of(call.state, None) if row is not None and row.id == number), None)
 
 
-def _values(call: Call, told: Told) -> Values:
-    history, event = told.history, told.event
+def _values(call: Call, row: HistoryEventRow) -> Values:
+    history, event = row.history, row.event
     type_ = API_TYPES[history.kind]
     return {
         "accountId": format_id("project", history.environment_id),
-        "containers": containers_of(told),
+        "containers": containers_of(row),
         "created": event.at,
-        "description": describe(told, call.state),
+        "description": describe(row, call.state),
         "endTime": event.ended,
         "eventType": f"{'container' if event.slots else history.kind}.{event.what}",
         "firstTime": event.at if event.first is None else event.first,

@@ -1,4 +1,4 @@
-"""Hosts."""
+"""The API resource `host`, with its actions, and `hostData`, which lists the data that only that host has."""
 
 from collections.abc import Sequence
 
@@ -13,7 +13,7 @@ from node.api.definitions.common import (
     common_values,
     find_in,
     may_see_owned,
-    none_yet,
+    no_rows,
     rows_of,
     text_or_keep,
 )
@@ -22,7 +22,7 @@ from node.api.definitions.endpoints import endpoints_of
 from node.api.definitions.field_flags import NULLABLE, UPDATE
 from node.api.definitions.hardware import info_of
 from node.api.definitions.local_images import IMAGE_ACTIONS
-from node.api.definitions.networking import labels_named, machine_of
+from node.api.definitions.networking import labels_named, physical_host_of
 from node.api.definitions.orchestration import drain_waits_for, status_values
 from node.api.definitions.storage import pool_of
 from node.api.definitions.streams import HOST_LINKS, HOST_STREAMS
@@ -34,12 +34,12 @@ from node.api.derived.rows import IpAddressRow, host_address
 from node.commands import DrainHost, RemoveHost, SetHostState, UpdateHost
 from node.http.server.errors import ApiError
 from node.model import FACT_LABELS, Container, Host
-from node.plan.engine_health import answers, describe_engine
+from node.plan.engine_health import describe_engine, is_engine_responsive
 from node.plan.host.problems import orchestrator_problem, problem_text
 from node.plan.tunnel_health import describe_tunnel
 from node.state.host_removal import describe_host_data, host_removal, is_only_control
-from node.state.resources.reservations import amounts_of, reserved_on
-from node.state.tables.clouds import machine_under
+from node.state.resources.reservations import capacity_of, reserved_on
+from node.state.tables.clouds import machine_of_host
 
 MAX_LISTED = 100
 COMPUTE_TOTAL = 1_000_000
@@ -65,17 +65,23 @@ def _agent_state(call: Call, row: Host) -> str | None:
     if row.state == "removed":
         return None
     # Rancher's agent was a container: without Docker it did not answer either.
-    return "active" if row.up and answers(row) and is_reachable(call, row) else "reconnecting"
+    return "active" if row.up and is_engine_responsive(row) and is_reachable(call, row) else "reconnecting"
 
 
 def _message(call: Call, row: Host) -> str | None:
-    """Return what the host reports as its problems, or that it is not heard."""
+    """Return the problems that the host reports, or that it is unreachable."""
     if row.removed is not None:
         return None
     absence = describe_isolation(call) if row.node == call.consensus.node else describe_absence(call, row)
-    keeper = orchestrator_problem(row)
-    told = (absence, describe_engine(row), describe_tunnel(row), problem_text(call.members.get(row.node)), keeper)
-    return "; ".join(each for each in told if each) or None
+    orchestrator_message = orchestrator_problem(row)
+    problems = (
+        absence,
+        describe_engine(row),
+        describe_tunnel(row),
+        problem_text(call.members.get(row.node)),
+        orchestrator_message,
+    )
+    return "; ".join(each for each in problems if each) or None
 
 
 def _drain(call: Call, row: Host) -> Values | None:
@@ -90,7 +96,7 @@ def _drain(call: Call, row: Host) -> Values | None:
 def _values(call: Call, row: Host) -> Values:
     # `transitioning` stays "no": clients that wait for a host would take "error" for the result of their change.
     values = common_values(row, kind="docker", owner=row.environment_id, state=row.state, message=_message(call, row))
-    has, reserved = amounts_of(row), reserved_on(_containers(call, row))
+    capacity, reserved = capacity_of(row), reserved_on(_containers(call, row))
     return {
         **values,
         "agentIpAddress": row.address or None,
@@ -100,9 +106,9 @@ def _values(call: Call, row: Host) -> Values:
         "hostname": row.name,
         "info": info_of(call, row),
         "labels": row.all_labels,
-        "memory": has.memory or None,
+        "memory": capacity.memory or None,
         "memoryReserved": reserved.memory,
-        "milliCpu": has.milli_cpu or None,
+        "milliCpu": capacity.milli_cpu or None,
         "milliCpuReserved": reserved.milli_cpu,
         "nodeId": row.node,
         "orchestration": status_values(call.state, row),
@@ -126,7 +132,7 @@ def _update(call: Call, row: Host, data: Input) -> UpdateHost:
 
 def _remove(call: Call, row: Host, data: Input | None = None) -> RemoveHost:
     removal = host_removal(call.state, row, lose_data=call.query.get("loseData") == "true")
-    if (machine := machine_under(call.state, row)) is None:
+    if (machine := machine_of_host(call.state, row)) is None:
         return removal
     if call.caller.kind != "admin":
         raise ApiError("Forbidden", f"{row.name} is a machine at {machine.driver}: ask an administrator to remove it")
@@ -151,7 +157,7 @@ HOST_DATA = Definition(
     },
     acl={"admin": "", "project": ""},
     values=_data_values,
-    is_fleeting=True,
+    is_ephemeral=True,
 )
 
 
@@ -188,16 +194,16 @@ HOST = Definition(
     },
     links=(
         Relationship("account", "project", account_of),
-        Relationship("containerEvents", "containerEvent", none_yet, many=True),
-        Relationship("healthcheckInstanceHostMaps", "healthcheckInstanceHostMap", none_yet, many=True),
+        Relationship("containerEvents", "containerEvent", no_rows, many=True),
+        Relationship("healthcheckInstanceHostMaps", "healthcheckInstanceHostMap", no_rows, many=True),
         Relationship(
             "hostLabels", "label", lambda call, row: labels_named(call, row.environment_id, row.all_labels), many=True
         ),
         Relationship("instances", "instance", _containers, many=True),
         Relationship("ipAddresses", "ipAddress", _addresses, many=True),
         Relationship("localData", "hostData", lambda call, row: row),
-        Relationship("physicalHost", "physicalHost", lambda call, row: machine_of(row)),
-        Relationship("serviceEvents", "serviceEvent", none_yet, many=True),
+        Relationship("physicalHost", "physicalHost", lambda call, row: physical_host_of(row)),
+        Relationship("serviceEvents", "serviceEvent", no_rows, many=True),
         Relationship("storagePools", "storagePool", lambda call, row: [pool_of(row)], many=True),
         *HOST_LINKS,
     ),

@@ -1,4 +1,4 @@
-"""Identities: the accounts of the cluster, and the people and groups of its login provider."""
+"""The API resource `identity`: the cluster's accounts, and the users and groups of its login provider."""
 
 import logging
 from collections.abc import Sequence
@@ -9,10 +9,10 @@ from node.api.calls.call import Call, Urls
 from node.api.calls.ids import parse_id
 from node.api.definitions.definition import Definition, Values, define
 from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED
-from node.auth.providers.calls import stored
+from node.auth.providers.calls import stored_identity
 from node.auth.providers.provider import LoginRefused, Provider, ProviderError, ProviderIdentity
 from node.model import ADMIN_ACCOUNT_ID, Account, ExternalIdentity, State
-from node.state.site_access import ACCOUNT_TYPE, active_provider, is_type_of, key_of
+from node.state.site_access import ACCOUNT_TYPE, active_provider, identity_key, is_type_of
 from node.state.tables.login_providers import MAX_TEXT
 from node.state.tables.members import all_accounts, find_account
 
@@ -53,7 +53,7 @@ def external_values(row: ExternalIdentity, urls: Urls) -> Values:
 
 
 def identities_of(state: State, account: Account) -> list[ExternalIdentity]:
-    """Return an account as an identity, then its person and their groups."""
+    """Return an account's identities: its own, then its user and groups at the login provider."""
     external = state.external_accounts.get(account.id)
     return [_of_account(state, account), *(() if external is None else (external.identity, *external.groups))]
 
@@ -62,7 +62,7 @@ def _search_text(call: Call) -> str:
     return call.query.get("name") or call.query.get("all") or ""
 
 
-async def _ask_provider(call: Call, identity_id: str | None) -> None:
+async def _search_provider(call: Call, identity_id: str | None) -> None:
     """Search at the provider, or look up one id.  If it fails, the answer has what the cluster knows."""
     row, text = active_provider(call.state), identity_id or _search_text(call)
     type_, _, external_id = text.partition(":")
@@ -70,7 +70,7 @@ async def _ask_provider(call: Call, identity_id: str | None) -> None:
         return
     if identity_id is not None and (not is_type_of(row.kind, type_) or _find(call, text) is not None):
         return
-    calls, asker = call.node.access.providers, call.state.external_accounts.get(call.caller.account_id or 0)
+    calls, requester = call.node.access.providers, call.state.external_accounts.get(call.caller.account_id or 0)
 
     def ask(provider: Provider, token: str) -> Sequence[ProviderIdentity]:
         if identity_id is None:
@@ -78,7 +78,7 @@ async def _ask_provider(call: Call, identity_id: str | None) -> None:
         return [each for each in [provider.find(type_, external_id, token)] if each is not None]
 
     try:
-        token = calls.token_of(asker if asker is not None and asker.realm == row.realm else None)
+        token = calls.token_of(requester if requester is not None and requester.realm == row.realm else None)
         calls.found[call.caller.account_id, text] = await calls.call(row, "search", lambda each: ask(each, token))
     except (ProviderError, LoginRefused) as error:
         log.info("the login provider cannot be searched: %s", error)
@@ -86,8 +86,8 @@ async def _ask_provider(call: Call, identity_id: str | None) -> None:
         del calls.found[next(iter(calls.found))]
 
 
-def _known(call: Call) -> list[ExternalIdentity]:
-    """Return the provider's people who have logged in, and the caller's groups."""
+def _known_identities(call: Call) -> list[ExternalIdentity]:
+    """Return the provider's users who have logged in, and the caller's groups."""
     if (provider := active_provider(call.state)) is None:
         return []
     rows = [row for row in call.state.external_accounts.values() if row.realm == provider.realm]
@@ -97,11 +97,11 @@ def _known(call: Call) -> list[ExternalIdentity]:
     ]
 
 
-def _answers(call: Call, text: str) -> list[ExternalIdentity]:
-    """Take what `_ask_provider` has found."""
+def _pop_search_results(call: Call, text: str) -> list[ExternalIdentity]:
+    """Return and forget the results that `_search_provider` has stored."""
     if active_provider(call.state) is None:
         return []
-    return [*map(stored, call.node.access.providers.found.pop((call.caller.account_id, text), ()))]
+    return [*map(stored_identity, call.node.access.providers.found.pop((call.caller.account_id, text), ()))]
 
 
 def _is_person(row: Account | None) -> bool:
@@ -119,16 +119,23 @@ def _rows(call: Call) -> Sequence[ExternalIdentity]:
         for row in all_accounts(state)
         if _is_person(row) and row.id not in state.external_accounts
     ]
-    people = _known(call) if call.caller.kind in ("admin", "user") else []
-    known = [row for row in (*local, *people) if text.lower() in f"{row.login}\0{row.name}".lower()]
-    found = {key_of(row): row for row in (*known, *_answers(call, text))}.values()
+    external = _known_identities(call) if call.caller.kind in ("admin", "user") else []
+    known = [row for row in (*local, *external) if text.lower() in f"{row.login}\0{row.name}".lower()]
+    found = {identity_key(row): row for row in (*known, *_pop_search_results(call, text))}.values()
     return sorted(found, key=lambda row: row.login.lower() != text.lower())[:MAX_FOUND]
 
 
 def _find(call: Call, text: str) -> ExternalIdentity | None:
     kind, _, external_id = text.partition(":")
     if kind != ACCOUNT_TYPE:
-        return next((row for row in (*_answers(call, text), *_known(call)) if key_of(row) == (kind, external_id)), None)
+        return next(
+            (
+                row
+                for row in (*_pop_search_results(call, text), *_known_identities(call))
+                if identity_key(row) == (kind, external_id)
+            ),
+            None,
+        )
     row = find_account(call.state, parse_id(external_id) or 0)
     return _of_account(call.state, row) if row is not None and _is_person(row) else None
 
@@ -152,7 +159,7 @@ IDENTITY = Definition(
     acl={"admin": "r", "project": "r"},
     rows=_rows,
     find=_find,
-    refresh=_ask_provider,
+    refresh=_search_provider,
     values=lambda call, row: external_values(row, call.urls),
     identify=_id_of,
 )

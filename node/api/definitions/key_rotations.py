@@ -11,7 +11,7 @@ from node.model import KeyCause, KeyRotation, KeyStep
 
 
 def key_rotation_values(call: Call) -> Values | None:
-    """Return how far the latest rotation is, if the caller is an administrator."""
+    """Return the progress of the latest key rotation; None unless the caller is an administrator."""
     if call.caller.kind != "admin":
         return None
     rotation = call.state.cluster.key_rotation or KeyRotation()

@@ -1,4 +1,7 @@
-"""API keys, whose secrets are shown once, and registration tokens, whose secrets administrators can see again."""
+"""The API resources `apiKey` and `registrationToken` (join token).
+
+A key's secret is shown only once; administrators can see a token's secret again.
+"""
 
 import hashlib
 from collections.abc import Callable
@@ -30,11 +33,11 @@ from node.commands import AnyCommand, CreateApiKey, CreateToken, SetTokenState, 
 from node.config import api_url
 from node.http.server.errors import ApiError
 from node.installation.wheels import digests
-from node.membership.join_script.script import pasted_line
+from node.membership.join_script.script import render_join_command
 from node.membership.join_script.user_data import render_user_data
 from node.model import ApiKey, JoinToken, host_of_node
 from node.model.secret_purposes import token_purpose
-from node.plan.tokens import Maker, new_token_uuid, why_over
+from node.plan.tokens import TokenCreator, new_token_uuid, why_invalid
 from node.ports import Unavailable
 from protocol.tokens import DIGEST_BYTES, ParsedToken, new_join_token, render_token, token_secret_hash
 
@@ -94,17 +97,17 @@ def _remove_key(call: Call, row: ApiKey, data: Input | None = None) -> UpdateApi
 
 
 def _token_values(call: Call, row: JoinToken) -> Values:
-    """Rancher's clients show the command of any active token, so one that has reached its limit is inactive."""
+    """Return a token's fields.  A spent token shows as inactive, because Rancher's clients offer any active one."""
     state = "inactive" if row.state == "active" and _is_spent(call, row) else row.state
     values = common_values(row, kind="registrationToken", owner=row.environment_id, state=state)
     why = None
     if row.state == "active":
-        why = why_over(call.state, row) or ("has expired" if _is_spent(call, row) else None)
+        why = why_invalid(call.state, row) or ("has expired" if _is_spent(call, row) else None)
     secret = call.node.join_secrets.latest(row)
     shown = {}
     if secret is not None and row.state == "active" and why is None:
         environment, digest = format_id("project", row.environment_id) or "", ca_digest(call)
-        shown = _shown(call, ParsedToken(environment, digest[:DIGEST_BYTES], row.token_id, secret))
+        shown = _join_instructions(call, ParsedToken(environment, digest[:DIGEST_BYTES], row.token_id, secret))
     return {
         **values,
         "expires": row.expires,
@@ -122,16 +125,16 @@ def ca_digest(call: Call) -> bytes:
     return hashlib.sha256(call.state.cluster.ca).digest()
 
 
-def _shown(call: Call, token: ParsedToken) -> Values:
-    """Return what a new host is given; `digests` must have been called in a thread."""
+def _join_instructions(call: Call, token: ParsedToken) -> Values:
+    """Return the token, command, URL and user data for a new host; `digests` must have been called in a thread."""
     text, url = render_token(token), url_for_hosts(call)
-    command = pasted_line(url, text, *digests())
+    command = render_join_command(url, text, *digests())
     user_data = render_user_data(url, text, digests(), call.state.cluster.ca)
     return {"token": text, "command": command, "registrationUrl": f"{url}/v1/scripts/{text}", "userData": user_data}
 
 
 async def _open_tokens(call: Call, text: str | None) -> None:
-    """Have the secrets opened that the answer will show."""
+    """Decrypt the secrets of the tokens that the response will show."""
     rows = rows_of("tokens")(call) if text is None else [find_in("tokens")(call, text)]
     shown = [
         row for row in rows if row and row.state == "active" and not _is_spent(call, row) and may_see_owned(call, row)
@@ -149,14 +152,14 @@ def _create_token(call: Call, data: Input) -> Creation:
         environment_id=environment_id,
         token_id=token.token_id,
         secret_hash=token_secret_hash(token.secret),
-        expires=_future(call, data.get("expires")),
+        expires=_check_expiry(call, data.get("expires")),
         uses_left=data.get("usesLeft"),
     )
     shown: dict[str, object] = {}
 
     async def seal(access: Access) -> AnyCommand:
         await call.node.offload(digests)
-        shown.update(_shown(call, token))
+        shown.update(_join_instructions(call, token))
         try:
             secret = await access.seal(environment_id, token.secret, token_purpose(token.token_id), timeout=KEY_TIMEOUT)
         except Unavailable:
@@ -167,13 +170,13 @@ def _create_token(call: Call, data: Input) -> Creation:
     return Creation(seal, shown)
 
 
-def _maker(caller: Caller) -> Maker:
+def _maker(caller: Caller) -> TokenCreator:
     if caller.account_id is not None:
-        return Maker("account", caller.account_id)
-    return Maker() if caller.key_id is None else Maker("key", caller.key_id)
+        return TokenCreator("account", caller.account_id)
+    return TokenCreator() if caller.key_id is None else TokenCreator("key", caller.key_id)
 
 
-def _future(call: Call, expires: int | None) -> int | None:
+def _check_expiry(call: Call, expires: int | None) -> int | None:
     if expires is not None and expires <= call.now:
         raise ApiError(
             "InvalidOption", "expires lies in the past: name a time to come, or leave it out", field="expires"
@@ -271,8 +274,8 @@ REGISTRATION_TOKEN = Definition(
         Action("remove", _INACTIVE, output="credential", command=_set_token("removed")),
     ),
     acl={"admin": "cr"},
-    is_admins=True,
-    whom_to_ask="only administrators make and see join tokens, since root on any host administers the cluster: "
+    keeps_admin_rights=True,
+    access_hint="only administrators make and see join tokens, since root on any host administers the cluster: "
     "ask one to add the host",
     rows=rows_of("tokens"),
     refresh=_open_tokens,

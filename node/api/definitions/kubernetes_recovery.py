@@ -1,4 +1,4 @@
-"""The actions of a project that plan and start the recovery of its etcd."""
+"""The API actions of a Kubernetes environment (project) that plan and start the recovery of its etcd."""
 
 from contextlib import suppress
 from typing import TYPE_CHECKING
@@ -17,7 +17,7 @@ from node.ports import OrchestratorError
 if TYPE_CHECKING:
     from node.capabilities.orchestrators.kubernetes.recovery_plan import EtcdRecoveryPlan
 
-ASK_TIMEOUT = 15.0
+QUERY_TIMEOUT = 15.0
 _STATES = frozenset({"active"})
 
 
@@ -32,19 +32,19 @@ async def _plan(call: Call, row: Environment, data: Input) -> "EtcdRecoveryPlan"
     from node.capabilities.orchestrators.kubernetes.recovery_plan import AskEtcd, EtcdReport, plan_etcd_recovery
     from node.capabilities.orchestrators.kubernetes.snapshots import list_snapshots
 
-    plane, said, held = _plane_of(call, row), dict[int, EtcdReport](), dict[str, Host]()
+    plane, reports, snapshot_hosts = _plane_of(call, row), dict[int, EtcdReport](), dict[str, Host]()
     hosts = [each for each in call.state.hosts.values() if each.removed is None]
 
     async def ask(host: Host) -> None:
-        held.update(dict.fromkeys(await list_snapshots(call.node.orchestrator.ask, host, plane.uuid), host))
+        snapshot_hosts.update(dict.fromkeys(await list_snapshots(call.node.orchestrator.ask, host, plane.uuid), host))
         with suppress(OrchestratorError, msgspec.DecodeError):
             if host.environment_id == row.id:
                 answer = await call.node.orchestrator.ask(host, msgspec.json.encode(AskEtcd()))
-                said[host.id] = msgspec.json.decode(answer, type=EtcdReport)
+                reports[host.id] = msgspec.json.decode(answer, type=EtcdReport)
 
-    await fan_out((each for each in hosts if each.up), ask, timeout=ASK_TIMEOUT)
+    await fan_out((each for each in hosts if each.up), ask, timeout=QUERY_TIMEOUT)
     own = [each for each in hosts if each.environment_id == row.id and each.address]  # Without one it was given up.
-    return plan_etcd_recovery(plane, own, said, held, data.get("snapshot") or "")
+    return plan_etcd_recovery(plane, own, reports, snapshot_hosts, data.get("snapshot") or "")
 
 
 def _recover(call: Call, row: Environment, data: Input) -> Deferred:
@@ -101,5 +101,5 @@ ETCD_RECOVERY = Definition(
     },
     acl={"admin": "c", "project": "c", "user": "c"},
     values=_values,
-    is_fleeting=True,
+    is_ephemeral=True,
 )

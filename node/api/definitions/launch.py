@@ -1,6 +1,7 @@
-"""launchConfig, and the same fields of a container; converts them to and from node.model.LaunchConfig.
+"""The API type `launchConfig` (how to run a container), and its conversion to and from node.model.LaunchConfig.
 
-Fields marked `later` accept only their default: no setting is accepted and then ignored.
+Containers have the same fields.  Fields marked `later` are unsupported and accept only their default: no setting is
+accepted and then ignored.
 """
 
 from collections.abc import Iterable, Mapping
@@ -22,7 +23,7 @@ _TEXTS = "array[string]"
 _SIDEKICKS = "only a service's containers share volumes or a network: make a service with sidekicks"
 _MACHINES = "virtual machines are not built"
 
-_OF_RANCHER: dict[str, Field] = {
+_RANCHER_FIELDS: dict[str, Field] = {
     "build": define(
         "dockerBuild",
         CREATE | NULLABLE,
@@ -131,7 +132,7 @@ NEWER_FIELDS: dict[str, Field] = {
 }
 """Options of Docker that Rancher 1.0 lacks."""
 
-CONFIG_FIELDS = dict(sorted((_OF_RANCHER | NEWER_FIELDS).items()))
+CONFIG_FIELDS = dict(sorted((_RANCHER_FIELDS | NEWER_FIELDS).items()))
 
 _LAUNCH_ONLY: dict[str, Field] = {
     "dataVolumesFromLaunchConfigs": define(_TEXTS, CREATE | NULLABLE),

@@ -1,4 +1,4 @@
-"""Links between services, and the service maps that show them to clients."""
+"""Links between services: the actions that change them, and the API resource `serviceConsumeMap` that shows them."""
 
 from collections.abc import Generator, Iterator
 from heapq import merge
@@ -14,27 +14,27 @@ from node.api.definitions.common import (
     common_fields,
     common_values,
     may_see_owned,
-    none_yet,
-    refused,
+    no_rows,
+    unavailable_actions,
 )
 from node.api.definitions.definition import Definition, Input, Relationship, Values, define
 from node.api.definitions.field_flags import NULLABLE, REQUIRED
 from node.api.derived.index import Index
-from node.api.derived.rows import AT_ONCE, uuid_of
+from node.api.derived.rows import ITEMS_PER_CHECKPOINT, uuid_of
 from node.commands import AddServiceLink, RemoveServiceLink, SetServiceLinks
 from node.http.server.errors import ApiError
 from node.model import Service, ServiceLink, State, WantedLink
 from node.runtime.checkpoints import filter_rows
 from node.state.tables.service_links import MAX_ENVIRONMENT_LINKS
 
-SORTED_AT_ONCE = 8192
+SORT_BATCH_SIZE = 8192
 """Ids of links that are sorted, or merged, between two pauses."""
 
 _MAPS = "links are changed by the actions of the service that has them"
 
 
 class ConsumeMap(msgspec.Struct, frozen=True, gc=False):
-    """A link as a row of its own."""
+    """A link from `service` to `consumed`, as an API row."""
 
     link: ServiceLink
     service: Service
@@ -90,24 +90,24 @@ def _all_maps(index: Index) -> Generator[None, None, dict[int, ConsumeMap]]:
         if row.links:
             maps |= {one.id: one for one in maps_of(index.state, row)}
         work += 1 + len(row.links)
-        if work >= AT_ONCE:
+        if work >= ITEMS_PER_CHECKPOINT:
             work = 0
             yield
     ids = list(maps)
     pieces = []
-    for start in range(0, len(ids), SORTED_AT_ONCE):
-        pieces.append(sorted(ids[start : start + SORTED_AT_ONCE]))
+    for start in range(0, len(ids), SORT_BATCH_SIZE):
+        pieces.append(sorted(ids[start : start + SORT_BATCH_SIZE]))
         yield
     ordered: dict[int, ConsumeMap] = {}
     for link_id in merge(*pieces):
         ordered[link_id] = maps[link_id]
-        if len(ordered) % SORTED_AT_ONCE == 0:
+        if len(ordered) % SORT_BATCH_SIZE == 0:
             yield
     return ordered
 
 
 def _maps_in_order(call: Call) -> Iterator[ConsumeMap | None]:
-    yield from call.index.work_out(_all_maps)
+    yield from call.index.precompute(_all_maps)
     yield from call.index.found(_all_maps).values()
 
 
@@ -145,14 +145,14 @@ SERVICE_CONSUME_MAP = Definition(
     links=(
         Relationship("account", "project", account_of),
         Relationship("consumedService", "service", lambda call, row: row.consumed),
-        Relationship("instanceLinks", "instanceLink", none_yet, many=True),
+        Relationship("instanceLinks", "instanceLink", no_rows, many=True),
         Relationship("service", "service", lambda call, row: row.service),
     ),
-    actions=refused("serviceConsumeMap", _MAPS, "create", "remove", "update"),
+    actions=unavailable_actions("serviceConsumeMap", _MAPS, "create", "remove", "update"),
     acl={"admin": "r", "project": "r"},
     rows=_maps_in_order,
     find=_find_map,
-    prepare=lambda call, text: call.index.work_out(_all_maps),
+    prepare=lambda call, text: call.index.precompute(_all_maps),
     is_written_back=True,
     may_see=may_see_owned,
     values=_map_values,

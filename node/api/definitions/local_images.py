@@ -1,6 +1,7 @@
-"""Actions for local images: an environment lists them; a host builds, loads and removes them.
+"""API actions for local images, which are built on a host or pushed to one, and never come from a registry.
 
-Restricted and readonly members can run no action of a host, and the audit log has each one.
+An environment lists them; a host builds, loads and removes them.  Restricted and readonly members cannot run the host
+actions, and each of these is audited.
 """
 
 from collections.abc import Mapping
@@ -31,7 +32,7 @@ _NAME = define("string", CREATE | REQUIRED, max_length=MAX_NAME)
 
 
 class ImageList(msgspec.Struct, frozen=True):
-    """What hosts have answered."""
+    """The local images that hosts have reported, and the CPU architecture of each host."""
 
     images: list[Values]
     architectures: dict[str, str]
@@ -73,7 +74,7 @@ LOCAL_IMAGES = (
         },
         acl={"admin": "", "project": ""},
         values=lambda call, row: {"images": row.images, "architectures": row.architectures, "state": None},
-        is_fleeting=True,
+        is_ephemeral=True,
     ),
 )
 
@@ -121,9 +122,9 @@ def _ticket(call: Call, row: Host, name: str, build: BuildOptions | None) -> Soc
 
 
 def _build(call: Call, row: Host, data: Input) -> SocketAccess:
-    said = {key: value for key, value in data.items() if value and key != "name"}
+    options = {key: value for key, value in data.items() if value and key != "name"}
     try:
-        return _ticket(call, row, data["name"], msgspec.convert(said, BuildOptions))
+        return _ticket(call, row, data["name"], msgspec.convert(options, BuildOptions))
     except msgspec.ValidationError as error:
         raise ApiError("InvalidFormat", str(error)) from None
 

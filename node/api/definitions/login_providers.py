@@ -1,4 +1,8 @@
-"""The settings of login providers, for administrators: one type for each kind, made from its Settings struct."""
+"""The API resources with which administrators configure login providers.
+
+Each kind of provider has one type, generated from its Settings struct.  New settings are saved as a draft, which
+becomes active with the first successful login through it.
+"""
 
 from functools import partial
 from typing import Any, Literal, get_args, get_origin
@@ -27,7 +31,7 @@ DRAFT = "draft"
 
 
 class ShownProvider(msgspec.Struct, frozen=True):
-    """A kind, with its settings if it has some."""
+    """The API row of a kind of provider; `row` is None if that kind is not configured."""
 
     id: str
     row: LoginProvider | None
@@ -112,7 +116,10 @@ def _secret_of(call: Call, row: LoginProvider) -> str:
 
 
 async def _draft(call: Call, config: ProviderConfig, secret: str, access: Access) -> AnyCommand:
-    """A stored secret is used again only with the very same settings: it is never sent elsewhere."""
+    """Test the settings and return the command that saves them as a draft.
+
+    A stored secret is reused only with identical settings, so that it is never sent elsewhere.
+    """
     known = next((row for row in call.state.login_providers.values() if _is_same(row, config)), None)
     secret = secret or ("" if known is None else _secret_of(call, known))
     try:
@@ -126,7 +133,7 @@ async def _draft(call: Call, config: ProviderConfig, secret: str, access: Access
 
 
 def _disable(call: Call, shown: ShownProvider, data: Input) -> AnyCommand:
-    """Refuse an administrator of the provider who would leave no one who can log in."""
+    """Disable the provider, unless the caller logs in through it and no local administrator could log in."""
     state = call.state
     local = (find_account(state, row.account_id) for row in state.passwords.values() if row.state == "active")
     has_local = any(row is not None and (row.kind, row.state) == ("admin", "active") for row in local)
@@ -182,8 +189,8 @@ def _definition(kind: ProviderKind) -> Definition:
         identify=lambda shown: shown.id,
         values=partial(_values, kind),
         create=partial(_configure, kind),
-        is_admins=True,
-        whom_to_ask="only administrators see and change the login provider",
+        keeps_admin_rights=True,
+        access_hint="only administrators see and change the login provider",
     )
 
 

@@ -1,7 +1,7 @@
-"""Logs of containers, services and stacks: the action `logs`, which opens a websocket, and the file `logFile`.
+"""Logs of containers, services and stacks: the action `logs`, which opens a websocket, and the download `logFile`.
 
-Services and stacks are Corral's own here: their websocket has the lines of all their containers.  So is the action of a
-project, whose websocket has those of the containers and services that the client names.
+Unlike in Rancher, services and stacks have logs too, merged from all their containers.  So has a project, for the
+containers and services that the client names.
 """
 
 from collections import deque
@@ -17,23 +17,25 @@ from node.api.calls.ids import format_id, parse_id
 from node.api.definitions.common import CONTAINER_STATES, SERVICE_STATES, STACK_STATES
 from node.api.definitions.definition import Action, Definition, File, Input, define
 from node.api.definitions.field_flags import CREATE, NULLABLE
-from node.api.definitions.streams import SocketAccess, claims_of, has_process
-from node.api.derived.logs import Frame, LogFrame, LogQuery, Subject, encode_frames, parse_moment, to_claim
+from node.api.definitions.streams import SocketAccess, claims_of, exists_in_docker
+from node.api.derived.logs import Frame, LogFrame, LogQuery, Subject, encode_frames, parse_log_time, to_claim
 from node.http.server.errors import JSON, ApiError
 from node.http.server.messages import Response
 from node.model import Container, Environment, Service, Stack
 
 LOGS, QUERY_CLAIM = "logs", "wish"
-"""Claims of tickets; hosts of the earlier release read them under these names."""
-"""The claims of a ticket: the first as Rancher's clients know it, the second for our own frames."""
+"""The claims of a ticket: the first as Rancher's clients know it, the second for our own frames.
+
+Hosts of the previous release read the claims under these names.
+"""
 MAX_LINES = 100_000
 MAX_CONTAINERS = 100
-"""In `after`: more would not fit into a ticket."""
+"""Most containers in `after`: more would not fit into a ticket."""
 MAX_NAMED = 200
-"""In `instanceIds`, and in `serviceIds`."""
+"""Most ids in each of `instanceIds` and `serviceIds`."""
 MAX_FILE_BYTES = 16 * 1024 * 1024
-MAX_KEPT_BYTES = 128 * 1024 * 1024
-"""Of all files that are being read at one time; beyond that, large ones are refused."""
+MAX_BUFFERED_BYTES = 128 * 1024 * 1024
+"""Memory limit for all downloads in progress; beyond it, those larger than SMALL_BYTES are refused."""
 SMALL_BYTES = 1024 * 1024
 READ_TIMEOUT = 60.0
 _MOMENT = "milliseconds since the epoch, or the `time` of a line: then later lines only"
@@ -61,23 +63,23 @@ CONTAINER_LOGS = Definition(
 
 
 def _moment(text: str, field: str) -> int:
-    if (moment := parse_moment(text)) is None:
+    if (moment := parse_log_time(text)) is None:
         raise ApiError("InvalidDateFormat", f"{field}: expected {_MOMENT}", field=field)
     return moment
 
 
-def _ids(texts: Collection[str], field: str, most: int) -> list[int]:
-    if len(texts) > most:
-        raise ApiError("MaxLimitExceeded", f"{field} has more than {most} ids", field=field)
+def _ids(texts: Collection[str], field: str, limit: int) -> list[int]:
+    if len(texts) > limit:
+        raise ApiError("MaxLimitExceeded", f"{field} has more than {limit} ids", field=field)
     ids = [parse_id(text) for text in texts]
     if None in ids:
         raise ApiError("InvalidReference", f"{field}: {[*texts][ids.index(None)][:40]!r} is no id", field=field)
     return [number for number in ids if number is not None]
 
 
-def _after(said: Mapping[str, str]) -> tuple[tuple[int, int], ...]:
-    moments = (_moment(text, "after") for text in said.values())
-    return tuple(zip(_ids(said, "after", MAX_CONTAINERS), moments, strict=True))
+def _after(positions: Mapping[str, str]) -> tuple[tuple[int, int], ...]:
+    moments = (_moment(text, "after") for text in positions.values())
+    return tuple(zip(_ids(positions, "after", MAX_CONTAINERS), moments, strict=True))
 
 
 def _query(kind: Subject, row: Any, data: Mapping[str, Any]) -> LogQuery:
@@ -108,7 +110,7 @@ def _merged_logs(kind: Subject) -> Callable[[Call, Service | Stack, Input], Sock
 
 
 def _project_logs(call: Call, row: Environment, data: Input) -> SocketAccess:
-    """Ids that are not of this project count as removed: the ticket is good for nothing else."""
+    """Grant access to the logs of the named containers and services; ids of other projects count as removed."""
     containers, services = (_ids(data.get(field) or (), field, MAX_NAMED) for field in ("instanceIds", "serviceIds"))
     query = _query("project", row, data)
     query = msgspec.structs.replace(query, containers=frozenset(containers), services=frozenset(services))
@@ -120,13 +122,13 @@ def _action(states: Sequence[str], access: Callable[[Call, Any, Input], SocketAc
     return Action("logs", offered, input="containerLogs", output="hostAccess", access=access, **more)
 
 
-CONTAINER_LOG_ACTION = _action(CONTAINER_STATES, _container_logs, when=has_process)
+CONTAINER_LOG_ACTION = _action(CONTAINER_STATES, _container_logs, when=exists_in_docker)
 SERVICE_LOG_ACTION = _action(SERVICE_STATES, _merged_logs("service"))
 STACK_LOG_ACTION = _action(STACK_STATES, _merged_logs("environment"))
 PROJECT_LOG_ACTION = _action(("active",), _project_logs)
 
 
-class _Kept:
+class _TailBuffer:
     """The last lines of a log, up to a number of bytes."""
 
     def __init__(self, write: Callable[[Sequence[Frame]], bytes]) -> None:
@@ -138,7 +140,7 @@ class _Kept:
         """The cancel scope around everything that adds to it."""
         self.is_refused = False
         """Whether there was no room for it beside others."""
-        _KEPT.add(self)
+        _BUFFERS.add(self)
 
     async def add(self, frames: Sequence[Frame]) -> None:
         piece = self._write(frames)
@@ -148,7 +150,7 @@ class _Kept:
             count, piece = self._pieces.popleft()
             self.left_out += count
             self._size -= len(piece)
-        if self._size > SMALL_BYTES and sum(each._size for each in _KEPT) > MAX_KEPT_BYTES:
+        if self._size > SMALL_BYTES and sum(each._size for each in _BUFFERS) > MAX_BUFFERED_BYTES:
             self.is_refused = True
             self.reading.cancel()
             # Make room at once, or all others would be refused, too.
@@ -160,8 +162,8 @@ class _Kept:
         return between.join(piece for _, piece in self._pieces)
 
 
-_KEPT: WeakSet[_Kept] = WeakSet()
-"""The files that are being read."""
+_BUFFERS: WeakSet[_TailBuffer] = WeakSet()
+"""The buffers of the downloads in progress."""
 
 
 class _TextWriter:
@@ -170,7 +172,7 @@ class _TextWriter:
     def __init__(self, query: LogQuery) -> None:
         self._query = query
         self._unfinished: str | None = None
-        """The container whose last line goes on."""
+        """The container whose last line is incomplete."""
 
     def write(self, frames: Sequence[Frame]) -> bytes:
         return "".join(map(self._write_one, frames)).encode()
@@ -196,8 +198,8 @@ def _download_query(call: Call, row: Any) -> LogQuery:
         raise ApiError("InvalidFormat", f"lines: expected a number up to {MAX_LINES}", field="lines")
     if times not in _FLAGS:
         raise ApiError("InvalidFormat", "timestamps: expected true or false", field="timestamps")
-    said = {"follow": False, "lines": int(lines), "timestamps": _FLAGS[times], "since": call.query.get("since")}
-    return _query(kinds[type(row)], row, said)
+    options = {"follow": False, "lines": int(lines), "timestamps": _FLAGS[times], "since": call.query.get("since")}
+    return _query(kinds[type(row)], row, options)
 
 
 async def _write_file(call: Call, row: Any) -> Response:
@@ -205,25 +207,25 @@ async def _write_file(call: Call, row: Any) -> Response:
     if form not in ("text", "json"):
         raise ApiError("InvalidOption", "format is one of text, json", field="format")
     is_json = form == "json"
-    kept = _Kept(
+    buffer = _TailBuffer(
         (lambda frames: encode_frames(frames, times=query.times)[1:-1]) if is_json else _TextWriter(query).write
     )
-    with kept.reading:
-        await call.node.logs.read(query, kept.add)
-    if kept.is_refused:
+    with buffer.reading:
+        await call.node.logs.read(query, buffer.add)
+    if buffer.is_refused:
         raise ApiError("Service Unavailable", "too many large logs are being read: try again in a moment")
-    if kept.reading.cancelled_caught:
+    if buffer.reading.cancelled_caught:
         raise ApiError("ServiceUnavailable", f"the log could not be read within {READ_TIMEOUT:g} s")
     headers = (
         ("Cache-Control", "no-store"),
         ("X-Content-Type-Options", "nosniff"),
-        ("X-Corral-Left-Out", str(kept.left_out)),
+        ("X-Corral-Left-Out", str(buffer.left_out)),
     )
     if is_json:
-        return Response(200, b"[%b]" % kept.join(b","), (("Content-Type", JSON), *headers))
+        return Response(200, b"[%b]" % buffer.join(b","), (("Content-Type", JSON), *headers))
     name = format_id(query.kind, row.id)
     disposition = ("Content-Disposition", f'attachment; filename="{name}.log"')
-    return Response(200, kept.join(b""), (("Content-Type", "text/plain; charset=utf-8"), disposition, *headers))
+    return Response(200, buffer.join(b""), (("Content-Type", "text/plain; charset=utf-8"), disposition, *headers))
 
 
 LOG_FILE = File("logFile", "text/plain", "container.log", _write_file)

@@ -1,4 +1,4 @@
-"""The action `lookup` of containers, Corral's own: a DNS question as the container asks it, and who answered what."""
+"""Corral's container action `lookup`: sends a DNS query as the container would, and reports each server's response."""
 
 import base64
 import binascii
@@ -61,7 +61,7 @@ DNS_LOOKUP = Definition(
     },
     acl={"admin": "", "project": ""},
     values=_values,
-    is_fleeting=True,
+    is_ephemeral=True,
 )
 DNS_LOOKUP_INPUT = Definition(
     id="dnsLookupInput",

@@ -1,4 +1,4 @@
-"""The members of projects, with their roles."""
+"""The API resource `projectMember`: a user or group with a role in an environment (project)."""
 
 from collections.abc import Mapping, Sequence
 from typing import Any

@@ -1,4 +1,4 @@
-"""Networks, addresses, published ports, labels and physical machines, derived from hosts and containers."""
+"""Read-only API resources for networks, addresses, ports, labels and physical hosts, derived from other rows."""
 
 from collections.abc import Callable, Iterator
 
@@ -13,12 +13,12 @@ from node.api.definitions.common import (
     common_fields,
     common_values,
     may_see_owned,
-    refused,
     rows_of,
+    unavailable_actions,
 )
 from node.api.definitions.definition import Definition, Relationship, Values, define
 from node.api.definitions.field_flags import NULLABLE, UPDATE
-from node.api.definitions.storage import find_place
+from node.api.definitions.storage import find_container_position
 from node.api.derived.rows import (
     HostPart,
     IpAddressRow,
@@ -55,7 +55,7 @@ def _state_of_container(row: Container) -> str:
 
 def _port_values(call: Call, row: Port) -> Values:
     values = common_values(row, kind="userPort", owner=row.environment_id, state=_state_of_container(row.container))
-    private, public = _private(call, row), _public(call, row)
+    private, public = _private_address(call, row), _public_address(call, row)
     return {
         **values,
         "bindAddress": row.binding.bind or None,
@@ -68,17 +68,17 @@ def _port_values(call: Call, row: Port) -> Values:
     }
 
 
-def _private(call: Call, row: Port) -> IpAddressRow | None:
+def _private_address(call: Call, row: Port) -> IpAddressRow | None:
     return container_address(row.container)
 
 
-def _public(call: Call, row: Port) -> IpAddressRow | None:
+def _public_address(call: Call, row: Port) -> IpAddressRow | None:
     host = call.state.hosts.get(row.container.host_id or 0)
     return None if host is None else host_address(host)
 
 
 def _find_port(call: Call, text: str) -> Port | None:
-    container, place = find_place(call, text)
+    container, place = find_container_position(call, text)
     ports = [] if container is None else ports_of(container)
     return ports[place - 1] if 0 < place <= len(ports) else None
 
@@ -100,10 +100,10 @@ PORT = Definition(
     links=(
         Relationship("account", "project", account_of),
         Relationship("instance", "instance", lambda call, row: row.container),
-        Relationship("privateIpAddress", "ipAddress", _private),
-        Relationship("publicIpAddress", "ipAddress", _public),
+        Relationship("privateIpAddress", "ipAddress", _private_address),
+        Relationship("publicIpAddress", "ipAddress", _public_address),
     ),
-    actions=refused("port", _PORTS, *DEFAULT_PROCESSES),
+    actions=unavailable_actions("port", _PORTS, *DEFAULT_PROCESSES),
     acl={"admin": "r", "project": "r"},
     later=_PORTS,
     rows=lambda call: (port for row in rows_of("containers")(call) for port in ports_of(row)),
@@ -169,8 +169,8 @@ IP_ADDRESS = Definition(
         Relationship("publicPorts", "port", _public_ports, many=True),
     ),
     actions=(
-        *refused("ipAddress", _ADDRESSES, *DEFAULT_PROCESSES, "disassociate"),
-        *refused("ipPool", _ADDRESSES, "associate", input="ipAddressAssociateInput"),
+        *unavailable_actions("ipAddress", _ADDRESSES, *DEFAULT_PROCESSES, "disassociate"),
+        *unavailable_actions("ipPool", _ADDRESSES, "associate", input="ipAddressAssociateInput"),
     ),
     acl={"admin": "r", "project": "r"},
     rows=lambda call: addresses_of(call.index.rows("hosts"), call.index.rows("containers")),
@@ -205,7 +205,7 @@ NETWORK = Definition(
         Relationship("account", "project", account_of),
         Relationship("ipAddresses", "ipAddress", _addresses_in, many=True),
     ),
-    actions=refused("network", _NETWORKS, *DEFAULT_PROCESSES),
+    actions=unavailable_actions("network", _NETWORKS, *DEFAULT_PROCESSES),
     acl={"admin": "r", "project": "r"},
     rows=lambda call: [network_of(environment) for environment in rows_of("environments")(call)],
     find=_find_network,
@@ -226,7 +226,7 @@ def _find_label(call: Call, text: str) -> Label | None:
 
 def all_labels(call: Call) -> Iterator[Label | None]:
     """Yield all labels ordered by id, with pauses."""
-    yield from call.index.work_out(labels_of)
+    yield from call.index.precompute(labels_of)
     yield from call.index.found(labels_of).values()
 
 
@@ -244,17 +244,17 @@ LABEL = Definition(
         Relationship("hosts", "host", lambda call, row: row.hosts, many=True),
         Relationship("instances", "instance", lambda call, row: row.containers, many=True),
     ),
-    actions=refused("label", _LABELS, "create", "remove"),
+    actions=unavailable_actions("label", _LABELS, "create", "remove"),
     acl={"admin": "r", "project": "r"},
     rows=all_labels,
     find=_find_label,
-    prepare=lambda call, text: call.index.work_out(labels_of),
+    prepare=lambda call, text: call.index.precompute(labels_of),
     may_see=may_see_owned,
     values=_label_values,
 )
 
 
-def machine_of(host: Host) -> HostPart:
+def physical_host_of(host: Host) -> HostPart:
     return host_part(host, "physicalHost")
 
 
@@ -267,7 +267,7 @@ def _machine_values(call: Call, row: HostPart) -> Values:
 def _find_machine(call: Call, text: str) -> HostPart | None:
     number = parse_id(text)
     host = None if number is None else call.state.hosts.get(number)
-    return None if host is None else machine_of(host)
+    return None if host is None else physical_host_of(host)
 
 
 def _each_host(make: Callable[[Host], HostPart]) -> Callable[[Call], list[HostPart]]:
@@ -287,9 +287,9 @@ PHYSICAL_HOST = Definition(
         Relationship("account", "project", account_of),
         Relationship("hosts", "host", lambda call, row: [row.host], many=True),
     ),
-    actions=refused("physicalHost", _MACHINES, "bootstrap", "create", "error", "remove", "update"),
+    actions=unavailable_actions("physicalHost", _MACHINES, "bootstrap", "create", "error", "remove", "update"),
     acl={"admin": "r", "project": "r"},
-    rows=_each_host(machine_of),
+    rows=_each_host(physical_host_of),
     find=_find_machine,
     may_see=may_see_owned,
     values=_machine_values,
@@ -298,7 +298,7 @@ PHYSICAL_HOST = Definition(
 
 def labels_named(call: Call, environment_id: int, labels: dict[str, str]) -> Iterator[Label | None]:
     """Yield the rows of an object's labels, with pauses."""
-    yield from call.index.work_out(labels_of)
+    yield from call.index.precompute(labels_of)
     known = call.index.found(labels_of)
     numbers = sorted(label_id(environment_id, name, value) for name, value in labels.items())
     yield from (known[number] for number in numbers if number in known)

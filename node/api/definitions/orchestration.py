@@ -1,4 +1,4 @@
-"""An environment's choice of Cattle, Kubernetes or Swarm, and how the last two stand on a host."""
+"""API fields for an environment's orchestrator (Cattle, Kubernetes or Swarm), and for its status on a host."""
 
 from node.api.calls.call import Call
 from node.api.definitions.definition import Input, Values, define
@@ -11,7 +11,7 @@ from node.state.host_removal import is_only_control, why_needed
 MAX_NAMED = 5
 _FLAGS: tuple[Orchestration, ...] = ("kubernetes", "swarm")
 
-CHOICE_FIELDS = {
+ORCHESTRATION_FIELDS = {
     "kubernetes": define("boolean", CREATE | UPDATE, default=False),
     "swarm": define("boolean", CREATE | UPDATE, default=False),
     "orchestration": define(
@@ -26,8 +26,8 @@ CHOICE_FIELDS = {
 }
 
 
-def choice_values(row: Environment) -> Values:
-    """Return the choice as Rancher's two flags, and by its name."""
+def orchestration_values(row: Environment) -> Values:
+    """Return an environment's orchestrator by name, and as Rancher's flags `kubernetes` and `swarm`."""
     return {"orchestration": row.orchestration, **{name: row.orchestration == name for name in _FLAGS}}
 
 
@@ -42,8 +42,11 @@ def release_values(state: State, row: Environment) -> Values:
     return {"kubernetesVersion": wanted.version, "kubernetesImagePrefix": wanted.image_prefix}
 
 
-def read_choice(data: Input, current: Orchestration) -> Orchestration | None:
-    """Return the new choice, if there is one.  Clients send back all that they were shown, so what differs counts."""
+def read_orchestration(data: Input, current: Orchestration) -> Orchestration | None:
+    """Return the orchestrator that a request switches to, or None.
+
+    Clients send back all fields that they were shown, so only values that differ from `current` count.
+    """
     flagged = [name for name in _FLAGS if data.get(name)]
     wanted: set[Orchestration] = {data.get("orchestration") or current, *flagged} - {current}
     if len(flagged) > 1 or len(wanted) > 1:
@@ -52,26 +55,30 @@ def read_choice(data: Input, current: Orchestration) -> Orchestration | None:
 
 
 async def check_no_contents(call: Call, row: Environment) -> None:
-    """Raise RefusedError unless the environment's Kubernetes or Swarm is known to hold nothing of users."""
-    is_cattle = row.orchestration == "cattle"  # Its hosts may have one that a restored state does not know.
+    """Raise RefusedError unless the environment's Kubernetes or Swarm is known to hold no user objects."""
+    # Its hosts may still run an orchestrator that a restored state does not know.
+    is_cattle = row.orchestration == "cattle"
     name = "the hosts' orchestrator" if is_cattle else row.orchestration.capitalize()
     try:
         found = await call.node.orchestrator.contents(row.id)
     except OrchestratorError as error:
-        try_ = f"see `node {'host ls' if is_cattle else f'{row.orchestration} status'}`, or remove the hosts first"
-        raise RefusedError("Conflict", f"cannot tell whether {name} is empty ({error}): {try_}") from None
+        hint = f"see `node {'host ls' if is_cattle else f'{row.orchestration} status'}`, or remove the hosts first"
+        raise RefusedError("Conflict", f"cannot tell whether {name} is empty ({error}): {hint}") from None
     if found:
         named = ", ".join(found[:MAX_NAMED]) + (" and more" if len(found) > MAX_NAMED else "")
         raise RefusedError("Conflict", f"{name} has {named}: remove them first, or create another environment")
 
 
 def drain_waits_for(state: State, row: Host) -> str:
-    """Return why a drained host must not be switched off yet; the only control host may, for want of another."""
+    """Return why a drained host must not be switched off yet, or an empty string.
+
+    The only control host never waits, as no other host can take over.
+    """
     return "" if row.drain is None or not row.up or is_only_control(state, row) else why_needed(state, row)
 
 
 def status_values(state: State, row: Host) -> Values | None:
-    """Return how Kubernetes or Swarm stands on a host."""
+    """Return the status of Kubernetes or Swarm on a host, or None."""
     if (status := row.orchestrator) is None or row.removed is not None:
         return None
     message = status.message or drain_waits_for(state, row)

@@ -1,6 +1,6 @@
-"""Types that occur only inside requests and answers: the input and output of actions, and parts of resources.
+"""API types that occur only inside requests and responses: the input and output of actions, and nested objects.
 
-They have no lists.  Fields of such types are checked with these definitions.
+They have no collections.  Fields of such types are validated with these definitions.
 """
 
 from node.api.definitions.common import LABEL_CHARS
@@ -10,12 +10,12 @@ from node.api.definitions.launch import LAUNCH_CONFIG
 from node.state.units import MAX_SIDEKICKS
 
 
-def _taken(id_: str, /, **fields: Field) -> Definition:
+def _input_type(id_: str, /, **fields: Field) -> Definition:
     """Define a type that clients send."""
     return Definition(id=id_, plural=f"{id_}s", fields=fields, acl={"admin": "c", "project": "c"})
 
 
-def _given(id_: str, /, **fields: Field) -> Definition:
+def _output_type(id_: str, /, **fields: Field) -> Definition:
     """Define a type that clients receive, or the input of an action that is never available."""
     return Definition(id=id_, plural=f"{id_}s", fields=fields, acl={"admin": "", "project": ""})
 
@@ -44,28 +44,30 @@ SECONDARY_LAUNCH_CONFIG = Definition(
 )
 
 _SERVICES = (
-    _taken(
+    _input_type(
         "serviceLink",
         name=define("string", CREATE | NULLABLE, valid_chars="a-zA-Z0-9-._/"),
         serviceId=define("reference[service]", CREATE | REQUIRED),
         uuid=define("string"),
     ),
-    _taken("addRemoveServiceLinkInput", serviceLink=define("serviceLink", CREATE | REQUIRED)),
-    _taken("setServiceLinksInput", serviceLinks=define("array[serviceLink]", CREATE | NULLABLE)),
-    _taken(
+    _input_type("addRemoveServiceLinkInput", serviceLink=define("serviceLink", CREATE | REQUIRED)),
+    _input_type("setServiceLinksInput", serviceLinks=define("array[serviceLink]", CREATE | NULLABLE)),
+    _input_type(
         "loadBalancerServiceLink",
         ports=define("array[string]", CREATE | NULLABLE),
         serviceId=define("reference[service]", CREATE | REQUIRED),
         uuid=define("string"),
     ),
-    _given("addRemoveLoadBalancerServiceLinkInput", serviceLink=define("loadBalancerServiceLink", CREATE | REQUIRED)),
-    _given(
+    _output_type(
+        "addRemoveLoadBalancerServiceLinkInput", serviceLink=define("loadBalancerServiceLink", CREATE | REQUIRED)
+    ),
+    _output_type(
         "setLoadBalancerServiceLinksInput", serviceLinks=define("array[loadBalancerServiceLink]", CREATE | NULLABLE)
     ),
-    _taken("rollingRestartStrategy", **_batches()),
-    _taken("serviceRestart", rollingRestartStrategy=define("rollingRestartStrategy", CREATE | REQUIRED)),
-    _given("serviceUpgradeStrategy", **_batches()),
-    _taken(
+    _input_type("rollingRestartStrategy", **_batches()),
+    _input_type("serviceRestart", rollingRestartStrategy=define("rollingRestartStrategy", CREATE | REQUIRED)),
+    _output_type("serviceUpgradeStrategy", **_batches()),
+    _input_type(
         "inServiceUpgradeStrategy",
         **_batches(),
         abandonData=_ABANDON_DATA,
@@ -86,20 +88,20 @@ _SERVICES = (
         ),
         startFirst=define("boolean", CREATE, default=False),
     ),
-    _taken(
+    _input_type(
         "toServiceUpgradeStrategy",
         **_batches(),
         finalScale=define("int", CREATE | NULLABLE, default=1, min=1),
         toServiceId=define("reference[service]", CREATE),
         updateLinks=define("boolean", CREATE),
     ),
-    _taken(
+    _input_type(
         "serviceUpgrade",
         inServiceStrategy=define("inServiceUpgradeStrategy", CREATE | NULLABLE),
         toServiceStrategy=define("toServiceUpgradeStrategy", CREATE | NULLABLE),
     ),
-    _taken("recreateOnQuorumStrategyConfig", quorum=define("int", CREATE | NULLABLE | REQUIRED)),
-    _taken(
+    _input_type("recreateOnQuorumStrategyConfig", quorum=define("int", CREATE | NULLABLE | REQUIRED)),
+    _input_type(
         "instanceHealthCheck",
         healthyThreshold=define("int", CREATE | NULLABLE),
         initializingTimeout=define("int", CREATE | NULLABLE),
@@ -118,8 +120,8 @@ _SERVICES = (
 )
 
 _STACKS = (
-    _given("addOutputsInput", outputs=define("map[string]", CREATE | REQUIRED)),
-    _taken(
+    _output_type("addOutputsInput", outputs=define("map[string]", CREATE | REQUIRED)),
+    _input_type(
         "environmentUpgrade",
         abandonData=_ABANDON_DATA,
         dockerCompose=define("string", CREATE, is_private=True),
@@ -127,7 +129,7 @@ _STACKS = (
         externalId=define("string", CREATE),
         rancherCompose=define("string", CREATE, is_private=True),
     ),
-    _taken(
+    _input_type(
         "servicesPortRange",
         endPort=define("int", CREATE | UPDATE | NULLABLE | REQUIRED, min=1, max=65535),
         startPort=define("int", CREATE | UPDATE | NULLABLE | REQUIRED, min=1, max=65535),
@@ -135,9 +137,9 @@ _STACKS = (
 )
 
 _CONTAINERS = (
-    _taken("containerMigration", hostId=define("reference[host]", CREATE | NULLABLE)),
-    _taken("hostEvacuation", deadlineMillis=define("int", CREATE | NULLABLE, min=0)),
-    _taken(
+    _input_type("containerMigration", hostId=define("reference[host]", CREATE | NULLABLE)),
+    _input_type("hostEvacuation", deadlineMillis=define("int", CREATE | NULLABLE, min=0)),
+    _input_type(
         "dockerBuild",
         context=define("string", CREATE | NULLABLE),
         dockerfile=define("string", CREATE | NULLABLE),
@@ -146,11 +148,11 @@ _CONTAINERS = (
         remote=define("string", CREATE | NULLABLE),
         rm=define("boolean", CREATE),
     ),
-    _taken("setLabelsInput", labels=define("json", CREATE)),
-    _given("instanceConsole", kind=define("string"), password=define("string"), url=define("string")),
-    _given("instanceConsoleInput"),
-    _taken("ipAddressAssociateInput", ipAddressId=define("reference[ipAddress]", CREATE)),
-    _taken(
+    _input_type("setLabelsInput", labels=define("json", CREATE)),
+    _output_type("instanceConsole", kind=define("string"), password=define("string"), url=define("string")),
+    _output_type("instanceConsoleInput"),
+    _input_type("ipAddressAssociateInput", ipAddressId=define("reference[ipAddress]", CREATE)),
+    _input_type(
         "virtualMachineDisk",
         driver=define("string", CREATE),
         name=define("string", CREATE | NULLABLE, min_length=2, valid_chars="a-z0-9_.-"),
@@ -161,11 +163,11 @@ _CONTAINERS = (
 )
 
 _BALANCERS = (
-    _taken(
+    _input_type(
         "haproxyConfig",
         **{name: define("string", CREATE | UPDATE | NULLABLE, is_private=True) for name in ("defaults", "global")},
     ),
-    _taken(
+    _input_type(
         "loadBalancerCookieStickinessPolicy",
         cookie=define("string", CREATE | UPDATE),
         domain=define("string", CREATE | UPDATE),
@@ -175,7 +177,7 @@ _BALANCERS = (
         nocache=define("boolean", CREATE | UPDATE | NULLABLE),
         postonly=define("boolean", CREATE | UPDATE | NULLABLE),
     ),
-    _taken(
+    _input_type(
         "loadBalancerAppCookieStickinessPolicy",
         cookie=define("string", CREATE | UPDATE | REQUIRED),
         maxLength=define("int", CREATE | UPDATE | NULLABLE | REQUIRED),
@@ -185,7 +187,7 @@ _BALANCERS = (
         requestLearn=define("boolean", CREATE | UPDATE | NULLABLE),
         timeout=define("int", CREATE | UPDATE | NULLABLE | REQUIRED),
     ),
-    _taken(
+    _input_type(
         "loadBalancerConfig",
         haproxyConfig=define("haproxyConfig", CREATE | UPDATE | NULLABLE),
         lbCookieStickinessPolicy=define("loadBalancerCookieStickinessPolicy", CREATE | UPDATE | NULLABLE),

@@ -1,4 +1,6 @@
-"""The link `placement` of services, Corral's own: where the containers are and why, and where one more would go."""
+"""Corral's service link `placement`, which explains scheduling: why containers are on their hosts, and where one more
+would go.
+"""
 
 from node.api.calls.call import Call
 from node.api.calls.ids import format_id
@@ -65,11 +67,11 @@ SERVICE_PLACEMENT = Definition(
     },
     acl={"admin": "", "project": ""},
     values=_values,
-    is_fleeting=True,
+    is_ephemeral=True,
 )
 PLACEMENT_LINK = Relationship(
     "placement",
     "servicePlacement",
     lambda call, row: call.index.found(_explanation, row.id),
-    prepare=lambda call, row: call.index.work_out(_explanation, row.id),
+    prepare=lambda call, row: call.index.precompute(_explanation, row.id),
 )

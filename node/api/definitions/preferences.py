@@ -1,4 +1,4 @@
-"""Preferences of UI users: theme, chosen environment and others, by name.
+"""The API resource `userPreference`: named UI settings, such as the theme and the chosen environment.
 
 All callers see only their own, even administrators, since the UI applies all preferences that it gets.
 """

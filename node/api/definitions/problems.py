@@ -1,5 +1,7 @@
-"""`problem`, a type of Corral's own: all that is wrong now (node.capabilities.monitoring.plan.problems), as far as the
-caller may know it."""
+"""Corral's API resource `problem`: the cluster's current problems, as far as the caller may see them.
+
+node.capabilities.monitoring.plan.problems finds them.
+"""
 
 from collections.abc import Sequence
 from typing import get_args
@@ -20,7 +22,7 @@ async def fetch_problems(call: Call) -> Sequence[Problem]:
 
 
 def _cause_of(call: Call, row: Problem) -> str | None:
-    """A problem of the cluster may follow from a host of another environment."""
+    """Return the id of the causing problem, if visible: a cluster problem may stem from another environment's host."""
     if row.cause is None or row.environment_id is not None or call.scope is None:
         return row.cause
     return next((each.key for each in call.fetched if each.key == row.cause and may_see_problem(call, each)), None)

@@ -1,7 +1,7 @@
-"""Running processes, with their start and what delays them: the Processes page of Rancher's UI.
+"""The API resource `processInstance`: state transitions in progress, for the Processes page of Rancher's UI.
 
-Rancher has a row for each step of its engine.  Here, processes follow from the states of resources and the tables in
-node.api.derived.processes; finished ones are not listed.
+Rancher has a row for each step of its engine.  Here, processes are derived from the states of resources and the tables
+in node.api.derived.processes; finished ones are not listed.
 """
 
 from collections.abc import Generator, Iterator, Mapping
@@ -15,7 +15,7 @@ from node.api.definitions.field_flags import NULLABLE
 from node.api.derived.container_states import container_message
 from node.api.derived.index import Index
 from node.api.derived.processes import PROCESSES
-from node.api.derived.rows import AT_ONCE, digest_id
+from node.api.derived.rows import ITEMS_PER_CHECKPOINT, digest_id
 from node.model import Container, Host, PullTask, Service, Stack, State
 from node.plan.conditions import container_state
 
@@ -24,13 +24,13 @@ MAX_NAMED = 5
 
 
 class ProcessInstance(msgspec.Struct, frozen=True, gc=False, kw_only=True):
-    """A running process."""
+    """A state transition of one resource that is in progress; not an operating system process."""
 
     environment_id: int
     resource_type: str
     resource_id: str
     name: str
-    """`service.activate`."""
+    """The resource type and the transition, such as `service.activate`."""
     since: int | None
     reason: str | None
     """Why it has not finished, if known."""
@@ -47,10 +47,10 @@ def _by_state(type_: str) -> Mapping[str, str]:
     return {state: process.name for process in reversed(PROCESSES[type_]) for state in process.through}
 
 
-_OF_CONTAINERS = {**_by_state("container"), "requested": "create", "error": "start"}
-"""The host's agent retries a failed container."""
-_OF_SERVICES = _by_state("service")
-_OF_STACKS = _by_state("environment")
+_CONTAINER_PROCESSES = {**_by_state("container"), "requested": "create", "error": "start"}
+"""The process for each container state; `error` has one because the host's agent retries a failed container."""
+_SERVICE_PROCESSES = _by_state("service")
+_STACK_PROCESSES = _by_state("environment")
 
 
 def process_instances_by_id(index: Index) -> Generator[None, None, dict[int, ProcessInstance]]:
@@ -59,7 +59,7 @@ def process_instances_by_id(index: Index) -> Generator[None, None, dict[int, Pro
     for place, row in enumerate(process_instances(index.state), 1):
         if row is not None:
             found[row.id] = row
-        if row is None or place % AT_ONCE == 0:
+        if row is None or place % ITEMS_PER_CHECKPOINT == 0:
             yield
     return found
 
@@ -70,10 +70,10 @@ def process_instances(state: State) -> Iterator[ProcessInstance | None]:
         if host.removed is None and not host.up:
             yield _make(host, "host", "reconnect", "the host does not answer")
     for stack in state.stacks.values():
-        if (name := _OF_STACKS.get(stack.state)) is not None:
+        if (name := _STACK_PROCESSES.get(stack.state)) is not None:
             yield _make(stack, "environment", name, None)
     for service in state.services.values():
-        if (name := _OF_SERVICES.get(service.state)) is not None:
+        if (name := _SERVICE_PROCESSES.get(service.state)) is not None:
             yield _make(service, "service", name, service.message)
     yield from _of_containers(state)
     yield from _of_pulls(state)
@@ -81,10 +81,10 @@ def process_instances(state: State) -> Iterator[ProcessInstance | None]:
 
 def _of_containers(state: State) -> Iterator[ProcessInstance | None]:
     for place, row in enumerate(state.containers.values(), 1):
-        if place % AT_ONCE == 0:
+        if place % ITEMS_PER_CHECKPOINT == 0:
             yield None
         stage = container_state(row)
-        name = "create" if stage == "error" and row.host_id is None else _OF_CONTAINERS.get(stage)
+        name = "create" if stage == "error" and row.host_id is None else _CONTAINER_PROCESSES.get(stage)
         if name is not None:
             yield _make(row, "instance", name, _why_waiting(state, row, stage))
 
@@ -162,10 +162,10 @@ PROCESS_INSTANCE = Definition(
         ),
     },
     acl={"admin": "r"},
-    is_admins=True,
+    keeps_admin_rights=True,
     rows=lambda call: process_instances(call.state),
     find=_find,
-    prepare=lambda call, text: call.index.work_out(process_instances_by_id),
+    prepare=lambda call, text: call.index.precompute(process_instances_by_id),
     may_see=lambda call, row: call.owns(row.environment_id),
     values=_values,
 )

@@ -1,4 +1,4 @@
-"""Projects, which is the API's name for environments."""
+"""The API resource `project`, which is an environment: an isolated set of hosts, stacks and names."""
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Any, Literal
@@ -12,7 +12,7 @@ from node.api.definitions.common import (
     common_fields,
     common_values,
     find_in,
-    none_yet,
+    no_rows,
     rows_of,
     text_or_keep,
 )
@@ -24,12 +24,12 @@ from node.api.definitions.links import maps_of
 from node.api.definitions.local_images import LIST_IMAGES
 from node.api.definitions.logs import PROJECT_LOG_ACTION
 from node.api.definitions.members import members_of
-from node.api.definitions.networking import all_labels, machine_of
+from node.api.definitions.networking import all_labels, physical_host_of
 from node.api.definitions.orchestration import (
-    CHOICE_FIELDS,
+    ORCHESTRATION_FIELDS,
     check_no_contents,
-    choice_values,
-    read_choice,
+    orchestration_values,
+    read_orchestration,
     release_values,
 )
 from node.api.definitions.storage import all_images, pool_of
@@ -37,7 +37,7 @@ from node.api.definitions.streams import PROJECT_LINKS
 from node.api.definitions.swarm_recovery import SWARM_ACTIONS
 from node.api.definitions.volumes import volumes_of
 from node.api.derived.rows import (
-    Derived,
+    DerivedRow,
     HostPart,
     IpAddressRow,
     addresses_of,
@@ -69,7 +69,7 @@ def owned(table: Table) -> Any:
     return follow
 
 
-def _derived(rows: Callable[[Call], Iterable[Derived | None]]) -> Follow:
+def _derived(rows: Callable[[Call], Iterable[DerivedRow | None]]) -> Follow:
     return lambda call, row: filter_rows(rows(call), lambda one: one.environment_id == row.id)
 
 
@@ -77,7 +77,7 @@ def _addresses(call: Call, row: Environment) -> Iterator[IpAddressRow]:
     return addresses_of(call.index.owned("hosts", row.id), call.index.owned("containers", row.id))
 
 
-def _parts(parts: Callable[[Container], Iterable[Derived]]) -> Follow:
+def _parts(parts: Callable[[Container], Iterable[DerivedRow]]) -> Follow:
     """Return a `follow` function for parts of an environment's containers."""
     containers = owned("containers")
     return lambda call, row: (part for container in containers(call, row) for part in parts(container))
@@ -127,7 +127,7 @@ def _may_change(call: Call, row: Environment) -> bool:
 def _values(call: Call, row: Environment) -> Values:
     values = common_values(row, kind="project", owner=row.id, state=row.state)
     values["accountId"] = None
-    return values | choice_values(row) | release_values(call.state, row)
+    return values | orchestration_values(row) | release_values(call.state, row)
 
 
 def _create(call: Call, data: Input) -> Creation:
@@ -140,14 +140,14 @@ def _create(call: Call, data: Input) -> Creation:
         name=data.get("name") or "",
         description=data.get("description"),
         members=members_of(call, members),
-        orchestration=read_choice(data, "cattle") or "cattle",
+        orchestration=read_orchestration(data, "cattle") or "cattle",
         creator=call.caller.account_id if call.caller.kind == "user" else None,
     )
     return Creation(command)
 
 
 def _update(call: Call, row: Environment, data: Input) -> UpdateEnvironment | Deferred:
-    choice, description = read_choice(data, row.orchestration), text_or_keep(data, "description")
+    choice, description = read_orchestration(data, row.orchestration), text_or_keep(data, "description")
     command = UpdateEnvironment(
         id=row.id,
         name=data.get("name"),
@@ -191,7 +191,7 @@ _FIELDS = {
     "allowSystemRole": define(
         "boolean", CREATE | UPDATE, default=False, admin_only=True, later="there are no system roles"
     ),
-    **CHOICE_FIELDS,
+    **ORCHESTRATION_FIELDS,
     "members": define("array[projectMember]", CREATE | NULLABLE, is_filter=False),
     "publicDns": define("boolean", CREATE | UPDATE, default=False, later="names are served inside the cluster only"),
     "servicesPortRange": define(
@@ -215,7 +215,7 @@ PROJECT = Definition(
     plural="projects",
     fields=_FIELDS,
     links=(
-        *(Relationship(name, type_, none_yet, many=True) for name, type_ in _EMPTY_LINKS),
+        *(Relationship(name, type_, no_rows, many=True) for name, type_ in _EMPTY_LINKS),
         Relationship("auditLogs", "auditLog", owned("audit_log"), many=True),
         Relationship("certificates", "certificate", owned("certificates"), many=True),
         Relationship("environments", "environment", owned("stacks"), many=True),
@@ -226,7 +226,7 @@ PROJECT = Definition(
         Relationship("labels", "label", _derived(all_labels), many=True),
         Relationship("mounts", "mount", _parts(mounts_of), many=True),
         Relationship("networks", "network", lambda call, row: [network_of(row)], many=True),
-        Relationship("physicalHosts", "physicalHost", _of_hosts(machine_of), many=True),
+        Relationship("physicalHosts", "physicalHost", _of_hosts(physical_host_of), many=True),
         Relationship("ports", "port", _parts(ports_of), many=True),
         Relationship("projectMembers", "projectMember", owned("members"), many=True),
         Relationship("serviceConsumeMaps", "serviceConsumeMap", _consumed, many=True),
@@ -279,5 +279,5 @@ PROJECT = Definition(
     create=_create,
     update=_update,
     delete=_remove,
-    is_admins=True,
+    keeps_admin_rights=True,
 )

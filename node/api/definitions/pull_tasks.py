@@ -1,4 +1,7 @@
-"""Image pulls in advance: `rancher-compose pull` and `up --pull` (docs/api.md, "Clients of Rancher")."""
+"""The API resource `pullTask`, which pre-pulls an image on hosts.
+
+It serves `rancher-compose pull` and `up --pull` (docs/api.md, "Clients of Rancher").
+"""
 
 from node.api.calls.call import Call
 from node.api.definitions.common import (
@@ -9,8 +12,8 @@ from node.api.definitions.common import (
     common_values,
     find_in,
     may_see_owned,
-    refused,
     rows_of,
+    unavailable_actions,
 )
 from node.api.definitions.definition import Creation, Definition, Input, Relationship, Values, define
 from node.api.definitions.field_flags import CREATE, REQUIRED
@@ -77,7 +80,7 @@ PULL_TASK = Definition(
         "status": define("map[string]"),
     },
     links=(Relationship("account", "project", account_of),),
-    actions=refused("genericObject", _WHY, *DEFAULT_PROCESSES),
+    actions=unavailable_actions("genericObject", _WHY, *DEFAULT_PROCESSES),
     acl={"admin": "cr", "project": "cr"},
     rows=rows_of("pull_tasks"),
     find=find_in("pull_tasks"),

@@ -1,4 +1,4 @@
-"""The action `recover` of the cluster, with its input and its plan."""
+"""The cluster action `recover`, which forms a new Raft group after quorum is lost; with its input and plan types."""
 
 from node.api.definitions.definition import Action, Definition, Input, Values, define
 from node.api.definitions.field_flags import CREATE, NULLABLE
@@ -23,7 +23,7 @@ RECOVER_INPUT = Definition(
         "giveUp": define("array[string]", CREATE | NULLABLE, description="the node ids that the plan gives up"),
     },
     acl={"admin": "c"},
-    is_admins=True,
+    keeps_admin_rights=True,
 )
 RECOVERY_PLAN = Definition(
     id="recoveryPlan",
@@ -41,5 +41,5 @@ RECOVERY_PLAN = Definition(
         "uncommitted": define("int", description="entries that are kept though they are not known to be committed"),
     },
     acl={"admin": ""},
-    is_admins=True,
+    keeps_admin_rights=True,
 )

@@ -1,4 +1,4 @@
-"""Docker registries and the credentials for them; passwords are never returned."""
+"""The API resources `registry` and `registryCredential`, for Docker registries; passwords are never returned."""
 
 from collections.abc import Callable, Iterator
 from typing import Any, Literal

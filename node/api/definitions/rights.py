@@ -16,13 +16,14 @@ STRONGEST_FIRST: tuple[MemberRole, ...] = ("owner", "member", "restricted", "rea
 VIEWABLE: tuple[Role, ...] = (
     "admin", "project", "user", "owner", "member", "restricted", "readonly", "readAdmin", "service", "superadmin",
 )  # fmt: skip
+"""The roles as which an administrator may view the API, with the query parameter `_role`."""
 
 _GUARDED = (
     "host", "physicalHost", "machine", "volume", "loadBalancerService", "backupRepository", "volumeTask",
     "composeProject",
 )  # fmt: skip
 """Types that restricted members can only read."""
-READING = ("clientconfig", "images", "logs")
+ACTIONS_FOR_ALL_ROLES = ("clientconfig", "images", "logs")
 """Actions for every role: they change nothing, or make a key with the caller's own rights."""
 
 
@@ -33,8 +34,8 @@ def strongest(roles: Iterable[MemberRole]) -> MemberRole | None:
 
 
 @cache
-def letters_of(definition: Definition, role: Role) -> str | None:
-    """Return a role's rights on a type as letters, or None if its schemas lack the type."""
+def permissions_of(definition: Definition, role: Role) -> str | None:
+    """Return a role's permissions on a type as a subset of `crud`, or None if the role cannot see the type."""
     acl = definition.acl
     match role:
         case "admin" | "superadmin":
@@ -60,4 +61,4 @@ def _only_read(letters: str | None) -> str | None:
 def may_act(definition: Definition, action: Action, role: Role) -> bool:
     """Whether a role may run an action."""
     only_reads = role in ("readonly", "readAdmin") or (role == "restricted" and definition.id in _GUARDED)
-    return action.name in READING or not only_reads
+    return action.name in ACTIONS_FOR_ALL_ROLES or not only_reads

@@ -1,4 +1,4 @@
-"""The second factor of each account that has a password (docs/access.md, "A second factor")."""
+"""The API resource `secondFactor`: TOTP for accounts that have a password (docs/access.md, "A second factor")."""
 
 from node.api.calls.access import Access, login_of
 from node.api.calls.call import Call
@@ -7,7 +7,7 @@ from node.api.calls.second_factors import FIELD, wrong_code
 from node.api.definitions.definition import Action, Deferred, Definition, Input, Values, define
 from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED
 from node.auth import totp
-from node.auth.sessions import times_ended
+from node.auth.sessions import cluster_session_counter
 from node.commands import AddSecondFactor, AnyCommand, RemoveSecondFactor
 from node.http.server.errors import ApiError
 from node.model import Account, SparedSession
@@ -64,7 +64,7 @@ async def _enable(call: Call, row: Account, data: Input) -> Values:
     if (step := totp.step_of(data["secret"], data[FIELD], call.now)) is None:
         raise wrong_code(403)
     codes, session = totp.new_recovery_codes(call.rng), call.caller.session
-    counter = row.sessions + 1 + times_ended(call.state)
+    counter = row.sessions + 1 + cluster_session_counter(call.state)
     command = AddSecondFactor(
         uuid=call.draw_uuid(),
         account_id=row.id,
@@ -112,7 +112,7 @@ SETUP = Definition(
     acl={"admin": "", "user": ""},
     values=lambda call, row: row,
     identify=lambda row: None,
-    is_fleeting=True,
+    is_ephemeral=True,
 )
 SECOND_FACTOR = Definition(
     id="secondFactor",
@@ -130,6 +130,6 @@ SECOND_FACTOR = Definition(
     may_see=lambda call, row: call.caller.kind == "admin" or row.id == call.caller.account_id,
     values=_values,
     identify=lambda row: format_id("account", row.id),
-    is_admins=True,
+    keeps_admin_rights=True,
 )
 SECOND_FACTORS = (SECOND_FACTOR, SETUP, ENABLE_INPUT, DISABLE_INPUT)

@@ -1,4 +1,4 @@
-"""Secrets that containers get as files; their values are never returned."""
+"""The API resource `secret`: an encrypted value that containers get as a file.  Values are never returned."""
 
 import base64
 
@@ -24,7 +24,7 @@ from node.http.server.errors import ApiError
 from node.model import Secret
 from node.model.secret_purposes import file_purpose
 from node.ports import Unavailable
-from node.state.rules.engine import LAST_USER
+from node.state.rules.engine import MAX_UID
 from node.state.secrets import MAX_VALUE_BYTES
 from node.state.tables.secret_files import MAX_MODE, MAX_NAME, MAX_TARGET, NAME_CHARS
 
@@ -71,7 +71,11 @@ def _create(call: Call, data: Input) -> Creation:
 
 
 def _update(call: Call, row: Secret, data: Input) -> AnyCommand | Deferred:
-    """A null, which clients send back as they read it, keeps the value.  One that no host can compare counts as new."""
+    """Update a secret.
+
+    A null, which clients send back as they read it, keeps the value.  A value that no host can compare with the stored
+    one counts as new.
+    """
     command = UpdateSecret(id=row.id, description=text_or_keep(data, "description"))
     if data.get("value") is None:
         return command
@@ -141,20 +145,20 @@ SECRET_COMPARISON = Definition(
     fields={"equal": define("boolean")},
     acl={"admin": "", "project": ""},
     values=lambda call, row: {"equal": row.is_equal},
-    is_fleeting=True,
+    is_ephemeral=True,
 )
 SECRET_MOUNT = Definition(
     id="secretMount",
     plural="secretMounts",
     fields={
-        "gid": define("int", CREATE, default=0, min=0, max=LAST_USER),
+        "gid": define("int", CREATE, default=0, min=0, max=MAX_UID),
         "kind": define("enum", CREATE, options=("file", "folder", "seed"), description="see docs/projects.md"),
         "mode": define("int", CREATE, default=0o444, min=0, max=MAX_MODE, description="a number: 256 is octal 400"),
         "name": define("string", CREATE | REQUIRED, min_length=1, max_length=MAX_NAME, valid_chars=NAME_CHARS),
         "target": define(
             "string", CREATE | REQUIRED, max_length=MAX_TARGET, description="the file's path in the container"
         ),
-        "uid": define("int", CREATE, default=0, min=0, max=LAST_USER),
+        "uid": define("int", CREATE, default=0, min=0, max=MAX_UID),
     },
     acl={"admin": "c", "project": "c"},
 )

@@ -19,7 +19,7 @@ from node.model import Cluster, ClusterUpgrade, ClusterUpgradeState, Host, HostU
 from node.plan.leader.self_upgrade import has_trouble
 
 MAX_PART_CHARS = 768 * 1024
-BY_HAND: Mapping[str, str] = {
+MANUAL_UPGRADE_HINTS: Mapping[str, str] = {
     "deb": "it runs from the .deb: `apt install ./corral_*.deb` there, with the package of {release}",
     "image": "it runs from the image: `docker stop corral && docker rm corral`, then its `docker run` with {release}",
     "other": "the installer has not put Corral there: install {release} there, and restart the daemon",
@@ -46,14 +46,14 @@ def _host_values(call: Call, upgrade: ClusterUpgrade, host: Host) -> Values:
     own, member = upgrade.of_host(host.id), call.members.get(host.node)
     status: str = own.status
     message, version = own.message, member.version if member is not None else host.facts.node_version or None
-    is_there = version is not None and (version == upgrade.wheel.version) != upgrade.is_rollback
-    if status in ("waiting", "manual") and not upgrade.is_moving and is_there and _changes_version(upgrade):
+    has_target_version = version is not None and (version == upgrade.wheel.version) != upgrade.is_rollback
+    if status in ("waiting", "manual") and not upgrade.is_moving and has_target_version and _changes_version(upgrade):
         status, message = "done", ""  # It has joined later, or a person has upgraded it.
     elif status == "done" and upgrade.is_rollback and _had_version(upgrade, own.previous) and _changes_version(upgrade):
         status, message = "skipped", "it has no earlier release: `node upgrade WHEEL` with the others' wheel brings it"
     elif status == "manual":
         release = "its previous release" if upgrade.is_rollback else f"release {upgrade.wheel.version}"
-        message = BY_HAND.get(message, BY_HAND["other"]).format(release=release)
+        message = MANUAL_UPGRADE_HINTS.get(message, MANUAL_UPGRADE_HINTS["other"]).format(release=release)
     elif status in ("waiting", "ready") and not upgrade.is_moving and upgrade.state != "failed":
         again = "node upgrade --rollback" if upgrade.is_rollback else "node upgrade WHEEL"
         status, message = "skipped", f"it was down, in trouble, or no member yet: run `{again}` again when it is well"
@@ -78,7 +78,7 @@ def _changes_version(upgrade: ClusterUpgrade) -> bool:
     return any(own.previous and not _had_version(upgrade, own.previous) for own in upgrade.hosts.values())
 
 
-def _why_no_wheel(call: Call, row: Cluster) -> str | None:
+def _why_wheel_forbidden(call: Call, row: Cluster) -> str | None:
     if call.caller.is_unproven:
         return "hosts run a wheel as root, so this needs an administrator's key even while access control is off"
     if not (call.caller.is_local or is_loopback(call.client) or call.urls.base.startswith("https:")):
@@ -114,8 +114,8 @@ _ACTIVE = frozenset({"active"})
 _DIGEST = define("string", CREATE | REQUIRED, max_length=64, description="the SHA-256 of the whole wheel, in hex")
 
 UPGRADE_ACTIONS = (
-    Action("upload", _ACTIVE, input="wheelPart", output="cluster", answer=_upload, why_forbidden=_why_no_wheel),
-    Action("upgrade", _ACTIVE, "clusterUpgradeInput", "cluster", command=_upgrade, why_forbidden=_why_no_wheel),
+    Action("upload", _ACTIVE, input="wheelPart", output="cluster", answer=_upload, why_forbidden=_why_wheel_forbidden),
+    Action("upgrade", _ACTIVE, "clusterUpgradeInput", "cluster", command=_upgrade, why_forbidden=_why_wheel_forbidden),
     Action(
         "rollback",
         _ACTIVE,
@@ -145,14 +145,14 @@ CLUSTER_UPGRADES = (
             ),
         },
         acl={"admin": "c"},
-        is_admins=True,
+        keeps_admin_rights=True,
     ),
     Definition(
         id="clusterUpgradeInput",
         plural="clusterUpgradeInputs",
         fields={"digest": _DIGEST},
         acl={"admin": "c"},
-        is_admins=True,
+        keeps_admin_rights=True,
     ),
     Definition(
         id="clusterUpgrade",

@@ -1,4 +1,4 @@
-"""Services and aliases."""
+"""The API resources `service` and `dnsService` (an alias: a DNS name for other services)."""
 
 from collections.abc import Callable, Sequence
 from dataclasses import replace
@@ -11,7 +11,7 @@ from node.api.calls.ids import format_id
 from node.api.definitions.balances import BALANCE_OF_SERVICE
 from node.api.definitions.common import (
     LABEL_CHARS,
-    LEAVING,
+    REMOVAL_STATES,
     SERVICE_STATES,
     RowsOf,
     account_of,
@@ -43,7 +43,7 @@ from node.api.definitions.usage import USAGE_FILE
 from node.api.derived.builds import describe_mixed_builds, digest_values
 from node.api.derived.conditions import CONDITION, TROUBLES, Condition, describe_failure, service_condition
 from node.api.derived.domains import label_warnings
-from node.api.derived.reach import runs
+from node.api.derived.reach import is_container_running
 from node.commands import ActivateService, AnyCommand, CreateService, DeactivateService, RemoveService, UpdateService
 from node.http.server.errors import ApiError
 from node.model import Container, DependencyCondition, Domain, LaunchConfig, Service, ServiceConfig, ServiceKind
@@ -54,7 +54,7 @@ from node.state.resources.volumes import anonymous_paths
 from node.state.rules.dependencies import MAX_DEPENDENCIES
 from node.state.rules.domains import MAX_DOMAINS
 from node.state.service_kinds import NO_LAUNCH, runs_containers
-from node.state.service_states import STAGES, states_before
+from node.state.service_states import STATE_TRAITS, states_allowing
 from node.state.traffic.domains import format_domain, parse_domain
 from node.state.units import MAX_SIDEKICKS
 
@@ -69,8 +69,8 @@ _EMPTY: dict[str, Any] = {"description": "", "metadata": {}, "dependsOn": {}}
 
 
 def health_of(row: Service, condition: Condition) -> str | None:
-    """Return the health of a service: what its containers tell, else it is healthy when all of them run."""
-    if not STAGES[row.state].runs:
+    """Return a service's `healthState`: from its containers' health checks, else healthy when all of them run."""
+    if not STATE_TRAITS[row.state].runs:
         return None
     if condition in ("down", "degraded"):
         return "unhealthy" if condition == "down" else "degraded"
@@ -90,13 +90,15 @@ def containers_of(call: Call, row: Service) -> Sequence[Container]:
 def _count_running(call: Call, row: Service) -> int:
     """Count the containers that run, as the scale does: without sidekicks."""
     running = (each for each in containers_of(call, row) if container_state(each) == "running" and not each.sidekick)
-    return sum(runs(call, each) for each in running)
+    return sum(is_container_running(call, each) for each in running)
 
 
 def _container_warning(call: Call, row: Service) -> str | None:
     """Return the first warning of a running container, such as why a balancer does not serve what it should."""
-    told = (each for each in containers_of(call, row) if each.seen.message and container_state(each) == "running")
-    return next((f"{each.title}: {each.seen.message}" for each in told), None)
+    with_message = (
+        each for each in containers_of(call, row) if each.seen.message and container_state(each) == "running"
+    )
+    return next((f"{each.title}: {each.seen.message}" for each in with_message), None)
 
 
 def _values(call: Call, row: Service) -> Values:
@@ -146,7 +148,7 @@ def _create(call: Call, data: Input) -> Creation:
     if data.get("launchConfig") is None:
         raise ApiError("MissingRequired", "a service needs a launchConfig with an imageUuid", field="launchConfig")
     launch = launch_of(data["launchConfig"])
-    said = {field: data[name] for field, name in _API_NAMES.items() if data.get(name) is not None}
+    fields = {field: data[name] for field, name in _API_NAMES.items() if data.get(name) is not None}
     sidekicks = sidekicks_of(data.get("secondaryLaunchConfigs") or ())
     given = {
         "uuid": call.draw_uuid(),
@@ -156,41 +158,41 @@ def _create(call: Call, data: Input) -> Creation:
         "pace": pace_of(data.get("upgradePace")),
         "domains": _domains_of(data, launch),
     }
-    return Creation(msgspec.convert(said | given, CreateService))
+    return Creation(msgspec.convert(fields | given, CreateService))
 
 
 def _update(call: Call, row: Service, data: Input) -> UpdateService:
-    said = {field: data[name] for field, name in _API_NAMES.items() if name in data}
-    emptied = {field: _EMPTY.get(_API_NAMES[field]) for field, value in said.items() if value is None}
-    said |= emptied
+    fields = {field: data[name] for field, name in _API_NAMES.items() if name in data}
+    emptied = {field: _EMPTY.get(_API_NAMES[field]) for field, value in fields.items() if value is None}
+    fields |= emptied
     for field in ("selector_container", "selector_link"):
-        if field in said:
-            text = (said[field] or "").strip()
-            said[field] = None if text == getattr(row, field) else text
-    if said.get("has_vip") == row.has_vip:
-        said.pop("has_vip", None)
-    if said.get("depends_on") == row.depends_on == {}:
-        del said["depends_on"]  # Clients send back what they have read, also to a cluster that lacks this feature.
-    if said.pop("domains", None) or ("domains" in data and row.domains):
-        said["domains"] = _domains_of(data, row.launch)
+        if field in fields:
+            text = (fields[field] or "").strip()
+            fields[field] = None if text == getattr(row, field) else text
+    if fields.get("has_vip") == row.has_vip:
+        fields.pop("has_vip", None)
+    if fields.get("depends_on") == row.depends_on == {}:
+        del fields["depends_on"]  # Clients send back what they have read, also to a cluster that lacks this feature.
+    if fields.pop("domains", None) or ("domains" in data and row.domains):
+        fields["domains"] = _domains_of(data, row.launch)
     if "skipDependencies" in data and (data["skipDependencies"] or row.skip_dependencies):
-        said["skip_dependencies"] = data["skipDependencies"] or ()
-    return msgspec.convert({"id": row.id, **said}, UpdateService)
+        fields["skip_dependencies"] = data["skipDependencies"] or ()
+    return msgspec.convert({"id": row.id, **fields}, UpdateService)
 
 
 def _remove(call: Call, row: Service, data: Input | None = None) -> RemoveService:
     return RemoveService(id=row.id)
 
 
-_KEPT = frozenset(SERVICE_STATES) - LEAVING
+_LIVE_STATES = frozenset(SERVICE_STATES) - REMOVAL_STATES
 
 
-def _handled(name: str, input: str, command: Callable[[Call, Service, Input], AnyCommand]) -> Action:
+def _immediate_action(name: str, input: str, command: Callable[[Call, Service, Input], AnyCommand]) -> Action:
     """Define an action that is no step of the state machine: it takes effect at once, with status 200."""
-    return Action(name, _KEPT, input=input, output="service", command=command, status=200)
+    return Action(name, _LIVE_STATES, input=input, output="service", command=command, status=200)
 
 
-_OF_OWN_CONTAINERS = (
+_CONTAINER_RELATED_LINKS = (
     Relationship("launchVersions", "launchVersion", lambda call, row: versions_of(row), many=True),
     PLACEMENT_LINK,
     BALANCE_OF_SERVICE,
@@ -274,29 +276,29 @@ SERVICE = Definition(
         Relationship("environment", "environment", lambda call, row: call.state.stacks.get(row.stack_id)),
         Relationship("instances", "instance", containers_of, many=True),
         Relationship("serviceExposeMaps", "serviceExposeMap", maps_of_service, many=True),
-        *_OF_OWN_CONTAINERS,
+        *_CONTAINER_RELATED_LINKS,
     ),
     files=(LOG_FILE, USAGE_FILE),
     actions=(
         SERVICE_LOG_ACTION,
-        Action("update", _KEPT, output="service", command=_update),
-        Action("remove", _KEPT, output="service", command=_remove),
+        Action("update", _LIVE_STATES, output="service", command=_update),
+        Action("remove", _LIVE_STATES, output="service", command=_remove),
         Action(
             "activate",
-            states_before("activate"),
+            states_allowing("activate"),
             output="service",
             command=lambda call, row, data: ActivateService(id=row.id),
         ),
         Action(
             "deactivate",
-            states_before("deactivate"),
+            states_allowing("deactivate"),
             output="service",
             command=lambda call, row, data: DeactivateService(id=row.id),
         ),
         *UPGRADE_ACTIONS,
-        _handled("addservicelink", "addRemoveServiceLinkInput", add_link),
-        _handled("removeservicelink", "addRemoveServiceLinkInput", remove_link),
-        _handled("setservicelinks", "setServiceLinksInput", set_links),
+        _immediate_action("addservicelink", "addRemoveServiceLinkInput", add_link),
+        _immediate_action("removeservicelink", "addRemoveServiceLinkInput", remove_link),
+        _immediate_action("setservicelinks", "setServiceLinksInput", set_links),
     ),
     acl={"admin": "crud", "project": "crud"},
     rows=rows_of("services"),
@@ -306,17 +308,17 @@ SERVICE = Definition(
     create=_create,
     update=_update,
     delete=_remove,
-    delete_states=_KEPT,
+    delete_states=_LIVE_STATES,
 )
 
 
 def create_without_containers(call: Call, data: Input, kind: ServiceKind, **more: object) -> CreateService:
     """Return the command that makes an alias or an external service."""
-    said = {field: data[name] for field, name in _API_NAMES.items() if data.get(name) is not None}
+    fields = {field: data[name] for field, name in _API_NAMES.items() if data.get(name) is not None}
     given = {"uuid": call.draw_uuid(), "stack_id": data["environmentId"], "kind": kind, "scale": 0}
     launch = labels_of(data.get("launchConfig"))
     return msgspec.convert(
-        said | given | {"launch": launch, "domains": _domains_of(data, launch)} | more, CreateService
+        fields | given | {"launch": launch, "domains": _domains_of(data, launch)} | more, CreateService
     )
 
 
@@ -330,7 +332,7 @@ def find_of_kind(kind: ServiceKind) -> Callable[[Call, str], Service | None]:
     return find
 
 
-_OF_CONTAINERS = (
+_CONTAINER_RELATED_FIELDS = (
     *("createIndex", "currentScale", "publicEndpoints", "scale", "secondaryLaunchConfigs", "selectorContainer", "vip"),
     "domainWarnings",
     *("dependsOn", "hostPrivileges", "imageDigests", "launchVersion", "skipDependencies", "upgradeFailure"),
@@ -341,8 +343,8 @@ DNS_SERVICE = replace(
     SERVICE,
     id="dnsService",
     plural="dnsServices",
-    fields={name: spec for name, spec in SERVICE.fields.items() if name not in _OF_CONTAINERS},
-    links=tuple(link for link in SERVICE.links if link not in _OF_OWN_CONTAINERS),
+    fields={name: spec for name, spec in SERVICE.fields.items() if name not in _CONTAINER_RELATED_FIELDS},
+    links=tuple(link for link in SERVICE.links if link not in _CONTAINER_RELATED_LINKS),
     files=(),
     actions=tuple(action for action in SERVICE.actions if action is not SERVICE_LOG_ACTION),
     rows=RowsOf("services", lambda row: row.kind == "dnsService"),

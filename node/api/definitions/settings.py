@@ -1,4 +1,4 @@
-"""Settings: the values in the state, or else the defaults listed here."""
+"""The API resource `setting`: a cluster-wide setting, with its value from the state or its default from here."""
 
 import re
 from dataclasses import replace
@@ -17,29 +17,29 @@ from node.capabilities.state_backups import plan as backups
 from node.commands import SetSetting
 from node.http.server.errors import ApiError
 from node.installation.container import IMAGE
-from node.model.images import find_fault
+from node.model.images import image_name_error
 from node.plan import docker_access
 from node.plan.leader import move_delay
 from node.plan.leader.quotas import limits as quotas
 from node.state.resources.volumes import SHARED_SETTING, is_folder
-from node.state.tables.accounts import ACCESS_MODE, PROVIDER, SECURITY
+from node.state.tables.accounts import ACCESS_MODE_SETTING, PROVIDER_SETTING, SECURITY_SETTING
 from node.state.traffic.balancers import DEFAULT_BALANCER_IMAGE, IMAGE_SETTING
 from node.state.traffic.certificates import CA_SETTING, DIRECTORY_SETTING, EMAIL_SETTING, LETS_ENCRYPT, OFF
 
 PLATFORMS = ("linux", "darwin", "windows")
-"""Of rancher-compose, in the names of settings and in the paths of downloads."""
+"""The platforms of rancher-compose, as in the names of settings and in the paths of downloads."""
 DOWNLOADS = "/rancher-compose"
 """Where links to rancher-compose lead as long as no other place is set: node.api.downloads answers there."""
 HOST_IMAGE = "host.image"
 """Corral's image, in the line that the page "Add host" offers."""
 DEFAULTS = {
-    ACCESS_MODE: "unrestricted",
-    PROVIDER: "",
-    SECURITY: "",
+    ACCESS_MODE_SETTING: "unrestricted",
+    PROVIDER_SETTING: "",
+    SECURITY_SETTING: "",
     CA_SETTING: "",
     DIRECTORY_SETTING: LETS_ENCRYPT,
     EMAIL_SETTING: "",
-    alerts.SETTING: str(alerts.DEFAULT),
+    alerts.SETTING: str(alerts.DEFAULT_DELAY),
     "api.host": "",
     "api.ui.index": "",
     **backups.DEFAULTS,
@@ -52,7 +52,7 @@ DEFAULTS = {
     IMAGE_SETTING: DEFAULT_BALANCER_IMAGE,
     docker_access.SETTING: docker_access.DEFAULT,
     move_delay.SETTING: str(move_delay.DEFAULT),
-    password_rule.SETTING: str(password_rule.DEFAULT),
+    password_rule.SETTING: str(password_rule.DEFAULT_MIN_LENGTH),
     quotas.SETTING: str(quotas.DEFAULT_MIB),
     **{f"rancher.compose.{platform}.url": "" for platform in PLATFORMS},
     "rancher.compose.version": "v0.7.3",
@@ -67,7 +67,7 @@ PUBLIC = frozenset({
 })  # fmt: skip
 """Settings that all callers may read."""
 _URL = re.compile(r"https?://[A-Za-z0-9_.:/\[\]-]+\Z")
-"""The line that new hosts run has the URL, so that it must not have anything that a shell understands."""
+"""A valid `api.host`.  The URL is part of the join command, so it must have no shell syntax."""
 _IMAGE = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.:/@-]*\Z")
 _DIRECTORY = re.compile(r"https://[!-~]{1,400}\Z")
 _EMAIL = re.compile(r"[^\s@,]{1,64}@[^\s@,]{1,255}\Z")
@@ -92,7 +92,7 @@ def _find(call: Call, text: str) -> Setting | None:
 
 def _values(call: Call, row: Setting) -> Values:
     value = call.state.settings.get(row.id)
-    if row.id == SECURITY:
+    if row.id == SECURITY_SETTING:
         value = "false" if call.state.cluster.open_access else "true"
     if row.id == URL_SETTING:
         value = read_url_setting(call.state) or None
@@ -113,8 +113,8 @@ def _default(call: Call, name: str) -> str | None:
 
 def read_api_host(value: str) -> str | None:
     """Return the URL in a value of `api.host`, or None if hosts cannot join with it."""
-    told = value.rstrip("/")
-    return url if _URL.match(url := told if "://" in told else f"http://{told}") else None
+    text = value.rstrip("/")
+    return url if _URL.match(url := text if "://" in text else f"http://{text}") else None
 
 
 def _write(call: Call, name: str, value: str | None) -> SetSetting | Deferred:
@@ -122,20 +122,24 @@ def _write(call: Call, name: str, value: str | None) -> SetSetting | Deferred:
 
 
 def _set(name: str, value: str | None) -> SetSetting:
-    """Refuse a value that would be stored and then have no effect."""
+    """Validate a setting and return its command; a value that would have no effect is refused."""
     if value and name == quotas.SETTING and quotas.read_mib(value) is None:
         raise ApiError("InvalidFormat", f"{name} is a whole number of MiB, such as {quotas.DEFAULT_MIB}", field="value")
-    if value and name == move_delay.SETTING and move_delay.read_seconds(value) is None:
-        raise ApiError("InvalidFormat", f"{name} is a whole number from 0 to {move_delay.MOST}", field="value")
+    if value and name == move_delay.SETTING and move_delay.parse_move_delay(value) is None:
+        raise ApiError(
+            "InvalidFormat", f"{name} is a whole number from 0 to {move_delay.MAX_MOVE_DELAY}", field="value"
+        )
     if value and name == alerts.SETTING and alerts.read_delay(value) is None:
-        raise ApiError("InvalidFormat", f"{name} is a whole number from 1 to {alerts.MOST}", field="value")
+        raise ApiError("InvalidFormat", f"{name} is a whole number from 1 to {alerts.MAX_DELAY}", field="value")
     if value and name == password_rule.SETTING and password_rule.read_length(value) is None:
-        raise ApiError("InvalidFormat", f"{name} is a whole number from 1 to {password_rule.MOST}", field="value")
+        raise ApiError(
+            "InvalidFormat", f"{name} is a whole number from 1 to {password_rule.MAX_MIN_LENGTH}", field="value"
+        )
     if value and name == "api.host" and read_api_host(value) is None:
         raise ApiError("InvalidFormat", f"{name} is a plain URL, such as http://h1:8080", field="value")
     if value and name == HOST_IMAGE and not _IMAGE.match(value):
         raise ApiError("InvalidFormat", f"{name} is an image, such as registry.example.org/corral:1", field="value")
-    if value and name == IMAGE_SETTING and (not _IMAGE.match(value) or find_fault(value)):
+    if value and name == IMAGE_SETTING and (not _IMAGE.match(value) or image_name_error(value)):
         raise ApiError("InvalidFormat", f"{name} is an image, such as {DEFAULT_BALANCER_IMAGE}", field="value")
     if value and name == SHARED_SETTING and not all(is_folder(each.strip()) for each in value.split(",")):
         raise ApiError("InvalidFormat", f"{name} is a list of folders, such as /mnt/nfs,/srv/shared", field="value")
@@ -183,7 +187,7 @@ SETTING = Definition(
     update=lambda call, row, data: _write(call, row.id, data.get("value")),
     delete=lambda call, row: _write(call, row.id, None),
     identify=lambda row: f"1s!{row.id}",
-    is_admins=True,
+    keeps_admin_rights=True,
     shown_as="activeSetting",
 )
 
@@ -203,4 +207,4 @@ ACTIVE_SETTING = replace(
     create=None,
     shown_as=None,
 )
-"""What resources of SETTING say they are; they are read and changed as settings."""
+"""The type that `setting` resources show; they are read and changed as settings."""

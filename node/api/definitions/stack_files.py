@@ -1,7 +1,7 @@
-"""Stacks that are made or upgraded from compose files: `dockerCompose` and `rancherCompose` (docs/compose.md).
+"""Builds the commands that create or upgrade a stack from `dockerCompose` and `rancherCompose` (docs/compose.md).
 
-The files are read before anything is proposed, and one command has all services: an error changes nothing.  They see
-the stack's variables, and neither the files nor the variables of this host.
+The files are parsed before anything is proposed, and one command has all services, so an error changes nothing.  The
+files can use the stack's variables, but neither the files nor the environment variables of this host.
 """
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Literal
 import msgspec
 
 from node.api.calls.call import Call
-from node.api.definitions.common import LEAVING
+from node.api.definitions.common import REMOVAL_STATES
 from node.api.definitions.definition import Input
 from node.api.definitions.stack_secrets import StackSecrets
 from node.commands import (
@@ -29,29 +29,29 @@ from node.compose.project import (
     ROUTING,
     ComposeService,
     Project,
-    described,
     named_volumes,
     privileged_services,
+    to_compose_service,
 )
 from node.http.server.errors import ApiError
 from node.model import Container, Service, Stack, StackFiles, State
 from node.runtime.checkpoints import off_loop
 from node.state.resources.volumes import anonymous_paths
 from node.state.rules.published import wanted_ports
-from node.state.service_states import STAGES, rolls_back_well
+from node.state.service_states import STATE_TRAITS, is_rollback_progressing
 from node.state.traffic.balancers import balancer_image, balancer_launch
 from node.state.units import launches_of
 
 if TYPE_CHECKING:
-    from node.compose.plan import PlanError, Planned
+    from node.compose.plan import PlanEntry, PlanError
 
-    _Plan = tuple[list[Planned], tuple[str, ...]]
+    _Plan = tuple[list[PlanEntry], tuple[str, ...]]
 
 MAX_SERVICES = 200
 MAX_VALUES = 20_000
 MAX_PORT_SEARCHES = 20
 MAX_RULES = 500
-MAX_FOLLOWED = 40_000
+MAX_DEPENDENCY_STEPS = 40_000
 """These five bound the one step in which each replica applies the command.  All hosts are searched for each service
 that leaves a public port open, and for each address that it binds.  Each service may follow all dependencies, to
 find a cycle."""
@@ -92,16 +92,16 @@ def _plan(
     """Return the plan and the warnings of the files; it runs in a thread."""
     from node.compose.plan import PlanError, PlanOptions, RunningService, RunningStack, plan_project
 
-    state, project, running = secrets.call.state, secrets.take_configs(_read(stack.name, files, rows)), {}
+    state, project, running = secrets.call.state, secrets.extract_configs(_read(stack.name, files, rows)), {}
     secrets.check_old_data(each.config for each in project.services.values())
     with_data: dict[int | None, list[Container]] = {}
     for each in state.containers.values():
         if each.anonymous_volumes and each.removed is None:
             with_data.setdefault(each.service_id, []).append(each)
     for row in rows:
-        actions = () if rolls_back_well(row) else STAGES[row.state].moves
+        actions = () if is_rollback_progressing(row) else STATE_TRAITS[row.state].moves
         paths = anonymous_paths(with_data.get(row.id, ()))
-        running[row.name.lower()] = RunningService(described(state, row), row.state, actions, paths)
+        running[row.name.lower()] = RunningService(to_compose_service(state, row), row.state, actions, paths)
     command: Literal["up", "create"] = "up" if start else "create"
     options = PlanOptions(command, upgrade=True, start_stopped=False, upgrade_unhashed=False, is_atomic=True)
     own = (each for each in state.certificates.values() if each.environment_id == stack.environment_id)
@@ -109,7 +109,7 @@ def _plan(
     try:
         plan = plan_project(project, RunningStack(running, certificates=certificates), options)
         for planned in plan:
-            planned.wanted = planned.wanted and _completed(planned.wanted, state, certificates)
+            planned.wanted = planned.wanted and _resolve_balancer(planned.wanted, state, certificates)
         return plan, (*project.warnings, *(f"{each.name}: {each.note}" for each in plan if each.note))
     except PlanError as error:
         raise _refusal(error) from None
@@ -126,7 +126,7 @@ def _refusal(error: "PlanError") -> ApiError:
     return ApiError("InvalidOption", detail, field="dockerCompose")
 
 
-def _completed(service: ComposeService, state: State, certificates: Mapping[str, int]) -> ComposeService:
+def _resolve_balancer(service: ComposeService, state: State, certificates: Mapping[str, int]) -> ComposeService:
     """Return a balancer with its image and the ids of its certificates."""
     config, routes = service.config, service.routes
     if config.balancer is None:
@@ -146,7 +146,7 @@ def _find_excess(services: Collection[ComposeService]) -> str | None:
     if sum(len(each.routes.rules) + sum(len(one.ports) for one in each.links) for each in services) > MAX_RULES:
         return f"the load balancers have more than {MAX_RULES} rules"
     dependencies = sum(len(each.config.depends_on) for each in services)
-    if dependencies * len(services) > MAX_FOLLOWED:
+    if dependencies * len(services) > MAX_DEPENDENCY_STEPS:
         return f"{len(services)} services with {dependencies} dependencies are too many for one request"
     return None
 
@@ -159,7 +159,7 @@ def _port_searches(service: ComposeService) -> int:
 async def with_services(call: Call, command: CreateStack, *, start: bool) -> CreateStack:
     """Return the command for a new stack with the services of its files."""
     secrets = StackSecrets(call, command.environment_id, command.name)
-    command = msgspec.structs.replace(command, variables=await secrets.take_passwords(command, {}))
+    command = msgspec.structs.replace(command, variables=await secrets.extract_passwords(command, {}))
     plan, warnings = await off_loop(lambda: _plan(command, command, secrets, (), start))
     command = msgspec.structs.replace(command, secrets=await secrets.sealed())
     services, routes = tuple(_created(call, plan)), _routes(plan)
@@ -168,9 +168,9 @@ async def with_services(call: Call, command: CreateStack, *, start: bool) -> Cre
 
 
 async def upgrade_by_files(call: Call, row: Stack, data: Input) -> UpgradeStack:
-    """Return the command that makes a stack what its new files say.
+    """Return the command that upgrades a stack to its new compose files.
 
-    What the request lacks stays as it is, also each variable that it does not name.
+    Files and variables that the request omits keep their stored values.
     """
     files = StackFiles(
         docker_compose=data.get("dockerCompose", row.docker_compose),
@@ -178,11 +178,11 @@ async def upgrade_by_files(call: Call, row: Stack, data: Input) -> UpgradeStack:
         variables=row.variables | (data.get("environment") or {}),
         external_id=data.get("externalId", row.external_id),
     )
-    rows = [each for each in call.index.services_of_stack.get(row.id, ()) if each.state not in LEAVING]
+    rows = [each for each in call.index.services_of_stack.get(row.id, ()) if each.state not in REMOVAL_STATES]
     secrets = StackSecrets(call, row.environment_id, row.name, row.id)
-    files = msgspec.structs.replace(files, variables=await secrets.take_passwords(files, row.variables))
+    files = msgspec.structs.replace(files, variables=await secrets.extract_passwords(files, row.variables))
     plan, warnings = await off_loop(lambda: _plan(row, files, secrets, rows, start=True))
-    await off_loop(lambda: _check_kept(row, data, rows, plan))
+    await off_loop(lambda: _check_reused_inputs(row, data, rows, plan))
     return UpgradeStack(
         id=row.id,
         files=msgspec.structs.replace(files, warnings=warnings),
@@ -194,23 +194,24 @@ async def upgrade_by_files(call: Call, row: Stack, data: Input) -> UpgradeStack:
     )
 
 
-def _check_kept(row: Stack, data: Input, rows: Sequence[Service], plan: Sequence["Planned"]) -> None:
-    """Refuse the first files with privileges on hosts if they keep anything: restricted members may have written it.
+def _check_reused_inputs(row: Stack, data: Input, rows: Sequence[Service], plan: Sequence["PlanEntry"]) -> None:
+    """Refuse an upgrade that first grants host privileges if it reuses stored files or variables.
 
-    The same goes for each change of a load balancer, whose stack such members can write at any time.
+    Restricted members may have written these.  The same goes for each change of a load balancer, whose stack such
+    members can write at any time.
     """
     privileged = privileged_services(each.wanted.config for each in plan if each.wanted)
     guarded = [f"{name} gets privileges on its host" for name in privileged]
     changed = (each.wanted.config for each in plan if each.wanted and each.steps)
     guarded += [f"{each.name} is a load balancer that changes" for each in changed if each.balancer is not None]
     texts = {"dockerCompose": row.docker_compose, "rancherCompose": row.rancher_compose}
-    kept = [(field, field) for field, text in texts.items() if text and field not in data]
-    kept += [("environment", name) for name in sorted(row.variables.keys() - (data.get("environment") or {}).keys())]
-    if guarded and kept and not _has_privileged_files(row, rows):
-        names = ", ".join(name for _, name in kept)[:500]
+    reused = [(field, field) for field, text in texts.items() if text and field not in data]
+    reused += [("environment", name) for name in sorted(row.variables.keys() - (data.get("environment") or {}).keys())]
+    if guarded and reused and not _has_privileged_files(row, rows):
+        names = ", ".join(name for _, name in reused)[:500]
         detail = f"service {guarded[0]}, and other members can have set {names}"
         detail += ": send these too, with the values that you want"
-        raise ApiError("MissingRequired", detail, field=kept[0][0], extra={"reason": "UntrustedVariables"})
+        raise ApiError("MissingRequired", detail, field=reused[0][0], extra={"reason": "UntrustedVariables"})
 
 
 def _has_privileged_files(row: Stack, rows: Sequence[Service]) -> bool:
@@ -221,33 +222,35 @@ def _has_privileged_files(row: Stack, rows: Sequence[Service]) -> bool:
         return False
 
 
-def _created(call: Call, plan: Sequence["Planned"]) -> Iterator[StackService]:
+def _created(call: Call, plan: Sequence["PlanEntry"]) -> Iterator[StackService]:
     for each in plan:
         if each.wanted and "create" in each.steps:
-            said = msgspec.structs.asdict(each.wanted.config) | {"start_on_create": "start" in each.steps}
-            pace = each.wanted.strategy.as_usual
-            yield StackService(uuid=call.draw_uuid(), pace=pace, **said)
+            fields = msgspec.structs.asdict(each.wanted.config) | {"start_on_create": "start" in each.steps}
+            pace = each.wanted.strategy.default_pace
+            yield StackService(uuid=call.draw_uuid(), pace=pace, **fields)
 
 
-def _changes(plan: Sequence["Planned"], ids: dict[str, int], abandon: bool) -> Iterator[UpdateService | UpgradeService]:
+def _changes(
+    plan: Sequence["PlanEntry"], ids: dict[str, int], abandon: bool
+) -> Iterator[UpdateService | UpgradeService]:
     for each in plan:
         if each.wanted and "create" not in each.steps:
             id_, config, pace = ids[each.name.lower()], each.wanted.config, asdict(each.wanted.strategy)
             pace["abandon_data"] = abandon
             if "upgrade" in each.steps:
                 yield UpgradeService(id=id_, launch=config.launch, sidekicks=config.sidekicks, **pace)
-            said = {name: getattr(config, name) for step in each.steps for name in _UPDATED.get(step, ())}
-            if said:
-                yield UpdateService(id=id_, **said)
+            fields = {name: getattr(config, name) for step in each.steps for name in _UPDATED.get(step, ())}
+            if fields:
+                yield UpdateService(id=id_, **fields)
 
 
-def _links(plan: Sequence["Planned"]) -> StackLinks:
-    """Also those that stay, which changes nothing: the keys tell a dry run which services the files have."""
+def _links(plan: Sequence["PlanEntry"]) -> StackLinks:
+    """Return the links of all services, unchanged ones too: the keys tell a dry run which services the files have."""
     return {each.name: tuple((one.alias, one.target) for one in each.wanted.links) for each in plan if each.wanted}
 
 
-def _routes(plan: Sequence["Planned"]) -> dict[str, StackRoutes]:
-    """The port rules come after the steps that set a balancer's configuration, which has none."""
+def _routes(plan: Sequence["PlanEntry"]) -> dict[str, StackRoutes]:
+    """Return each balancer's routes.  Port rules follow the steps that set its configuration, which has none."""
     return {
         each.name: StackRoutes(
             link_ports={one.target: one.ports for one in each.wanted.links if one.ports},

@@ -1,6 +1,7 @@
-"""The plan of a stack that is made or upgraded, Corral's own: `dryRun=true` shows it, `ifPlan=DIGEST` insists on it.
+"""Dry runs of creating or upgrading a stack, which Corral adds to Rancher's API.
 
-The command is applied to a copy of this node's state, so a plan has the same refusals as the change itself.
+`dryRun=true` returns the plan; `ifPlan=DIGEST` makes the change only if the plan is still the same.  The command is
+applied to a copy of this node's state, so a plan has the same refusals as the change itself.
 """
 
 import hashlib
@@ -13,11 +14,11 @@ import msgspec
 from node.api.calls.call import Call
 from node.api.definitions.definition import Definition, Values, define
 from node.commands import AnyCommand, CreateStack, UpgradeStack
-from node.compose.project import described
+from node.compose.project import to_compose_service
 from node.http.server.errors import ApiError
 from node.model import Done, Refused, RefusedError, Service, Stack, State
 from node.plan.leader.placement.explaining import allocations_of
-from node.plan.leader.placement.scheduler import NoPlace, Scheduler
+from node.plan.leader.placement.scheduler import Scheduler, Unschedulable
 from node.runtime.checkpoints import list_off_loop, off_loop
 from node.state.apply import apply
 from node.state.protection import launches_in
@@ -40,7 +41,7 @@ class StackPlan(msgspec.Struct, frozen=True):
 
     @property
     def digest(self) -> str:
-        """Identifies the changes.  Free places are left out: they come and go with every container."""
+        """A hash of the changes.  It leaves out `unplaced`, since free capacity changes with every container."""
         return hashlib.sha256(msgspec.json.encode(self.services)).hexdigest()[:32]
 
 
@@ -64,19 +65,19 @@ STACK_PLAN = Definition(
     },
     acl={"admin": "", "project": ""},
     values=_values,
-    is_fleeting=True,
+    is_ephemeral=True,
 )
 
 
 def asks_for_plan(call: Call) -> bool:
-    """Whether a request wants to see its plan, or to insist on one."""
+    """Return whether a request has the query parameter `dryRun` or `ifPlan`."""
     if call.query.get(DRY_RUN, "true") != "true":
         raise ApiError("InvalidOption", f"{DRY_RUN} is `true`, or left out", field=DRY_RUN)
     return DRY_RUN in call.query or IF_PLAN in call.query
 
 
-def no_plan() -> ApiError:
-    """Return the error for a request that has no plan: it must not take effect instead."""
+def plan_unsupported_error() -> ApiError:
+    """Return the error for `dryRun` or `ifPlan` on a request that supports neither, and so must not take effect."""
     return ApiError("InvalidOption", f"{DRY_RUN} and {IF_PLAN} are only for making and upgrading stacks", field=DRY_RUN)
 
 
@@ -94,7 +95,7 @@ async def _try_on_copy(state: State, command: AnyCommand, now: int) -> tuple[Sta
 async def plan_stack(call: Call, command: AnyCommand) -> StackPlan:
     """Return what a command would do; raises its refusal, or 412 if the caller expects another plan."""
     if not isinstance(command, CreateStack | UpgradeStack):
-        raise no_plan()
+        raise plan_unsupported_error()
     after, done = await _try_on_copy(call.state, command, call.now)
     stack = after.stacks[done.id]
     rows = [row for row in after.services.values() if row.stack_id == stack.id and row.removed is None]
@@ -115,20 +116,23 @@ def _fill(
         change, differences = _change(before, after, row) if is_named else ("unnamed", [])
         scale = row.scale if runs_containers(row) and not is_global(row.launch.labels) else None
         plan.services.append(
-            {"name": row.name, "scale": scale, "change": change, "differences": differences} | _asked(row, foreign)
+            {"name": row.name, "scale": scale, "change": change, "differences": differences}
+            | _requested_access(row, foreign)
         )
         yield
     added = [row for row in rows if row.id not in before.services and row.scale]
     if added:
         scheduler = Scheduler(after, (yield from allocations_of(after, added[0].environment_id)))
         for row in added:
-            if not _follows_containers(row) and isinstance(found := scheduler.search_for(row).place(), NoPlace):
+            if not _has_container_affinity(row) and isinstance(
+                found := scheduler.search_for(row).place(), Unschedulable
+            ):
                 plan.unplaced.append({"name": row.name, "why": found.why})
             yield
 
 
 def _find_foreign(state: State, stack: Stack) -> set[tuple[str, str]]:
-    """Return the volumes and secrets that exist and are not the stack's own, each after its field."""
+    """Return the existing volumes and secrets that are not the stack's own, as (field, name) pairs."""
     own, others = set[str](), set[str]()
     for row in state.services.values():
         if row.environment_id == stack.environment_id and row.removed is None:
@@ -141,8 +145,8 @@ def _find_foreign(state: State, stack: Stack) -> set[tuple[str, str]]:
     return {*(("dataVolumes", name) for name in others), *(("secrets", name) for name in secrets)}
 
 
-def _asked(row: Service, foreign: set[tuple[str, str]]) -> Values:
-    """Return what a person should see of a stranger's service before it runs, its sidekicks included."""
+def _requested_access(row: Service, foreign: set[tuple[str, str]]) -> Values:
+    """Return the privileges, domains and secrets of a service and its sidekicks, for review before it runs."""
     launches = launches_of(row.launch, row.sidekicks)
     privileges = [f"{field} {value[:200]}" for each in launches for field, value in host_privileges(each)]
     used = [("dataVolumes", name) for each in launches for name in each.named_volumes]
@@ -155,8 +159,8 @@ def _asked(row: Service, foreign: set[tuple[str, str]]) -> Values:
     }
 
 
-def _follows_containers(row: Service) -> bool:
-    """Its place may depend on containers of the same files, which do not exist yet."""
+def _has_container_affinity(row: Service) -> bool:
+    """Return whether placement depends on containers, which may be of the same files and not exist yet."""
     return any(name.startswith("io.rancher.scheduler.affinity:container") for name in row.launch.labels)
 
 
@@ -165,13 +169,13 @@ def _change(before: State, after: State, row: Service) -> tuple[str, list[Values
     from node.compose.diff import compare
     from node.compose.write import routing_keys
 
-    new = described(after, row)
+    new = to_compose_service(after, row)
     if row.id not in before.services:
         image = row.launch.image if runs_containers(row) else None
-        said = {"image": image, "ports": list(row.launch.ports), "links": [each.target for each in new.links]}
-        said |= {"domains": [format_domain(each) for each in row.domains], **routing_keys(new)}
-        return "add", [_difference(name, None, value) for name, value in said.items() if value]
-    found = compare(described(before, before.services[row.id]), replace(new, sets_scale=True))
+        fields = {"image": image, "ports": list(row.launch.ports), "links": [each.target for each in new.links]}
+        fields |= {"domains": [format_domain(each) for each in row.domains], **routing_keys(new)}
+        return "add", [_difference(name, None, value) for name, value in fields.items() if value]
+    found = compare(to_compose_service(before, before.services[row.id]), replace(new, sets_scale=True))
     change = "upgrade" if any(each.effect == "upgrade" for each in found) else "update" if found else "none"
     return change, [_difference(each.field, each.old, each.new) for each in found]
 

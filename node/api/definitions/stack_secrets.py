@@ -1,7 +1,7 @@
-"""Checks the answers to a template's questions, and makes secrets of the passwords and of inline configs.
+"""Validates the answers to a catalog template's questions, and stores passwords and inline configs as secrets.
 
-The secrets are part of the stack's own command, so a request that is refused, or a dry run, stores none.  No error
-has an answer.  docs/catalog.md, "Passwords among the answers", has the rules.
+The secrets are part of the stack's own command, so a refused request or a dry run stores none.  No error message quotes
+an answer.  docs/catalog.md, "Passwords among the answers", has the rules.
 """
 
 import hashlib
@@ -21,7 +21,7 @@ from node.model import LaunchConfig, Secret, ServiceConfig, StackFiles
 from node.model.secret_purposes import file_purpose
 from node.ports import Unavailable
 from node.runtime.checkpoints import off_loop
-from node.state.rules.secret_references import reference_to, referred_by
+from node.state.rules.secret_references import parse_reference, reference_to
 from node.state.tables.secret_files import secrets_by_name
 from node.state.units import launches_of
 
@@ -37,7 +37,7 @@ def _check_answers(files: StackFiles, before: Mapping[str, str]) -> dict[str, bo
         found = {each.variable: bool(each.generate) for each in questions if each.type == "password"}
         given = {name: text for name, text in files.variables.items() if text or not found.get(name)}
         answers = {name: text for name, text in before.items() if name in found} | given
-        check_answers((each for each in questions if not referred_by(answers.get(each.variable, ""))), answers)
+        check_answers((each for each in questions if not parse_reference(answers.get(each.variable, ""))), answers)
     except ComposeError as error:
         at = "rancherCompose" if error.file == RANCHER_FILE else "dockerCompose"
         raise ApiError("InvalidFormat", str(error), field=at) from None
@@ -45,7 +45,7 @@ def _check_answers(files: StackFiles, before: Mapping[str, str]) -> dict[str, bo
         code = "InvalidOption" if files.variables.get(error.variable) else "MissingRequired"
         raise ApiError(code, str(error), field="environment") from None
     # What was sealed once stays so, whatever a later version asks.
-    return {name: False for name, text in before.items() if referred_by(text)} | found
+    return {name: False for name, text in before.items() if parse_reference(text)} | found
 
 
 @dataclass(slots=True)
@@ -59,31 +59,31 @@ class StackSecrets:
     """None: the stack is new."""
     _new: dict[str, tuple[bytes, str]] = field(default_factory=dict, repr=False)
     """Value and description, by name."""
-    _passed_over: dict[str, str] = field(default_factory=dict)
+    _unmatched_old_secrets: dict[str, str] = field(default_factory=dict)
     """The passwords that an earlier stack of this name has left and that the answers differ from, by variable."""
     _known: dict[str, Secret] = field(init=False, repr=False)
 
     def __post_init__(self) -> None:
         self._known = secrets_by_name(self.call.state, self.environment_id)
 
-    async def take_passwords(self, files: StackFiles, before: Mapping[str, str]) -> dict[str, str]:
+    async def extract_passwords(self, files: StackFiles, before: Mapping[str, str]) -> dict[str, str]:
         """Check the answers; return the variables with references in the place of passwords."""
         variables = dict(files.variables)
         for name, is_needed in (await off_loop(lambda: _check_answers(files, before))).items():
             answer = variables.get(name, "") or (before.get(name, "") if is_needed else "")
-            if answer := await self._take(name, answer, referred_by(before.get(name, ""))):
+            if answer := await self._reference_for(name, answer, parse_reference(before.get(name, ""))):
                 variables[name] = answer
             elif is_needed:
-                old = self._passed_over.get(name)
+                old = self._unmatched_old_secrets.get(name)
                 left = f", or {reference_to(old)} for the one that an earlier stack has left" if old else ""
                 detail = f"{name[:80]} needs a password: send the one that the template's version offers, or your own"
                 raise ApiError("MissingRequired", detail + left, field="environment")
             await trio.lowlevel.checkpoint()
         return variables
 
-    async def _take(self, variable: str, answer: str, current: str | None) -> str:
+    async def _reference_for(self, variable: str, answer: str, current: str | None) -> str:
         """Return the reference for an answer: to a secret that has this value already, or to a new one."""
-        if referred_by(answer):
+        if parse_reference(answer):
             return answer
         if "\0" in answer:
             raise ApiError("InvalidFormat", f"{variable[:80]}: a password has no NUL characters", field="environment")
@@ -96,7 +96,7 @@ class StackSecrets:
             if answer and await self._has_value(row, answer.encode()):
                 return reference_to(row.name)
         if left:
-            self._passed_over[variable] = left[-1].name
+            self._unmatched_old_secrets[variable] = left[-1].name
         if not answer:
             return ""
         name = f"{prefix}{max(numbered, default=0) + 1}"
@@ -112,28 +112,28 @@ class StackSecrets:
 
     def check_old_data(self, services: Iterable[ServiceConfig]) -> None:
         """Refuse a new password over data that an earlier stack of this name has left: a database keeps its first."""
-        if not self._passed_over:
+        if not self._unmatched_old_secrets:
             return
         launches = (launch for each in services for launch in launches_of(each.launch, each.sidekicks))
         mounted = {volume.partition(":")[0] for launch in launches for volume in launch.data_volumes if ":" in volume}
         hosts = (each for each in self.call.state.hosts.values() if each.environment_id == self.environment_id)
         left = {name for host in hosts if host.removed is None for name, _ in host.volumes}
         if data := sorted(name for name in left if name in mounted or name.startswith(f"{self.stack.lower()}_")):
-            answers = [f"{name}={reference_to(old)}" for name, old in self._passed_over.items()]
+            answers = [f"{name}={reference_to(old)}" for name, old in self._unmatched_old_secrets.items()]
             detail = (
                 f"an earlier stack {self.stack} has left data in {data[0]}, with other passwords: to go on with that "
                 f"data answer {' '.join(answers)[:2000]}; else choose another name, or remove the data or those secrets"
             )
             raise ApiError("Conflict", detail, field="environment", extra={"keptAnswers": answers})
 
-    def take_configs(self, project: Project) -> Project:
+    def extract_configs(self, project: Project) -> Project:
         """Return a project whose inline configs are named by their content, so that a change is an upgrade."""
         names = {name: self._name_config(name, text) for name, text in project.secrets.items() if text is not None}
         services = {name: _renamed(each, names) for name, each in project.services.items()} if names else None
         return with_fields(project, services=services or project.services)
 
     def _name_config(self, name: str, content: bytes) -> str:
-        """A secret that the stack has not made, or that has got another value since, is not taken for the config."""
+        """Return the secret name for a config.  A secret is reused only if this stack made it and it is unchanged."""
         base = f"{name[:100]}.{_digest(content)}"
         for number in count(1):
             own = base if number == 1 else f"{base}-{number}"
@@ -155,7 +155,7 @@ class StackSecrets:
 
 
 def _digest(content: bytes) -> str:
-    """Only of what the stack's files and variables show anyway."""
+    """Return a short hash, for use only on what the stack's files and variables show anyway."""
     return hashlib.sha256(content).hexdigest()[:16]
 
 

@@ -1,11 +1,11 @@
-"""Stacks, which the API calls environments."""
+"""The API resource for stacks (named groups of services), which Rancher's API calls `environment`."""
 
 from collections.abc import Iterable, Mapping, Sequence
 
 from node.api.calls.call import Call
 from node.api.definitions.common import (
     LABEL_CHARS,
-    LEAVING,
+    REMOVAL_STATES,
     STACK_STATES,
     account_of,
     common_fields,
@@ -36,7 +36,7 @@ from node.commands import (
 )
 from node.http.server.errors import ApiError
 from node.model import DEFAULT_ENVIRONMENT_ID, Service, ServiceState, Stack
-from node.state.service_states import UNFINISHED, states_before, upgrade_state
+from node.state.service_states import OPEN_UPGRADE_STATES, states_allowing, upgrade_state
 from node.state.tables.redeploys import next_number
 
 _OUTPUTS = "outputs of a stack are not built"
@@ -131,12 +131,12 @@ def _remove(call: Call, row: Stack, data: Input | None = None) -> RemoveStack:
 
 
 def _activate_services(call: Call, row: Stack, data: Input) -> Batch:
-    chosen = [service for service in _services(call, row) if service.state in states_before("activate")]
+    chosen = [service for service in _services(call, row) if service.state in states_allowing("activate")]
     return Batch(commands=tuple(ActivateService(id=service.id) for service in chosen))
 
 
 def _deactivate_services(call: Call, row: Stack, data: Input) -> Batch:
-    chosen = [service for service in _services(call, row) if service.state in states_before("deactivate")]
+    chosen = [service for service in _services(call, row) if service.state in states_allowing("deactivate")]
     return Batch(commands=tuple(DeactivateService(id=service.id) for service in chosen))
 
 
@@ -160,10 +160,10 @@ _FIELDS = {
         "array[string]", description="what its files say that has no effect, or another one", is_private=True
     ),
 }
-_KEPT = start_states("environment", "update")
+_LIVE_STATES = start_states("environment", "update")
 
 
-def _move(name: UpgradeMove, *states: str) -> Action:
+def _upgrade_action(name: UpgradeMove, *states: str) -> Action:
     """Define an action on the upgrades of all services: the stack has their state."""
     return Action(
         name,
@@ -185,21 +185,27 @@ STACK = Definition(
     files=(COMPOSE_ARCHIVE, LOG_FILE),
     actions=(
         STACK_LOG_ACTION,
-        Action("update", _KEPT, output="environment", command=_update),
-        Action("remove", _KEPT, output="environment", command=_remove),
-        Action("activateservices", _KEPT, output="environment", command=_activate_services),
-        Action("deactivateservices", _KEPT, output="environment", command=_deactivate_services),
-        Action("upgrade", UNFINISHED | {"active"}, input="environmentUpgrade", output="environment", command=_upgrade),
+        Action("update", _LIVE_STATES, output="environment", command=_update),
+        Action("remove", _LIVE_STATES, output="environment", command=_remove),
+        Action("activateservices", _LIVE_STATES, output="environment", command=_activate_services),
+        Action("deactivateservices", _LIVE_STATES, output="environment", command=_deactivate_services),
+        Action(
+            "upgrade",
+            OPEN_UPGRADE_STATES | {"active"},
+            input="environmentUpgrade",
+            output="environment",
+            command=_upgrade,
+        ),
         Action(
             "redeploy",
-            UNFINISHED | {"active", "rolling-back", "finishing-upgrade"},
+            OPEN_UPGRADE_STATES | {"active", "rolling-back", "finishing-upgrade"},
             output="environment",
             command=lambda call, row, data: RedeployStack(id=row.id),
         ),
-        _move("finishupgrade", "upgraded", "canceled-upgrade"),
-        _move("cancelupgrade", "upgrading"),
-        _move("continueupgrade", "canceled-upgrade"),
-        _move("rollback", "upgrading", "canceling-upgrade", "canceled-upgrade", "upgraded"),
+        _upgrade_action("finishupgrade", "upgraded", "canceled-upgrade"),
+        _upgrade_action("cancelupgrade", "upgrading"),
+        _upgrade_action("continueupgrade", "canceled-upgrade"),
+        _upgrade_action("rollback", "upgrading", "canceling-upgrade", "canceled-upgrade", "upgraded"),
         Action("cancelrollback", output="environment", later=NO_WAY_BACK),
         Action("addoutputs", input="addOutputsInput", output="environment", later=_OUTPUTS),
         EXPORT_CONFIG,
@@ -212,5 +218,5 @@ STACK = Definition(
     create=_create,
     update=_update,
     delete=_remove,
-    delete_states=frozenset(STACK_STATES) - LEAVING,
+    delete_states=frozenset(STACK_STATES) - REMOVAL_STATES,
 )

@@ -71,6 +71,7 @@ async def _download(call: Call, row: Cluster, data: Input) -> Response:
 
 
 async def _preview(call: Call, row: Cluster, data: Input) -> Any:
+    """Return what resuming a restored cluster would do."""
     return await call.node.restored.effects_of_resuming()
 
 
@@ -99,7 +100,7 @@ STATE_BACKUPS = (
             ),
         },
         acl={"admin": "c"},
-        is_admins=True,
+        keeps_admin_rights=True,
     ),
     Definition(
         id="stateBackup",
@@ -119,7 +120,7 @@ STATE_BACKUPS = (
         fields={"effects": define("array[string]", description="what `resume` will do, a sentence each")},
         acl={"admin": ""},
         values=lambda call, row: {"effects": list(row)},
-        is_admins=True,
-        is_fleeting=True,
+        keeps_admin_rights=True,
+        is_ephemeral=True,
     ),
 )

@@ -1,4 +1,4 @@
-"""Mounts, storage pools and images, derived from the containers that use them."""
+"""The read-only API resources `mount`, `storagePool` and `image`, derived from containers and hosts."""
 
 from collections.abc import Iterable, Iterator, Sequence
 
@@ -11,14 +11,14 @@ from node.api.definitions.common import (
     common_fields,
     common_values,
     may_see_owned,
-    refused,
     rows_of,
+    unavailable_actions,
 )
 from node.api.definitions.definition import Definition, Relationship, Values, define
 from node.api.definitions.field_flags import NULLABLE
 from node.api.definitions.volumes import VOLUME, prepare_volumes, volumes_of
 from node.api.derived.rows import (
-    PLACES,
+    IDS_PER_CONTAINER,
     HostPart,
     Image,
     Mount,
@@ -56,16 +56,16 @@ def _mount_values(call: Call, row: Mount) -> Values:
     }
 
 
-def find_place(call: Call, text: str) -> tuple[Container | None, int]:
+def find_container_position(call: Call, text: str) -> tuple[Container | None, int]:
     """Return the container and the position that the id of a port, mount or volume means."""
     number = parse_id(text) or 0
-    return call.state.containers.get(number // PLACES), number % PLACES
+    return call.state.containers.get(number // IDS_PER_CONTAINER), number % IDS_PER_CONTAINER
 
 
 def _find_mount(call: Call, text: str) -> Mount | None:
-    container, place = find_place(call, text)
+    container, position = find_container_position(call, text)
     mounts = [] if container is None else mounts_of(container)
-    return mounts[place - 1] if 0 < place <= len(mounts) else None
+    return mounts[position - 1] if 0 < position <= len(mounts) else None
 
 
 def _mounts(call: Call) -> Iterable[Mount]:
@@ -93,7 +93,7 @@ MOUNT = Definition(
             prepare=lambda call, row: prepare_volumes(call.index, row.container.host_id or 0),
         ),
     ),
-    actions=refused("mount", _MOUNTS, "create", "deactivate", "remove"),
+    actions=unavailable_actions("mount", _MOUNTS, "create", "deactivate", "remove"),
     acl={"admin": "r", "project": "r"},
     rows=_mounts,
     find=_find_mount,
@@ -115,7 +115,7 @@ def _find_pool(call: Call, text: str) -> HostPart | None:
 
 
 def _images_on(call: Call, row: HostPart) -> Iterator[Image | None]:
-    yield from call.index.work_out(images_of)
+    yield from call.index.precompute(images_of)
     known = call.index.found(images_of)
     used = {container.launch.image for container in call.index.containers_of_host.get(row.host.id, ())}
     numbers = (digest_id("image", row.environment_id, name) for name in sorted(used))
@@ -137,7 +137,7 @@ STORAGE_POOL = Definition(
         Relationship("images", "image", _images_on, many=True),
         Relationship("volumes", "volume", lambda call, row: volumes_of(call, row.host.id), many=True),
     ),
-    actions=refused("storagePool", _POOLS, *DEFAULT_PROCESSES),
+    actions=unavailable_actions("storagePool", _POOLS, *DEFAULT_PROCESSES),
     acl={"admin": "r", "project": "r"},
     rows=lambda call: _pools_of_hosts(rows_of("hosts")(call)),
     find=_find_pool,
@@ -158,7 +158,7 @@ def _find_image(call: Call, text: str) -> Image | None:
 
 def all_images(call: Call) -> Iterator[Image | None]:
     """Yield all images ordered by id, with pauses."""
-    yield from call.index.work_out(images_of)
+    yield from call.index.precompute(images_of)
     yield from call.index.found(images_of).values()
 
 
@@ -181,11 +181,11 @@ IMAGE = Definition(
         Relationship("instances", "instance", _containers_of_image, many=True),
         Relationship("storagePools", "storagePool", _pools_of_image, many=True),
     ),
-    actions=refused("image", _IMAGES, *DEFAULT_PROCESSES),
+    actions=unavailable_actions("image", _IMAGES, *DEFAULT_PROCESSES),
     acl={"admin": "r", "project": "r"},
     rows=all_images,
     find=_find_image,
-    prepare=lambda call, text: call.index.work_out(images_of),
+    prepare=lambda call, text: call.index.precompute(images_of),
     may_see=may_see_owned,
     values=_image_values,
 )

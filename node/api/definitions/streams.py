@@ -1,7 +1,7 @@
-"""Actions and links that give access to websockets: commands, stats, and a host's Docker; logs.py has those for logs.
+"""API actions and links that grant access to websockets: exec, stats, and a host's Docker (for logs, see logs.py).
 
-Nothing is stored.  They return a ticket, whose claims say what it gives access to; some are for Rancher's clients,
-others for our own websocket handlers (docs/api.md, "Logs, exec, stats and Docker").
+Nothing is stored.  They return a ticket, a signed token whose claims say what it gives access to; some claims are for
+Rancher's clients, others for our own websocket handlers (docs/api.md, "Logs, exec, stats and Docker").
 """
 
 from collections.abc import Callable, Mapping
@@ -15,7 +15,7 @@ from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED
 from node.api.definitions.rights import strongest
 from node.api.derived.index import Index
 from node.auth import tickets
-from node.auth.access import Caller, still
+from node.auth.access import Caller, reauthenticate
 from node.http.server.errors import ApiError
 from node.model import Container, Host, State, Table
 from node.peers.stream_messages import Attach, CopyFiles, ReachPort
@@ -25,7 +25,7 @@ from node.state.tables.members import roles_in
 EXEC, STATS, DOCKER, PROXY = "exec", "stats", "dockersocket", "proxy"
 """The claims of tickets; each gives access to one kind of websocket."""
 REQUEST = "Request"
-"""In the claim EXEC: another stream than a command, with the same rights."""
+"""The key in the claim EXEC for an attach, copy or port forward, which needs the same rights as exec."""
 HOLDER = "holder"
 """The claim that says who got the ticket, and in which environment."""
 
@@ -73,7 +73,7 @@ CONTAINER_FORWARD = Definition(
 
 
 class SocketAccess(msgspec.Struct, frozen=True):
-    """The URL to connect to, and the claims of the ticket."""
+    """A grant of access to a websocket: the path to connect to, and the claims of its ticket."""
 
     path: str
     claims: Mapping[str, Any]
@@ -81,7 +81,7 @@ class SocketAccess(msgspec.Struct, frozen=True):
     longest: str = "command"
     """The field of the input that can make the ticket too long."""
     environment_id: int | None = None
-    """Where its holder must keep a role, if that is not the scope of the call."""
+    """The environment in which the ticket's holder must keep a role, if that is not the scope of the call."""
     id: None = None
 
 
@@ -102,7 +102,7 @@ def _access(name: str, plural: str) -> Definition:
         fields={"token": define("string"), "url": define("string")},
         acl={"admin": "r", "project": "r"},
         values=_access_values,
-        is_fleeting=True,
+        is_ephemeral=True,
     )
 
 
@@ -120,7 +120,7 @@ SUBSCRIBE = Definition(
 
 
 def claims_of(call: Call, row: Container) -> dict[str, Any]:
-    """Return what every ticket for a container says of it."""
+    """Return the claims that every ticket for a container has."""
     host = call.state.hosts.get(row.host_id or 0)
     return {"containerId": row.id, "environmentId": row.environment_id, "hostUuid": host.uuid if host else None}
 
@@ -128,25 +128,25 @@ def claims_of(call: Call, row: Container) -> dict[str, Any]:
 def _exec(call: Call, row: Container, data: Input) -> SocketAccess:
     if not data["command"]:
         raise ApiError("MinLengthExceeded", "a command has at least one word", field="command")
-    opened = {
+    claim = {
         "AttachStdin": data["attachStdin"],
         "AttachStdout": data["attachStdout"],
         "Tty": data["tty"],
         "Cmd": data["command"],
         "Container": row.seen.external_id,
     }
-    return SocketAccess("exec/", {**claims_of(call, row), EXEC: opened})
+    return SocketAccess("exec/", {**claims_of(call, row), EXEC: claim})
 
 
 def _proxy(call: Call, row: Container, data: Input) -> SocketAccess:
     port = 80 if data.get("port") is None else data["port"]
     if not 1 <= port <= 65535:
         raise ApiError("MaxLimitExceeded", f"{port} is no port: expected 1 to 65535", field="port")
-    opened = {"Container": row.seen.external_id, "address": f"{row.address}:{port}", "port": port, "scheme": "http"}
-    return SocketAccess("container-proxy", {**claims_of(call, row), PROXY: opened}, is_socket=False)
+    claim = {"Container": row.seen.external_id, "address": f"{row.address}:{port}", "port": port, "scheme": "http"}
+    return SocketAccess("container-proxy", {**claims_of(call, row), PROXY: claim}, is_socket=False)
 
 
-def has_process(call: Call, row: Container) -> bool:
+def exists_in_docker(call: Call, row: Container) -> bool:
     """Whether there is such a container in Docker."""
     return row.seen.external_id is not None and row.host_id is not None
 
@@ -155,11 +155,11 @@ def _like_exec(name: str, states: frozenset[str], input: str | None, request: Ca
     """Define an action whose stream goes over the websocket of commands."""
 
     def access(call: Call, row: Container, data: Input) -> SocketAccess:
-        opened = {REQUEST: msgspec.to_builtins(request(row.id, data))}
-        return SocketAccess("exec/", {**claims_of(call, row), EXEC: opened}, longest="path")
+        claim = {REQUEST: msgspec.to_builtins(request(row.id, data))}
+        return SocketAccess("exec/", {**claims_of(call, row), EXEC: claim}, longest="path")
 
     def when(call: Call, row: Container) -> bool:
-        return has_process(call, row) and (name != "forward" or bool(row.address))
+        return exists_in_docker(call, row) and (name != "forward" or bool(row.address))
 
     return Action(name, states, input=input, output="hostAccess", access=access, when=when, status=200)
 
@@ -170,7 +170,12 @@ CONTAINER_STREAMS = (
     _like_exec("copy", _MADE, "containerCopy", lambda row_id, data: CopyFiles(row_id, data["path"], data["mode"])),
     _like_exec("forward", _RUNS, "containerForward", lambda row_id, data: ReachPort(row_id, data["port"])),
     Action(
-        "execute", frozenset({"running"}), input="containerExec", output="hostAccess", access=_exec, when=has_process
+        "execute",
+        frozenset({"running"}),
+        input="containerExec",
+        output="hostAccess",
+        access=_exec,
+        when=exists_in_docker,
     ),
     Action(
         "proxy",
@@ -184,10 +189,10 @@ CONTAINER_STREAMS = (
 )
 
 
-def why_lost(state: State, claims: Mapping[str, Any], now_ms: int) -> str | None:
+def why_access_lost(state: State, claims: Mapping[str, Any], now_ms: int) -> str | None:
     """Return why the holder of a ticket may no longer use what it has opened, or None if it may."""
     holder = claims[HOLDER]
-    caller = still(msgspec.convert(holder["caller"], Caller), state, now_ms)
+    caller = reauthenticate(msgspec.convert(holder["caller"], Caller), state, now_ms)
     stats = claims.get(STATS, {})
     # An environment itself is read outside of all scopes.
     environment_id = stats["id"] if stats.get("kind") == "project" else holder["environmentId"]
@@ -195,7 +200,7 @@ def why_lost(state: State, claims: Mapping[str, Any], now_ms: int) -> str | None
         return "your session, key or account has ended"
     if caller.kind == "user" and caller.account_id is not None:
         roles = roles_in(state, caller.account_id, environment_id)
-        # Who may only read, may read logs and stats.
+        # Readonly members may read logs and stats.
         if not roles or (EXEC in claims and set(roles) == {"readonly"}):
             return "you have lost your rights in this environment"
     return None
@@ -233,8 +238,8 @@ def _why_forbidden(call: Call, row: Host) -> str | None:
 
 
 def _docker(call: Call, row: Host, data: Input) -> SocketAccess:
-    opened = {"hostId": row.id, "caller": msgspec.to_builtins(call.caller)}
-    return SocketAccess("dockersocket/", {"hostUuid": row.uuid, DOCKER: opened})
+    claim = {"hostId": row.id, "caller": msgspec.to_builtins(call.caller)}
+    return SocketAccess("dockersocket/", {"hostUuid": row.uuid, DOCKER: claim})
 
 
 HOST_STREAMS = (
@@ -254,20 +259,18 @@ def _stats(path: str, kind: str, what: str) -> Callable[[Call, Any], SocketAcces
 
     def follow(call: Call, row: Any) -> SocketAccess | None:
         end = row.seen.external_id or "" if isinstance(row, Container) else ""
-        return (
-            SocketAccess(f"{path}{end}", {STATS: {"kind": kind, "id": row.id, "of": what}}) if _is_there(row) else None
-        )
+        return SocketAccess(f"{path}{end}", {STATS: {"kind": kind, "id": row.id, "of": what}}) if _exists(row) else None
 
     return follow
 
 
-def _is_there(row: Any) -> bool:
+def _exists(row: Any) -> bool:
     return getattr(row, "removed", None) is None
 
 
 def _links(kind: str, **paths: tuple[str, str]) -> tuple[Relationship, ...]:
     return tuple(
-        Relationship(name, "statsAccess", _stats(path, kind, what), exists=_is_there)
+        Relationship(name, "statsAccess", _stats(path, kind, what), exists=_exists)
         for name, (path, what) in paths.items()
     )
 
@@ -292,7 +295,7 @@ _TABLES: Mapping[str, Table] = {
 }
 
 
-def is_there(state: State, claim: Mapping[str, Any]) -> bool:
+def stats_subject_exists(state: State, claim: Mapping[str, Any]) -> bool:
     """Whether the subject of a stats ticket still exists."""
     row = getattr(state, _TABLES[str(claim.get("kind"))]).get(claim.get("id"))
     return row is not None and row.removed is None

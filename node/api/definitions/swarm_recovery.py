@@ -1,4 +1,4 @@
-"""The actions of a project that plan and start the recovery of its swarm."""
+"""The API actions of a Swarm environment (project) that plan and start the recovery of its swarm."""
 
 from contextlib import suppress
 from typing import TYPE_CHECKING
@@ -17,25 +17,25 @@ from node.ports import OrchestratorError
 if TYPE_CHECKING:
     from node.capabilities.orchestrators.swarm.recovery import SwarmRecovery
 
-ASK_TIMEOUT = 35.0
+QUERY_TIMEOUT = 35.0
 _STATES = frozenset({"active"})
 
 
 async def _plan(call: Call, row: Environment, data: Input) -> "SwarmRecovery":
     # Imported late: most clusters have no swarm.
     from node.capabilities.orchestrators.swarm.membership import hosts_of
-    from node.capabilities.orchestrators.swarm.model import AskSurvival, Survival
+    from node.capabilities.orchestrators.swarm.model import AskSurvival, SurvivalReport
     from node.capabilities.orchestrators.swarm.recovery import plan_recovery
 
-    hosts, said = hosts_of(call.state, row.id), dict[int, Survival]()
+    hosts, reports = hosts_of(call.state, row.id), dict[int, SurvivalReport]()
 
     async def ask(host: Host) -> None:
         with suppress(OrchestratorError, msgspec.DecodeError):
             answer = await call.node.orchestrator.ask(host, msgspec.json.encode(AskSurvival()))
-            said[host.id] = msgspec.json.decode(answer, type=Survival)
+            reports[host.id] = msgspec.json.decode(answer, type=SurvivalReport)
 
-    await fan_out(hosts, ask, timeout=ASK_TIMEOUT)
-    return plan_recovery(row.swarm, hosts, said)
+    await fan_out(hosts, ask, timeout=QUERY_TIMEOUT)
+    return plan_recovery(row.swarm, hosts, reports)
 
 
 def _recover(call: Call, row: Environment, data: Input) -> Deferred:
@@ -74,5 +74,5 @@ SWARM_RECOVERY = Definition(
     },
     acl={"admin": "c", "project": "c", "user": "c"},
     values=_values,
-    is_fleeting=True,
+    is_ephemeral=True,
 )

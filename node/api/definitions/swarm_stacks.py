@@ -1,4 +1,4 @@
-"""The stacks of Swarm, which the API calls compose projects.  They are no rows of the state: a manager is asked."""
+"""The API resource `composeProject`: a Swarm stack.  These are not in the state; requests go to a Swarm manager."""
 
 import re
 from collections.abc import Sequence
@@ -8,7 +8,7 @@ import msgspec
 
 from node.api.calls.call import Call
 from node.api.calls.ids import format_id
-from node.api.definitions.common import LABEL_CHARS, STACK_STATES, common_fields, refused, text_or_keep
+from node.api.definitions.common import LABEL_CHARS, STACK_STATES, common_fields, text_or_keep, unavailable_actions
 from node.api.definitions.definition import Creation, Definition, Effect, Input, Values, define
 from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED, UPDATE, FieldFlag
 from node.http.server.errors import ApiError
@@ -21,47 +21,47 @@ _WHY = "Swarm runs these stacks: PUT deploys one again, DELETE removes it, and D
 
 
 def _uses_swarm(call: Call) -> bool:
-    """Outside of a scope there are none: a name alone could be that of another environment's stack."""
+    """Return whether the call is scoped to a Swarm environment; without a scope, stack names would be ambiguous."""
     return call.scope is not None and call.state.environments[call.scope].orchestration == "swarm"
 
 
-async def _ask(
+async def _call_manager(
     call: Call, verb: "StackVerb", name: str | None = None, data: Input | None = None
 ) -> Sequence["SwarmStack"]:
-    """Every host asks the same manager, which lets one change of a stack happen at a time."""
+    """Send a stack request to a manager.  All hosts pick the same one, which serializes the changes of a stack."""
     # Imported late: most clusters have no Swarm.
-    from node.capabilities.orchestrators.swarm.stack_messages import NAME, StackAnswer, StackRequest
+    from node.capabilities.orchestrators.swarm.stack_messages import NAME, StackRequest, StackResponse
     from node.ports import OrchestratorError
 
     if not _uses_swarm(call):
         raise ApiError("Conflict", "compose projects need an environment with Swarm: /v1/projects/ID/composeprojects")
     if name is not None and not re.match(NAME, name):
         raise ApiError("InvalidCharacters", "a stack's name begins with a letter or a digit", field="name")
-    lost, said = call.node.lost(), data or {}
+    lost, fields = call.node.lost(), data or {}
     hosts = (each for each in call.state.hosts.values() if each.environment_id == call.scope and each.removed is None)
     managers = [each for each in hosts if each.orchestrator and each.orchestrator.serves_api and each.node not in lost]
     if not managers:
         raise Unavailable("no manager of the swarm is ready: see `node swarm status`", 2.0)
-    external_id = text_or_keep(said, "externalId")
-    request = StackRequest(verb, name, said.get("templates", {}), said.get("environment", {}), external_id)
+    external_id = text_or_keep(fields, "externalId")
+    request = StackRequest(verb, name, fields.get("templates", {}), fields.get("environment", {}), external_id)
     try:
         reply = await call.node.orchestrator.ask(min(managers, key=lambda each: each.id), msgspec.json.encode(request))
     except OrchestratorError as error:
         # Not 503: clients would take it that nothing has happened, and repeat the request.
         raise ApiError("Bad Gateway", str(error), status=502) from None
-    answer = msgspec.json.decode(reply, type=StackAnswer)
+    answer = msgspec.json.decode(reply, type=StackResponse)
     if answer.code:
         raise ApiError(answer.code, answer.detail, field=answer.field)
     return answer.stacks
 
 
 async def _fetch(call: Call) -> Sequence["SwarmStack"]:
-    return sorted(await _ask(call, "list"), key=lambda each: each.name) if _uses_swarm(call) else ()
+    return sorted(await _call_manager(call, "list"), key=lambda each: each.name) if _uses_swarm(call) else ()
 
 
 def _change(call: Call, verb: "StackVerb", name: str, data: Input | None = None) -> Effect:
     async def run() -> "SwarmStack":
-        return (await _ask(call, verb, name, data))[0]
+        return (await _call_manager(call, verb, name, data))[0]
 
     return Effect(run)
 
@@ -103,13 +103,13 @@ COMPOSE_PROJECT = Definition(
         "warnings": define("array[string]", description="of the deployment that is answered", is_private=True),
     },
     actions=(
-        *refused(
+        *unavailable_actions(
             "environment", _WHY, "activateservices", "cancelrollback", "cancelupgrade", "create",
             "deactivateservices", "error", "finishupgrade", "remove", "rollback", "update",
         ),
-        *refused("environment", _WHY, "addoutputs", input="addOutputsInput"),
-        *refused("environment", _WHY, "upgrade", input="environmentUpgrade"),
-        *refused("composeConfig", _WHY, "exportconfig", input="composeConfigInput"),
+        *unavailable_actions("environment", _WHY, "addoutputs", input="addOutputsInput"),
+        *unavailable_actions("environment", _WHY, "upgrade", input="environmentUpgrade"),
+        *unavailable_actions("composeConfig", _WHY, "exportconfig", input="composeConfigInput"),
     ),
     acl={"admin": "crud", "project": "crud"},
     fetch=_fetch,

@@ -14,7 +14,7 @@ from node.api.definitions.common import (
     MAP_STATES,
     SERVICE_STATES,
     common_fields,
-    refused,
+    unavailable_actions,
 )
 from node.api.definitions.definition import Action, Definition, Field, define
 from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED, UNIQUE, UPDATE
@@ -32,7 +32,7 @@ _LINKS = "containers reach each other by name without links"
 _PROXIES = "a service's ports are reached directly, not through the API"
 
 
-def _absent(
+def _unsupported_type(
     id_: str,
     why: str,
     fields: Mapping[str, Field],
@@ -87,22 +87,22 @@ def _service_actions(why: str) -> tuple[Action, ...]:
         "update",
     )  # fmt: skip
     return (
-        *refused("service", why, *plain),
-        *refused("service", why, "restart", input="serviceRestart"),
-        *refused("service", why, "upgrade", input="serviceUpgrade"),
-        *refused("service", why, "addservicelink", "removeservicelink", input="addRemoveServiceLinkInput"),
-        *refused("service", why, "setservicelinks", input="setServiceLinksInput"),
+        *unavailable_actions("service", why, *plain),
+        *unavailable_actions("service", why, "restart", input="serviceRestart"),
+        *unavailable_actions("service", why, "upgrade", input="serviceUpgrade"),
+        *unavailable_actions("service", why, "addservicelink", "removeservicelink", input="addRemoveServiceLinkInput"),
+        *unavailable_actions("service", why, "setservicelinks", input="setServiceLinksInput"),
     )
 
 
 _SERVICES = (
-    _absent(
+    _unsupported_type(
         "composeService",
         _COMPOSE_AGENT,
         _service_fields("assignServiceIpAddress", "metadata", "retainIp", "upgrade"),
         _service_actions(_COMPOSE_AGENT),
     ),
-    _absent(
+    _unsupported_type(
         "kubernetesService",
         _KUBERNETES,
         _service_fields(
@@ -126,7 +126,7 @@ _INSTANCE_PROCESSES = (
     "updatehealthy", "updatereinitializing", "updateunhealthy",
 )  # fmt: skip
 _MACHINES_AND_HOSTS = (
-    _absent(
+    _unsupported_type(
         "virtualMachine",
         _VIRTUAL,
         {
@@ -153,16 +153,16 @@ _MACHINES_AND_HOSTS = (
             "vcpu": define("int", CREATE | NULLABLE, default=1, is_filter=False),
         },
         (
-            *refused("instance", _VIRTUAL, *_INSTANCE_PROCESSES),
-            *refused("instance", _VIRTUAL, "stop", input="instanceStop"),
-            *refused("instanceConsole", _VIRTUAL, "console", input="instanceConsoleInput"),
-            *refused("hostAccess", _VIRTUAL, "logs", input="containerLogs"),
-            *refused("hostAccess", _VIRTUAL, "execute", input="containerExec"),
-            *refused("hostAccess", _VIRTUAL, "proxy", input="containerProxy"),
-            *refused("container", _VIRTUAL, "setlabels", input="setLabelsInput"),
+            *unavailable_actions("instance", _VIRTUAL, *_INSTANCE_PROCESSES),
+            *unavailable_actions("instance", _VIRTUAL, "stop", input="instanceStop"),
+            *unavailable_actions("instanceConsole", _VIRTUAL, "console", input="instanceConsoleInput"),
+            *unavailable_actions("hostAccess", _VIRTUAL, "logs", input="containerLogs"),
+            *unavailable_actions("hostAccess", _VIRTUAL, "execute", input="containerExec"),
+            *unavailable_actions("hostAccess", _VIRTUAL, "proxy", input="containerProxy"),
+            *unavailable_actions("container", _VIRTUAL, "setlabels", input="setLabelsInput"),
         ),
     ),
-    _absent(
+    _unsupported_type(
         "agent",
         _AGENTS,
         {
@@ -170,10 +170,10 @@ _MACHINES_AND_HOSTS = (
             "managedConfig": define("boolean", default=True, max_length=255),
             "uri": define("string", NULLABLE | UNIQUE, max_length=255),
         },
-        refused("agent", _AGENTS, *DEFAULT_PROCESSES, "reconnect"),
+        unavailable_actions("agent", _AGENTS, *DEFAULT_PROCESSES, "reconnect"),
         is_admins_only=True,
     ),
-    _absent(
+    _unsupported_type(
         "register",
         _REGISTERING,
         {
@@ -183,15 +183,15 @@ _MACHINES_AND_HOSTS = (
             "secretKey": define("string", is_filter=False),
         },
         (
-            *refused("genericObject", _REGISTERING, *DEFAULT_PROCESSES),
-            *refused("instance", _REGISTERING, "stop", input="instanceStop"),
+            *unavailable_actions("genericObject", _REGISTERING, *DEFAULT_PROCESSES),
+            *unavailable_actions("instance", _REGISTERING, "stop", input="instanceStop"),
         ),
         plural="register",
     ),
 )  # fmt: skip
 
 _STORED = (
-    _absent(
+    _unsupported_type(
         "snapshot",
         _SNAPSHOTS,
         {
@@ -199,7 +199,7 @@ _STORED = (
             "managedVolumeUUID": define("string", NULLABLE, is_filter=False),
             "volumeId": define("reference[volume]", CREATE | REQUIRED, max_length=255),
         },
-        refused("snapshot", _SNAPSHOTS, "backup", "create", "remove"),
+        unavailable_actions("snapshot", _SNAPSHOTS, "backup", "create", "remove"),
     ),
 )  # fmt: skip
 
@@ -212,7 +212,7 @@ def _event_fields(*missing: str, **more: Field) -> dict[str, Field]:
 _REPORTED = define("reference[account]", NULLABLE, max_length=255)
 _PLAIN = define("string", NULLABLE, max_length=255)
 _EVENTS_TYPES = (
-    _absent(
+    _unsupported_type(
         "containerEvent",
         _EVENTS,
         _event_fields(
@@ -225,9 +225,9 @@ _EVENTS_TYPES = (
             hostId=define("reference[host]", NULLABLE, max_length=255),
             reportedHostUuid=_PLAIN,
         ),
-        refused("containerEvent", _EVENTS, "create", "remove"),
+        unavailable_actions("containerEvent", _EVENTS, "create", "remove"),
     ),
-    _absent(
+    _unsupported_type(
         "serviceEvent",
         _HEALTH,
         _event_fields(
@@ -237,17 +237,17 @@ _EVENTS_TYPES = (
             instanceId=define("reference[instance]", NULLABLE, max_length=255),
             reportedHealth=_PLAIN,
         ),
-        refused("serviceEvent", _HEALTH, "create", "remove"),
+        unavailable_actions("serviceEvent", _HEALTH, "create", "remove"),
     ),
-    _absent(
+    _unsupported_type(
         "externalEvent",
         _EVENTS,
         _event_fields(
             "description", "name", "removed", eventType=_PLAIN, externalId=_PLAIN, reportedAccountId=_REPORTED
         ),
-        refused("externalEvent", _EVENTS, "create", "remove"),
+        unavailable_actions("externalEvent", _EVENTS, "create", "remove"),
     ),
-    _absent(
+    _unsupported_type(
         "externalHostEvent",
         _EVENTS,
         _event_fields(
@@ -259,9 +259,9 @@ _EVENTS_TYPES = (
             hostLabel=define("string", CREATE | NULLABLE, is_filter=False),
             reportedAccountId=_REPORTED,
         ),
-        refused("externalEvent", _EVENTS, "create", "remove"),
+        unavailable_actions("externalEvent", _EVENTS, "create", "remove"),
     ),
-    _absent(
+    _unsupported_type(
         "healthcheckInstanceHostMap",
         _HEALTH,
         {
@@ -270,9 +270,9 @@ _EVENTS_TYPES = (
             "hostId": define("reference[host]", NULLABLE, max_length=255),
             "instanceId": define("reference[instance]", NULLABLE, max_length=255),
         },
-        refused("healthcheckInstanceHostMap", _HEALTH, "create", "remove"),
+        unavailable_actions("healthcheckInstanceHostMap", _HEALTH, "create", "remove"),
     ),
-    _absent(
+    _unsupported_type(
         "instanceLink",
         _LINKS,
         {
@@ -282,9 +282,9 @@ _EVENTS_TYPES = (
             "ports": define("array[json]", admin_only=True),
             "targetInstanceId": define("reference[instance]", UPDATE | NULLABLE, max_length=255),
         },
-        refused("instanceLink", _LINKS, *DEFAULT_PROCESSES),
+        unavailable_actions("instanceLink", _LINKS, *DEFAULT_PROCESSES),
     ),
-    _absent(
+    _unsupported_type(
         "serviceProxy",
         _PROXIES,
         {

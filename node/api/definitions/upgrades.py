@@ -30,7 +30,7 @@ from node.http.server.errors import ApiError
 from node.model import ImageBuild, LaunchVersion, Service, UsualPace
 from node.state.launch_history import version_numbered
 from node.state.service_kinds import runs_containers
-from node.state.service_states import UNFINISHED, Move, may_upgrade, states_before
+from node.state.service_states import OPEN_UPGRADE_STATES, ServiceAction, may_upgrade, states_allowing
 
 
 def upgrade_values(row: Service) -> Values | None:
@@ -67,6 +67,7 @@ def upgrade_values(row: Service) -> Values | None:
 
 
 def upgrade_command(call: Call, row: Service, data: Input) -> UpgradeService | UpgradeToService:
+    """Return the command for the action `upgrade`, by the request's in-service or to-service strategy."""
     to_service = data.get("toServiceStrategy")
     if to_service is not None:
         if to_service.get("toServiceId") is None:
@@ -121,11 +122,11 @@ def _restart(call: Call, row: Service, data: Input) -> RestartService:
     )
 
 
-def _change(name: Move, input: str, command: Callable[[Call, Service, Input], AnyCommand]) -> Action:
+def _rolling_action(name: ServiceAction, input: str, command: Callable[[Call, Service, Input], AnyCommand]) -> Action:
     """Define an action that replaces or restarts containers; without any, an upgrade changes the labels."""
     return Action(
         name,
-        states_before(name) | (UNFINISHED if name == "upgrade" else frozenset()),
+        states_allowing(name) | (OPEN_UPGRADE_STATES if name == "upgrade" else frozenset()),
         input=input,
         output="service",
         command=command,
@@ -133,17 +134,17 @@ def _change(name: Move, input: str, command: Callable[[Call, Service, Input], An
     )
 
 
-def _move(name: Move, command: Callable[..., AnyCommand]) -> Action:
-    return Action(name, states_before(name), output="service", command=lambda call, row, data: command(id=row.id))
+def _transition_action(name: ServiceAction, command: Callable[..., AnyCommand]) -> Action:
+    return Action(name, states_allowing(name), output="service", command=lambda call, row, data: command(id=row.id))
 
 
 UPGRADE_ACTIONS = (
-    _change("restart", "serviceRestart", _restart),
-    _change("upgrade", "serviceUpgrade", upgrade_command),
-    _move("finishupgrade", FinishUpgrade),
-    _move("cancelupgrade", CancelUpgrade),
-    _move("continueupgrade", ContinueUpgrade),
-    _move("rollback", RollBackUpgrade),
+    _rolling_action("restart", "serviceRestart", _restart),
+    _rolling_action("upgrade", "serviceUpgrade", upgrade_command),
+    _transition_action("finishupgrade", FinishUpgrade),
+    _transition_action("cancelupgrade", CancelUpgrade),
+    _transition_action("continueupgrade", ContinueUpgrade),
+    _transition_action("rollback", RollBackUpgrade),
     Action("cancelrollback", output="service", later=NO_WAY_BACK),
 )
 
@@ -175,9 +176,9 @@ LAUNCH_VERSION = Definition(
     acl={"admin": "", "project": ""},
     identify=lambda row: None,
     values=_version_values,
-    is_fleeting=True,
+    is_ephemeral=True,
 )
-"""What a service has run: to go back to one, upgrade to its configs."""
+"""A version in a service's history; to return to it, upgrade to its launch configs."""
 
 _PACE_FIELDS = {
     "batchSize": "batch_size",
@@ -197,7 +198,7 @@ UPGRADE_PACE = Definition(
 
 
 def pace_of(data: Input | None) -> UsualPace | None:
-    """Return the pace that a client has sent."""
+    """Convert the `upgradePace` of a request: batch size, intervals and start order for redeploys."""
     if data is None:
         return None
     return UsualPace(**{field: data[name] for name, field in _PACE_FIELDS.items() if data.get(name)})

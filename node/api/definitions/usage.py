@@ -1,4 +1,4 @@
-"""The link `usage` of a host, a container or a service: what it has used in the last hour or day."""
+"""The API link `usage` of a host, container or service: its resource usage over the last hour or day."""
 
 from collections.abc import Sequence
 

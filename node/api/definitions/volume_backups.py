@@ -1,4 +1,4 @@
-"""Backups and restores of volumes, which their hosts carry out."""
+"""The API resource `volumeTask`: one backup or restore of volumes, which their host carries out."""
 
 from collections.abc import Sequence
 from typing import get_args
@@ -44,15 +44,18 @@ def _values(call: Call, row: VolumeTask) -> Values:
 
 
 def _volume(known: Sequence[HostVolume], title: str, data: Input) -> TaskVolume:
-    """A restore may make a volume, but no second one of its name: containers could not tell which is theirs."""
+    """Resolve a volume that a request names.
+
+    A restore may create it, but not if another host has one of that name: containers could not tell which is theirs.
+    """
     source, snapshot = data.get("deadHostId") or data["hostId"], (data.get("snapshots") or {}).get(title, "")
     same = [each for each in known if each.volume.title == title]
     for each in same:
         if each.host.id == source:
             return replace(each.volume, snapshot=snapshot)
     if same:
-        way = "name that host; if it is dead, see `node volume rescue --help`"
-        raise ApiError("Conflict", f"{title} is on {same[0].host.name}: {way}", field="hostId")
+        hint = "name that host; if it is dead, see `node volume rescue --help`"
+        raise ApiError("Conflict", f"{title} is on {same[0].host.name}: {hint}", field="hostId")
     if data["operation"] == "backup" or data.get("deadHostId") or ":" in title:
         raise ApiError(
             "InvalidReference", f"no container has had {title[:100]!a}: see `node volume ls`", field="volumes"
@@ -61,7 +64,7 @@ def _volume(known: Sequence[HostVolume], title: str, data: Input) -> TaskVolume:
 
 
 def _with_consistency(command: CreateVolumeTask, known: Sequence[HostVolume], data: Input) -> CreateVolumeTask:
-    """What the request leaves out comes from the labels of a container that writes to the volumes."""
+    """Set a backup's mode and pre-backup command; defaults come from labels of a container that writes the volumes."""
     titles = set(data["volumes"])
     rows = [
         row for each in known if each.host.id == command.host_id and each.volume.title in titles for row in each.writers
@@ -71,10 +74,12 @@ def _with_consistency(command: CreateVolumeTask, known: Sequence[HostVolume], da
         wanted = read_schedule(row.launch.labels if row else {})
     except ValueError as error:
         raise ApiError("InvalidOption", f"a label of {row and row.title} is wrong: {error}") from None
-    first = data.get("command")
-    if first is None:
-        first = wanted.command if row and row.desired == "running" else ""
-    return replace(command, mode=data.get("mode") or wanted.mode, command=first, container_id=row.id if row else 0)
+    pre_command = data.get("command")
+    if pre_command is None:
+        pre_command = wanted.command if row and row.desired == "running" else ""
+    return replace(
+        command, mode=data.get("mode") or wanted.mode, command=pre_command, container_id=row.id if row else 0
+    )
 
 
 def _create(call: Call, data: Input) -> Creation:

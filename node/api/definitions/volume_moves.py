@@ -1,4 +1,4 @@
-"""Moves of volumes, Corral's own: three actions of the host that the volumes leave, and its field `volumeMoves`."""
+"""API for moving volumes between hosts: Corral's three actions of the source host, and its field `volumeMoves`."""
 
 from node.api.calls.call import Call
 from node.api.calls.ids import format_id
@@ -7,12 +7,12 @@ from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED
 from node.commands import CancelVolumeMove, MoveVolume
 from node.http.server.errors import ApiError
 from node.model import Host, RefusedError, State
-from node.plan.leader.placement.arrival import check_arrival, find_cargoes
+from node.plan.leader.placement.arrival import check_arrival, find_migration_groups
 from node.runtime.checkpoints import finish
-from node.state.resources.migration_groups import MAX_CARGO, Cargo
+from node.state.resources.migration_groups import MAX_GROUP_VOLUMES, MigrationGroup
 
 MAX_TRIED = 8
-"""Hosts that are tried for a group of volumes."""
+"""Most target hosts that are tried for one group of volumes."""
 
 
 def move_values(row: Host) -> list[Values]:
@@ -32,7 +32,7 @@ def _named_target(state: State, source: Host, host_id: int) -> Host:
 
 
 def _targets(call: Call, source: Host, taken: list[int]) -> list[Host]:
-    """Return the other hosts, first those with the fewest containers; `taken` has an id for each that is to come."""
+    """Return the other hosts, those with fewest containers first; `taken` has a host id per planned container."""
     hosts = call.state.hosts.values()
     others = (each for each in hosts if each.environment_id == source.environment_id and each is not source)
     load = {
@@ -43,12 +43,14 @@ def _targets(call: Call, source: Host, taken: list[int]) -> list[Host]:
     return [call.state.hosts[each] for each in sorted(load, key=lambda each: load[each] + taken.count(each))]
 
 
-async def _plan_one(state: State, source: Host, cargo: Cargo, targets: list[Host]) -> tuple[Host | None, str | None]:
+async def _plan_one(
+    state: State, source: Host, group: MigrationGroup, targets: list[Host]
+) -> tuple[Host | None, str | None]:
     """Return the first host that can have a group of volumes, or why the best one cannot."""
     why = None
     for target in targets[:MAX_TRIED]:
         try:
-            await finish(check_arrival(state, source, target, cargo))
+            await finish(check_arrival(state, source, target, group))
             return target, None
         except RefusedError as error:
             why = why or str(error)
@@ -58,12 +60,12 @@ async def _plan_one(state: State, source: Host, cargo: Cargo, targets: list[Host
 async def _plan(call: Call, row: Host, data: Input) -> list[Values]:
     found, taken, wanted = [], list[int](), set(data.get("volumes") or ())
     named = [] if data.get("hostId") is None else [_named_target(call.state, row, data["hostId"])]
-    for cargo in find_cargoes(call.state, row):
-        if not wanted or wanted.intersection(cargo.volumes):
-            target, why = await _plan_one(call.state, row, cargo, named or _targets(call, row, taken))
-            taken += [target.id] * len(cargo.rows) if target else []
+    for group in find_migration_groups(call.state, row):
+        if not wanted or wanted.intersection(group.volumes):
+            target, why = await _plan_one(call.state, row, group, named or _targets(call, row, taken))
+            taken += [target.id] * len(group.rows) if target else []
             found.append(
-                {"volumes": list(cargo.volumes), "containers": [each.title for each in cargo.rows], "why": why}
+                {"volumes": list(group.volumes), "containers": [each.title for each in group.rows], "why": why}
                 | {"toHostId": None if target is None else format_id("host", target.id)}
             )
     return found
@@ -75,10 +77,10 @@ def _move(call: Call, row: Host, data: Input) -> Deferred:
     target, volumes = _named_target(call.state, row, data["hostId"]), tuple(sorted(data["volumes"]))
 
     async def checked(access: object) -> MoveVolume:
-        cargo = next((each for each in find_cargoes(call.state, row) if each.volumes == volumes), None)
-        if cargo is None:
+        group = next((each for each in find_migration_groups(call.state, row) if each.volumes == volumes), None)
+        if group is None:
             raise ApiError("Conflict", "these are not the volumes that move together: see planvolumemoves")
-        await finish(check_arrival(call.state, row, target, cargo))
+        await finish(check_arrival(call.state, row, target, group))
         overwrites = bool(data.get("overwrite"))
         return MoveVolume(
             uuid=call.draw_uuid(), host_id=row.id, target_id=target.id, volumes=volumes, overwrites=overwrites
@@ -116,7 +118,9 @@ VOLUME_MOVES = (
                 "reference[host]", CREATE | NULLABLE, description="the target; a plan without one chooses"
             ),
             "overwrite": define("boolean", CREATE, description="delete volumes of the same names on the target"),
-            "volumes": define("array[string]", CREATE, max_items=MAX_CARGO, description="a plan without any has all"),
+            "volumes": define(
+                "array[string]", CREATE, max_items=MAX_GROUP_VOLUMES, description="a plan without any has all"
+            ),
         },
         acl={"admin": "", "project": ""},
     ),
@@ -132,6 +136,6 @@ VOLUME_MOVES = (
         fields={"moves": define("array[json]", description=_MOVES)},
         acl={"admin": "", "project": ""},
         values=lambda call, row: {"moves": row},
-        is_fleeting=True,
+        is_ephemeral=True,
     ),
 )

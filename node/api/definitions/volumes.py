@@ -1,4 +1,4 @@
-"""Volumes and folders of hosts: those that the state knows, and those that hosts report as made by Corral."""
+"""The API resource `volume`: volumes and host folders that the state knows, or hosts report as made by Corral."""
 
 from collections.abc import Iterator, Mapping
 from itertools import islice
@@ -14,15 +14,15 @@ from node.api.definitions.common import (
     common_fields,
     common_values,
     may_see_owned,
-    refused,
+    unavailable_actions,
 )
 from node.api.definitions.definition import Action, Deferred, Definition, Input, Relationship, Values, define
 from node.api.definitions.field_flags import CREATE, NULLABLE, REQUIRED, UNIQUE
 from node.api.derived.index import Index
 from node.api.derived.rows import (
     HostPart,
-    OnDisk,
     Volume,
+    VolumeLister,
     all_volumes,
     find_volume,
     host_of_volume,
@@ -31,7 +31,7 @@ from node.api.derived.rows import (
     volumes_of_host,
     volumes_on,
 )
-from node.api.derived.volume_users import VolumeUser, copy_of, users_by_name, users_of
+from node.api.derived.volume_users import VolumeUser, copy_status, users_by_name, users_of
 from node.commands import ForgetVolume
 from node.http.server.errors import ApiError
 from node.model import Container, Service, State
@@ -40,7 +40,7 @@ from node.runtime.checkpoints import finish
 from node.state.resources.volumes import is_folder
 
 MAX_USERS = 100
-"""Of one volume in an answer."""
+"""Most services and containers listed in a volume's `usedBy`."""
 READ_TIMEOUT = 5.0
 _BY_CONTAINERS = "a volume is made for the first container whose dataVolumes name it"
 
@@ -51,24 +51,24 @@ def _on_disk(call: Call, host_id: int) -> Mapping[str, EngineVolume]:
 
 def prepare_volumes(index: Index, host_id: int) -> Iterator[None]:
     """Compute with pauses what is needed to show the volumes of a host."""
-    yield from index.work_out(volumes_on, host_id)
-    yield from index.work_out(users_by_name)
+    yield from index.precompute(volumes_on, host_id)
+    yield from index.precompute(users_by_name)
 
 
-def _own(call: Call) -> OnDisk:
+def _own(call: Call) -> VolumeLister:
     return lambda host_id: [name for name, each in _on_disk(call, host_id).items() if each.is_own]
 
 
 def volumes_of(call: Call, host_id: int | None = None) -> Iterator[Volume | None]:
     """Yield the volumes of a host (None: of all) ordered by id, with pauses."""
-    yield from call.index.work_out(users_by_name)
+    yield from call.index.precompute(users_by_name)
     yield from (
         all_volumes(call.index, _own(call)) if host_id is None else volumes_of_host(call.index, host_id, _own(call))
     )
 
 
 async def _refresh(call: Call, text: str | None) -> None:
-    """Ask the hosts whose volumes the answer will show."""
+    """Fetch the volume lists of the hosts that the response will show."""
     hosts = call.index.rows("hosts") if text is None else [call.state.hosts.get(host_of_volume(parse_id(text) or 0))]
     await call.node.volumes.refresh([row for row in hosts if row and row.up and may_see_owned(call, row)])
 
@@ -99,7 +99,7 @@ def _values(call: Call, row: Volume) -> Values:
     driver = None if is_path else launch_driver or "local"
     seen = _on_disk(call, row.host_id).get(row.engine_name or "")
     users = [_user_values(call.state, each) for each in islice(users_of(call.index, row), MAX_USERS)]
-    copy = copy_of(call.state, row)
+    copy = copy_status(call.state, row)
     return {
         **values,
         "copy": copy,
@@ -134,7 +134,7 @@ async def _check_unused(state: State, row: Volume) -> None:
         _name_of(state, each.row) + (" (for a rollback)" if each.is_for_rollback else "")
         for each in islice(users_of(index, latest), 5)
     ]
-    if copy_of(state, latest) == "incomplete":
+    if copy_status(state, latest) == "incomplete":
         raise ApiError("Conflict", f"{row.name} stays: it is the target of a move, see `node volume moves`")
     if users or row.name is None:
         why = f"it is used by {', '.join(users)}: remove them first" if users else "it goes with its container"
@@ -142,7 +142,7 @@ async def _check_unused(state: State, row: Volume) -> None:
 
 
 def _remove(call: Call, row: Volume, data: Input | None = None) -> Deferred:
-    """Docker removes the volume first: one that the cluster forgot and Docker kept would be left without a home."""
+    """Remove a volume from Docker first, then from the state: the other order could leave it orphaned."""
 
     async def remove(access: object) -> ForgetVolume:
         node = call.node
@@ -193,8 +193,8 @@ VOLUME = Definition(
         Relationship("storagePools", "storagePool", _pools_of, many=True),
     ),
     actions=(
-        *refused("volume", _BY_CONTAINERS, *(each for each in DEFAULT_PROCESSES if each != "remove")),
-        *refused("volume", _BY_CONTAINERS, "allocate", "deallocate"),
+        *unavailable_actions("volume", _BY_CONTAINERS, *(each for each in DEFAULT_PROCESSES if each != "remove")),
+        *unavailable_actions("volume", _BY_CONTAINERS, "allocate", "deallocate"),
         Action(
             "remove",
             frozenset({"inactive"}),

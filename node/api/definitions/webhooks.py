@@ -1,4 +1,7 @@
-"""Webhooks, which are parts of their stacks, and the types of a redeploy; node.api.webhooks answers the URLs."""
+"""The API resource `webhook`, a secret URL that redeploys a stack, and the types that show a redeploy's progress.
+
+Webhooks are stored in their stack's row; node.api.webhooks serves the URLs.
+"""
 
 from collections.abc import Iterable, Iterator
 from typing import get_args

@@ -1,9 +1,9 @@
-"""What clients see of the builds of a service's images."""
+"""API values for the image builds of a service.  A build is the digest or image id to which a tag was resolved."""
 
 from collections.abc import Iterable, Mapping
 
 from node.model import Container, ImageBuild, Service, State
-from node.state.builds import build_in_use, is_present
+from node.state.builds import build_in_use, is_current_version
 
 
 def digest_values(builds: Mapping[str, ImageBuild]) -> dict[str, str]:
@@ -14,13 +14,13 @@ def digest_values(builds: Mapping[str, ImageBuild]) -> dict[str, str]:
 def describe_mixed_builds(state: State, service: Service, rows: Iterable[Container]) -> str | None:
     """Return a warning if a container has another build than its version: without a registry no host can fetch it."""
     for row in rows:
-        has, wanted = build_in_use(row), service.builds.get(row.launch.image)
-        if has is None or wanted is None or has.digest or has.id == wanted.id:
+        actual, wanted = build_in_use(row), service.builds.get(row.launch.image)
+        if actual is None or wanted is None or actual.digest or actual.id == wanted.id:
             continue
-        if is_present(service, row) and (host := state.hosts.get(row.host_id or 0)) is not None:
+        if is_current_version(service, row) and (host := state.hosts.get(row.host_id or 0)) is not None:
             return (
                 f"hosts have different builds of {row.launch.image}: {row.title} on {host.name} has "
-                f"{has.short_id}, not {wanted.short_id}; push one to a registry or load it on all "
+                f"{actual.short_id}, not {wanted.short_id}; push one to a registry or load it on all "
                 "hosts, and upgrade the service"
             )
     return None

@@ -1,31 +1,32 @@
-"""The `condition` of containers, services and stacks: how they really are, in one word, for all clients alike.
+"""Computes the `condition` of containers, services and stacks: a one-word health summary, the same for all clients.
 
-Rancher's `state` says what was asked for, or what a host said last.  It cannot tell a planned restart from a crash, or
-a container that runs from one whose host is gone.  Here unknown is not running, and what is planned is no trouble.
+Rancher's `state` is what was requested, or what a host last reported.  It cannot tell a planned restart from a crash,
+or a running container from one whose host is down.  Here unknown does not count as running, nor a planned change as a
+fault.
 """
 
 from collections.abc import Collection, Mapping, Sequence
 
 from node.api.calls.call import Call
 from node.api.definitions.definition import define
-from node.api.derived.reach import runs
+from node.api.derived.reach import is_container_running
 from node.model import Container, Service, Stack
 from node.plan.conditions import (
     CONDITIONS,
     TROUBLES as TROUBLES,
     Condition as Condition,
-    as_reported as as_reported,
     condition_of,
+    reported_condition as reported_condition,
 )
-from node.plan.engine_health import answers
-from node.state.service_states import STAGES
+from node.plan.engine_health import is_engine_responsive
+from node.state.service_states import STATE_TRAITS
 
 CONDITION = define(
     "enum", options=CONDITIONS, is_filter=False, description="how it really is; those before `changing` need attention"
 )
 MAX_NAMED = 3
 _RANK: Mapping[Condition, int] = {each: rank for rank, each in enumerate(CONDITIONS)}
-_AT_REST = frozenset({"active", "upgraded", "canceled-upgrade"})
+_STEADY_STATES = frozenset({"active", "upgraded", "canceled-upgrade"})
 
 
 def _worst(conditions: Collection[Condition]) -> Condition:
@@ -43,7 +44,7 @@ def _containers_of(call: Call, service: Service) -> Sequence[Container]:
 def service_condition(call: Call, service: Service) -> Condition:
     """Return the condition of a service: `degraded` if some of its units are in trouble and others serve."""
     rows = _containers_of(call, service)
-    if not STAGES[service.state].runs:
+    if not STATE_TRAITS[service.state].runs:
         if service.state in ("inactive", "removed"):
             return "stopped"
         return "stuck" if any(container_condition(call, row) == "unknown" for row in rows) else "changing"
@@ -54,18 +55,18 @@ def service_condition(call: Call, service: Service) -> Condition:
             units[row.deployment_unit] = condition if known is None else _worst((known, condition))
     found = set(units.values())
     if found & TROUBLES:
-        return "degraded" if "ok" in found else _without_service(call, rows, _worst(found))
+        return "degraded" if "ok" in found else _outage_condition(call, rows, _worst(found))
     if service.is_stuck:
         return "stuck"
-    return _worst(found) if service.state in _AT_REST or found == {"stopped"} else "changing"
+    return _worst(found) if service.state in _STEADY_STATES or found == {"stopped"} else "changing"
 
 
-def _without_service(call: Call, rows: Sequence[Container], worst: Condition) -> Condition:
+def _outage_condition(call: Call, rows: Sequence[Container], worst: Condition) -> Condition:
     """Return the condition of a service in trouble of which no unit serves, as far as anyone knows."""
     if worst != "unknown":
         return worst
     # Containers outlive the daemon of their host, and its Docker.
-    return "unknown" if any(runs(call, row) for row in rows) else "down"
+    return "unknown" if any(is_container_running(call, row) for row in rows) else "down"
 
 
 def describe_failure(call: Call, service: Service) -> str | None:
@@ -75,16 +76,16 @@ def describe_failure(call: Call, service: Service) -> str | None:
             case "failed":
                 return f"{row.title}: {row.seen.message or f'exited with code {row.seen.exit_code}'}"
             case "unknown":
-                return f"{row.title}: {describe_silence(call, row)}"
+                return f"{row.title}: {describe_unknown_condition(call, row)}"
             case _:
                 pass
     return None
 
 
-def describe_silence(call: Call, row: Container) -> str:
-    """Return who does not answer, of a container whose condition is `unknown`."""
+def describe_unknown_condition(call: Call, row: Container) -> str:
+    """Explain a container's condition `unknown`: its host, or Docker there, does not respond."""
     host = call.state.hosts[row.host_id or 0]
-    silent = f"Docker on {host.name}" if host.up and not answers(host) else host.name
+    silent = f"Docker on {host.name}" if host.up and not is_engine_responsive(host) else host.name
     return f"{silent} does not answer" + ("; the last known state is running" if row.seen.status == "running" else "")
 
 
@@ -98,6 +99,6 @@ def stack_condition(stack: Stack, services: Mapping[str, Condition]) -> Conditio
 
 def describe_troubles(services: Mapping[str, Condition]) -> str | None:
     """Return which services of a stack are in trouble, such as `db: down`."""
-    said = [f"{name}: {condition}" for name, condition in services.items() if condition in TROUBLES]
-    more = [f"and {len(said) - MAX_NAMED} more"] if len(said) > MAX_NAMED else []
-    return ", ".join(said[:MAX_NAMED] + more) or None
+    troubles = [f"{name}: {condition}" for name, condition in services.items() if condition in TROUBLES]
+    more = [f"and {len(troubles) - MAX_NAMED} more"] if len(troubles) > MAX_NAMED else []
+    return ", ".join(troubles[:MAX_NAMED] + more) or None

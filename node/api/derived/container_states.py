@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from node.api.definitions.common import api_name
 from node.model import Container
 from node.state.jobs import START_ONCE
-from node.state.rules.engine import DNS_LABEL, uses_names
+from node.state.rules.engine import DNS_LABEL, uses_cluster_dns
 
 
 def container_message(row: Container, state: str) -> str | None:
@@ -13,17 +13,17 @@ def container_message(row: Container, state: str) -> str | None:
     if row.host_id is None and row.service_id is None:
         return row.message
     if row.desired == "stopped" and row.seen.status == "exited":
-        return None  # What the host said of an earlier end is over.
+        return None  # The host's message about an earlier exit no longer applies.
     if row.seen.message:
         return row.seen.message
     if row.seen.status == "pulling" and state == "creating":
         return "Pulling image"
     if row.seen.status == "exited" and row.desired == "running" and row.seen.exit_code is not None:
         return f"Exited with code {row.seen.exit_code}"
-    return without_effect(row)
+    return describe_ineffective_settings(row)
 
 
-WITHOUT_EFFECT: Mapping[str, tuple[str, tuple[str, ...]]] = {
+INEFFECTIVE_FIELDS: Mapping[str, tuple[str, tuple[str, ...]]] = {
     "host": ("it uses its host's network, with all ports", ("ports", "publish_all_ports")),
     "none": ("it has no network", ("ports", "publish_all_ports", "dns", "dns_search")),
 }
@@ -31,13 +31,13 @@ WITHOUT_EFFECT: Mapping[str, tuple[str, tuple[str, ...]]] = {
 accepted."""
 
 
-def without_effect(row: Container) -> str | None:
+def describe_ineffective_settings(row: Container) -> str | None:
     """Return which settings of a container have no effect, and why."""
     launch, found = row.launch, []
-    why, fields = WITHOUT_EFFECT.get(launch.network_mode, ("", ()))
+    why, fields = INEFFECTIVE_FIELDS.get(launch.network_mode, ("", ()))
     if names := [api_name(field) for field in fields if getattr(launch, field)]:
         found.append(f"no effect of {', '.join(names)}: {why}")
-    if launch.dns and launch.network_mode == "host" and uses_names(launch):
+    if launch.dns and launch.network_mode == "host" and uses_cluster_dns(launch):
         found.append(f"no effect of dns: with {DNS_LABEL} on its host's network, it has the resolvers of its host")
     if launch.net_alias and row.service_id is None:
         found.append("no effect of netAlias: aliases are names in a stack, for containers of services")

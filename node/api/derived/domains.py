@@ -1,4 +1,4 @@
-"""Domains as clients see them: whether requests get through, and what Traefik's labels could not publish."""
+"""Computes the API status of domains: whether requests reach the service, and which Traefik labels have no effect."""
 
 from collections.abc import Generator, Mapping
 from hashlib import blake2b
@@ -14,15 +14,15 @@ from node.model import Domain, DomainCertificate, Service
 from node.state.resources.domain_claims import is_leaving
 from node.state.rules.domains import single_port, why_unreachable
 from node.state.service_kinds import runs_containers
-from node.state.service_states import STAGES
+from node.state.service_states import STATE_TRAITS
 from node.state.traffic.domains import (
     BUILT_IN_SERVICE,
     BUILT_IN_STACK,
     DomainSource,
+    backend_service_ids,
     environments_with_traefik,
-    is_built_in,
+    is_built_in_balancer,
     published_domains,
-    serving,
 )
 from node.state.traffic.traefik import read_labels
 
@@ -40,16 +40,17 @@ class DomainRow(msgspec.Struct, frozen=True):
 
 
 class DomainRows(msgspec.Struct, frozen=True):
-    """All domains of a state by their ids, and what they show of other rows."""
+    """All domains of a state by id, with the balancers and certificates that their status depends on."""
 
     rows: Mapping[str, DomainRow] = {}
     balancers: Mapping[int, Service] = {}
-    """By environment."""
+    """The built-in balancers, by environment id."""
     certificates: Mapping[tuple[int, str], DomainCertificate] = {}
-    """By environment and name."""
+    """The certificates, by environment id and domain name."""
 
 
 def domain_rows(index: Index) -> Generator[None, None, DomainRows]:
+    """Collect all published domains of the state; yields now and then, so that other tasks can run."""
     state, rows = index.state, {}
     for domain, service, source in published_domains(state):
         digest = blake2b(f"{domain.name}{domain.path}".encode(), digest_size=6).hexdigest()
@@ -59,18 +60,20 @@ def domain_rows(index: Index) -> Generator[None, None, DomainRows]:
             yield
     if not rows:
         return DomainRows()
-    balancers = {row.environment_id: row for row in state.services.values() if is_built_in(row) and not is_leaving(row)}
+    balancers = {
+        row.environment_id: row for row in state.services.values() if is_built_in_balancer(row) and not is_leaving(row)
+    }
     return DomainRows(
         rows, balancers, {(row.environment_id, row.name): row for row in state.domain_certificates.values()}
     )
 
 
 def describe_domain(call: Call, row: DomainRow) -> tuple[DomainState, str | None]:
-    """Return how a domain is, and why: first the balancer, then the containers behind it."""
+    """Return a domain's state and the reason; the balancer is checked first, then the containers behind it."""
     balancer = call.index.found(domain_rows).balancers.get(row.service.environment_id)
     if balancer is None:
         return "activating", f"the balancer {_BALANCER} is not there yet"
-    if not STAGES[balancer.state].runs:
+    if not STATE_TRAITS[balancer.state].runs:
         return "inactive", f"the balancer is stopped: `node service start {_BALANCER}`"
     trouble = _failed_start(call, balancer) or describe_failure(call, balancer) or balancer.message
     if not _serves(call, balancer):
@@ -78,7 +81,7 @@ def describe_domain(call: Call, row: DomainRow) -> tuple[DomainState, str | None
             call, balancer
         ), f"the balancer {_BALANCER} is ready on no host{f': {trouble}' if trouble else ''}"
     service = row.service
-    if not STAGES[service.state].runs:
+    if not STATE_TRAITS[service.state].runs:
         return "inactive", f"service {service.name} is stopped"
     if runs_containers(service) and not _is_served(call, service):
         why = describe_failure(call, service) or service.message
@@ -91,7 +94,7 @@ def describe_domain(call: Call, row: DomainRow) -> tuple[DomainState, str | None
 
 
 def _failed_start(call: Call, balancer: Service) -> str | None:
-    """Name the host, since mostly a program there has port 80 or 443."""
+    """Return a failed balancer container's error with its host: usually a program there holds port 80 or 443."""
     for row in call.index.containers_of_service.get(balancer.id, ()):
         if row.host_id is not None and row.seen.message and container_condition(call, row) == "failed":
             return f"on {call.state.hosts[row.host_id].name}: {row.seen.message}"
@@ -103,8 +106,8 @@ def _not_ready(call: Call, service: Service) -> DomainState:
 
 
 def _is_served(call: Call, service: Service) -> bool:
-    """Containers that a selector finds are taken on trust."""
-    services = filter(None, map(call.state.services.get, serving(service)))
+    """Return whether a container is ready to serve; those that a selector adopts are assumed to be."""
+    services = filter(None, map(call.state.services.get, backend_service_ids(service)))
     return bool(service.selector_container) or any(_serves(call, each) for each in services)
 
 
@@ -119,7 +122,7 @@ def _with_traefik(index: Index) -> Generator[None, None, set[int]]:
 
 
 def label_warnings(call: Call, row: Service) -> list[str]:
-    """Return what the labels of a service ask of Traefik and do not get, unless Traefik is there."""
+    """Return warnings about a service's Traefik labels that are not honoured; none if the environment has Traefik."""
     asked = read_labels(row.launch)
     if (
         not (asked.domains or asked.warnings)

@@ -1,21 +1,25 @@
-"""How far the drain of a host is: which containers still move or wait for a place, and which stay, and why."""
+"""Progress of a host's drain: which containers are moving, waiting for a placement or staying, and why."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Literal
 
 from node.api.calls.ids import format_id
 from node.model import Container, Drain, Host, LeftPod, State
-from node.plan.leader.placement.staying import AwaitedJobs, why_none_moves
+from node.plan.leader.placement.staying import AwaitedJobs, why_unit_pinned
 from node.state.jobs import has_ended
-from node.state.service_states import RESTING
+from node.state.service_states import STEADY_STATES
 
 Progress = Literal["moving", "waiting", "staying", "stopped"]
-"""`waiting`: it cannot move now.  `stopped`: the deadline has passed."""
-OfService = Mapping[int, Sequence[Container]]
+"""`waiting`: the container cannot move now. `stopped`: the drain's deadline has passed."""
+ContainersByService = Mapping[int, Sequence[Container]]
 
 
 def drain_values(
-    state: State, drain: Drain, containers: Iterable[Container], of_service: OfService, pods: Iterable[LeftPod] = ()
+    state: State,
+    drain: Drain,
+    containers: Iterable[Container],
+    of_service: ContainersByService,
+    pods: Iterable[LeftPod] = (),
 ) -> dict[str, Any]:
     """Return the drain with one entry for each container, with its sidekicks, that the host runs or would run again.
 
@@ -25,11 +29,13 @@ def drain_values(
     for row in containers:
         if row.removed is None and not row.launch.is_system:
             units.setdefault(row.deployment_unit or row.uuid, []).append(row)
-    found, replacing, jobs = [], _replacing(units.values(), of_service), AwaitedJobs(state)
+    found, replacing, jobs = [], _replacements(units.values(), of_service), AwaitedJobs(state)
     for unit in units.values():
         first = next((row for row in unit if not row.sidekick), unit[0])
-        if any(map(_counts, unit)):
-            progress, why = _ends(unit) if drain.is_over else _moves(state, jobs, first, unit, replacing)
+        if any(map(_is_active, unit)):
+            progress, why = (
+                _progress_after_deadline(unit) if drain.is_over else _move_progress(state, jobs, first, unit, replacing)
+            )
             found.append(
                 {"id": format_id("container", first.id), "name": first.title, "progress": progress, "why": why}
             )
@@ -39,7 +45,7 @@ def drain_values(
 
 
 def pods_left(state: State, host: Host) -> Sequence[LeftPod]:
-    """Return what Kubernetes still has on a drained host; the drain is not done before the host has looked."""
+    """Return the Kubernetes pods left on a drained host, or a placeholder until the host has reported them."""
     status = host.orchestrator
     if status is None or not host.up or state.environments[host.environment_id].orchestration != "kubernetes":
         return ()
@@ -49,38 +55,38 @@ def pods_left(state: State, host: Host) -> Sequence[LeftPod]:
     return [LeftPod(name="its pods", progress=progress, why=status.message or "the host looks for them")]
 
 
-def _replacing(units: Iterable[Sequence[Container]], of_service: OfService) -> Mapping[int, Container]:
+def _replacements(units: Iterable[Sequence[Container]], of_service: ContainersByService) -> Mapping[int, Container]:
     """Return the containers that take the place of others, by the id of the old one."""
     services = {unit[0].service_id for unit in units} - {None}
     rows = (row for service_id in services for row in of_service.get(service_id or 0, ()))
     return {row.replaces: row for row in rows if row.replaces and row.removed is None and row.host_id is not None}
 
 
-def _counts(row: Container) -> bool:
+def _is_active(row: Container) -> bool:
     """Whether a container runs, or is to run; one that has ended for good is no reason to wait."""
     if row.desired == "running" and row.seen.status == "exited":
         return not has_ended(row)
     return row.desired == "running" or row.seen.status == "running"
 
 
-def _ends(unit: Iterable[Container]) -> tuple[Progress, str | None]:
+def _progress_after_deadline(unit: Iterable[Container]) -> tuple[Progress, str | None]:
     if any(row.seen.status == "running" for row in unit):
         return "moving", "it stops"
     return "stopped", "it starts again once the host is activated"
 
 
-def _moves(
+def _move_progress(
     state: State, jobs: AwaitedJobs, row: Container, unit: list[Container], replacing: Mapping[int, Container]
 ) -> tuple[Progress, str | None]:
     if row.desired != "running":
         return "moving", "it stops"
     service = None if row.service_id is None else state.services.get(row.service_id)
-    if (why := why_none_moves(jobs, service, unit)) is not None:
+    if (why := why_unit_pinned(jobs, service, unit)) is not None:
         return "staying", why
     new = replacing.get(row.id)
     if new is not None and new.host_id is not None:
-        told = f": {new.seen.message}" if new.seen.message else ""
-        return "moving", f"it starts on {state.hosts[new.host_id].name}{told}"
-    if service is not None and service.state not in RESTING:
+        detail = f": {new.seen.message}" if new.seen.message else ""
+        return "moving", f"it starts on {state.hosts[new.host_id].name}{detail}"
+    if service is not None and service.state not in STEADY_STATES:
         return "waiting", f"service {service.name} is {service.state}"
     return ("moving", None) if row.message is None else ("waiting", row.message)

@@ -1,4 +1,4 @@
-"""The events of histories in words, and which of them a client has asked for."""
+"""History events for the API: selects those of a host, stack, service or container, and renders them as text."""
 
 import re
 from collections.abc import Iterable, Iterator, Mapping
@@ -7,10 +7,10 @@ import msgspec
 
 from node.api.calls.ids import format_id, parse_id
 from node.model import History, HistoryEvent, HistoryKind, State, history_id
-from node.plan.engine_health import WORDS
+from node.plan.engine_health import ENGINE_PROBLEM_TEXTS
 
-AT_ONCE = 500
-"""Histories that are read in one step."""
+HISTORIES_PER_CHECKPOINT = 500
+"""Number of histories read before other tasks may run."""
 API_TYPES: Mapping[HistoryKind, str] = {
     "host": "host",
     "stack": "environment",
@@ -19,7 +19,7 @@ API_TYPES: Mapping[HistoryKind, str] = {
 }
 
 
-class Told(msgspec.Struct, frozen=True, gc=False):
+class HistoryEventRow(msgspec.Struct, frozen=True, gc=False):
     """An event and the history that it belongs to."""
 
     history: History
@@ -56,7 +56,7 @@ _SENTENCES: Mapping[str, str] = {
     "upgrade": "upgraded {}",
     "vanish": "{} was gone from Docker",
 }
-_OF_HOSTS: Mapping[str, str] = {
+_HOST_SENTENCES: Mapping[str, str] = {
     "activate": "activated {}",
     "create": "{} joined",
     "deactivate": "deactivated {}",
@@ -68,22 +68,24 @@ _OF_HOSTS: Mapping[str, str] = {
 }
 
 
-def containers_of(told: Told) -> list[str]:
+def containers_of(row: HistoryEventRow) -> list[str]:
     """Return the names of the containers that an event is about, as far as it names them."""
-    history, event = told.history, told.event
+    history, event = row.history, row.event
     stack, _, service = history.name.partition("/")
     return ["_".join(filter(None, (stack, service, event.part, str(slot)))) for slot in event.slots]
 
 
-def describe(told: Told, state: State) -> str:
+def describe(row: HistoryEventRow, state: State) -> str:
     """Return an event as a sentence, without its times and its end."""
-    history, event = told.history, told.event
-    of = ", ".join(containers_of(told)) or history.name
-    sentences = _OF_HOSTS if history.kind == "host" else {}
+    history, event = row.history, row.event
+    of = ", ".join(containers_of(row)) or history.name
+    sentences = _HOST_SENTENCES if history.kind == "host" else {}
     text = sentences.get(event.what, _SENTENCES.get(event.what, f"{event.what} of {{}}")).replace("{}", of)
     if event.hosts:
         text += f" on {', '.join(_host_name(state, each) for each in event.hosts)}"
-    detail = next((said for problem, (said, _) in WORDS.items() if problem == event.detail), event.detail)
+    detail = next(
+        (wording for problem, (wording, _) in ENGINE_PROBLEM_TEXTS.items() if problem == event.detail), event.detail
+    )
     why = event.why
     if event.what == "exit":
         # In events that were stored at feature level 3, the reason begins with the same words.
@@ -96,27 +98,27 @@ def _host_name(state: State, host_id: int) -> str:
     return format_id("host", host_id) or "" if known is None else known.name
 
 
-def events_of(state: State, of: str | None) -> Iterator[Told | None]:
+def events_of(state: State, of: str | None) -> Iterator[HistoryEventRow | None]:
     """Yield events, newest first: all, or those of an object by its id or name; None is a pause.
 
     A stack's include those of its services.  A removed object is found by its name as long as its history is kept.
     """
-    chosen = None if of is None else _choose(state, of)
-    found: list[Told] = []
+    chosen = None if of is None else _parse_filter(state, of)
+    found: list[HistoryEventRow] = []
     for place, history in enumerate(state.histories.values(), 1):
         events = history.events if chosen is None else chosen.events_in(history)
-        found += [Told(history, event) for event in events]
-        if place % AT_ONCE == 0:
+        found += [HistoryEventRow(history, event) for event in events]
+        if place % HISTORIES_PER_CHECKPOINT == 0:
             yield None
-    found.sort(key=lambda told: -told.id)
+    found.sort(key=lambda row: -row.id)
     yield from found
 
 
-class _Chosen(msgspec.Struct, frozen=True):
-    """Which object is meant."""
+class _EventFilter(msgspec.Struct, frozen=True):
+    """Selects the events of one object, by id or by name."""
 
     id: int | None = None
-    """Of its history."""
+    """The id of the object's history."""
     stack_id: int | None = None
     slot: int | None = None
     """One container of a service, or of its sidekick `part`."""
@@ -129,7 +131,7 @@ class _Chosen(msgspec.Struct, frozen=True):
             stack, _, service = history.name.partition("/")
             if self.name in (history.name, stack, service, f"{service}.{stack}"):
                 return history.events
-            found = _IN_SERVICE.fullmatch(self.name.removeprefix(f"{stack}_{service}_"))
+            found = _CONTAINER_SUFFIX.fullmatch(self.name.removeprefix(f"{stack}_{service}_"))
             if not service or found is None:
                 return ()
             slot, part = int(found[2]), found[1] or ""
@@ -140,16 +142,16 @@ class _Chosen(msgspec.Struct, frozen=True):
         return [event for event in history.events if slot in event.slots and event.part == part]
 
 
-_IN_SERVICE = re.compile(r"(?:(.+)_)?([0-9]{1,6})")
+_CONTAINER_SUFFIX = re.compile(r"(?:(.+)_)?([0-9]{1,6})")
 """What follows the service's name in a container's: its number, after the sidekick if it is one."""
 
 
-def _choose(state: State, text: str) -> _Chosen:
+def _parse_filter(state: State, text: str) -> _EventFilter:
     number = parse_id(text)
     kind = next((kind for kind, type_ in API_TYPES.items() if text == format_id(type_, number)), None)
     if number is None or kind is None:
-        return _Chosen(name=text)
+        return _EventFilter(name=text)
     row = state.containers.get(number) if kind == "container" else None
     if row is not None and row.service_id is not None:
-        return _Chosen(history_id("service", row.service_id), slot=row.number, part=row.sidekick)
-    return _Chosen(history_id(kind, number), stack_id=number if kind == "stack" else None)
+        return _EventFilter(history_id("service", row.service_id), slot=row.number, part=row.sidekick)
+    return _EventFilter(history_id(kind, number), stack_id=number if kind == "stack" else None)

@@ -10,11 +10,11 @@ from operator import attrgetter
 from typing import Any, TypeVar
 
 from node.model import TABLES, Container, Service, State, Table
-from node.state.protection import Protection, ProtectionWatch
+from node.state.protection import Protection, ProtectionCache
 
 T = TypeVar("T")
 Work = Callable[..., Generator[None, None, T]]
-"""Computes something from an index's state, with pauses."""
+"""A generator function that computes a result from an index, and yields wherever other tasks may run."""
 
 
 class _TableIndex:
@@ -45,14 +45,14 @@ class Index:
     """Lookups in one immutable state; keep it while that state is the newest."""
 
     def __init__(self, state: State, other: "Index | None" = None) -> None:
-        """`other` is the index of another state: what it knows of the tables that both have is not computed again."""
+        """Index `state`, reusing the lookups of `other` for the tables that both states share."""
         self.state = state
         self._tables: dict[Table, _TableIndex] = {} if other is None else dict(other._tables)
         for table in TABLES:
             rows = getattr(state, table)
             if table not in self._tables or self._tables[table].rows is not rows:
                 self._tables[table] = _TableIndex(rows)
-        self._watch: ProtectionWatch = ProtectionWatch() if other is None else other._watch
+        self._watch: ProtectionCache = ProtectionCache() if other is None else other._watch
         self._running: dict[tuple[Any, ...], Generator[None, None, Any]] = {}
         self._found: dict[tuple[Any, ...], Any] = {}
 
@@ -64,8 +64,8 @@ class Index:
         """Return an environment's rows of a table, ordered by id."""
         return self._tables[table].grouped("environment_id").get(environment_id, ())
 
-    def work_out(self, work: Work[Any], *of: Any) -> Iterator[None]:
-        """Compute `work(index, *of)` with pauses, so that `found` can return it."""
+    def precompute(self, work: Work[Any], *of: Any) -> Iterator[None]:
+        """Compute and cache `work(index, *of)`, yielding at its checkpoints; `found` then returns the result."""
         key = (work, *of)
         while key not in self._found:
             running = self._running.pop(key, None) or work(self, *of)
@@ -78,19 +78,19 @@ class Index:
             yield None
 
     def found(self, work: Work[T], *of: Any) -> T:
-        """Return the result of `work`; compute what is missing without pauses."""
-        for _ in self.work_out(work, *of):
+        """Return the cached result of `work(index, *of)`, finishing the computation without checkpoints if needed."""
+        for _ in self.precompute(work, *of):
             pass
         result: T = self._found[work, *of]
         return result
 
     def results(self) -> list[Any]:
-        """Return all that `work_out` has computed so far."""
+        """Return all cached results."""
         return list(self._found.values())
 
     @cached_property
     def protection(self) -> Protection:
-        """What restricted members may only read."""
+        """The rows that are read-only for restricted members."""
         return self._watch.protection_in(self.state)
 
     @property

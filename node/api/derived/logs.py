@@ -1,7 +1,7 @@
-"""The logs of several containers as one stream: what a client wants, which containers that means, and the frames.
+"""Queries and frames of the merged log stream, which combines the logs of several containers.
 
-The frames are JSON objects.  `time` is Docker's, to the nanosecond: a client that connects again names the last one it
-has, and gets what is later.
+Frames are JSON objects. `time` is Docker's timestamp, to the nanosecond: a client that reconnects sends the last one
+that it received, and gets the lines after it.
 """
 
 import re
@@ -17,7 +17,7 @@ from node.ports import ERR, UNFINISHED, LogLine
 from node.runtime.checkpoints import filter_rows
 
 Subject = Literal["container", "service", "environment", "project"]
-"""Whose logs: a stack is an `environment` in the API, and an environment a `project`."""
+"""The type of resource whose logs are read. The API calls a stack `environment`, and an environment `project`."""
 
 MILLION, BILLION = 1_000_000, 1_000_000_000
 _MILLISECONDS = re.compile(r"[0-9]{1,14}\Z")
@@ -25,7 +25,7 @@ _TIME = re.compile(r"([0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2})(?:\
 
 
 class LogQuery(msgspec.Struct, frozen=True, gc=False, kw_only=True, omit_defaults=True):
-    """What a client wants to read; tickets have it."""
+    """The logs that a client requests; carried as a claim in the websocket's ticket."""
 
     kind: Subject
     id: int
@@ -38,9 +38,9 @@ class LogQuery(msgspec.Struct, frozen=True, gc=False, kw_only=True, omit_default
     """Containers of which the client has lines already, each with the time of the last one."""
     times: bool = True
     containers: frozenset[int] = frozenset()
-    """Of a project: the containers to read, each until it has stopped for good."""
+    """For kind `project`: the ids of the containers to read, each until it has stopped permanently."""
     services: frozenset[int] = frozenset()
-    """Of a project: the services to read."""
+    """For kind `project`: the ids of the services to read."""
 
 
 class LogFrame(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
@@ -59,7 +59,7 @@ LogEventName = Literal["began", "ended", "unavailable", "limited"]
 
 
 class LogEvent(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
-    """What happened to a container, or, with `limited` and without an id, that there are too many."""
+    """A status frame about one container; `limited` has no id, and reports too many containers to follow."""
 
     event: LogEventName
     detail: str
@@ -89,9 +89,11 @@ def encode_frames(frames: Sequence[Frame], *, times: bool) -> bytes:
     return msgspec.json.encode(frames)
 
 
-def parse_moment(text: str) -> int | None:
-    """Return the nanoseconds after which lines are wanted: `text` is the time of a line, which is not wanted again,
-    or the first wanted millisecond since the epoch; None if it is neither."""
+def parse_log_time(text: str) -> int | None:
+    """Parse a start time into an exclusive lower bound, in nanoseconds since the epoch; None if it is malformed.
+
+    `text` is either the timestamp of a line (exclusive) or milliseconds since the epoch (inclusive).
+    """
     if _MILLISECONDS.match(text):
         return int(text) * MILLION - 1
     if (match := _TIME.match(text)) is None:
@@ -103,8 +105,8 @@ def parse_moment(text: str) -> int | None:
     return seconds * BILLION + int((match[2] or "").ljust(9, "0"))
 
 
-def moment_text(nanoseconds: int) -> str:
-    """Return a time as Docker writes it, so that times compare as texts do."""
+def format_log_time(nanoseconds: int) -> str:
+    """Format a time as Docker does, so that timestamps can be compared as strings."""
     seconds, rest = divmod(max(0, nanoseconds), BILLION)
     return f"{datetime.fromtimestamp(seconds, UTC):%Y-%m-%dT%H:%M:%S}.{rest:09d}Z"
 
@@ -116,8 +118,8 @@ _TABLES: dict[Subject, tuple[Table, str]] = {
 }
 
 
-def is_there(state: State, query: LogQuery) -> bool:
-    """Whether what the logs are of still exists."""
+def subject_exists(state: State, query: LogQuery) -> bool:
+    """Whether the queried container, service or stack still exists."""
     row = getattr(state, _TABLES[query.kind][0]).get(query.id)
     return row is not None and row.removed is None
 
@@ -128,25 +130,25 @@ def has_log(row: Container) -> bool:
 
 
 def containers_of(state: State, query: LogQuery) -> Iterator[Container | None]:
-    """Yield the containers that are meant, and None as a pause: there may be many others."""
+    """Yield the containers that a query selects, and None wherever other tasks may run."""
     if query.kind == "container":
         return iter((state.containers.get(query.id),))
 
-    def is_meant(row: Container) -> bool:
+    def is_selected(row: Container) -> bool:
         if query.kind == "project":
             return row.environment_id == query.id and (row.id in query.containers or row.service_id in query.services)
         return bool(getattr(row, _TABLES[query.kind][1]) == query.id)
 
-    return filter_rows(state.containers.values(), is_meant)
+    return filter_rows(state.containers.values(), is_selected)
 
 
-def chosen(rows: Sequence[Container], most: int) -> Sequence[Container]:
-    """Return at most so many, those that run first."""
-    return sorted(rows, key=lambda row: (row.seen.status != "running", row.id))[:most]
+def pick_containers(rows: Sequence[Container], limit: int) -> Sequence[Container]:
+    """Return at most `limit` containers, running ones first."""
+    return sorted(rows, key=lambda row: (row.seen.status != "running", row.id))[:limit]
 
 
 def to_claim(query: LogQuery) -> Any:
-    """Return the query as a ticket has it."""
+    """Serialize a query as a ticket claim."""
     return msgspec.to_builtins(query)
 
 

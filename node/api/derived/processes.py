@@ -18,7 +18,7 @@ _UPGRADES = f"{_UNFINISHED} rolling-back finishing-upgrade"
 
 @dataclass(frozen=True, slots=True)
 class Process:
-    """One process of a resource type."""
+    """One state transition of a resource type, such as `activate`; Rancher calls it a process."""
 
     name: str
     start: tuple[str, ...]
@@ -27,10 +27,10 @@ class Process:
     done: tuple[str, ...]
     """The states in which it can end."""
     later: str | None = None
-    """Why it is not supported."""
+    """Why Corral does not support the process; None if it does."""
 
 
-def _each(*rows: tuple[str, ...]) -> tuple[Process, ...]:
+def _parse_processes(*rows: tuple[str, ...]) -> tuple[Process, ...]:
     """Parse rows of words: name, start, through, done, and perhaps the reason why it is not supported."""
     return tuple(
         Process(
@@ -44,7 +44,7 @@ def _each(*rows: tuple[str, ...]) -> tuple[Process, ...]:
     )
 
 
-_DEFAULT = _each(
+_DEFAULT = _parse_processes(
     ("create", "requested", "registering", "inactive"),
     ("activate", "inactive registering", "activating", "active"),
     ("deactivate", "active", "deactivating", "inactive"),
@@ -57,25 +57,25 @@ _CREDENTIAL = tuple(process for process in _DEFAULT if process.name != "restore"
 _PROJECT = tuple(
     replace(process, start=("active", *process.start)) if process.name == "remove" else process for process in _DEFAULT
 )
-_FOLLOWS = tuple(replace(process, later="follows from its host or its containers") for process in _DEFAULT)
+_DERIVED = tuple(replace(process, later="follows from its host or its containers") for process in _DEFAULT)
 
 PROCESSES: Mapping[str, tuple[Process, ...]] = {
     "project": _PROJECT,
     "host": _DEFAULT,
     "apiKey": _CREDENTIAL,
     "registrationToken": _CREDENTIAL,
-    "port": _FOLLOWS,
-    "network": _FOLLOWS,
-    "storagePool": _FOLLOWS,
+    "port": _DERIVED,
+    "network": _DERIVED,
+    "storagePool": _DERIVED,
     "registry": _DEFAULT,
     "registryCredential": _CREDENTIAL,
-    "certificate": _each(
+    "certificate": _parse_processes(
         ("create", "requested", "activating", "active"),
         ("update", "active", "updating-active", "active"),
         ("remove", "active", "removing", "removed"),
     ),
-    "volume": tuple(replace(process, later=None) if process.name == "remove" else process for process in _FOLLOWS),
-    "container": _each(
+    "volume": tuple(replace(process, later=None) if process.name == "remove" else process for process in _DERIVED),
+    "container": _parse_processes(
         ("create", "requested", "creating", "starting stopped"),
         ("start", "stopped error", "starting", "running"),
         ("stop", "running paused starting restarting creating requested", "stopping", "stopped"),
@@ -91,7 +91,7 @@ PROCESSES: Mapping[str, tuple[Process, ...]] = {
         ("purge", "removed", "purging", "purged", _ENGINE),
         ("restore", "removed", "restoring", "stopped", _ENGINE),
     ),
-    "environment": _each(
+    "environment": _parse_processes(
         ("create", "requested", "activating", "active"),
         ("update", f"active {_UPGRADES}", "updating-active", "active"),
         ("upgrade", f"active {_UNFINISHED}", "upgrading", "upgraded"),
@@ -103,7 +103,7 @@ PROCESSES: Mapping[str, tuple[Process, ...]] = {
         ("error", "activating upgrading", "erroring", "error", _ENGINE),
         ("remove", f"active error requested updating-active {_UPGRADES}", "removing", "removed"),
     ),
-    "service": _each(
+    "service": _parse_processes(
         ("create", "requested", "registering", "inactive"),
         ("activate", "inactive", "activating", "active"),
         (
@@ -136,28 +136,28 @@ PROCESSES: Mapping[str, tuple[Process, ...]] = {
             "removed",
         ),
     ),
-    "serviceExposeMap": _each(
+    "serviceExposeMap": _parse_processes(
         ("create", "requested", "activating", "active"),
         ("remove", "active activating requested", "removing", "removed"),
     ),
-    "serviceConsumeMap": _each(
+    "serviceConsumeMap": _parse_processes(
         ("create", "requested", "activating", "active"),
         ("remove", "active activating requested", "removing", "removed"),
     ),
-    "physicalHost": _each(
+    "physicalHost": _parse_processes(
         ("create", "requested", "creating", "created", _MACHINES),
         ("bootstrap", "created", "bootstrapping", "active", _MACHINES),
         ("update", "active", "updating", "active", _MACHINES),
         ("error", "creating bootstrapping", "erroring", "error", _MACHINES),
         ("remove", "active created error", "removing", "removed", _MACHINES),
     ),
-    "snapshot": _each(
+    "snapshot": _parse_processes(
         ("create", "requested", "creating", "created", "snapshots of volumes are not built"),
         ("backup", "created", "backing-up", "backed-up", "snapshots of volumes are not built"),
         ("remove", "created backed-up", "removing", "removed", "snapshots of volumes are not built"),
     ),
 }
-"""By resource type."""
+"""The processes of each resource type."""
 
 
 def start_states(type_: str, name: str) -> frozenset[str]:

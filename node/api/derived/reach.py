@@ -1,4 +1,4 @@
-"""What the answering node can reach: other hosts, and enough voters for a leader."""
+"""Reachability as this node sees it: which hosts respond, and whether enough voters do for a quorum."""
 
 from node.api.calls.call import Call
 from node.api.calls.times import format_time
@@ -11,21 +11,21 @@ def is_reachable(call: Call, host: Host) -> bool:
     return host.node not in call.node.lost()
 
 
-def runs(call: Call, row: Container) -> bool:
-    """Whether a container runs as far as this node can tell: what a dead host has said last is no longer true."""
+def is_container_running(call: Call, row: Container) -> bool:
+    """Whether a container is running as far as this node knows; an unreachable host's last report does not count."""
     host = None if row.host_id is None else call.state.hosts.get(row.host_id)
     return row.removed is None and row.seen.status == "running" and host is not None and is_reachable(call, host)
 
 
 def isolated_since(call: Call) -> int | None:
-    """Return when this node has lost the leader, if it hears too few voters for a new one; else None."""
+    """Return when this node lost the leader, if it reaches too few voters to elect a new one; else None."""
     view = call.consensus
-    return view.stale_since if 0 < len(view.voters) <= 2 * len(_silent_voters(call)) else None
+    return view.stale_since if 0 < len(view.voters) <= 2 * len(_unreachable_voters(call)) else None
 
 
 def spare_voters(call: Call) -> int:
     """Return how many more voters may fail while the cluster takes changes; negative if too many have."""
-    return (len(call.consensus.voters) - 1) // 2 - len(_silent_voters(call))
+    return (len(call.consensus.voters) - 1) // 2 - len(_unreachable_voters(call))
 
 
 def describe_isolation(call: Call) -> str | None:
@@ -33,7 +33,7 @@ def describe_isolation(call: Call) -> str | None:
     since = isolated_since(call)
     if since is None:
         return None
-    silent = _silent_voters(call)
+    silent = _unreachable_voters(call)
     names = ", ".join(sorted(host.name for host in call.state.hosts.values() if host.node in silent))
     return (
         f"isolated since {format_time(since)}: no answer from {names or 'the voters'}; containers here go on, "
@@ -42,10 +42,10 @@ def describe_isolation(call: Call) -> str | None:
     )
 
 
-def _silent_voters(call: Call) -> set[NodeId]:
+def _unreachable_voters(call: Call) -> set[NodeId]:
     view, members = call.consensus, call.members
-    heard = {node for node in view.voters if node in members and members[node].status in ("alive", "suspect")}
-    return {*view.voters} - heard - {view.node}
+    reachable = {node for node in view.voters if node in members and members[node].status in ("alive", "suspect")}
+    return {*view.voters} - reachable - {view.node}
 
 
 def describe_absence(call: Call, host: Host) -> str | None:

@@ -18,16 +18,16 @@ from node.model import Container, Environment, Host, PortBinding, Service
 from node.plan.conditions import container_state
 from node.state.resources.volumes import is_folder
 
-PLACES = 10_000
-"""More than the ports or volumes that a container can have."""
-AT_ONCE = 2000
+IDS_PER_CONTAINER = 10_000
+"""Size of a container's id range for ports and mounts; more than it can have of either."""
+ITEMS_PER_CHECKPOINT = 2000
 """Mounts, labels or rows that are processed between two pauses."""
 ON_HOST = frozenset({"running", "paused", "stopped", "stopping", "starting", "restarting"})
 """States of a container that exists on its host, and has mounts."""
 _URL_NAMESPACE = uuid.NAMESPACE_URL.bytes
 
 
-class Derived(msgspec.Struct, frozen=True, gc=False, kw_only=True):
+class DerivedRow(msgspec.Struct, frozen=True, gc=False, kw_only=True):
     """Fields of all derived rows."""
 
     id: int
@@ -42,14 +42,14 @@ class Derived(msgspec.Struct, frozen=True, gc=False, kw_only=True):
         return uuid_of(self.key)
 
 
-class Port(Derived, frozen=True, gc=False, kw_only=True):
+class Port(DerivedRow, frozen=True, gc=False, kw_only=True):
     """A published port of a container."""
 
     container: Container
     binding: PortBinding
 
 
-class IpAddressRow(Derived, frozen=True, gc=False, kw_only=True):
+class IpAddressRow(DerivedRow, frozen=True, gc=False, kw_only=True):
     """The address of a host, or of a container in the overlay."""
 
     owner: Host | Container
@@ -59,19 +59,19 @@ class IpAddressRow(Derived, frozen=True, gc=False, kw_only=True):
         return self.owner.address or ""
 
 
-class Network(Derived, frozen=True, gc=False, kw_only=True):
+class Network(DerivedRow, frozen=True, gc=False, kw_only=True):
     """The managed network of an environment."""
 
     environment: Environment
 
 
-class HostPart(Derived, frozen=True, gc=False, kw_only=True):
-    """Something of which each host has one: its Docker storage, or the physical machine."""
+class HostPart(DerivedRow, frozen=True, gc=False, kw_only=True):
+    """A resource that exists once per host: its `storagePool` or its `physicalHost`."""
 
     host: Host
 
 
-class Mount(Derived, frozen=True, gc=False, kw_only=True):
+class Mount(DerivedRow, frozen=True, gc=False, kw_only=True):
     """A volume in a container."""
 
     container: Container
@@ -82,22 +82,22 @@ class Mount(Derived, frozen=True, gc=False, kw_only=True):
     permissions: str
 
 
-class Volume(Derived, frozen=True, gc=False, kw_only=True):
+class Volume(DerivedRow, frozen=True, gc=False, kw_only=True):
     """A directory or volume on a host, with its mounts."""
 
     host_id: int
     name: str | None
     """A path on the host, or a volume's name; None for an anonymous volume."""
     engine_name: str | None
-    """What Docker calls it; None for a folder, and for an anonymous volume without data."""
+    """Docker's name for the volume; None for a host directory, and for an anonymous volume without data."""
     path: str | None = None
-    """Where containers have an anonymous volume."""
+    """The mount point of an anonymous volume inside its containers."""
     mounts: tuple[Mount, ...] = ()
     holders: tuple[Container | Service, ...] = ()
-    """The containers that have it; for an anonymous one without any, the service whose next container gets it."""
+    """The containers that use the volume; for an unused anonymous one, the service whose next container gets it."""
 
 
-class Label(Derived, frozen=True, gc=False, kw_only=True):
+class Label(DerivedRow, frozen=True, gc=False, kw_only=True):
     """A label of hosts or containers in one environment."""
 
     name: str
@@ -106,7 +106,7 @@ class Label(Derived, frozen=True, gc=False, kw_only=True):
     containers: tuple[Container, ...]
 
 
-class Image(Derived, frozen=True, gc=False, kw_only=True):
+class Image(DerivedRow, frozen=True, gc=False, kw_only=True):
     """An image that containers of an environment use."""
 
     name: str
@@ -139,7 +139,7 @@ def ports_of(row: Container) -> list[Port]:
     """Return a container's published ports, after it was placed."""
     return [
         Port(
-            id=row.id * PLACES + place,
+            id=row.id * IDS_PER_CONTAINER + place,
             environment_id=row.environment_id,
             created=row.created,
             removed=row.removed,
@@ -163,7 +163,7 @@ def _mount(row: Container, place: int, text: str) -> Mount:
     path, _, options = rest.partition(":")
     source = first if rest else None
     return Mount(
-        id=row.id * PLACES + place,
+        id=row.id * IDS_PER_CONTAINER + place,
         environment_id=row.environment_id,
         created=row.created,
         removed=row.removed,
@@ -183,16 +183,16 @@ def volumes_on(index: Index, host_id: int) -> Generator[None, None, dict[int, Vo
     for row in index.containers_of_host.get(host_id, ()):
         for mount in mounts_of(row):
             found.setdefault(mount.volume_id, []).append(mount)
-            if next(steps) % AT_ONCE == 0:
+            if next(steps) % ITEMS_PER_CHECKPOINT == 0:
                 yield
     volumes = {}
     for each in _without_mounts(index, host_id):
         volumes[each.id] = each
-        if next(steps) % AT_ONCE == 0:
+        if next(steps) % ITEMS_PER_CHECKPOINT == 0:
             yield
     for number, mounts in found.items():
         volumes[number] = _volume(number, tuple(mounts), is_remembered=number in volumes)
-        if next(steps) % AT_ONCE == 0:
+        if next(steps) % ITEMS_PER_CHECKPOINT == 0:
             yield
     return volumes
 
@@ -202,20 +202,22 @@ def _without_mounts(index: Index, host_id: int) -> Iterator[Volume]:
     host = index.state.hosts.get(host_id)
     if host is None or host.removed is not None:
         return
-    yield from (_left(host, name) for name, _ in host.volumes)
-    yield from (_left(host, name) for name in host.outdated_volumes)
+    yield from (_unmounted_volume(host, name) for name, _ in host.volumes)
+    yield from (_unmounted_volume(host, name) for name in host.outdated_volumes)
     for left in host.anonymous_volumes:
         service = index.state.services.get(left.service_id)
         if service is not None and service.removed is None:
-            yield msgspec.structs.replace(_left(host, left.name), name=None, path=left.path, holders=(service,))
+            yield msgspec.structs.replace(
+                _unmounted_volume(host, left.name), name=None, path=left.path, holders=(service,)
+            )
     for row in index.containers_of_host.get(host_id, ()):
         for path, name in row.anonymous_volumes.items() if row.removed is None else ():
             if path not in row.launch.data_volumes:
-                yield msgspec.structs.replace(_left(host, name), name=None, path=path, holders=(row,))
+                yield msgspec.structs.replace(_unmounted_volume(host, name), name=None, path=path, holders=(row,))
 
 
-def _left(host: Host, name: str) -> Volume:
-    """When it was made is not known: it has the time of its host."""
+def _unmounted_volume(host: Host, name: str) -> Volume:
+    """Return a volume without mounts. Its creation time is unknown, so that of its host is used."""
     number = volume_id(host.id, host.environment_id, name)
     return Volume(
         id=number,
@@ -229,37 +231,39 @@ def _left(host: Host, name: str) -> Volume:
     )
 
 
-OnDisk = Callable[[int], Iterable[str]]
+VolumeLister = Callable[[int], Iterable[str]]
 """Returns the names of the volumes that Corral has made on a host, by its id, as far as they are still there."""
 
 
-def _forgotten(index: Index, host_id: int, on_disk: OnDisk) -> dict[int, Volume]:
+def _untracked_volumes(index: Index, host_id: int, on_disk: VolumeLister) -> dict[int, Volume]:
     """Return the volumes that a host has and the state does not know, such as caches and old copies."""
     host, known = index.state.hosts.get(host_id), index.found(volumes_on, host_id)
-    rows = () if host is None or host.removed is not None else (_left(host, name) for name in on_disk(host_id))
+    rows = (
+        () if host is None or host.removed is not None else (_unmounted_volume(host, name) for name in on_disk(host_id))
+    )
     names = {each.engine_name for each in known.values() if each.removed is None}
     return {row.id: row for row in rows if row.engine_name not in names}
 
 
-def volumes_of_host(index: Index, host_id: int, on_disk: OnDisk) -> Iterator[Volume | None]:
+def volumes_of_host(index: Index, host_id: int, on_disk: VolumeLister) -> Iterator[Volume | None]:
     """Yield the volumes of a host ordered by id, with pauses."""
-    yield from index.work_out(volumes_on, host_id)
-    found = index.found(volumes_on, host_id) | _forgotten(index, host_id, on_disk)
+    yield from index.precompute(volumes_on, host_id)
+    found = index.found(volumes_on, host_id) | _untracked_volumes(index, host_id, on_disk)
     yield from map(found.get, sorted(found))
 
 
-def all_volumes(index: Index, on_disk: OnDisk = lambda host_id: ()) -> Iterator[Volume | None]:
+def all_volumes(index: Index, on_disk: VolumeLister = lambda host_id: ()) -> Iterator[Volume | None]:
     """Yield all volumes ordered by id, host by host."""
     for host_id in sorted({*index.state.hosts, *index.containers_of_host}):
         yield from volumes_of_host(index, host_id, on_disk)
 
 
-def find_volume(index: Index, number: int, on_disk: OnDisk = lambda host_id: ()) -> Volume | None:
+def find_volume(index: Index, number: int, on_disk: VolumeLister = lambda host_id: ()) -> Volume | None:
     """Return the volume with this id, without listing those of other hosts."""
     known = index.found(volumes_on, host_of_volume(number)).get(number)
     if known is not None and known.removed is None:
         return known
-    return _forgotten(index, host_of_volume(number), on_disk).get(number, known)
+    return _untracked_volumes(index, host_of_volume(number), on_disk).get(number, known)
 
 
 def _volume(number: int, mounts: tuple[Mount, ...], *, is_remembered: bool) -> Volume:
@@ -352,19 +356,19 @@ def labels_of(index: Index) -> Generator[None, None, dict[int, Label]]:
     for host in index.rows("hosts"):
         for name, value in host.all_labels.items() if host.removed is None else ():
             holders[host.environment_id, name, value][0].append(host)
-            if next(steps) % AT_ONCE == 0:
+            if next(steps) % ITEMS_PER_CHECKPOINT == 0:
                 yield
     for row in index.rows("containers"):
         for name, value in row.launch.labels.items() if row.removed is None else ():
             holders[row.environment_id, name, value][1].append(row)
-            if next(steps) % AT_ONCE == 0:
+            if next(steps) % ITEMS_PER_CHECKPOINT == 0:
                 yield
     labels, since_pause = {}, 0
     for what, (hosts, containers) in holders.items():
         label = _label(*what, hosts, containers)
         labels[label.id] = label
         since_pause += len(hosts) + len(containers)
-        if since_pause >= AT_ONCE:
+        if since_pause >= ITEMS_PER_CHECKPOINT:
             since_pause = 0
             yield
     return dict(sorted(labels.items()))
@@ -395,13 +399,13 @@ def images_of(index: Index) -> Generator[None, None, dict[int, Image]]:
     for place, row in enumerate(index.rows("containers"), 1):
         if row.removed is None:
             used.setdefault((row.environment_id, row.launch.image), []).append(row)
-        if place % AT_ONCE == 0:
+        if place % ITEMS_PER_CHECKPOINT == 0:
             yield
     images = {}
     for place, (what, rows) in enumerate(used.items(), 1):
         image = _image(*what, rows)
         images[image.id] = image
-        if place % AT_ONCE == 0:
+        if place % ITEMS_PER_CHECKPOINT == 0:
             yield
     return dict(sorted(images.items()))
 

@@ -1,7 +1,7 @@
-"""Who needs a volume or a folder: only what has no user may be removed.  Pure.
+"""Finds the containers and services that use a volume or host directory; only unused ones may be removed. Pure.
 
-A container is a user until it is gone, also one that an upgrade keeps.  A service is a user on every host of its
-environment, whatever its scale and state, and also through each version that a rollback can bring back.
+A container is a user until it is removed, even one that is only retained for an upgrade. A service is a user on every
+host of its environment, whatever its scale and state, and also through each version that a rollback can restore.
 """
 
 from collections.abc import Generator, Iterator
@@ -16,7 +16,7 @@ from node.model import Container, LaunchConfig, Service, State
 from node.state.resources.volumes import sources_of
 from node.state.units import launches_of
 
-AT_ONCE = 100
+ROWS_PER_CHECKPOINT = 100
 """Rows that are read between two pauses; a service has many launch configs."""
 
 
@@ -25,17 +25,17 @@ class VolumeUser(msgspec.Struct, frozen=True, gc=False):
 
     row: Container | Service
     is_for_rollback: bool = False
-    """Only earlier versions of the service have it."""
+    """Whether only earlier versions of the service use the volume."""
 
 
 def users_of(index: Index, volume: Volume) -> Iterator[VolumeUser]:
     """Yield the users of a volume, services first; no service needs an outdated copy."""
     named = index.found(users_by_name).get((volume.environment_id, volume.name or ""), ())
-    return chain(() if copy_of(index.state, volume) == "outdated" else named, map(VolumeUser, volume.holders))
+    return chain(() if copy_status(index.state, volume) == "outdated" else named, map(VolumeUser, volume.holders))
 
 
-def copy_of(state: State, volume: Volume) -> Literal["incomplete", "outdated"] | None:
-    """Return what a volume is if it is a copy that a move is making, or has left."""
+def copy_status(state: State, volume: Volume) -> Literal["incomplete", "outdated"] | None:
+    """Return `incomplete` for a copy that a volume move is still writing, `outdated` for one left behind, else None."""
     host = state.hosts.get(volume.host_id)
     if host is None or volume.holders:
         return None
@@ -46,18 +46,19 @@ def copy_of(state: State, volume: Volume) -> Literal["incomplete", "outdated"] |
 
 
 def users_by_name(index: Index) -> Generator[None, None, dict[tuple[int, str], list[VolumeUser]]]:
-    """Return the users that are on no host, by environment and the name of the volume or folder."""
+    """Return the services and unplaced containers that use volumes, by environment id and volume name or path."""
     found: dict[tuple[int, str], list[VolumeUser]] = {}
     for place, row in enumerate(chain(index.rows("services"), index.rows("containers")), 1):
         if row.removed is None and (isinstance(row, Service) or row.host_id is None):
             for name, is_for_rollback in _named_by(row).items():
                 found.setdefault((row.environment_id, name), []).append(VolumeUser(row, is_for_rollback))
-        if place % AT_ONCE == 0:
+        if place % ROWS_PER_CHECKPOINT == 0:
             yield
     return found
 
 
 def _named_by(row: Container | Service) -> dict[str, bool]:
+    """Map each volume source of a row to whether only its earlier versions use it."""
     if isinstance(row, Container):
         return dict.fromkeys(sources_of(row.launch), False)
     earlier: list[LaunchConfig] = [

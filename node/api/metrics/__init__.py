@@ -1,1 +1,1 @@
-"""`/metrics`: what a host tells Prometheus, and the files with which to set that up."""
+"""The Prometheus endpoint `/metrics`, with configuration files for Prometheus and Grafana."""

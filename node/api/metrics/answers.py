@@ -1,6 +1,7 @@
-"""Answers `/metrics`, the list of hosts for Prometheus' `http_sd`, and the files for Prometheus and Grafana.
+"""HTTP handler for `/metrics`, the host list for Prometheus' `http_sd`, and the files for Prometheus and Grafana.
 
-The only place where keys for metrics count.  Whatever grows with the number of containers is done in a thread.
+Metrics-only API keys are accepted here and nowhere else. Work that grows with the number of containers runs in a
+thread.
 """
 
 from functools import partial
@@ -9,26 +10,26 @@ from importlib.resources import files
 import msgspec
 import trio
 
-from node.api.calls.browser import check_name
+from node.api.calls.browser import check_host_header
 from node.api.calls.call import NodeContext
 from node.api.calls.context import CHALLENGE
 from node.api.metrics.series import Scrape, visible_hosts
-from node.auth.access import Credentials, decide
+from node.auth.access import Credentials, authenticate_caller
 from node.http.server.errors import JSON, ApiError
 from node.http.server.messages import Request, Response
 from node.model import host_of_node
 
 TEXT = "text/plain; version=0.0.4; charset=utf-8"
 FILES = {"prometheus.yml": "application/yaml", "corral.rules.yml": "application/yaml", "dashboard.json": JSON}
-_HOW = "`node apikey create prometheus --metrics` makes one"
+_KEY_HINT = "`node apikey create prometheus --metrics` makes one"
 
 
-class Metrics:
-    """The handler of these paths."""
+class MetricsHandler:
+    """Serves `/metrics` and the paths below it, one scrape at a time."""
 
     def __init__(self, node: NodeContext) -> None:
         self._node = node
-        self._turn = trio.Lock()
+        self._scrape_lock = trio.Lock()
 
     async def handle(self, request: Request) -> Response:
         """Answer one request."""
@@ -37,7 +38,9 @@ class Metrics:
             if request.method not in ("GET", "HEAD"):
                 raise ApiError("Method not allowed", headers=(("Allow", "GET"),))
             if name in FILES:
-                return _answer(await self._node.offload((files(__package__) / "files" / name).read_bytes), FILES[name])
+                return _response(
+                    await self._node.offload((files(__package__) / "files" / name).read_bytes), FILES[name]
+                )
             if name not in ("", "hosts"):
                 raise ApiError("Not Found", f"below /metrics there are hosts, {', '.join(FILES)}")
             scope = self._scope_of(request)
@@ -46,7 +49,7 @@ class Metrics:
             return error.response()
 
     async def text(self) -> bytes:
-        """Return what an administrator gets, or why there is nothing."""
+        """Return the metrics as an administrator sees them, or a comment line that says why there are none."""
         try:
             return (await self._scrape(None)).body
         except ApiError:
@@ -55,24 +58,26 @@ class Metrics:
     def _scope_of(self, request: Request) -> int | None:
         """Return the caller's environment, or None for an administrator."""
         state = self._node.replica.state
-        caller = decide(Credentials(request.header("authorization"), request.is_local, is_for_metrics=True), state)
+        caller = authenticate_caller(
+            Credentials(request.header("authorization"), request.is_local, is_for_metrics=True), state
+        )
         if caller.kind == "anonymous":
-            why = f"this needs an API key, as basic authentication or as the bearer token ACCESS:SECRET; {_HOW}"
+            why = f"this needs an API key, as basic authentication or as the bearer token ACCESS:SECRET; {_KEY_HINT}"
             raise ApiError("Unauthorized", why, headers=(CHALLENGE,))
         if caller.kind == "user":
-            raise ApiError("Forbidden", f"this needs the key of an environment or of an administrator; {_HOW}")
+            raise ApiError("Forbidden", f"this needs the key of an environment or of an administrator; {_KEY_HINT}")
         if caller.is_unproven:
-            check_name(request, state)
+            check_host_header(request, state)
         return caller.environment_id
 
     def _list_hosts(self, scope: int | None) -> Response:
         hosts = visible_hosts(self._node.replica.state, scope)
         groups = [{"targets": [f"{row.address}:{row.api_port}"], "labels": {"host": row.name}} for row in hosts]
-        return _answer(msgspec.json.encode(groups), JSON)
+        return _response(msgspec.json.encode(groups), JSON)
 
     async def _scrape(self, scope: int | None) -> Response:
         node, replica = self._node, self._node.replica
-        async with self._turn:
+        async with self._scrape_lock:
             state, view = replica.state, replica.consensus
             host = host_of_node(state, view.node)
             if host is None or scope not in (None, host.environment_id):
@@ -95,7 +100,7 @@ class Metrics:
                 refusals=dict(node.refusals),
                 slow_steps=node.slow_steps(),
             )
-            return _answer(await node.offload(partial(_render, scrape)), TEXT)
+            return _response(await node.offload(partial(_render, scrape)), TEXT)
 
 
 def _render(scrape: Scrape) -> bytes:
@@ -105,5 +110,5 @@ def _render(scrape: Scrape) -> bytes:
     return render_metrics(scrape)
 
 
-def _answer(body: bytes, media_type: str) -> Response:
+def _response(body: bytes, media_type: str) -> Response:
     return Response(200, body, (("Content-Type", media_type), ("Cache-Control", "no-store")))

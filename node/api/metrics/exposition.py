@@ -8,7 +8,7 @@ from prometheus_client import Metric, ProcessCollector, generate_latest
 from node.api.metrics.series import HELP, Scrape, all_series
 
 MAX_SERIES = 2000
-"""Of one metric in one scrape."""
+"""Maximum number of series per metric in one scrape."""
 MAX_LABEL = 200
 DROPPED = "corral_metrics_dropped_series"
 
@@ -24,14 +24,17 @@ class _Collector:
         dropped = 0
         for name, labels, value in all_series(self.scrape):
             # Of two series with the same labels the later one counts: during an upgrade, the new container.
-            same, key = found.setdefault(name, {}), tuple((label, text[:MAX_LABEL]) for label, text in labels.items())
-            if len(same) < MAX_SERIES or key in same:
-                same[key] = value
+            samples, key = (
+                found.setdefault(name, {}),
+                tuple((label, text[:MAX_LABEL]) for label, text in labels.items()),
+            )
+            if len(samples) < MAX_SERIES or key in samples:
+                samples[key] = value
             else:
                 dropped += 1
-        for name, same in (found | {DROPPED: {(): dropped}}).items():
+        for name, samples in (found | {DROPPED: {(): dropped}}).items():
             metric = Metric(name.removesuffix("_total"), HELP[name], "counter" if name.endswith("_total") else "gauge")
-            for key, value in same.items():
+            for key, value in samples.items():
                 metric.add_sample(name, dict(key), value)
             yield metric
 

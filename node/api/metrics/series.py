@@ -1,7 +1,7 @@
-"""Which series a host has for a scrape.  Pure.
+"""Computes the Prometheus time series that a host exports. Pure.
 
-Labels have names, and no ids: a container that replaces another one continues its series.  What is the same on all
-hosts is told by one of them, so that sums are right.
+Labels hold names, never ids, so a replacement container continues the series of its predecessor. Cluster-wide series
+are exported by one host only, so that sums are correct.
 """
 
 from collections import Counter
@@ -10,7 +10,7 @@ from typing import get_args
 
 import msgspec
 
-from node.capabilities.balancers.plan.status import BalancerStatus, TargetState, judged
+from node.capabilities.balancers.plan.status import BalancerStatus, TargetState, mark_failing_targets
 from node.capabilities.monitoring.plan.problems.problem import Problem, Severity
 from node.capabilities.monitoring.plan.usage_history import UsageReading
 from node.config import VERSION
@@ -27,7 +27,7 @@ _USAGE = {
     "disk_read_bytes_total": "Bytes read from disks by",
     "disk_written_bytes_total": "Bytes written to disks by",
 }
-"""In the order of UsageCounters."""
+"""Help texts of the usage metrics by name suffix, in the order of UsageCounters."""
 HELP = {
     "corral_build_info": "Always 1; the label has the release of the daemon.",
     "corral_daemon_slow_steps_total": "Steps of the event loop that took more than 20 ms.",
@@ -49,11 +49,11 @@ HELP = {
     "corral_balancer_errors_total": "Requests to a load balancer on this host that have failed.",
     "corral_balancer_connections": "Open connections of a load balancer on this host.",
     "corral_balancer_targets": "Targets of a load balancer as this host sees them, by state.",
-    "corral_hosts": "Hosts, by state. Told by one host.",
-    "corral_service_scale": "Containers that a service should run, unless it is global. Told by one host.",
-    "corral_service_running_containers": "Containers of a service that run, without sidekicks. Told by one host.",
-    "corral_problems": "Problems, by severity. Told by one host.",
-    "corral_problem_start_time_seconds": "When a problem began that does not follow from another. Told by one host.",
+    "corral_hosts": "Hosts, by state. Sent by one host.",
+    "corral_service_scale": "Containers that a service should run, unless it is global. Sent by one host.",
+    "corral_service_running_containers": "Containers of a service that run, without sidekicks. Sent by one host.",
+    "corral_problems": "Problems, by severity. Sent by one host.",
+    "corral_problem_start_time_seconds": "When a problem began that does not follow from another. Sent by one host.",
     "corral_metrics_dropped_series": "Series that were left out of this scrape, since there are too many.",
 }
 _DNS_RESULTS = ("answered", "forwarded", "refused", "unanswerable", "dropped", "failed")
@@ -63,7 +63,7 @@ Series = tuple[str, Mapping[str, str], float]
 
 
 class Scrape(msgspec.Struct, frozen=True, kw_only=True):
-    """All that the series are made of."""
+    """The inputs from which the series of one scrape are computed."""
 
     state: State
     host: Host
@@ -87,26 +87,26 @@ def visible_hosts(state: State, scope: int | None) -> list[Host]:
 
 
 def all_series(scrape: Scrape) -> Iterator[Series]:
-    """Yield what the caller may know."""
+    """Yield all series that the caller may see."""
     yield "corral_build_info", {"version": VERSION}, 1
     if scrape.scope is None:
-        yield from _of_daemon(scrape)
-    yield from _of_host(scrape)
-    yield from _of_containers(scrape)
-    yield from _of_balancers(scrape)
-    if _speaks_for_all(scrape):
-        yield from _of_services(scrape)
-        yield from _of_problems(scrape)
+        yield from _daemon_series(scrape)
+    yield from _host_series(scrape)
+    yield from _container_series(scrape)
+    yield from _balancer_series(scrape)
+    if _exports_cluster_series(scrape):
+        yield from _service_series(scrape)
+        yield from _problem_series(scrape)
 
 
-def _speaks_for_all(scrape: Scrape) -> bool:
+def _exports_cluster_series(scrape: Scrape) -> bool:
     """Whether this is the oldest living host that the caller scrapes.  Not the leader: there may be none among them."""
     older = (row for row in visible_hosts(scrape.state, scrape.scope) if row.id < scrape.host.id)
     members = (scrape.members.get(row.node) for row in older)
     return not any(each and each.status in ("alive", "suspect") for each in members)
 
 
-def _of_daemon(scrape: Scrape) -> Iterator[Series]:
+def _daemon_series(scrape: Scrape) -> Iterator[Series]:
     view, statuses = scrape.view, Counter(each.status for each in scrape.members.values())
     yield "corral_daemon_slow_steps_total", {}, scrape.slow_steps
     for kind, count in scrape.refusals.items():
@@ -121,9 +121,9 @@ def _of_daemon(scrape: Scrape) -> Iterator[Series]:
         yield "corral_gossip_members", {"status": status}, statuses[status]
 
 
-def _of_host(scrape: Scrape) -> Iterator[Series]:
+def _host_series(scrape: Scrape) -> Iterator[Series]:
     counts = Counter(scrape.dns_counts)
-    counts["answered"] += counts["ready"]  # Those that the server had prepared.
+    counts["answered"] += counts["ready"]  # `ready` counts precomputed responses.
     for result in _DNS_RESULTS:
         yield "corral_dns_queries_total", {"result": result}, counts[result]
     yield "corral_host_cpus", {}, scrape.host.facts.cpus
@@ -146,7 +146,7 @@ def _labels(state: State, row: Service | Container) -> dict[str, str]:
     return _environment(state, row.environment_id) | names | own
 
 
-def _of_containers(scrape: Scrape) -> Iterator[Series]:
+def _container_series(scrape: Scrape) -> Iterator[Series]:
     """Containers without a name have only an id, and are left out."""
     state = scrape.state
     for row in state.containers.values():
@@ -159,11 +159,14 @@ def _of_containers(scrape: Scrape) -> Iterator[Series]:
                 yield f"corral_container_{name}", labels, value
 
 
-def _of_balancers(scrape: Scrape) -> Iterator[Series]:
+def _balancer_series(scrape: Scrape) -> Iterator[Series]:
     here = {row.service_id for row, _ in scrape.reading.containers} if scrape.reading else set()
     for row, status in scrape.balancers:
         if row.id in here:
-            labels, states = _labels(scrape.state, row), Counter(each.state for each in judged(status).targets)
+            labels, states = (
+                _labels(scrape.state, row),
+                Counter(each.state for each in mark_failing_targets(status).targets),
+            )
             yield "corral_balancer_requests_total", labels, status.requests
             yield "corral_balancer_errors_total", labels, status.errors
             yield "corral_balancer_connections", labels, status.connections
@@ -171,7 +174,7 @@ def _of_balancers(scrape: Scrape) -> Iterator[Series]:
                 yield "corral_balancer_targets", labels | {"state": name}, states[name]
 
 
-def _of_services(scrape: Scrape) -> Iterator[Series]:
+def _service_series(scrape: Scrape) -> Iterator[Series]:
     state, hosts = scrape.state, visible_hosts(scrape.state, scrape.scope)
     yield "corral_hosts", {"state": "up"}, sum(row.up for row in hosts)
     yield "corral_hosts", {"state": "down"}, sum(not row.up for row in hosts)
@@ -189,7 +192,7 @@ def _of_services(scrape: Scrape) -> Iterator[Series]:
                 yield "corral_service_scale", _labels(state, row), 0 if row.state == "inactive" else row.scale
 
 
-def _of_problems(scrape: Scrape) -> Iterator[Series]:
+def _problem_series(scrape: Scrape) -> Iterator[Series]:
     shown = [row for row in scrape.problems if row.concerns(scrape.scope, is_admin=scrape.scope is None)]
     for severity in get_args(Severity):
         yield "corral_problems", {"severity": severity}, sum(row.severity == severity for row in shown)

@@ -12,13 +12,13 @@ _TYPES = {"explorer.css": "text/css; charset=utf-8", "explorer.js": "text/javasc
 _PREFIX = "/static/"
 
 
-async def answer_asset(request: Request) -> Response:
+async def handle_asset(request: Request) -> Response:
     """Return the file at a path."""
     name = request.path.removeprefix(_PREFIX)
     if request.path != _PREFIX + name or request.method not in ("GET", "HEAD"):
         return http_error(404)
     if name not in _TYPES:
-        return ui.answer_file(request, name) or http_error(404)
+        return ui.asset_response(request, name) or http_error(404)
     headers = (
         ("Content-Type", _TYPES[name]),
         ("Cache-Control", "max-age=300"),

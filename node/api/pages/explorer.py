@@ -1,7 +1,7 @@
-"""Renders the API's answers as HTML pages, with links, and with forms made from the schemas.
+"""The API explorer: renders API responses as HTML pages, with links and with forms generated from the schemas.
 
-Pure: it gets the JSON of an answer and a function that returns the caller's schemas.  Pages can be read without a
-script; static/explorer.js sends the forms.
+Pure: its inputs are a response's JSON and a function that returns the caller's schemas. Pages are readable without
+JavaScript; static/explorer.js submits the forms.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -34,10 +34,10 @@ HEADERS = (
 
 
 class Page(msgspec.Struct, frozen=True):
-    """An answer and its context."""
+    """An API response and the context needed to render it as HTML."""
 
     base: str
-    """`http://h1:8080`."""
+    """The API's base URL, such as `http://h1:8080`."""
     url: str
     """The requested URL without the base, but with its query."""
     body: Json
@@ -64,7 +64,12 @@ def _document(page: Page) -> str:
     )
     body = tag(
         "body",
-        tag("header", tag("a", "Corral API", href=f"{page.base}/v1", class_="home"), _trail(page), _as_json(page)),
+        tag(
+            "header",
+            tag("a", "Corral API", href=f"{page.base}/v1", class_="home"),
+            _breadcrumbs(page),
+            _json_link(page),
+        ),
         tag("p", page.warning, class_="warning", role="alert") if page.warning else EMPTY,
         tag("main", tag("h1", title), _content(page)),
         data_type=str(page.body.get("type")),
@@ -82,7 +87,7 @@ def _title(body: Json) -> str:
             return f"{kind} {body.get('name') or body.get('id') or ''}".strip()
 
 
-def _trail(page: Page) -> Markup:
+def _breadcrumbs(page: Page) -> Markup:
     """Return the path as links, one for each part."""
     path, place, links = page.url.partition("?")[0], page.base, []
     for piece in path.strip("/").split("/")[:8]:
@@ -91,7 +96,7 @@ def _trail(page: Page) -> Markup:
     return tag("nav", *links[:-1], aria_label="path")
 
 
-def _as_json(page: Page) -> Markup:
+def _json_link(page: Page) -> Markup:
     path, mark, query = page.url.partition("?")
     kept = "&".join(part for part in query.split("&") if mark and part and not part.startswith("_format="))
     return tag("a", "JSON", href=f"{page.base}{path}?{kept}{'&' if kept else ''}_format=json", class_="json")
@@ -115,16 +120,16 @@ def _collection(page: Page) -> Markup:
     return join(
         forms.filter_form(page.url, body, schema),
         tag("p", "There are none.") if not rows else _table(columns, rows, body),
-        _pages(body.get("pagination")),
+        _pagination_links(body.get("pagination")),
         forms.create_form(body, schema, page.find_schema),
     )
 
 
 def _columns(rows: Sequence[Json]) -> list[str]:
     """Choose the columns: id, name and state, then as many simple fields with values as fit."""
-    told = {name: None for row in rows for name, value in row.items() if _is_plain(value)}
-    first = [name for name in _FIRST if name in told]
-    rest = [name for name in told if name not in first and name not in _HIDDEN and not name.endswith("TS")]
+    candidates = {name: None for row in rows for name, value in row.items() if _is_plain(value)}
+    first = [name for name in _FIRST if name in candidates]
+    rest = [name for name in candidates if name not in first and name not in _HIDDEN and not name.endswith("TS")]
     return [*first, *rest][:MAX_COLUMNS]
 
 
@@ -157,7 +162,7 @@ def _link_to(row: Json) -> str | Markup:
     return tag("a", text, href=url) if url else text
 
 
-def _pages(pagination: Json | None) -> Markup:
+def _pagination_links(pagination: Json | None) -> Markup:
     names = [name for name in ("first", "previous", "next") if (pagination or {}).get(name)]
     if not names or pagination is None:
         return EMPTY

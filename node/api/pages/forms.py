@@ -11,7 +11,7 @@ import msgspec
 from node.api.pages.markup import EMPTY, Markup, join, tag
 
 Json = Mapping[str, Any]
-Find = Callable[[str], Json | None]
+SchemaLookup = Callable[[str], Json | None]
 
 _SCALARS = {"string": "text", "int": "number", "float": "number", "password": "password", "date": "text"}
 
@@ -40,25 +40,25 @@ def _filter_input(name: str, spec: Json, modifiers: Any, used: Any) -> Markup:
     return tag("input", name=key, value=value, placeholder="% for anything" if key != name else None)
 
 
-def create_form(body: Json, schema: Json | None, find: Find) -> Markup:
+def create_form(body: Json, schema: Json | None, find: SchemaLookup) -> Markup:
     """Return a form for a POST to this collection, if the caller may create one."""
     if schema is None or "POST" not in schema.get("collectionMethods", ()):
         return EMPTY
     if (schema.get("links") or {}).get("collection") not in (None, body["links"]["self"]):
         return EMPTY  # The list of a link: not all of them accept new resources.
     fields = {name: spec for name, spec in schema["resourceFields"].items() if spec.get("create")}
-    form = _sending("POST", str(body["links"]["self"]), "Create", _inputs(fields, {}, find))
+    form = _scripted_form("POST", str(body["links"]["self"]), "Create", _inputs(fields, {}, find))
     return tag("details", tag("summary", f"Create {schema['id']}"), form)
 
 
-def edit_form(body: Json, schema: Json | None, find: Find) -> Markup:
+def edit_form(body: Json, schema: Json | None, find: SchemaLookup) -> Markup:
     """Return a form for a PUT; the script sends only changed fields."""
     if schema is None or "PUT" not in schema.get("resourceMethods", ()):
         return EMPTY
     fields = {name: spec for name, spec in schema["resourceFields"].items() if spec.get("update")}
     if not fields:
         return EMPTY
-    form = _sending("PUT", str(body["links"]["self"]), "Save", _inputs(fields, body, find))
+    form = _scripted_form("PUT", str(body["links"]["self"]), "Save", _inputs(fields, body, find))
     return tag("details", tag("summary", "Edit"), form)
 
 
@@ -66,11 +66,11 @@ def delete_form(body: Json, schema: Json | None) -> Markup:
     """Return a button for a DELETE, which asks for confirmation."""
     if schema is None or "DELETE" not in schema.get("resourceMethods", ()):
         return EMPTY
-    form = _sending("DELETE", str(body["links"]["self"]), f"Delete {body.get('id')}", EMPTY)
+    form = _scripted_form("DELETE", str(body["links"]["self"]), f"Delete {body.get('id')}", EMPTY)
     return tag("details", tag("summary", "Delete"), form)
 
 
-def action_forms(body: Json, schema: Json | None, find: Find) -> Markup:
+def action_forms(body: Json, schema: Json | None, find: SchemaLookup) -> Markup:
     """Return a form for each action that is available now."""
     known = (schema or {}).get("resourceActions") or {}
     found = [
@@ -80,22 +80,22 @@ def action_forms(body: Json, schema: Json | None, find: Find) -> Markup:
     return join(tag("h2", "Actions"), tag("div", *found, class_="actions")) if found else EMPTY
 
 
-def _action_form(name: str, url: str, input_type: str | None, find: Find) -> Markup:
-    taken = None if input_type is None else find(input_type)
-    if taken is None:
-        return _sending("POST", url, name, EMPTY)
-    fields = {key: spec for key, spec in taken["resourceFields"].items() if spec.get("create")}
-    return tag("details", tag("summary", name), _sending("POST", url, name, _inputs(fields, {}, find)))
+def _action_form(name: str, url: str, input_type: str | None, find: SchemaLookup) -> Markup:
+    input_schema = None if input_type is None else find(input_type)
+    if input_schema is None:
+        return _scripted_form("POST", url, name, EMPTY)
+    fields = {key: spec for key, spec in input_schema["resourceFields"].items() if spec.get("create")}
+    return tag("details", tag("summary", name), _scripted_form("POST", url, name, _inputs(fields, {}, find)))
 
 
-def _sending(method: str, url: str, label: str, inputs: Markup) -> Markup:
+def _scripted_form(method: str, url: str, label: str, inputs: Markup) -> Markup:
     button = tag("button", label)
     result = tag("output", class_="result")
     # Without the script the form does nothing: it has no action attribute.
     return tag("form", inputs, button, result, data_method=method, data_url=url, class_="send")
 
 
-def _inputs(fields: Json, values: Json, find: Find) -> Markup:
+def _inputs(fields: Json, values: Json, find: SchemaLookup) -> Markup:
     rows = [_labelled(_label(name, spec), _input(name, spec, values.get(name), find)) for name, spec in fields.items()]
     return join(*rows)
 
@@ -109,7 +109,7 @@ def _labelled(label: str | Markup, control: Markup) -> Markup:
     return tag("label", tag("span", label), control)
 
 
-def _input(name: str, spec: Json, value: Any, find: Find) -> Markup:
+def _input(name: str, spec: Json, value: Any, find: SchemaLookup) -> Markup:
     kind = str(spec.get("type") or "string")
     default = spec.get("default")
     if kind == "boolean":
@@ -130,7 +130,7 @@ def _input(name: str, spec: Json, value: Any, find: Find) -> Markup:
     return tag("textarea", text, name=name, data_kind="json", placeholder=_example(kind, find), spellcheck="false")
 
 
-def _example(kind: str, find: Find) -> str:
+def _example(kind: str, find: SchemaLookup) -> str:
     """Return an example for a JSON field."""
     if kind.startswith("array["):
         return "[ … ]"

@@ -1,6 +1,7 @@
-"""Serves the web pages: index.html for each of their addresses, and the files that it loads.
+"""Serves the web UI, a single-page app: index.html for each of its routes, and its scripts and style sheets.
 
-scripts/build makes them of `node/web/src`.  They are public; what they show comes from the API, with the user's rights.
+scripts/build builds these files from `node/web/src`. They are public; all data comes from the API, with the user's
+permissions.
 """
 
 import gzip
@@ -14,14 +15,14 @@ from node.http.server.messages import Handler, Request, Response
 
 FOLDER = Path(__file__).parents[2] / "web" / "dist"
 MAX_FILES = 256
-"""Of the release, kept in memory once they were asked for."""
+"""Maximum number of asset files cached in memory."""
 
 POLICY = (
     "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; "
     "base-uri 'none'; form-action 'none'; frame-ancestors 'none'; "
     "require-trusted-types-for 'script'; trusted-types 'none'"
 )
-"""What the pages may load and do: only what this node serves, so that no text from elsewhere can run."""
+"""The Content-Security-Policy. It allows only what this node serves, so injected text cannot run."""
 
 _NOT_BUILT = b"""<!doctype html><html lang="en"><meta charset="utf-8"><title>Corral</title>
 <p>This node runs from a checkout in which the web pages are not built. Run <code>scripts/build</code>, then load this
@@ -38,19 +39,19 @@ _PAGE_HEADERS = (
 )
 
 
-def pages_or(other: Handler) -> Handler:
-    """Return a handler that gives browsers the web pages, and all others what `other` answers."""
+def with_web_ui(fallback: Handler) -> Handler:
+    """Return a handler that serves the web UI to browsers, and passes all other requests to `fallback`."""
 
     async def handle(request: Request) -> Response:
         if request.method not in ("GET", "HEAD") or not wants_html(request, parse_params(request.query)):
-            return await other(request)
+            return await fallback(request)
         page = FOLDER / "index.html"
         return Response(200, page.read_bytes() if page.exists() else _NOT_BUILT, _PAGE_HEADERS)
 
     return handle
 
 
-def answer_file(request: Request, name: str) -> Response | None:
+def asset_response(request: Request, name: str) -> Response | None:
     """Return a script or a style sheet of the pages; None if there is none of that name."""
     match = _HASHED.match(name)
     content = None if match is None else _read(FOLDER / f"{name}.gz")

@@ -11,7 +11,7 @@ from node.api.calls.call import Call
 from node.api.resources.output import Json
 from node.api.resources.parse import ResourcePath
 from node.auth import tickets
-from node.auth.ring import Signing
+from node.auth.ring import SigningKeys
 from node.config import VERSION
 from node.http.server.errors import ApiError
 from node.http.server.messages import Response
@@ -48,7 +48,7 @@ def _describe(call: Call, digest: str) -> Json:
     }
 
 
-def has_ticket(audited: AuditedRequest, keys: Signing, now: int) -> bool:
+def has_ticket(audited: AuditedRequest, keys: SigningKeys, now: int) -> bool:
     """Whether a request reads the package with a ticket for it."""
     token = dict(audited.params).get("token")
     if token is None or (audited.method, audited.path.id, audited.path.link) != ("GET", wheels.NAME, None):

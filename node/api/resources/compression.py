@@ -1,10 +1,10 @@
-"""Compresses large answers, unless their size could tell a stranger a secret that they have (the attack BREACH).
+"""Gzip compression of large responses, limited to those that are safe from the BREACH attack.
 
-Text that occurs twice makes a compressed answer shorter.  Who can choose text in an answer, and see how long it gets,
-can guess a secret in the same answer letter by letter.  Such text comes from the query, which answers repeat in their
-links and filters and which a page of another site can choose; from bodies; and from people of other environments, whose
-resources an administrator may list together with secrets.  So only reads of one environment are compressed, and only
-those without free text in the query.
+Repeated text compresses better, so an attacker who can inject text into a response and observe its size can guess a
+secret in it character by character. Text can be injected through the query (responses echo it in links and filters, and
+a cross-site page can choose it), through request bodies, and by users of other environments, whose resources an
+administrator may list together with secrets. So only reads of a single environment are compressed, and only those
+without free text in the query.
 """
 
 import re
@@ -20,13 +20,13 @@ from node.http.server.messages import Request, Response
 from node.ports import Offload
 
 SMALL_BYTES = 4 * 1024
-"""Answers up to this size fit into a few packets as they are."""
+"""Responses up to this size are not compressed: they already fit into a few packets."""
 QUICK_BYTES = 64 * 1024
-"""Answers up to this size are compressed in the event loop, larger ones in a thread."""
+"""Responses up to this size are compressed in the event loop, larger ones in a thread."""
 LEVEL = 1
-"""Higher levels save a tenth of the size, and take up to four times as long."""
+"""The zlib level. Higher ones save a tenth of the size, and take up to four times as long."""
 MAX_WAITING = 4
-"""Answers that wait for the thread, with all their memory; further ones are sent as they are."""
+"""Maximum number of responses queued in memory for the thread; further ones are sent uncompressed."""
 GZIP_FORMAT = 31
 """The `wbits` of zlib for gzip's header with the largest window."""
 
@@ -35,14 +35,14 @@ _REFUSED = re.compile(r"q=0(\.0*)?\Z")
 
 
 class Compressor:
-    """Compresses the answers of one node, one large answer at a time."""
+    """Compresses a node's API responses, one large response at a time."""
 
     def __init__(self, offload: Offload = trio.to_thread.run_sync) -> None:
         self._offload = offload
         self._thread = trio.CapacityLimiter(1)
 
     async def compress(self, request: Request, call: Call | None, params: Params, response: Response) -> Response:
-        """Return the answer compressed, if that is allowed and worth it."""
+        """Return the response, compressed if that is safe and worthwhile."""
         is_read = request.method in ("GET", "HEAD") and call is not None and call.scope is not None
         is_large = len(response.body) > SMALL_BYTES and ("Content-Type", JSON) in response.headers
         if not is_read or not is_large or not all(_is_harmless(*each) for each in params):

@@ -21,7 +21,7 @@ from node.state.rules.bounds import MAX_VALUES
 Mode = Literal["create", "update"]
 
 MAX_ITEMS = MAX_VALUES
-"""In one array or map: no row has room for more, and this refusal can name the field."""
+"""Maximum entries in one array or map. No row can hold more, and checking here lets the error name the field."""
 MAX_TEXT = 64 * 1024
 """The longest text for fields without a limit of their own."""
 MAX_KEY = 1024
@@ -39,7 +39,7 @@ def read_input(definition: Definition, data: Mapping[str, Any], mode: Mode, call
         if not may_set(spec, mode, call.role):
             continue
         if name in data:
-            _take(name, spec, None if _is_unnamed(name, spec, data[name], mode) else data[name], wanted, call)
+            _read_field(name, spec, None if _is_unnamed(name, spec, data[name], mode) else data[name], wanted, call)
         if mode == "create" and name not in wanted and spec.default is not None:
             wanted[name] = spec.default
         if mode == "create" and spec.required and wanted.get(name) is None:
@@ -59,7 +59,7 @@ def may_set(spec: Field, mode: Mode, role: str) -> bool:
     return spec.create and (role in ADMIN_ROLES or not spec.admin_create)
 
 
-def _take(name: str, spec: Field, value: Any, wanted: Input, call: Call) -> None:
+def _read_field(name: str, spec: Field, value: Any, wanted: Input, call: Call) -> None:
     if value is None and spec.default is not None and not spec.nullable:
         return  # Clients send null for what they do not set: a new resource gets the default, an existing one keeps it.
     if value is None:
@@ -80,7 +80,7 @@ def convert(type_: str, value: Any, name: str, spec: Field, call: Call) -> Any:
         return _SCALARS[type_](value, name, spec)
     definition = BY_ID.get(type_)
     if definition is None or not isinstance(value, Mapping):
-        raise _wrong_kind(name, f"an object of type {type_}", value)
+        raise _invalid_type(name, f"an object of type {type_}", value)
     return read_input(definition, value, "create", call)
 
 
@@ -92,7 +92,7 @@ def _convert_wrapped(wrapper: str, inner: str, value: Any, name: str, spec: Fiel
         _check_size(items, name, spec.max_items or MAX_ITEMS)
         return [convert(inner, item, name, spec, call) for item in items]
     if not isinstance(value, Mapping):
-        raise _wrong_kind(name, "an object", value)
+        raise _invalid_type(name, "an object", value)
     _check_size(value, name)
     if any(len(key) > MAX_KEY for key in value):
         raise ApiError("MaxLengthExceeded", f"a name in {name} has more than {MAX_KEY} characters", field=name)
@@ -118,7 +118,7 @@ def _to_text(value: Any, name: str, spec: Field) -> str:
     elif isinstance(value, int | float):
         value = str(value)
     if not isinstance(value, str):
-        raise _wrong_kind(name, "text", value)
+        raise _invalid_type(name, "text", value)
     longest = spec.max_length or MAX_TEXT
     if len(value) > longest:
         raise ApiError("MaxLengthExceeded", f"{name} has more than {longest} characters", field=name)
@@ -141,7 +141,7 @@ def _to_int(value: Any, name: str, spec: Field) -> int:
     if is_digits or is_whole:
         value = int(value)
     if isinstance(value, bool) or not isinstance(value, int) or not -(2**63) <= value < 2**63:
-        raise _wrong(name, "a whole number", value)
+        raise _invalid_value(name, "a whole number", value)
     if spec.min is not None and value < spec.min:
         raise ApiError("MinLimitExceeded", f"{name} is at least {spec.min}", field=name)
     if spec.max is not None and value > spec.max:
@@ -153,7 +153,7 @@ def _to_boolean(value: Any, name: str, spec: Field) -> bool:
     if isinstance(value, str):
         value = {"true": True, "false": False}.get(value.lower(), value)
     if not isinstance(value, bool):
-        raise _wrong(name, "true or false", value)
+        raise _invalid_value(name, "true or false", value)
     return value
 
 
@@ -179,7 +179,7 @@ def _to_json(value: Any, name: str, spec: Field) -> Any:
             case float() as number if math.isfinite(number):
                 pass
             case other:
-                raise _wrong(name, "numbers of at most 64 bits", other)
+                raise _invalid_value(name, "numbers of at most 64 bits", other)
     return value
 
 
@@ -207,11 +207,11 @@ def _check_size(items: Any, name: str, most: int = MAX_ITEMS) -> None:
         raise ApiError("MaxLimitExceeded", f"{name} has more than {most} entries", field=name)
 
 
-def _wrong(name: str, expected: str, value: Any) -> ApiError:
+def _invalid_value(name: str, expected: str, value: Any) -> ApiError:
     return ApiError("InvalidFormat", f"{name}: expected {expected}, got {str(value)[:60]!r}", field=name)
 
 
-def _wrong_kind(name: str, expected: str, value: Any) -> ApiError:
-    """Leave out the value: a password in the wrong format must not get into a log."""
+def _invalid_type(name: str, expected: str, value: Any) -> ApiError:
+    """Return an error that omits the value: a malformed password must not reach a log."""
     kind = "an object" if isinstance(value, Mapping) else "a list" if isinstance(value, list) else "a single value"
     return ApiError("InvalidFormat", f"{name}: expected {expected}, got {kind}", field=name)

@@ -1,4 +1,4 @@
-"""Collections: filters, order and pages (docs/api.md, "Types")."""
+"""Filtering, sorting and pagination of API collections (docs/api.md, "Types")."""
 
 import re
 from collections.abc import Callable, Iterable, Sequence
@@ -62,7 +62,7 @@ async def list_rows(call: Call, definition: Definition, rows: Iterable[Any], par
     limit, start = _limit_of(params), _start_of(params)
     most = None if sort is not None or limit is None else start + limit + 1
     only = chosen_fields(call, definition, values_named(params, "fields"))
-    chosen = await _choose(call, definition, rows, filters, most)
+    chosen = await _select_rows(call, definition, rows, filters, most)
     if sort is not None:
         name, is_reverse = sort
         # The values of a row may cost as much as all of its output.
@@ -73,7 +73,7 @@ async def list_rows(call: Call, definition: Definition, rows: Iterable[Any], par
     includes = list(dict.fromkeys(values_named(params, "include")))
     writer, data = ResourceWriter(is_list=True), []
     async for row in with_checkpoints(page, RENDERED_AT_A_TIME):
-        resource = await render_whole(call, definition, row, includes, writer, only=only)
+        resource = await render_with_includes(call, definition, row, includes, writer, only=only)
         data.append(writer.count(await encode_in_pieces(resource)) if includes else writer.write(resource))
     return {
         "type": "collection",
@@ -82,15 +82,15 @@ async def list_rows(call: Call, definition: Definition, rows: Iterable[Any], par
         "createTypes": {},
         "actions": {},
         "data": data,
-        "sortLinks": {name: _with(self_url, [("sort", name)]) for name in _filterable(definition)},
+        "sortLinks": {name: _with_query(self_url, [("sort", name)]) for name in _filterable(definition)},
         "pagination": pagination,
-        "sort": None if sort is None else _sort_shape(sort, params, self_url),
-        "filters": _filters_shape(definition, filters),
+        "sort": None if sort is None else _render_sort(sort, params, self_url),
+        "filters": _render_filters(definition, filters),
         "createDefaults": {},
     }
 
 
-async def _choose(
+async def _select_rows(
     call: Call, definition: Definition, rows: Iterable[Any], filters: Sequence[QueryFilter], most: int | None
 ) -> list[Any]:
     """Return the rows that the caller may see and the filters select, at most `most`."""
@@ -103,7 +103,7 @@ async def _choose(
     return chosen
 
 
-async def render_whole(
+async def render_with_includes(
     call: Call,
     definition: Definition,
     row: Any,
@@ -112,7 +112,7 @@ async def render_whole(
     *,
     only: frozenset[str] | None,
 ) -> Json:
-    """Return a resource with those that it includes."""
+    """Render a resource with the linked resources named in `includes` embedded."""
     resource = render(call, definition, row, only=only)
     if includes:
         resource |= await embed(call, definition_of_row(row, definition), row, includes, writer)
@@ -172,14 +172,14 @@ async def _matches(call: Call, definition: Definition, row: Any, filters: Sequen
     values = _values(call, definition, row)
     for item in filters:
         value = values.get(item.field)
-        if not _holds(item, definition.fields[item.field], value):
+        if not _matches_filter(item, definition.fields[item.field], value):
             return False
         if isinstance(value, str) and len(value) > LONG_TEXT:
             await trio.lowlevel.checkpoint()
     return True
 
 
-def _holds(condition: QueryFilter, spec: Field, value: Any) -> bool:
+def _matches_filter(condition: QueryFilter, spec: Field, value: Any) -> bool:
     have = comparable(spec, condition.field, value)
     if condition.modifier in ("null", "notnull"):
         return (have is None) == (condition.modifier == "null")
@@ -194,11 +194,11 @@ def _holds(condition: QueryFilter, spec: Field, value: Any) -> bool:
 
 
 def comparable(spec: Field, name: str, value: Any) -> Any:
-    """Convert a stored value, or one in a query, to a comparable one; None if it is none of the field's."""
+    """Normalize a stored or queried value for comparison; return None if it is invalid for the field."""
     if value is None:
         return None
     if name == "resourceId":
-        return str(value)  # A reference to any type: its letters matter.
+        return str(value)  # A reference to any type, so the id's type prefix matters.
     if (name == "id" and spec.type != "string") or spec.type.startswith("reference["):
         text = str(value)
         is_name = not text[:1].isdigit() or "!" in text
@@ -240,7 +240,7 @@ def _find(part: str, text: str, start: int, end: int) -> int:
     """Return the first position of `part` between two positions, or -1; `_` in it is any character."""
     if "_" not in part:
         return text.find(part, start, end)
-    fits, other = _fits_of(part)
+    fits, other = _match_masks(part)
     ends, last = 0, 1 << (len(part) - 1)
     for place in range(start, end):
         # Bit n is set if the first n + 1 characters of the part match up to here.
@@ -251,7 +251,7 @@ def _find(part: str, text: str, start: int, end: int) -> int:
 
 
 @lru_cache(maxsize=16)
-def _fits_of(part: str) -> tuple[dict[str, int], int]:
+def _match_masks(part: str) -> tuple[dict[str, int], int]:
     """Return a bit mask for each character of the part with the positions that it matches, and one for all others."""
     other = sum(1 << place for place, want in enumerate(part) if want == "_")
     fits = dict.fromkeys(part, other)
@@ -263,10 +263,10 @@ def _fits_of(part: str) -> tuple[dict[str, int], int]:
 _COMPARE: dict[str, Callable[[Any, Any], bool]] = {
     "eq": lambda have, want: bool(have == want),
     "ne": lambda have, want: bool(have != want),
-    "lt": lambda have, want: _ordered(have, want) and bool(have < want),
-    "lte": lambda have, want: _ordered(have, want) and bool(have <= want),
-    "gt": lambda have, want: _ordered(have, want) and bool(have > want),
-    "gte": lambda have, want: _ordered(have, want) and bool(have >= want),
+    "lt": lambda have, want: _are_comparable(have, want) and bool(have < want),
+    "lte": lambda have, want: _are_comparable(have, want) and bool(have <= want),
+    "gt": lambda have, want: _are_comparable(have, want) and bool(have > want),
+    "gte": lambda have, want: _are_comparable(have, want) and bool(have >= want),
 }
 _ON_TEXT: dict[str, Callable[[str, str], bool]] = {
     "prefix": lambda have, want: have.lower().startswith(want.lower()),
@@ -276,7 +276,7 @@ _ON_TEXT: dict[str, Callable[[str, str], bool]] = {
 """Conditions that compare the text, even if it looks like an id."""
 
 
-def _ordered(have: Any, want: Any) -> bool:
+def _are_comparable(have: Any, want: Any) -> bool:
     return isinstance(have, str) == isinstance(want, str)
 
 
@@ -307,10 +307,10 @@ def _sort_key(value: Any) -> _Key:
     return (2, str(value), "") if number is None else (1, number, str(value))
 
 
-def _sort_shape(sort: tuple[str, bool], params: Params, self_url: str) -> Json:
+def _render_sort(sort: tuple[str, bool], params: Params, self_url: str) -> Json:
     name, is_reverse = sort
     kept = [(key, value) for key, value in params if key not in ("order", "marker")]
-    turned = _with(self_url, [*kept, ("order", "asc" if is_reverse else "desc")])
+    turned = _with_query(self_url, [*kept, ("order", "asc" if is_reverse else "desc")])
     return {"name": name, "order": "desc" if is_reverse else "asc", "reverse": turned}
 
 
@@ -335,7 +335,7 @@ def page_of(rows: Sequence[Any], params: Params, self_url: str) -> tuple[Sequenc
     kept = [(key, value) for key, value in params if key != "marker"]
 
     def link(offset: int) -> str:
-        return _with(self_url, [*kept, ("marker", f"m{offset}")] if offset else kept)
+        return _with_query(self_url, [*kept, ("marker", f"m{offset}")] if offset else kept)
 
     is_partial = len(rows) > start + limit
     pagination = _pagination(
@@ -351,7 +351,7 @@ def _pagination(limit: int, *, first: str | None = None, previous: str | None = 
     return {"first": first, "previous": previous, "next": next_, "limit": limit, "total": None, "partial": False}
 
 
-def _filters_shape(definition: Definition, filters: Sequence[QueryFilter]) -> Json:
+def _render_filters(definition: Definition, filters: Sequence[QueryFilter]) -> Json:
     shape: Json = dict.fromkeys(_filterable(definition))
     for item in filters:
         shape[item.field] = [*(shape[item.field] or []), {"value": item.value, "modifier": item.modifier}]
@@ -362,5 +362,5 @@ def _param(params: Params, name: str) -> str | None:
     return next((value for key, value in params if key == name), None)
 
 
-def _with(url: str, params: Params) -> str:
+def _with_query(url: str, params: Params) -> str:
     return f"{url}?{urlencode(params)}" if params else url

@@ -1,4 +1,8 @@
-"""The methods of the API for resources of any type."""
+"""Generic GET, POST, PUT and DELETE for API resources, driven by each type's `Definition`.
+
+The `read_` functions return the response. The `plan_` functions validate a write, and return what node.api.v1 then
+submits or runs.
+"""
 
 from collections.abc import Mapping
 from dataclasses import replace
@@ -8,21 +12,21 @@ import msgspec
 
 from node.api.calls.call import Call
 from node.api.calls.ids import format_id
-from node.api.definitions import BY_ID, changed_as, definition_of_row
+from node.api.definitions import BY_ID, definition_for_changes, definition_of_row
 from node.api.definitions.definition import Action, Creation, Deferred, Definition, Effect, File, Input
-from node.api.definitions.rights import READING, may_act
+from node.api.definitions.rights import ACTIONS_FOR_ALL_ROLES, may_act
 from node.api.resources.inputs import read_input
-from node.api.resources.listing import Params, list_rows, render_whole, values_named
+from node.api.resources.listing import Params, list_rows, render_with_includes, values_named
 from node.api.resources.output import (
     Json,
     ResourceWriter,
     as_role,
+    available_actions,
     chosen_fields,
     follow,
     id_of,
     is_visible,
     link_named,
-    offered,
     render,
     rights,
     role_for,
@@ -51,12 +55,16 @@ class Submission(msgspec.Struct, frozen=True):
     """The changed row; None if a new one is created."""
     status: int
     reveal: Mapping[str, Any]
+    """Values shown in this response only, such as a new secret."""
     identity: str | None = None
     """Identifies the created row, if it has no number."""
 
 
 class Operation(msgspec.Struct, frozen=True):
-    """An operation of this node; its result is the answer, or the resource if it is empty."""
+    """An action that runs on this node instead of being submitted as a command.
+
+    Its result is the response; if the result is empty, the resource is returned.
+    """
 
     action: Action
     data: Input
@@ -83,7 +91,7 @@ async def prepare(call: Call, definition: Definition, text: str | None, method: 
 
 async def read_collection(call: Call, definition: Definition, params: Params) -> Json:
     """GET /TYPE."""
-    require(call, definition, "r", "GET")
+    require_permission(call, definition, "r", "GET")
     if definition.is_socket:
         url = call.urls.collection(definition.plural).replace("http", "ws", 1)
         raise ApiError("Upgrade Required", f"this is a websocket: open {url}?eventNames=resource.change")
@@ -93,17 +101,17 @@ async def read_collection(call: Call, definition: Definition, params: Params) ->
 
 async def read_one(call: Call, definition: Definition, text: str, params: Params) -> Json:
     """GET /TYPE/ID."""
-    require(call, definition, "r", "GET")
+    require_permission(call, definition, "r", "GET")
     row = find_row(call, definition, text)
     only = chosen_fields(call, definition, values_named(params, "fields"))
     if includes := values_named(params, "include"):
-        return await render_whole(call, definition, row, includes, ResourceWriter(), only=only)
+        return await render_with_includes(call, definition, row, includes, ResourceWriter(), only=only)
     return render(call, definition, row, only=only)
 
 
 async def read_link(call: Call, definition: Definition, text: str, name: str, params: Params) -> Json | Response:
     """GET /TYPE/ID/LINK: the linked resource, a list of them, or a file."""
-    require(call, definition, "r", "GET")
+    require_permission(call, definition, "r", "GET")
     row = find_row(call, definition, text)
     file = next((file for file in definition.files if file.name.lower() == name.lower()), None)
     if file is not None:
@@ -128,7 +136,7 @@ def _headers_of(file: File) -> tuple[tuple[str, str], ...]:
 
 def plan_create(call: Call, definition: Definition, data: Mapping[str, Any]) -> Submission:
     """POST /TYPE."""
-    require(call, definition, "c", "POST")
+    require_permission(call, definition, "c", "POST")
     if definition.create is None:
         not_allowed("POST", definition)
     creation: Creation = definition.create(call, read_input(definition, data, "create", as_role(call, definition)))
@@ -148,9 +156,9 @@ def plan_create_child(call: Call, definition: Definition, text: str, name: str, 
 
 def plan_update(call: Call, definition: Definition, text: str, data: Mapping[str, Any]) -> Submission | Json:
     """PUT /TYPE/ID; without changes, answer at once."""
-    require(call, definition, "u", "PUT")
+    require_permission(call, definition, "u", "PUT")
     row = find_row(call, definition, text)
-    definition = changed_as(row, definition)
+    definition = definition_for_changes(row, definition)
     if definition.update is None:
         not_allowed("PUT", definition)
     _check_may_change(call, definition, row)
@@ -162,9 +170,9 @@ def plan_update(call: Call, definition: Definition, text: str, data: Mapping[str
 
 def plan_delete(call: Call, definition: Definition, text: str) -> Submission | Json:
     """DELETE /TYPE/ID; if the resource is being removed already, return it as it is."""
-    require(call, definition, "d", "DELETE")
+    require_permission(call, definition, "d", "DELETE")
     row = find_row(call, definition, text)
-    definition = changed_as(row, definition)
+    definition = definition_for_changes(row, definition)
     if definition.delete is None:
         not_allowed("DELETE", definition)
     _check_may_change(call, definition, row)
@@ -182,7 +190,7 @@ def plan_action(
     call: Call, definition: Definition, text: str, name: str, data: Mapping[str, Any]
 ) -> Submission | Operation | Json:
     """POST /TYPE/ID?action=NAME."""
-    require(call, definition, "r", "GET")
+    require_permission(call, definition, "r", "GET")
     row = find_row(call, definition, text)
     definition = definition_of_row(row, definition)
     action = next((one for one in definition.actions if one.name == name.lower()), None)
@@ -192,7 +200,7 @@ def plan_action(
     if action.later is not None:
         raise ApiError("ActionNotAvailable", f"{name}: {action.later}")
     state = render(call, definition, row).get("state", "active")
-    if action not in offered(call, definition, row, state):
+    if action not in available_actions(call, definition, row, state):
         states = ", ".join(sorted(action.states))
         detail = f"{action.name} is possible on some {definition.plural} in state {states}; this one is {state}"
         raise ApiError("Conflict", detail)
@@ -207,7 +215,7 @@ def plan_action(
 def _check_may_act(call: Call, definition: Definition, action: Action, row: Any) -> None:
     if action.local_only and not call.caller.is_local:
         raise ApiError("Forbidden", f"{action.name} is possible on the host itself only, over the unix socket")
-    if action.name not in READING:
+    if action.name not in ACTIONS_FOR_ALL_ROLES:
         _check_may_change(call, definition, row)
     if not may_act(definition, action, role_for(call, definition)):
         raise ApiError("Forbidden", f"your role here does not include {action.name} of {definition.plural}")
@@ -264,10 +272,10 @@ def render_changed(call: Call, change: Submission, made_id: int) -> Json:
     return render(call, change.definition, row, change.reveal)
 
 
-def require(call: Call, definition: Definition, letter: str, method: str) -> None:
+def require_permission(call: Call, definition: Definition, letter: str, method: str) -> None:
     """Raise 404 if the caller's schemas lack the type, 405 if the caller lacks the right."""
     if not is_visible(call, definition):
-        raise ApiError("Not Found", definition.whom_to_ask)
+        raise ApiError("Not Found", definition.access_hint)
     if letter not in rights(call, definition):
         not_allowed(method, definition)
 

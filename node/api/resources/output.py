@@ -1,4 +1,4 @@
-"""Rows as JSON: `id`, `type`, `links`, `actions`, then the fields by name."""
+"""Renders state rows as API resources in JSON: `id`, `type`, `links`, `actions`, then the fields by name."""
 
 import difflib
 from collections.abc import Iterable, Iterator, Mapping
@@ -17,7 +17,7 @@ from node.api.calls.times import format_time
 from node.api.definitions import BY_ID, DEFINITIONS, LINKED_ONLY, definition_of_row, listed_types
 from node.api.definitions.definition import Action, Definition, Relationship, Role, Values
 from node.api.definitions.projects import PROJECT
-from node.api.definitions.rights import ADMIN_ROLES, READING, letters_of, may_act
+from node.api.definitions.rights import ACTIONS_FOR_ALL_ROLES, ADMIN_ROLES, may_act, permissions_of
 from node.http.server.errors import ApiError
 from node.runtime.checkpoints import RENDERED_AT_A_TIME, filter_rows, finish, with_checkpoints
 
@@ -27,10 +27,10 @@ ALWAYS = ("id", "type")
 URLS = ("links", "actions")
 REVISION = "revision"
 """A name in `fields` for a value that no type has as a field; clients send it back in If-Match."""
-MAX_GUESSED = 60
+MAX_QUOTED_CHARS = 60
 """The characters of an unknown name that are quoted, and compared with the known ones."""
-MAX_ANSWER_BYTES = 48 * 1024 * 1024
-"""The size of all resources in one answer, which is held in memory twice while it is put together."""
+MAX_RESPONSE_BYTES = 48 * 1024 * 1024
+"""Maximum size of all resources in one response, which is held in memory twice while it is assembled."""
 
 
 def render(
@@ -51,7 +51,7 @@ def render(
     if reveal:
         values = {**values, **reveal}
     role = role_for(call, definition)
-    identity = None if definition.is_fleeting else id_of(definition, row)
+    identity = None if definition.is_ephemeral else id_of(definition, row)
     resource: Json = {"id": identity, "type": definition.shown_as or definition.id}
     if only is None or not only.isdisjoint(URLS):
         urls = _urls(call, definition, row, identity, values.get("state", "active"))
@@ -67,11 +67,11 @@ def render(
 
 
 def _revision(call: Call, definition: Definition, values: Values) -> str:
-    """Return a digest of what people can set, so that it stays the same while only the state of a resource moves."""
+    """Return a digest of the writable fields, so that a mere change of state keeps the revision."""
     names = _columns(definition.id, role_for(call, definition), None).names
     fields = ((name, definition.fields.get(name)) for name in names)
-    told = [(name, values.get(name)) for name, spec in fields if spec is not None and (spec.create or spec.update)]
-    return blake2b(msgspec.json.encode(told, order="deterministic"), digest_size=8).hexdigest()
+    writable = [(name, values.get(name)) for name, spec in fields if spec is not None and (spec.create or spec.update)]
+    return blake2b(msgspec.json.encode(writable, order="deterministic"), digest_size=8).hexdigest()
 
 
 def check_revision(call: Call, asked: Definition, row: Any, wanted: str) -> None:
@@ -85,12 +85,14 @@ def check_revision(call: Call, asked: Definition, row: Any, wanted: str) -> None
 
 def _urls(call: Call, definition: Definition, row: Any, identity: str | None, state: str) -> Json:
     """Return a resource's links and actions."""
-    if definition.is_fleeting:
+    if definition.is_ephemeral:
         return {"links": {}, "actions": {}}
     self_url = collection_url(call, definition)
     if identity is not None:
         self_url = f"{self_url}/{identity}"
-    actions = {action.name: f"{self_url}/?action={action.name}" for action in offered(call, definition, row, state)}
+    actions = {
+        action.name: f"{self_url}/?action={action.name}" for action in available_actions(call, definition, row, state)
+    }
     return {"links": _links(call, definition, row, self_url), "actions": actions}
 
 
@@ -105,9 +107,9 @@ def chosen_fields(call: Call, asked: Definition, given: Iterable[str]) -> frozen
     known = {name for one in listed_types(asked) for name in _columns(one.id, role_for(call, one), None).names}
     known |= {*ALWAYS, *URLS, REVISION}
     if unknown := sorted(names - known):
-        near = difflib.get_close_matches(unknown[0][:MAX_GUESSED], sorted(known), n=1, cutoff=0.5)
+        near = difflib.get_close_matches(unknown[0][:MAX_QUOTED_CHARS], sorted(known), n=1, cutoff=0.5)
         hint = f"did you mean {near[0]}?" if near else f"see {call.urls.collection('schemas')}/{asked.id}"
-        detail = f"a {asked.id} has no field {unknown[0][:MAX_GUESSED]!r}: {hint}"
+        detail = f"a {asked.id} has no field {unknown[0][:MAX_QUOTED_CHARS]!r}: {hint}"
         raise ApiError("InvalidOption", detail, field="fields", status=400)
     return names
 
@@ -134,7 +136,7 @@ class _Columns(msgspec.Struct, frozen=True):
     """For each name the one under which a definition returns the value: `created` for `createdTS`."""
     defaults: tuple[Any, ...]
     dates: tuple[str, ...]
-    """The names of those that are shown as text."""
+    """The names of the timestamp fields that are formatted as text."""
 
 
 @lru_cache(maxsize=512)
@@ -157,7 +159,7 @@ def _links(call: Call, definition: Definition, row: Any, self_url: str) -> Json:
     links: Json = {"self": self_url}
     if definition is PROJECT:
         return {**links, **_project_links(call, self_url)}
-    for link, path in _visible_links(definition, call.role, _is_ruling(call)):
+    for link, path in _visible_links(definition, call.role, _acts_as_admin(call)):
         is_certain = link.many or link.prepare is not None
         if is_certain or (link.follow(call, row) is not None if link.exists is None else link.exists(row)):
             links[link.name] = f"{self_url}/{path}"
@@ -167,14 +169,14 @@ def _links(call: Call, definition: Definition, row: Any, self_url: str) -> Json:
 
 
 @cache
-def _visible_links(definition: Definition, role: Role, is_ruling: bool) -> tuple[tuple[Relationship, str], ...]:
+def _visible_links(definition: Definition, role: Role, acts_as_admin: bool) -> tuple[tuple[Relationship, str], ...]:
     """Return the links to types that the caller can see, with the last part of their URLs."""
     named = sorted(definition.links, key=lambda link: link.name)
     kinds = ((link, BY_ID[link.type]) for link in named)
     return tuple(
         (link, link.name.lower())
         for link, target in kinds
-        if letters_of(target, _role_among(target, role, is_ruling)) is not None
+        if permissions_of(target, _role_among(target, role, acts_as_admin)) is not None
     )
 
 
@@ -189,7 +191,9 @@ def _possible_actions(definition: Definition, role: Role, state: str) -> tuple[A
 def _project_links(call: Call, self_url: str) -> Json:
     """Return a project's links: its relationships, then the types that can be listed in it."""
     relations = {*LINKED_ONLY, *(link.name for link in PROJECT.links)}
-    inside = (one for one in DEFINITIONS if "project" in one.acl or (one.is_admins and call.caller.kind == "admin"))
+    inside = (
+        one for one in DEFINITIONS if "project" in one.acl or (one.keeps_admin_rights and call.caller.kind == "admin")
+    )
     listable = {definition.plural for definition in inside if is_listable(call, definition)} - relations
     names = [*sorted(relations), *sorted(listable)]
     return {name: f"{self_url}/{name.lower()}" for name in names}
@@ -197,7 +201,7 @@ def _project_links(call: Call, self_url: str) -> Json:
 
 def is_visible(call: Call, definition: Definition) -> bool:
     """Whether the caller's schemas have the type."""
-    return letters_of(definition, role_for(call, definition)) is not None
+    return permissions_of(definition, role_for(call, definition)) is not None
 
 
 def is_listable(call: Call, definition: Definition) -> bool:
@@ -205,24 +209,24 @@ def is_listable(call: Call, definition: Definition) -> bool:
 
 
 def rights(call: Call, definition: Definition) -> str:
-    """Return the caller's rights on a type, as letters."""
-    return letters_of(definition, role_for(call, definition)) or ""
+    """Return the caller's permissions on a type, as letters out of `crud`."""
+    return permissions_of(definition, role_for(call, definition)) or ""
 
 
 def role_for(call: Call, definition: Definition) -> Any:
     """Return the role for a type; administrators keep theirs for types such as projects, in any scope."""
-    return _role_among(definition, call.role, _is_ruling(call))
+    return _role_among(definition, call.role, _acts_as_admin(call))
 
 
-def _role_among(definition: Definition, role: Role, is_ruling: bool) -> Role:
-    return "admin" if definition.is_admins and is_ruling else role
+def _role_among(definition: Definition, role: Role, acts_as_admin: bool) -> Role:
+    return "admin" if definition.keeps_admin_rights and acts_as_admin else role
 
 
-def _is_ruling(call: Call) -> bool:
+def _acts_as_admin(call: Call) -> bool:
     return call.caller.kind == "admin" and not call.is_viewed
 
 
-def offered(call: Call, definition: Definition, row: Any, state: str) -> list[Action]:
+def available_actions(call: Call, definition: Definition, row: Any, state: str) -> list[Action]:
     """Return the actions that are shown to this caller now."""
     possible = _possible_actions(definition, role_for(call, definition), state)
     may_change = bool(possible) and definition.may_change(call, row) and why_read_only(call, row) is None
@@ -231,7 +235,7 @@ def offered(call: Call, definition: Definition, row: Any, state: str) -> list[Ac
         for action in possible
         if action.when(call, row)
         and (call.caller.is_local if action.local_only else action.why_forbidden(call, row) is None)
-        and (may_change or action.local_only or action.name in READING)
+        and (may_change or action.local_only or action.name in ACTIONS_FOR_ALL_ROLES)
     ]
 
 
@@ -255,25 +259,26 @@ def is_shown(call: Call, definition: Definition, row: Any) -> bool:
 def is_includeable(call: Call, link: Relationship) -> bool:
     """Whether `include=` may name the link: it must lead to resources that do not depend on the caller."""
     target = BY_ID[link.type]
-    return is_visible(call, target) and not target.is_fleeting
+    return is_visible(call, target) and not target.is_ephemeral
 
 
 LARGE_BYTES = 1024 * 1024
 MAX_WRITTEN_BYTES = 256 * 1024 * 1024
-"""The size of all answers that are being written at one time; beyond that, large ones are refused."""
+"""Maximum total size of all responses being serialized at once; beyond it, large ones are rejected."""
 TOO_MANY_LARGE = "too many large answers at once: try again in a moment, or ask for fewer rows (limit=100)"
 
 
 @dataclass(slots=True, eq=False, weakref_slot=True)
 class ResourceWriter:
-    """Writes resources as JSON one by one, since a whole answer could take long; limits the total size."""
+    """Serializes the resources of one response one by one, to keep each step short, and limits their total size."""
 
-    left: int = MAX_ANSWER_BYTES
+    left: int = MAX_RESPONSE_BYTES
+    """Bytes that the response may still grow by."""
     written: int = 0
     is_list: bool = False
     """Whether it also writes the resources that include others; those others then count twice."""
     _included: int = 0
-    """Bytes that are still to be copied: refuse before that, since it would be a long step for nothing."""
+    """Bytes of included resources still to be copied into their parent; lets the size check fail before that copy."""
 
     def __post_init__(self) -> None:
         _WRITERS.add(self)
@@ -283,16 +288,15 @@ class ResourceWriter:
         return self.count(msgspec.json.encode(resource), is_included=is_included)
 
     def count(self, text: bytes, *, is_included: bool = False) -> msgspec.Raw:
-        """The same for a resource that is JSON already."""
+        """Count an already serialized resource against the limits; raise ApiError if the response gets too large."""
         self.left -= len(text)
         self.written += len(text)
         self._included = self._included + len(text) if is_included and self.is_list else 0
         if self.written > LARGE_BYTES and sum(each.written for each in _WRITERS) > MAX_WRITTEN_BYTES:
             raise ApiError("Service Unavailable", TOO_MANY_LARGE, extra={"mayHaveHappened": True})
         if self.left < self._included:
-            detail = (
-                f"the answer has more than {MAX_ANSWER_BYTES >> 20} MiB: ask for fewer rows (limit=100), or no include"
-            )
+            detail = f"the answer has more than {MAX_RESPONSE_BYTES >> 20} MiB"
+            detail += ": ask for fewer rows (limit=100), or no include"
             raise ApiError("MaxLimitExceeded", detail, field="limit")
         return msgspec.Raw(text)
 

@@ -16,8 +16,10 @@ MAX_PARAMS = 256
 METHODS = ("GET", "POST", "PUT", "DELETE")
 
 MAX_BODY_VALUES = 20_000
-"""Each is converted and checked before the bounds of a row apply.  Clients send whole resources back, and a service has
-its launch configs three times during an upgrade."""
+"""Maximum number of values in a JSON body; each is converted and validated before a row's limits apply.
+
+Clients send whole resources back, and a service has its launch configs three times during an upgrade.
+"""
 MAX_FRACTIONS = 10_000
 """Numbers with a fraction or an exponent in a body, which take up to 6 µs each to parse."""
 MAX_FORM_BYTES = 64 * 1024

@@ -110,7 +110,7 @@ def find_schema(call: Call, name: str) -> Json:
     """Return the schema of a type, ignoring case; 404 if the caller's role lacks it."""
     definition = BY_PATH.get(name.lower())
     if definition is None or not is_visible(call, definition):
-        why = definition.whom_to_ask if definition is not None else None
+        why = definition.access_hint if definition is not None else None
         raise ApiError("Not Found", why or f"there is no type {name[:60]}; see {call.urls.collection('schemas')}")
     return render_schema(call, definition)
 

@@ -9,7 +9,7 @@ from typing import Any
 
 from node.api.audit.entries import AuditedRequest
 from node.api.calls.access import Access, NewSession, code_of, is_local_login, login_of
-from node.api.calls.browser import SESSION_COOKIE, check_name, cookie_header, cookie_of, is_browser
+from node.api.calls.browser import SESSION_COOKIE, check_host_header, cookie_header, cookie_of, is_browser
 from node.api.calls.call import Urls
 from node.api.calls.context import session_cookie
 from node.api.calls.ids import format_id
@@ -27,13 +27,17 @@ from node.http.server.messages import Request
 from node.model import Account, LoginProvider, State
 from node.ports import Unavailable
 from node.state.site_access import active_provider, draft_provider
-from node.state.tables.accounts import LOCAL_AUTH, PROVIDER
+from node.state.tables.accounts import LOCAL_AUTH, PROVIDER_SETTING
 from node.state.tables.members import find_account
 
 Headers = tuple[tuple[str, str], ...]
 
 _PATHS = ("/r/projects", "/v1-catalog", "/v1")
-"""Browsers send cookies to all ports of a host, and so to containers there: at least not with each of their pages."""
+"""Paths of the session cookie.
+
+Browsers send cookies to all ports of a host, including those of containers; narrow paths at least keep the cookie out
+of most such requests.
+"""
 
 
 def _oauth_values(state: State, urls: Urls) -> Json:
@@ -56,10 +60,10 @@ def _values(state: State, urls: Urls, account: Account | None = None, token: str
         "links": {"self": urls.collection("tokens")},
         "actions": {},
         "accountId": None if account is None else format_id("project", account.id),
-        "authProvider": state.settings.get(PROVIDER),
+        "authProvider": state.settings.get(PROVIDER_SETTING),
         **_oauth_values(state, urls),
         "code": None,
-        "enabled": not state.cluster.open_access and PROVIDER in state.settings,
+        "enabled": not state.cluster.open_access and PROVIDER_SETTING in state.settings,
         "identities": identities,
         "jwt": token,
         "security": not state.cluster.open_access,
@@ -84,9 +88,10 @@ def _device_cookie(request: Request, urls: Urls, login: NewSession) -> Headers:
 
 
 def _provider_for(data: Mapping[str, Any], caller: Caller, state: State) -> LoginProvider | None:
-    """Return the directory that gets the password of a login, or GitHub for a code of its own; None for a local login.
+    """Return the provider that verifies a login: a directory for a password, GitHub for an OAuth code, None if local.
 
-    Rancher's clients try a draft without saying so, while access control is off and everybody is an administrator.
+    Rancher's clients test a draft provider without saying so, while access control is off and everybody is an
+    administrator.
     """
     named, active, draft = data.get("authProvider"), active_provider(state), draft_provider(state)
     kinds = DIRECTORIES if ":" in code_of(data) else (*DIRECTORIES, GITHUB)
@@ -112,11 +117,11 @@ async def _log_in(
         login = await access.log_in_approved(secret)
     elif (provider := _provider_for(data, caller, state)) is not None:
         if caller.is_unproven:
-            check_name(request, state)
+            check_host_header(request, state)
         if provider.kind == GITHUB:
             login = await access.log_in_by_code(provider, code_of(data), request.client)
         else:
-            login = await access.log_in_at(provider, code_of(data), request.client, device)
+            login = await access.log_in_at_directory(provider, code_of(data), request.client, device)
     else:
         login = await access.log_in(code_of(data), request.client, device, _text(data, "secondFactor"))
     state = access.state
@@ -154,7 +159,7 @@ async def _log_out(audited: AuditedRequest, urls: Urls, access: Access) -> Heade
     return headers
 
 
-async def answer_token(audited: AuditedRequest, urls: Urls, state: State, access: Access) -> tuple[int, Json, Headers]:
+async def handle_token(audited: AuditedRequest, urls: Urls, state: State, access: Access) -> tuple[int, Json, Headers]:
     """GET tells how to log in and who is logged in, POST logs in, DELETE ends the session with which it was sent."""
     match audited.method:
         case "GET":

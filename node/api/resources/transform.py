@@ -12,10 +12,10 @@ from node.http.server.errors import ApiError
 
 Json = dict[str, Any]
 
-_UNTOLD = ("volumeDriver",)
+_OMITTED_FIELDS = ("volumeDriver",)
 """Fields that Rancher's answer lacks, since clients take them from their own files."""
-_ONCE_IN_CONFIG = {"cpuSet": "Cpuset", "cpuShares": "CpuShares", "memory": "Memory", "memorySwap": "MemorySwap"}
-"""Where clients of old engines wrote limits."""
+_LEGACY_CONFIG_FIELDS = {"cpuSet": "Cpuset", "cpuShares": "CpuShares", "memory": "Memory", "memorySwap": "MemorySwap"}
+"""Resource limits that clients of old Docker engines put into `Config`."""
 _NETWORK_MODES = ("bridge", "host", "none")
 
 
@@ -26,8 +26,12 @@ def transform(body: Mapping[str, Any]) -> Json:
     config, host = _object(body, "Config"), _object(body, "HostConfig")
     image = _text(config, "Image")
     found: Json = {
-        **{name: _plain(name, host, theirs) for name, theirs in HOST_CONFIG.items() if name not in _UNTOLD},
-        **{name: _plain(name, config, theirs) for name, (theirs, _) in CONFIG.items()},
+        **{
+            name: _plain(name, host, docker_name)
+            for name, docker_name in HOST_CONFIG.items()
+            if name not in _OMITTED_FIELDS
+        },
+        **{name: _plain(name, config, docker_name) for name, (docker_name, _) in CONFIG.items()},
         "dataVolumes": [*sorted(_object(config, "Volumes")), *_texts(host, "Binds")],
         "devices": _devices(host),
         "environment": _environment(config),
@@ -41,13 +45,15 @@ def transform(body: Mapping[str, Any]) -> Json:
         "restartPolicy": _restart_policy(host),
         "securityOpt": _texts(host, "SecurityOpt") if host.get("SecurityOpt") is not None else None,
     }
-    found |= {name: found[name] or _plain(name, config, theirs) for name, theirs in _ONCE_IN_CONFIG.items()}
+    found |= {
+        name: found[name] or _plain(name, config, docker_name) for name, docker_name in _LEGACY_CONFIG_FIELDS.items()
+    }
     return {"type": "container", "links": {}, "actions": {}, **dict(sorted(found.items()))}
 
 
-def _plain(name: str, source: Mapping[str, Any], theirs: str) -> Any:
+def _plain(name: str, source: Mapping[str, Any], docker_name: str) -> Any:
     """Return a field that has the same format in Docker."""
-    return _READERS[CONFIG_FIELDS[name].type](source, theirs)
+    return _READERS[CONFIG_FIELDS[name].type](source, docker_name)
 
 
 def _network_mode(config: Mapping[str, Any], host: Mapping[str, Any]) -> str:
@@ -94,7 +100,7 @@ def _environment(config: Mapping[str, Any]) -> dict[str, str]:
 
 
 def _log_config(host: Mapping[str, Any]) -> Json | None:
-    """Keep an empty one: clients of Rancher read it without asking whether it is there."""
+    """Return the log config, even with empty values: Rancher's clients read it without a null check."""
     config = _object(host, "LogConfig")
     if config.get("Type") is None and config.get("Config") is None:
         return None
@@ -109,7 +115,7 @@ def _restart_policy(host: Mapping[str, Any]) -> Json | None:
     return None if name is None else {"name": name, "maximumRetryCount": count}
 
 
-def _wrong(name: str, wanted: str) -> ApiError:
+def _invalid_format(name: str, wanted: str) -> ApiError:
     return ApiError("InvalidFormat", f"{name} must be {wanted}", field=name[:60])
 
 
@@ -118,7 +124,7 @@ def _object(source: Mapping[str, Any], name: str) -> Mapping[str, Any]:
     if value is None:
         return {}
     if not isinstance(value, Mapping):
-        raise _wrong(name, "an object")
+        raise _invalid_format(name, "an object")
     return value
 
 
@@ -129,28 +135,28 @@ def _list(source: Mapping[str, Any], name: str) -> Sequence[Any]:
     if isinstance(value, str):
         return [value]
     if not isinstance(value, list):
-        raise _wrong(name, "an array")
+        raise _invalid_format(name, "an array")
     return value
 
 
 def _objects(source: Mapping[str, Any], name: str) -> list[Mapping[str, Any]]:
     items = _list(source, name)
     if not all(isinstance(item, Mapping) for item in items):
-        raise _wrong(name, "an array of objects")
+        raise _invalid_format(name, "an array of objects")
     return list(items)
 
 
 def _texts(source: Mapping[str, Any], name: str) -> list[str]:
     items = _list(source, name)
     if not all(isinstance(item, str) for item in items):
-        raise _wrong(name, "an array of texts")
+        raise _invalid_format(name, "an array of texts")
     return list(items)
 
 
 def _strings(source: Mapping[str, Any], name: str) -> dict[str, str]:
     items = _object(source, name)
     if not all(isinstance(item, str) for item in items.values()):
-        raise _wrong(name, "an object of texts")
+        raise _invalid_format(name, "an object of texts")
     return {key: items[key] for key in sorted(items)}
 
 
@@ -158,7 +164,7 @@ def _text(source: Mapping[str, Any], name: str) -> str | None:
     """Return a text; None if it is missing or empty."""
     value = source.get(name)
     if value is not None and not isinstance(value, str):
-        raise _wrong(name, "text")
+        raise _invalid_format(name, "text")
     return value or None
 
 
@@ -166,14 +172,14 @@ def _number(source: Mapping[str, Any], name: str) -> int | None:
     """Return a whole number; None if it is missing or 0."""
     value = source.get(name)
     if value is not None and (isinstance(value, bool) or not isinstance(value, int)):
-        raise _wrong(name, "a whole number")
+        raise _invalid_format(name, "a whole number")
     return value or None
 
 
 def _flag(source: Mapping[str, Any], name: str) -> bool:
     value = source.get(name)
     if value is not None and not isinstance(value, bool):
-        raise _wrong(name, "true or false")
+        raise _invalid_format(name, "true or false")
     return bool(value)
 
 

@@ -1,6 +1,6 @@
-"""Finds the resources that changes of the state affect: those that look different, and those that are gone.
+"""Maps changed state rows to the API resources that have changed or disappeared, for the event feed.
 
-One row can show as several resources, and one resource can show parts of several rows.  Pure.
+One row can appear as several resources, and one resource can show parts of several rows. Pure.
 """
 
 import logging
@@ -16,32 +16,32 @@ from node.api.definitions import BY_PATH, DEFINITIONS, definition_of_row, listed
 from node.api.definitions.common import RowsOf
 from node.api.definitions.definition import Definition
 from node.api.definitions.domains import DOMAIN
-from node.api.derived.conditions import as_reported
+from node.api.derived.conditions import reported_condition
 from node.api.derived.domains import DomainRow, DomainRows, domain_rows
 from node.api.derived.index import Index
 from node.api.resources.output import id_of, is_visible
 from node.model import TABLES, Change, Container, Host, Service, State, Table
-from node.plan.engine_health import answers
-from node.state.tables.drains import runs_nothing
-from node.state.traffic.domains import serving
+from node.plan.engine_health import is_engine_responsive
+from node.state.tables.drains import is_past_drain_deadline
+from node.state.traffic.domains import backend_service_ids
 
 log = logging.getLogger(__name__)
 
 CHANGES_AT_A_TIME = 100
-_OF_DOMAINS = ("services", "containers", "domain_certificates")
+_DOMAIN_TABLES = ("services", "containers", "domain_certificates")
 
 Key = tuple[str, str]
 """Type and id of a resource."""
 
 
-class Changed(msgspec.Struct, frozen=True):
-    """A resource that looks different."""
+class ChangedResource(msgspec.Struct, frozen=True):
+    """A resource whose API representation has changed."""
 
     definition: Definition
     row: Any
 
 
-async def differences(old: State, new: State) -> list[Change]:
+async def diff_states(old: State, new: State) -> list[Change]:
     """Compare two states row by row, if there is no list of changes."""
     found: list[Change] = []
     for table in TABLES:
@@ -56,7 +56,7 @@ async def differences(old: State, new: State) -> list[Change]:
     return found
 
 
-def affected(call: Call, changes: Iterable[Change], before: State | None = None) -> Iterable[Changed]:
+def affected_resources(call: Call, changes: Iterable[Change], before: State | None = None) -> Iterable[ChangedResource]:
     """Return the resources that changes since `before` affect, each once, without purged rows."""
     seen: set[tuple[str, int]] = set()
     touched = list[Change]()
@@ -68,17 +68,17 @@ def affected(call: Call, changes: Iterable[Change], before: State | None = None)
             log.exception("row %d of %s cannot be shown to subscribers", change.id, change.table)
             continue
         yield from found
-    yield from (Changed(DOMAIN, row) for row in _changed_domains(call, set(touched), before))
+    yield from (ChangedResource(DOMAIN, row) for row in _changed_domains(call, set(touched), before))
 
 
 def _changed_domains(call: Call, changes: Collection[Change], before: State | None) -> Iterator[DomainRow]:
     """Return the domains that are new, and those whose service, balancer or certificate is among the changes."""
-    found = call.index.found(domain_rows) if any(each.table in _OF_DOMAINS for each in changes) else DomainRows()
+    found = call.index.found(domain_rows) if any(each.table in _DOMAIN_TABLES for each in changes) else DomainRows()
     known = Index(before, call.index).found(domain_rows).rows if found.rows and before is not None else {}
     for row in found.rows.values():
         balancer = found.balancers.get(row.service.environment_id)
         certificate = found.certificates.get((row.service.environment_id, row.domain.name))
-        services = (*serving(row.service), *([] if balancer is None else [balancer.id]))
+        services = (*backend_service_ids(row.service), *([] if balancer is None else [balancer.id]))
         if (
             row.id not in known
             or any(Change("services", each) in changes for each in services)
@@ -87,17 +87,17 @@ def _changed_domains(call: Call, changes: Collection[Change], before: State | No
             yield row
 
 
-def _resources_of(call: Call, change: Change, seen: set[tuple[str, int]]) -> Iterable[Changed]:
+def _resources_of(call: Call, change: Change, seen: set[tuple[str, int]]) -> Iterable[ChangedResource]:
     """Return the resources that show a row, without those in `seen`."""
     row = getattr(call.state, change.table).get(change.id)
-    for asked in () if row is None else _SHOWING.get(change.table, ()):
+    for asked in () if row is None else _DEFINITIONS_BY_TABLE.get(change.table, ()):
         definition = definition_of_row(row, asked)
         if (definition.id, change.id) in seen or definition.find is None:
             continue
         seen.add((definition.id, change.id))
         identity = id_of(definition, row)
         if identity is not None and definition.find(call, identity) is not None:
-            yield Changed(definition, row)
+            yield ChangedResource(definition, row)
 
 
 def find_gone(call: Call, changes: Iterable[Change], before: State) -> Iterator[Key | None]:
@@ -107,7 +107,7 @@ def find_gone(call: Call, changes: Iterable[Change], before: State) -> Iterator[
         if number % CHANGES_AT_A_TIME == 0:
             yield None
         row = getattr(before, change.table).get(change.id)
-        for asked in () if row is None else _SHOWING.get(change.table, ()):
+        for asked in () if row is None else _DEFINITIONS_BY_TABLE.get(change.table, ()):
             definition = definition_of_row(row, asked)
             identity = id_of(definition, row)
             if identity is None or not is_visible(call, definition) or _may_find(call, definition, identity):
@@ -140,26 +140,26 @@ def _with_derived(call: Call, changes: Iterable[Change], before: State | None) -
         new = getattr(call.state, change.table).get(change.id)
         old = None if before is None else getattr(before, change.table).get(change.id)
         if isinstance(new, Container):
-            yield from _owners(new, is_news=old is None or as_reported(old) != as_reported(new))
+            yield from _owners(new, condition_changed=old is None or reported_condition(old) != reported_condition(new))
             yield from _drained_hosts(call.state, new)
-        elif isinstance(new, Service) and _weight(new) != _weight(old):
+        elif isinstance(new, Service) and _stack_condition_inputs(new) != _stack_condition_inputs(old):
             yield Change("stacks", new.stack_id)
-        elif isinstance(new, Host) and old is not None and _standing(old) != _standing(new):
+        elif isinstance(new, Host) and old is not None and _host_condition_inputs(old) != _host_condition_inputs(new):
             for row in call.index.containers_of_host.get(new.id, ()):
                 yield Change("containers", row.id)
-                yield from _owners(row, is_news=True)
+                yield from _owners(row, condition_changed=True)
 
 
-def _standing(host: Host) -> object:
+def _host_condition_inputs(host: Host) -> object:
     """Return what a host adds to the conditions of its containers."""
-    return host.up, answers(host), runs_nothing(host), host.holds, host.outdated_volumes
+    return host.up, is_engine_responsive(host), is_past_drain_deadline(host), host.holds, host.outdated_volumes
 
 
-def _owners(row: Container, *, is_news: bool) -> Iterator[Change]:
+def _owners(row: Container, *, condition_changed: bool) -> Iterator[Change]:
     """Return the service of a container, and its stack if the container has another condition."""
     if row.service_id is not None:
         yield Change("services", row.service_id)
-    if row.stack_id is not None and is_news:
+    if row.stack_id is not None and condition_changed:
         yield Change("stacks", row.stack_id)
 
 
@@ -172,14 +172,14 @@ def _drained_hosts(state: State, row: Container) -> Iterator[Change]:
             yield Change("hosts", host.id)
 
 
-def _weight(service: Service | None) -> object:
+def _stack_condition_inputs(service: Service | None) -> object:
     """Return what a service's own row adds to the condition, the health and the state of its stack."""
     if service is None or service.removed is not None:
         return None
     return service.name, service.state, service.health, service.is_stuck, service.message is None
 
 
-def _showing() -> dict[Table, tuple[Definition, ...]]:
+def _definitions_by_table() -> dict[Table, tuple[Definition, ...]]:
     """Return the types that show the rows of each table."""
     found: dict[Table, tuple[Definition, ...]] = {}
     for definition in DEFINITIONS:
@@ -189,4 +189,4 @@ def _showing() -> dict[Table, tuple[Definition, ...]]:
     return found
 
 
-_SHOWING = _showing()
+_DEFINITIONS_BY_TABLE = _definitions_by_table()

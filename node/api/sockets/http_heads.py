@@ -1,8 +1,8 @@
-"""Rewrites requests to a container's web pages, and its answers (RFC 9110, 9112).
+"""Rewrites the HTTP heads of requests proxied to a container, and of its responses (RFC 9110, 9112).
 
-The container does not get the client's credentials for this API: key, session and cookies.  The client gets one answer
-that this node has written: its status line, the headers on a list, and a body that this node delimits.  So no byte of
-a container can become a further answer on the connection, set cookies here, or act as our own pages.
+The container never gets the client's API credentials: key, session and cookies. The client gets exactly one response,
+written by this node: a status line, allowlisted headers, and a body that this node frames. So a container cannot
+smuggle a second response onto the connection, set cookies for this origin, or act as our web UI.
 """
 
 import re
@@ -19,31 +19,31 @@ from node.http.server.websocket import check_handshake, handshake_headers, wants
 
 PATH = "/v1/container-proxy"
 SANDBOX = "sandbox allow-downloads allow-forms allow-modals allow-popups allow-scripts"
-"""Gives a page no origin: it has no cookies, no storage, and none of this address's rights."""
+"""A Content-Security-Policy that gives a page an opaque origin: no cookies, storage or rights of this address."""
 
-_HOPS = frozenset({
+_HOP_BY_HOP_HEADERS = frozenset({
     "connection", "expect", "http2-settings", "keep-alive", "proxy-authenticate", "proxy-authorization",
     "proxy-connection", "te", "trailer", "transfer-encoding", "upgrade",
 })  # fmt: skip
 """Headers for a single connection (RFC 9110, 7.6.1)."""
-_OURS = frozenset({"authorization", "content-length", "cookie", "x-forwarded-for", "x-forwarded-proto"})
+_STRIPPED_HEADERS = frozenset({"authorization", "content-length", "cookie", "x-forwarded-for", "x-forwarded-proto"})
 """Headers that are removed or replaced."""
-_OF_ANSWERS = frozenset({
+_RESPONSE_HEADERS = frozenset({
     "accept-ranges", "access-control-allow-headers", "access-control-allow-methods", "access-control-allow-origin",
     "allow", "content-disposition", "content-encoding", "content-language", "content-range", "content-security-policy",
     "content-type", "date", "etag", "last-modified", "location", "retry-after", "server", "x-content-type-options",
     "x-frame-options",
 })  # fmt: skip
-"""Headers that are passed on.  Add only those that concern their own answer, never the address or the connection."""
-_OF_WEBSOCKETS = frozenset({"sec-websocket-extensions", "sec-websocket-protocol"})
+"""Allowlist of response headers. Add only those that affect their own response, never the origin or connection."""
+_WEBSOCKET_HEADERS = frozenset({"sec-websocket-extensions", "sec-websocket-protocol"})
 _ENVELOPES = re.compile(r"multipart/|message/|signed-exchange|webbundle", re.IGNORECASE)
-"""Types of bodies in which browsers find further answers, with headers of their own."""
+"""Content types in which browsers find nested responses with their own headers."""
 _CONTROL_CHARACTER = re.compile(r"[^\t -~\x80-\xff]")
 
 Headers = list[tuple[str, str]]
 
 
-class AnswerHead(msgspec.Struct, frozen=True):
+class RewrittenHead(msgspec.Struct, frozen=True):
     """The rewritten head of a response, and whether a chunked body follows it."""
 
     status: int
@@ -51,7 +51,7 @@ class AnswerHead(msgspec.Struct, frozen=True):
     is_chunked: bool = False
 
 
-async def copy_body(response: ResponseReader, answer: AnswerHead, write: Callable[[bytes], Awaitable[None]]) -> None:
+async def copy_body(response: ResponseReader, answer: RewrittenHead, write: Callable[[bytes], Awaitable[None]]) -> None:
     """Pass a response body on, without chunk extensions, trailers or the data that follows it."""
     while data := await response.receive():
         await write(render_chunk(data) if answer.is_chunked else data)
@@ -74,13 +74,13 @@ def render_request_head(request: Request, target: str, own: list[str], dropped: 
     kept = [
         f"{name}: {value}"
         for name, value in request.headers
-        if name not in _HOPS | _OURS | named and not name.startswith(("x-api-", *dropped))
+        if name not in _HOP_BY_HOP_HEADERS | _STRIPPED_HEADERS | named and not name.startswith(("x-api-", *dropped))
     ]
-    way = [request.header("x-forwarded-for"), request.client]
+    forwarded_for = [request.header("x-forwarded-for"), request.client]
     lines = [
         f"{request.method} {target} HTTP/1.1",
         *kept,
-        f"x-forwarded-for: {', '.join(each for each in way if each)}",
+        f"x-forwarded-for: {', '.join(each for each in forwarded_for if each)}",
         f"x-forwarded-proto: {request.header('x-forwarded-proto') or request.scheme}",
         *own,
     ]
@@ -92,15 +92,15 @@ def _is_handshake(request: Request) -> bool:
     return wants_websocket(request) and check_handshake(request) is None
 
 
-def rewrite_answer(head: ResponseHead, request: Request) -> AnswerHead:
+def rewrite_response(head: ResponseHead, request: Request) -> RewrittenHead:
     """Return the head that the client gets for a container's response.  Raises InvalidMessage."""
     status, headers = head.status, checked_headers(head)
     if status == 101:
-        return AnswerHead(status, render_head(status, accept_websocket(headers, request)))
-    framing, is_chunked = frame_answer(status, headers, request)
+        return RewrittenHead(status, render_head(status, accept_websocket(headers, request)))
+    framing, is_chunked = response_framing(status, headers, request)
     # One URL serves all containers, so nothing may be cached.
     own = [("Cache-Control", "no-store"), ("Connection", "close"), ("Content-Security-Policy", SANDBOX)]
-    return AnswerHead(status, render_head(status, [*_allowed(headers, request), *framing, *own]), is_chunked)
+    return RewrittenHead(status, render_head(status, [*_allowed(headers, request), *framing, *own]), is_chunked)
 
 
 def checked_headers(head: ResponseHead) -> Headers:
@@ -122,10 +122,10 @@ def accept_websocket(headers: Headers, request: Request) -> Headers:
     is_websocket = [each.lower() for each in _values(headers, "upgrade")] == ["websocket"]
     if not is_websocket or _values(headers, "sec-websocket-accept") != [dict(own)["Sec-WebSocket-Accept"]]:
         raise InvalidMessage("it switches protocols, but does not accept the key of the websocket")
-    return [*own, *((name, value) for name, value in headers if name in _OF_WEBSOCKETS)]
+    return [*own, *((name, value) for name, value in headers if name in _WEBSOCKET_HEADERS)]
 
 
-def frame_answer(status: int, headers: Headers, request: Request) -> tuple[Headers, bool]:
+def response_framing(status: int, headers: Headers, request: Request) -> tuple[Headers, bool]:
     """Return the header that delimits the body, and whether chunks follow (RFC 9112, 6.3)."""
     if status in (204, 304):
         return [], False
@@ -138,16 +138,16 @@ def _allowed(headers: Headers, request: Request) -> Headers:
     kept = []
     for name, value in headers:
         if name == "location":
-            kept += [("Location", place) for place in [below_proxy(value, request)] if place]
+            kept += [("Location", place) for place in [rewrite_location(value, request)] if place]
         elif name == "content-type" and _ENVELOPES.search(value):
             kept.append(("Content-Type", "application/octet-stream"))
-        elif name in _OF_ANSWERS:
+        elif name in _RESPONSE_HEADERS:
             kept.append((name.title(), value))
     return kept
 
 
-def below_proxy(location: str, request: Request, prefix: str = PATH) -> str | None:
-    """Return the place of a redirect below `prefix`; None if it leads elsewhere.
+def rewrite_location(location: str, request: Request, prefix: str = PATH) -> str | None:
+    """Rewrite a redirect's Location to a path below `prefix`; return None if it leads elsewhere.
 
     Clients follow redirects with their credentials, and after a 307 with the method and the body.
     """

@@ -12,11 +12,11 @@ from urllib.parse import quote
 
 import msgspec
 
-from node.api.audit.entries import account_of_caller, is_worth
+from node.api.audit.entries import account_of_caller, is_audited_status
 from node.api.calls import browser
 from node.api.calls.context import Scope, role_of, scope_of, urls_of
 from node.api.sockets import http_heads
-from node.api.sockets.http_heads import AnswerHead, Headers
+from node.api.sockets.http_heads import Headers, RewrittenHead
 from node.api.sockets.socket_routes import check_origin
 from node.auth.access import Caller
 from node.http.parser import InvalidMessage, ResponseHead
@@ -33,24 +33,29 @@ MAX_AUDITED_PATH = 300
 READERS_INFO = Response(
     200, b'{"Swarm":{"LocalNodeState":"active","ControlAvailable":true}}', (("Content-Type", JSON),)
 )
-"""Instead of Docker's `/info`, without which `docker node ls` fails."""
+"""What read-only roles get instead of Docker's `/info`, without which `docker node ls` fails."""
 
 _PATH = re.compile(r"(/r/projects/([0-9a-z]{1,20})/(kubernetes|swarm))(/.*)?\Z")
 _VERSION = re.compile(r"\A/v[0-9]{1,2}\.[0-9]{1,3}(?=/)")
 _READS = re.compile(r"/(?:_ping|version|info|(?:services|tasks|nodes|networks)(?:/\w[\w.-]*+(?:/logs)?)?)\Z", re.ASCII)
 """What every role may read of Docker.  Only paths in their plainest form match, so none can lead elsewhere."""
-_KEPT = {"ContainerSpec": ("Image",), "Labels": ("com.docker.stack.",), "LogDriver": ("Name",), "PluginSpec": ("Name",)}
-"""How the keys begin that readers get of these parts of services and tasks."""
+_VISIBLE_KEY_PREFIXES = {
+    "ContainerSpec": ("Image",),
+    "Labels": ("com.docker.stack.",),
+    "LogDriver": ("Name",),
+    "PluginSpec": ("Name",),
+}
+"""Prefixes of the keys that read-only roles see in these sections of services and tasks."""
 _REVIEWS = re.compile(r"/apis/auth(?:orization|entication)\.k8s\.io/v1/selfsubject[a-z]++\Z")
 _UPGRADES = {"kubernetes": ("websocket", "spdy/3.1"), "swarm": ("websocket", "tcp")}
 _VERBS = {"GET": "read", "HEAD": "read", "POST": "create", "DELETE": "delete"}
 _REASONS = {400: "BadRequest", 401: "Unauthorized", 403: "Forbidden", 404: "NotFound", 429: "TooManyRequests"}
-_OF_ANSWERS = frozenset({
+_RESPONSE_HEADERS = frozenset({
     "accept-ranges", "api-version", "audit-id", "builder-version", "content-encoding", "content-range", "content-type",
     "date", "docker-experimental", "etag", "last-modified", "ostype", "retry-after", "swarm", "vary", "warning",
     "x-accepted-stream-protocol-versions", "x-docker-container-path-stat", "x-stream-protocol-version",
 })  # fmt: skip
-_INERT = (("Content-Security-Policy", "sandbox; default-src 'none'"), ("X-Content-Type-Options", "nosniff"))
+_SANDBOX_HEADERS = (("Content-Security-Policy", "sandbox; default-src 'none'"), ("X-Content-Type-Options", "nosniff"))
 
 
 class ProxyPath(msgspec.Struct, frozen=True):
@@ -68,8 +73,8 @@ class ProxyPath(msgspec.Struct, frozen=True):
 
 
 @dataclass(frozen=True, slots=True)
-class Passage:
-    """A request of a known caller with a role in the environment."""
+class ProxiedRequest:
+    """An authenticated request to Kubernetes or Swarm, with the caller's role in the environment."""
 
     request: Request
     target: ProxyPath
@@ -80,7 +85,10 @@ class Passage:
 
     @property
     def upgrade(self) -> str:
-        """The protocol to switch to; others than the known ones might carry requests that nobody has judged."""
+        """The requested protocol upgrade, or empty.
+
+        Unknown protocols are ignored: they could carry unchecked requests.
+        """
         wanted = self.request.header("upgrade") or ""
         return wanted if wanted.lower() in _UPGRADES[self.target.name] else ""
 
@@ -91,7 +99,7 @@ class Passage:
 
     @property
     def is_harmless(self) -> bool:
-        """Whether it is not worth an entry in the audit log; in Swarm, every role may ask it."""
+        """Whether the request needs no audit entry; in Swarm, every role may send such a request."""
         reads = self.request.method in ("GET", "HEAD") and not self.upgrade
         if self.target.name == "swarm":
             return reads and self.length == 0 and _READS.match(self.target.plain_path) is not None
@@ -99,11 +107,12 @@ class Passage:
 
     @property
     def is_docker_reader(self) -> bool:
+        """Whether the request goes to Swarm and the caller's role is read-only there."""
         return self.target.name == "swarm" and self.role not in ("owner", "member")
 
     @property
     def hides_settings(self) -> bool:
-        """Whether the answer has services or tasks, of which this role gets only a part."""
+        """Whether the response has services or tasks that must be redacted for this role."""
         parts = self.target.plain_path.split("/")[1:]
         is_spec = self.request.method == "GET" and parts[0] in ("services", "tasks") and len(parts) <= 2
         return self.is_docker_reader and is_spec
@@ -126,9 +135,9 @@ def with_basic_key(request: Request) -> Request:
 
 
 def check_site(request: Request) -> None:
-    """Refuse what the page of another site has caused; also reads, since a GET can open a shell or reach a pod."""
+    """Reject cross-site requests, even reads, since a GET can open a shell or reach a pod."""
     urls = urls_of(request, Scope())
-    browser.check_intent(request, "GET" if request.method == "HEAD" else request.method, urls)
+    browser.check_csrf(request, "GET" if request.method == "HEAD" else request.method, urls)
     check_origin(request, urls)
     if request.header("sec-fetch-site") not in (None, "none", "same-origin"):
         raise ApiError("Forbidden", "a page of another site may not lead here")
@@ -145,19 +154,19 @@ def find_role(caller: Caller, target: ProxyPath, state: State) -> tuple[int, str
     return environment.id, "owner" if role == "project" or caller.kind == "admin" else role
 
 
-def choose_hosts(passage: Passage, state: State, me: NodeId, lost: Collection[NodeId]) -> list[Host]:
+def choose_hosts(proxied: ProxiedRequest, state: State, me: NodeId, lost: Collection[NodeId]) -> list[Host]:
     """Return the hosts to try, in order; raise ApiError if there is none.
 
     All of Docker's requests go to one manager, since containers, images and commands are its own.
     """
-    name = passage.target.name
-    hosts = [row for row in state.hosts.values() if row.environment_id == passage.environment_id and not row.removed]
+    name = proxied.target.name
+    hosts = [row for row in state.hosts.values() if row.environment_id == proxied.environment_id and not row.removed]
     if serving := [row for row in hosts if row.orchestrator is not None and row.orchestrator.serves_api]:
         return sorted(serving, key=lambda row: (row.node in lost, name == "kubernetes" and row.node != me, row.id))
-    said = [
+    reasons = [
         f"host {row.name}: {row.orchestrator.message}" for row in hosts if row.orchestrator and row.orchestrator.message
     ]
-    raise unavailable(name, "is not ready yet", said if hosts else ["the environment has no hosts"])
+    raise unavailable(name, "is not ready yet", reasons if hosts else ["the environment has no hosts"])
 
 
 def unavailable(name: str, how: str, reasons: list[str]) -> ApiError:
@@ -177,46 +186,46 @@ def render_error(request: Request, error: ApiError) -> Response:
     return Response(error.status, msgspec.json.encode(body), (("Content-Type", "application/json"), *error.headers))
 
 
-def render_request(passage: Passage) -> bytes:
+def render_request(proxied: ProxiedRequest) -> bytes:
     """Return the head of the request for the orchestrator."""
-    request, path = passage.request, passage.target.path
-    own = ["connection: Upgrade", f"upgrade: {passage.upgrade}"] if passage.upgrade else ["connection: close"]
-    if passage.length != 0 or request.method not in ("GET", "HEAD"):
-        own.append("transfer-encoding: chunked" if passage.length is None else f"content-length: {passage.length}")
-    if passage.target.name == "kubernetes":
-        own += [f"x-remote-user: corral:{quote(passage.who, safe=' ():@')}", f"x-remote-group: corral:{passage.role}"]
+    request, path = proxied.request, proxied.target.path
+    own = ["connection: Upgrade", f"upgrade: {proxied.upgrade}"] if proxied.upgrade else ["connection: close"]
+    if proxied.length != 0 or request.method not in ("GET", "HEAD"):
+        own.append("transfer-encoding: chunked" if proxied.length is None else f"content-length: {proxied.length}")
+    if proxied.target.name == "kubernetes":
+        own += [f"x-remote-user: corral:{quote(proxied.who, safe=' ():@')}", f"x-remote-group: corral:{proxied.role}"]
     return http_heads.render_request_head(
         request, f"{path}?{request.query}" if request.query else path, own, dropped=("x-remote-",)
     )
 
 
-def rewrite_answer(head: ResponseHead, passage: Passage) -> AnswerHead:
+def rewrite_response(head: ResponseHead, proxied: ProxiedRequest) -> RewrittenHead:
     """Return the head that the client gets for an orchestrator's response.  Raises InvalidMessage.
 
     Any pod may have written it, through Kubernetes' own proxy.
     """
-    status, headers, request = head.status, http_heads.checked_headers(head), passage.request
-    kept, is_chunked = _allowed(headers, passage), False
+    status, headers, request = head.status, http_heads.checked_headers(head), proxied.request
+    kept, is_chunked = _allowed(headers, proxied), False
     if status != 101:
-        framing, is_chunked = http_heads.frame_answer(status, headers, request)
-        own = [*framing, *_INERT, ("Cache-Control", "no-store"), ("Connection", "close")]
-    elif passage.upgrade.lower() == "websocket":
+        framing, is_chunked = http_heads.response_framing(status, headers, request)
+        own = [*framing, *_SANDBOX_HEADERS, ("Cache-Control", "no-store"), ("Connection", "close")]
+    elif proxied.upgrade.lower() == "websocket":
         own = http_heads.accept_websocket(headers, request)
-    elif passage.upgrade:
-        own = [("Connection", "Upgrade"), ("Upgrade", passage.upgrade)]
+    elif proxied.upgrade:
+        own = [("Connection", "Upgrade"), ("Upgrade", proxied.upgrade)]
     else:
         raise InvalidMessage("it switches protocols unasked")
-    return AnswerHead(status, render_head(status, [*kept, *own]), is_chunked)
+    return RewrittenHead(status, render_head(status, [*kept, *own]), is_chunked)
 
 
 def render_specs(content: bytes) -> bytes:
-    """Return a whole answer with services or tasks, without what may hold a password.  Raises InvalidMessage."""
+    """Return a complete response with services or tasks, with possible passwords redacted. Raises InvalidMessage."""
     try:
         body = msgspec.json.encode(_without_settings(msgspec.json.decode(content)))
     except (ValueError, RecursionError):
         raise InvalidMessage("its answer is no JSON") from None
     own = [("Content-Type", "application/json"), ("Content-Length", str(len(body))), ("Cache-Control", "no-store")]
-    return render_head(200, [*own, *_INERT, ("Connection", "close")]) + body
+    return render_head(200, [*own, *_SANDBOX_HEADERS, ("Connection", "close")]) + body
 
 
 def _without_settings(value: object, key: str = "") -> object:
@@ -225,35 +234,35 @@ def _without_settings(value: object, key: str = "") -> object:
         return [_without_settings(each) for each in value]
     if not isinstance(value, dict):
         return value
-    kept = _KEPT.get(key, ("",))
+    kept = _VISIBLE_KEY_PREFIXES.get(key, ("",))
     return {name: _without_settings(each, name) for name, each in value.items() if name.startswith(kept)}
 
 
-def _allowed(headers: Headers, passage: Passage) -> Headers:
+def _allowed(headers: Headers, proxied: ProxiedRequest) -> Headers:
     kept = []
     for name, value in headers:
-        if name == "location" and (place := http_heads.below_proxy(value, passage.request, passage.target.prefix)):
+        if name == "location" and (place := http_heads.rewrite_location(value, proxied.request, proxied.target.prefix)):
             kept.append(("Location", place))
-        elif name == "content-type" and value != "application/json" and browser.is_browser(passage.request):
+        elif name == "content-type" and value != "application/json" and browser.is_browser(proxied.request):
             kept.append(("Content-Type", "text/plain; charset=utf-8"))  # Never a script, a style or a page.
-        elif name in _OF_ANSWERS:
+        elif name in _RESPONSE_HEADERS:
             kept.append((name.title(), value))
     return kept
 
 
-def entry_of(passage: Passage, status: int, now: int) -> AuditEntry | None:
+def entry_of(proxied: ProxiedRequest, status: int, now: int) -> AuditEntry | None:
     """Return the audit entry, or None.  It has neither body nor query: both may hold secrets."""
-    if passage.is_harmless or not is_worth(status):
+    if proxied.is_harmless or not is_audited_status(status):
         return None
-    request, target = passage.request, passage.target
+    request, target = proxied.request, proxied.target
     return AuditEntry(
         created=now,
-        event=f"api.{target.name}.{'connect' if passage.upgrade else _VERBS.get(request.method, 'update')}",
-        who=passage.who[:MAX_WORD],
-        account_id=account_of_caller(passage.caller),
-        auth_type=passage.caller.auth_type,
+        event=f"api.{target.name}.{'connect' if proxied.upgrade else _VERBS.get(request.method, 'update')}",
+        who=proxied.who[:MAX_WORD],
+        account_id=account_of_caller(proxied.caller),
+        auth_type=proxied.caller.auth_type,
         client=request.client,
-        environment_id=passage.environment_id,
+        environment_id=proxied.environment_id,
         resource_type="project",
         resource_id=target.project,
         code=status,

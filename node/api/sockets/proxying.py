@@ -11,12 +11,12 @@ from functools import partial
 import msgspec
 import trio
 
-from node.api.definitions.streams import PROXY, why_lost
-from node.api.sockets.http_heads import PATH, copy_body, render_request, rewrite_answer
-from node.api.sockets.merged_logs import Opens, Watched
+from node.api.definitions.streams import PROXY, why_access_lost
+from node.api.sockets.http_heads import PATH, copy_body, render_request, rewrite_response
+from node.api.sockets.merged_logs import StreamOpener, WatchableState
 from node.api.sockets.streaming import INPUT_BYTES, container_of
 from node.auth import tickets
-from node.auth.ring import Signing
+from node.auth.ring import SigningKeys
 from node.http.connection import ResponseReader
 from node.http.parser import InvalidMessage
 from node.http.rendering import render_head
@@ -29,17 +29,17 @@ from node.peers.streams import StreamFailed
 from node.runtime.error_groups import first_error
 
 RECEIVE_BYTES = 32 * 1024
-SILENCE = 300.0
+IDLE_TIMEOUT = 300.0
 """Seconds of silence after which the connection to a container is closed."""
 WRITE_TIMEOUT = 30.0
 
 
-class Proxying(msgspec.Struct, frozen=True):
-    """Takes over the connections of such requests."""
+class ContainerProxy(msgspec.Struct, frozen=True):
+    """Checks the ticket of a `/v1/container-proxy` request, and tunnels the request to the container."""
 
-    streams: Opens
-    replica: Watched
-    keys: Signing
+    streams: StreamOpener
+    replica: WatchableState
+    keys: SigningKeys
     now_ms: Callable[[], int]
 
     def __call__(self, request: Request) -> Response | Tunnel:
@@ -50,7 +50,7 @@ class Proxying(msgspec.Struct, frozen=True):
         claims = tickets.read(self.keys, token, self.now_ms())
         if claims is None or PROXY not in claims:
             return http_error(401, "this needs a token of the last five minutes, as the container's `proxy` gives it")
-        if (why := why_lost(self.replica.state, claims, self.now_ms())) is not None:
+        if (why := why_access_lost(self.replica.state, claims, self.now_ms())) is not None:
             return http_error(401, why)
         row = container_of(self.replica.state, claims)
         if row is None:
@@ -65,14 +65,14 @@ class Proxying(msgspec.Struct, frozen=True):
         client = _Client(connection, trailing)
         try:
             async with self.streams.open(row.host_id or 0, ReachPort(row.id, port)) as stream:
-                await _pass(stream, request, data, client)
+                await _forward(stream, request, data, client)
             return
         except* (StreamFailed, InvalidMessage) as errors:
             why = str(first_error(errors))
         except* StreamClosed:
             why = "its host broke off"
-        if not client.has_heard:
-            await client.write(_refusal(f"container {row.title}: {why}"))
+        if not client.response_started:
+            await client.write(_bad_gateway(f"container {row.title}: {why}"))
 
 
 @dataclass(slots=True)
@@ -80,12 +80,12 @@ class _Client:
     """The client's connection."""
 
     connection: trio.abc.Stream
-    said: bytes
+    request_buffer: bytes
     """Input that followed the request."""
-    has_heard: bool = False
+    response_started: bool = False
 
     async def write(self, data: bytes) -> None:
-        self.has_heard = True
+        self.response_started = True
         with trio.move_on_after(WRITE_TIMEOUT) as writing:
             await self.connection.send_all(data)
         if writing.cancelled_caught:
@@ -94,10 +94,10 @@ class _Client:
     async def pass_on(self, stream: StreamEnd | None, scope: trio.CancelScope) -> None:
         """Pass the client's data to a websocket of the container, or drop it; cancel `scope` at its end."""
         while True:
-            if self.said and stream is not None:
-                await _send(stream, self.said)
-            self.said = bytes(await self.connection.receive_some(RECEIVE_BYTES))
-            if not self.said:
+            if self.request_buffer and stream is not None:
+                await _send(stream, self.request_buffer)
+            self.request_buffer = bytes(await self.connection.receive_some(RECEIVE_BYTES))
+            if not self.request_buffer:
                 scope.cancel()
                 return
 
@@ -112,12 +112,12 @@ def _token_of(request: Request) -> tuple[str, str]:
     return token.removeprefix("token="), "&".join(part for part in parts if part is not token)
 
 
-async def _pass(stream: StreamEnd, request: Request, data: bytes, client: _Client) -> None:
+async def _forward(stream: StreamEnd, request: Request, data: bytes, client: _Client) -> None:
     """Send the request and stream the answer to its end.  Raises InvalidMessage and StreamFailed."""
     async with trio.open_nursery() as nursery:
         nursery.start_soon(_send, stream, data)
         response = ResponseReader(request.method, partial(_receive, stream))
-        answer = rewrite_answer(await response.read_head(), request)
+        answer = rewrite_response(await response.read_head(), request)
         await client.write(answer.head)
         nursery.start_soon(client.pass_on, stream if answer.status == 101 else None, nursery.cancel_scope)
         await copy_body(response, answer, client.write)
@@ -138,9 +138,9 @@ async def receive_output(stream: StreamEnd, *, allow_empty: bool = False) -> byt
 
 
 async def _receive(stream: StreamEnd) -> bytes:
-    with trio.move_on_after(SILENCE):
+    with trio.move_on_after(IDLE_TIMEOUT):
         return await receive_output(stream)
-    raise StreamFailed(f"it said nothing for {SILENCE:g} s")
+    raise StreamFailed(f"it said nothing for {IDLE_TIMEOUT:g} s")
 
 
 async def _send(stream: StreamEnd, data: bytes) -> None:
@@ -148,7 +148,7 @@ async def _send(stream: StreamEnd, data: bytes) -> None:
         await stream.send(Input(data[at : at + INPUT_BYTES]))
 
 
-def _refusal(why: str) -> bytes:
+def _bad_gateway(why: str) -> bytes:
     response = ApiError("Bad Gateway", why, status=502).response()
     own = (("Content-Length", str(len(response.body))), ("Connection", "close"))
     return render_head(502, (*response.headers, *own)) + response.body

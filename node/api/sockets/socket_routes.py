@@ -16,7 +16,7 @@ from node.http.server.errors import ApiError
 from node.http.server.messages import Request
 from node.http.server.websocket import Socket
 
-Serve = Callable[[Call, Socket, Params], Awaitable[None]]
+SocketHandler = Callable[[Call, Socket, Params], Awaitable[None]]
 """Serves a websocket; `call` is from the time of the handshake, `call.again()` is current."""
 
 _PATH = re.compile(r"/v1(?:/projects?/([^/]+))?/([a-z]+)(?:/[A-Za-z0-9_-]*)?/?\Z", re.IGNORECASE)
@@ -25,12 +25,12 @@ _PATH = re.compile(r"/v1(?:/projects?/([^/]+))?/([a-z]+)(?:/[A-Za-z0-9_-]*)?/?\Z
 class SocketRoute(msgspec.Struct, frozen=True):
     """A kind of websocket."""
 
-    serve: Serve
+    serve: SocketHandler
     claim: str | None = None
     """The claim that a ticket must have, or None for normal authentication; `call.ticket` has all claims."""
 
 
-class Found(msgspec.Struct, frozen=True):
+class SocketRouteMatch(msgspec.Struct, frozen=True):
     """The route for a handshake's path."""
 
     route: SocketRoute
@@ -39,16 +39,16 @@ class Found(msgspec.Struct, frozen=True):
 
 
 SocketRoutes = Mapping[str, SocketRoute]
-"""By the name in the path, lower case."""
+"""Websocket routes by their lower-case name in the path."""
 
 
-def find_socket(routes: SocketRoutes, path: str) -> Found:
+def find_socket(routes: SocketRoutes, path: str) -> SocketRouteMatch:
     """Return the route for a path; ApiError if there is no websocket."""
     match = _PATH.match(path)
     route = None if match is None else routes.get(match[2].lower())
     if match is None or route is None:
         raise ApiError("Not Found", "there is no websocket at this path")
-    return Found(route, match[1])
+    return SocketRouteMatch(route, match[1])
 
 
 def check_origin(request: Request, urls: Urls) -> None:

@@ -26,17 +26,17 @@ from node.api.definitions.streams import (
     REQUEST,
     STATS,
     find_stats_sources,
-    is_there,
-    why_lost,
+    stats_subject_exists,
+    why_access_lost,
     why_no_docker,
     why_no_shell,
 )
 from node.api.derived.index import Index
 from node.api.derived.logs import Frame, LogQuery, encode_frames, from_claim
 from node.api.resources.listing import Params
-from node.api.sockets.merged_logs import MergedLogs, Opens, Watched
-from node.api.sockets.socket_routes import Serve, SocketRoute, SocketRoutes
-from node.auth.access import Caller, still
+from node.api.sockets.merged_logs import MergedLogs, StreamOpener, WatchableState
+from node.api.sockets.socket_routes import SocketHandler, SocketRoute, SocketRoutes
+from node.auth.access import Caller, reauthenticate
 from node.http.server.websocket import Socket, SocketClosed
 from node.model import Container, State
 from node.peers.log_lines import LineJoiner
@@ -66,42 +66,43 @@ from node.runtime.error_groups import first_error
 INPUT_BYTES = 32 * 1024
 COLUMNS, ROWS = 80, 24
 """The size of a terminal if the client does not set one."""
-_BROKE_OFF = Ended(error="the connection to its host broke off")
-GATHER = 1.0
-LOOK_AGAIN = 2.0
-"""How often to look for new containers and hosts of a service or an environment."""
+_CONNECTION_LOST = Ended(error="the connection to its host broke off")
+STATS_INTERVAL = 1.0
+POLL_INTERVAL = 2.0
+"""Seconds between permission checks, and between scans for new containers and hosts to read stats from."""
 MAX_LINE_BYTES = 1024 * 1024
 """The longest line of a log; the rest of a longer one is a line of its own."""
-WAITING = 4
-"""Parts of logs that wait until the client has room for them."""
+MAX_QUEUED_BATCHES = 4
+"""Batches of log frames buffered for a slow client."""
 GONE, BROKEN = 1008, 1011
+"""Websocket close codes: policy violation and internal error."""
 _RESIZE = re.compile(r":resize ([0-9]{1,4}) ([0-9]{1,4})\Z")
 
 log = logging.getLogger(__name__)
 
 
-def stream_routes(streams: Opens, replica: Watched) -> SocketRoutes:
+def stream_routes(streams: StreamOpener, replica: WatchableState) -> SocketRoutes:
     """Return the routes of these websockets."""
-    serving = _Serving(streams, replica)
-    stats = SocketRoute(serving.for_holders(serving.stats), STATS)
+    handlers = _StreamHandlers(streams, replica)
+    stats = SocketRoute(handlers.with_access_check(handlers.stats), STATS)
     return {
-        "logs": SocketRoute(serving.for_holders(serving.logs), LOGS),
-        "exec": SocketRoute(serving.for_holders(serving.exec), EXEC),
+        "logs": SocketRoute(handlers.with_access_check(handlers.logs), LOGS),
+        "exec": SocketRoute(handlers.with_access_check(handlers.exec), EXEC),
         "stats": stats,
         "containerstats": stats,
         "hoststats": stats,
-        "imagesocket": SocketRoute(serving.for_holders(serving.image), IMAGE),
-        "dockersocket": SocketRoute(serving.docker, DOCKER),
+        "imagesocket": SocketRoute(handlers.with_access_check(handlers.image), IMAGE),
+        "dockersocket": SocketRoute(handlers.docker, DOCKER),
     }
 
 
-class _Serving:
-    def __init__(self, streams: Opens, replica: Watched) -> None:
+class _StreamHandlers:
+    def __init__(self, streams: StreamOpener, replica: WatchableState) -> None:
         self._streams = streams
         self._replica = replica
         self._merged = MergedLogs(streams, replica)
 
-    def for_holders(self, serve: Serve) -> Serve:
+    def with_access_check(self, serve: SocketHandler) -> SocketHandler:
         """Return a handler that closes the websocket when the holder of its ticket has lost the right to it."""
 
         async def watched(call: Call, socket: Socket, params: Params) -> None:
@@ -110,14 +111,16 @@ class _Serving:
             def why_not() -> str | None:
                 state, now_ms = self._replica.state, call.now + int((trio.current_time() - began) * 1000)
                 claims = call.ticket or {}
-                why = why_lost(state, claims, now_ms) or (why_no_build(state, claims) if IMAGE in claims else None)
+                why = why_access_lost(state, claims, now_ms) or (
+                    why_no_build(state, claims) if IMAGE in claims else None
+                )
                 return why_no_shell(Index(state, call.index), claims) if why is None and EXEC in claims else why
 
             if (why := why_not()) is not None:
                 await socket.close(GONE, why)
                 return
             async with trio.open_nursery() as nursery:
-                nursery.start_soon(_close_once, why_not, socket, nursery.cancel_scope)
+                nursery.start_soon(_close_when_denied, why_not, socket, nursery.cancel_scope)
                 await serve(call, socket, params)
                 nursery.cancel_scope.cancel()
 
@@ -139,21 +142,21 @@ class _Serving:
             lines=wanted.get("Lines"),
             since=None if since is None else since / 1000,
         )
-        await self._talk(socket, row.host_id, request, _send_log)
+        await self._bridge(socket, row.host_id, request, _send_log)
 
     async def _send_frames(self, socket: Socket, query: LogQuery) -> None:
         """Send the logs as JSON arrays, with as many frames in each as there are when the client has room."""
-        put, come = trio.open_memory_channel[Sequence[Frame]](WAITING)
+        send_channel, receive_channel = trio.open_memory_channel[Sequence[Frame]](MAX_QUEUED_BATCHES)
 
         async def read() -> None:
-            async with put:
-                await self._merged.read(query, put.send)
+            async with send_channel:
+                await self._merged.read(query, send_channel.send)
 
         try:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(_cancel_when_closed, socket, nursery.cancel_scope)
                 nursery.start_soon(read)
-                async for frames in come:
+                async for frames in receive_channel:
                     await socket.send_text(encode_frames(frames, times=query.times).decode())
                 if query.follow and query.kind != "project":
                     await socket.close(GONE, f"the {query.kind} is gone")
@@ -170,7 +173,9 @@ class _Serving:
         has_control = _has_control(params)
         if REQUEST in wanted:
             other = msgspec.convert(wanted[REQUEST], Attach | CopyFiles | ReachPort)
-            await self._talk(socket, row.host_id, other, partial(_both_ways, has_control=has_control), reads=False)
+            await self._bridge(
+                socket, row.host_id, other, partial(_copy_both_ways, has_control=has_control), reads=False
+            )
             return
         request = RunCommand(
             row.id,
@@ -180,12 +185,12 @@ class _Serving:
             output=wanted["AttachStdout"],
         )
 
-        async def talk(socket: Socket, stream: StreamEnd) -> Ended | None:
+        async def pump(socket: Socket, stream: StreamEnd) -> Ended | None:
             if request.tty and not has_control:
                 await stream.send(Resize(COLUMNS, ROWS))
-            return await _both_ways(socket, stream, has_control=has_control)
+            return await _copy_both_ways(socket, stream, has_control=has_control)
 
-        await self._talk(socket, row.host_id, request, talk, reads=False)
+        await self._bridge(socket, row.host_id, request, pump, reads=False)
 
     async def docker(self, call: Call, socket: Socket, params: Params) -> None:
         """Connect to a host's Docker; while connected, keep checking whether the caller still has the right to."""
@@ -194,29 +199,29 @@ class _Serving:
 
         def why_not() -> str | None:
             state, now_ms = self._replica.state, call.now + int((trio.current_time() - began) * 1000)
-            return why_no_docker(state, still(caller, state, now_ms), state.hosts.get(host_id))
+            return why_no_docker(state, reauthenticate(caller, state, now_ms), state.hosts.get(host_id))
 
         if (why := why_not()) is not None:
             await socket.close(GONE, why)
             return
         log.info("%s talks to Docker on %s", _name_of(caller), self._replica.state.hosts[host_id].name)
-        talk = partial(_both_ways, has_control=_has_control(params))
+        pump = partial(_copy_both_ways, has_control=_has_control(params))
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(_close_once, why_not, socket, nursery.cancel_scope)
-            await self._talk(socket, host_id, ReachDocker(), talk, reads=False)
+            nursery.start_soon(_close_when_denied, why_not, socket, nursery.cancel_scope)
+            await self._bridge(socket, host_id, ReachDocker(), pump, reads=False)
             nursery.cancel_scope.cancel()
 
     async def image(self, call: Call, socket: Socket, params: Params) -> None:
-        """Build or load an image.  The reason of a closing has no room for the error of a build."""
+        """Build or load an image. An error is sent as a message, since a close reason is too short for it."""
         claim = (call.ticket or {})[IMAGE]
 
-        async def talk(socket: Socket, stream: StreamEnd) -> Ended | None:
-            ended = await _both_ways(socket, stream, has_control=True)
-            if ended is not None and ended.error and ended is not _BROKE_OFF:
+        async def pump(socket: Socket, stream: StreamEnd) -> Ended | None:
+            ended = await _copy_both_ways(socket, stream, has_control=True)
+            if ended is not None and ended.error and ended is not _CONNECTION_LOST:
                 await socket.send_text(f":error {ended.error}")
             return ended
 
-        await self._talk(socket, claim["hostId"], msgspec.convert(claim["request"], AddImage), talk, reads=False)
+        await self._bridge(socket, claim["hostId"], msgspec.convert(claim["request"], AddImage), pump, reads=False)
 
     async def stats(self, call: Call, socket: Socket, params: Params) -> None:
         claim = (call.ticket or {})[STATS]
@@ -225,8 +230,8 @@ class _Serving:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(_cancel_when_closed, socket, nursery.cancel_scope)
                 nursery.start_soon(self._gather, claim, rows)
-                while is_there(self._replica.state, claim):
-                    await trio.sleep(GATHER)
+                while stats_subject_exists(self._replica.state, claim):
+                    await trio.sleep(STATS_INTERVAL)
                     fresh = [rows.pop(key) for key in sorted(rows)]
                     if fresh:
                         await socket.send_text(msgspec.json.encode(fresh).decode())
@@ -252,7 +257,7 @@ class _Serving:
                     if host_id not in running:
                         running[host_id] = (request, trio.CancelScope())
                         nursery.start_soon(self._gather_of_host, host_id, *running[host_id], rows)
-                await trio.sleep(LOOK_AGAIN)
+                await trio.sleep(POLL_INTERVAL)
 
     async def _gather_of_host(
         self, host_id: int, request: ReadStats, scope: trio.CancelScope, rows: dict[tuple[str, int], dict[str, Any]]
@@ -271,16 +276,16 @@ class _Serving:
                 log.debug("no stats from host %d: %s", host_id, first_error(errors))
         scope.cancel()  # The stream has ended: `_gather` opens another one.
 
-    async def _talk(
-        self, socket: Socket, host_id: int, request: StreamRequest, talk: Any, *, reads: bool = True
+    async def _bridge(
+        self, socket: Socket, host_id: int, request: StreamRequest, pump: Any, *, reads: bool = True
     ) -> None:
-        """Open a stream and run `talk` on it until either side is gone; with `reads`, drop the client's input."""
+        """Open a stream and run `pump` on it until either side closes; with `reads`, discard the client's input."""
         ended: Ended | None = None
         try:
             async with self._streams.open(host_id, request) as stream, trio.open_nursery() as nursery:
                 if reads:
                     nursery.start_soon(_cancel_when_closed, socket, nursery.cancel_scope)
-                ended = await talk(socket, stream)
+                ended = await pump(socket, stream)
                 nursery.cancel_scope.cancel()
         except* StreamFailed as errors:
             ended = Ended(error=str(first_error(errors)))
@@ -313,14 +318,14 @@ def _name_of(caller: Caller) -> str:
     return "root on this host" if caller.is_local else "an anonymous caller (access control is off)"
 
 
-async def _close_once(why_not: Callable[[], str | None], socket: Socket, scope: trio.CancelScope) -> None:
+async def _close_when_denied(why_not: Callable[[], str | None], socket: Socket, scope: trio.CancelScope) -> None:
     while (why := why_not()) is None:
-        await trio.sleep(LOOK_AGAIN)
+        await trio.sleep(POLL_INTERVAL)
     await socket.close(GONE, why)
     scope.cancel()
 
 
-async def _both_ways(socket: Socket, stream: StreamEnd, *, has_control: bool) -> Ended | None:
+async def _copy_both_ways(socket: Socket, stream: StreamEnd, *, has_control: bool) -> Ended | None:
     """Copy data in both directions until either side has ended."""
     ended: Ended | None = None
     async with trio.open_nursery() as nursery:
@@ -347,7 +352,7 @@ async def _send_log(socket: Socket, stream: StreamEnd) -> Ended:
                 for rest in joiner.end():
                     await socket.send_text(_text_of(rest))
                 return message
-    return _BROKE_OFF
+    return _CONNECTION_LOST
 
 
 def _text_of(line: LogLine) -> str:
@@ -364,7 +369,7 @@ async def _send_output(socket: Socket, stream: StreamEnd, *, has_control: bool) 
                 if has_control and code is not None:
                     await socket.send_text(f":exit {code}")
                 return message
-    return _BROKE_OFF
+    return _CONNECTION_LOST
 
 
 async def _pass_input(socket: Socket, stream: StreamEnd, scope: trio.CancelScope) -> None:
@@ -373,7 +378,7 @@ async def _pass_input(socket: Socket, stream: StreamEnd, scope: trio.CancelScope
         while (message := await socket.receive()) is not None:
             text = message if isinstance(message, str) else message.decode("ascii", "replace")
             if text.startswith(":"):
-                await _obey(text, stream)
+                await _handle_control_message(text, stream)
                 continue
             data = base64.b64decode(text, validate=True)
             for at in range(0, len(data), INPUT_BYTES):
@@ -385,7 +390,7 @@ async def _pass_input(socket: Socket, stream: StreamEnd, scope: trio.CancelScope
     scope.cancel()
 
 
-async def _obey(text: str, stream: StreamEnd) -> None:
+async def _handle_control_message(text: str, stream: StreamEnd) -> None:
     if text == ":eof":
         await stream.send(InputEnd())
     elif match := _RESIZE.match(text):

@@ -14,18 +14,18 @@ from node.api.resources.listing import Params
 from node.api.resources.output import chosen_fields
 from node.api.sockets.affected import event_types
 from node.api.sockets.feed import CHANGE, Feed, Subscriber, Subscription
-from node.api.sockets.socket_routes import Serve
+from node.api.sockets.socket_routes import SocketHandler
 from node.http.server.errors import ApiError
 from node.http.server.websocket import TRY_AGAIN, Socket
 from node.model import host_of_node
 from node.ports import Replica
 from protocol.ids import Index, NodeId
 
-PING_EVERY = 5.0
+PING_INTERVAL = 5.0
 PING = '{"name":"ping"}'
-POLICY = 1008
+POLICY_VIOLATION = 1008
 FIELDS = "fields."
-"""Begins the parameters that choose the fields of a type."""
+"""Prefix of the query parameters that select the fields of a type."""
 
 
 def values_of(params: Params, wanted: str) -> list[str]:
@@ -64,25 +64,25 @@ def _types_of(name: str) -> frozenset[str]:
     return found
 
 
-def subscribing(feed: Feed) -> Serve:
+def subscribe_handler(feed: Feed) -> SocketHandler:
     """Return the handler for the websockets of a node's subscribers."""
 
     async def serve(call: Call, socket: Socket, params: Params) -> None:
         if not event_names(params):
-            await socket.close(POLICY, f"say what to follow: eventNames={CHANGE}")
+            await socket.close(POLICY_VIOLATION, f"say what to follow: eventNames={CHANGE}")
             return
         try:
             subscriber = Subscriber(call, subscription_of(call, params))
         except ApiError as error:
-            await socket.close(POLICY, str(error))
+            await socket.close(POLICY_VIOLATION, str(error))
             return
         if subscriber.subscription.types != frozenset() or subscriber.subscription.is_indexed:
             feed.add(subscriber)
         try:
             async with trio.open_nursery() as nursery:
-                nursery.start_soon(_end_with_peer, socket, nursery.cancel_scope)
+                nursery.start_soon(_cancel_when_closed, socket, nursery.cancel_scope)
                 with subscriber.cut:
-                    await _send_news(subscriber, socket, feed)
+                    await _send_events(subscriber, socket, feed)
                 nursery.cancel_scope.cancel()
         finally:
             feed.discard(subscriber)
@@ -90,20 +90,20 @@ def subscribing(feed: Feed) -> Serve:
     return serve
 
 
-async def _end_with_peer(socket: Socket, scope: trio.CancelScope) -> None:
+async def _cancel_when_closed(socket: Socket, scope: trio.CancelScope) -> None:
     await socket.drain()
     scope.cancel()
 
 
-async def _send_news(subscriber: Subscriber, socket: Socket, feed: Feed) -> None:
+async def _send_events(subscriber: Subscriber, socket: Socket, feed: Feed) -> None:
     """Send events, and a ping as often as clients expect; return when the subscriber was disconnected."""
-    ping_at = trio.current_time() + PING_EVERY
+    ping_at = trio.current_time() + PING_INTERVAL
     while True:
         # Read it first: a ping follows all events up to its index.
-        index = feed.told_index
+        index = feed.published_index
         await _send_frames(subscriber, socket, feed)
         if subscriber.lost is not None:
-            await socket.close(POLICY, subscriber.lost)
+            await socket.close(POLICY_VIOLATION, subscriber.lost)
             return
         if subscriber.is_behind:
             await socket.close(TRY_AGAIN, f"{subscriber.why_behind}; list again what you follow, then subscribe")
@@ -114,9 +114,9 @@ async def _send_news(subscriber: Subscriber, socket: Socket, feed: Feed) -> None
             await socket.send_text(
                 render_ping(here, index, feed.now_ms()) if subscriber.subscription.is_indexed else PING
             )
-            ping_at = trio.current_time() + PING_EVERY
+            ping_at = trio.current_time() + PING_INTERVAL
         with trio.move_on_at(ping_at):
-            await subscriber.wait_news()
+            await subscriber.wait_pending()
 
 
 def render_ping(replica: Replica, index: Index, now_ms: int) -> str:
@@ -147,4 +147,4 @@ async def _send_frames(subscriber: Subscriber, socket: Socket, feed: Feed) -> No
         await feed.make_room()
         with feed.held.sending(frame):
             await socket.send_text(frame)
-        subscriber.owed -= len(frame)
+        subscriber.backlog_bytes -= len(frame)

@@ -1,1 +1,1 @@
-"""Logins through other servers: one file for each kind, loaded only when it is in use."""
+"""External login providers (LDAP, GitHub, OpenID Connect): one module per kind, loaded only when in use."""

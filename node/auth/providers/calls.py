@@ -1,4 +1,4 @@
-"""Calls providers in threads of their own, so that one that is slow or hangs delays nothing else."""
+"""Runs the blocking calls to login providers in dedicated threads, so that a slow provider delays nothing else."""
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
@@ -9,7 +9,7 @@ from weakref import WeakValueDictionary
 import trio
 
 from node.auth.providers.kinds import make_provider
-from node.auth.providers.provider import Person, Provider, ProviderError, ProviderIdentity
+from node.auth.providers.provider import Provider, ProviderError, ProviderIdentity, ProviderUser
 from node.auth.sessions import SESSION_MS
 from node.auth.throttle import address_key
 from node.model import ExternalAccount, ExternalIdentity, LoginProvider, ProviderConfig, ProviderKind, SealedSecret
@@ -19,17 +19,17 @@ from protocol.errors import AuthenticityError
 
 T = TypeVar("T")
 CallLane = Literal["login", "search", "confirm", "set-up"]
-"""Strangers who fill the lane of logins take nothing from the others."""
+"""Names a separate thread pool, so that a flood of anonymous logins cannot starve the other calls."""
 
-AT_ONCE = 8
+THREADS_PER_LANE = 8
 """Threads of one lane, including those whose callers have given up."""
 TIMEOUT = 25.0
 VALID_MS = SESSION_MS
 """For how long a login or a confirmation lets an account in."""
 
 
-class SealsForProviders(Protocol):
-    """node.capabilities.keys.cluster_secrets."""
+class ProviderSecretSealer(Protocol):
+    """Encrypts and decrypts provider secrets; implemented by node.capabilities.keys.cluster_secrets."""
 
     async def seal(self, text: str, purpose: str) -> SealedSecret: ...
 
@@ -38,13 +38,13 @@ class SealsForProviders(Protocol):
 
 @dataclass(slots=True)
 class ProviderCalls:
-    """One object for each node."""
+    """Calls login providers with concurrency limits and a timeout; one instance per node."""
 
-    secrets: SealsForProviders
+    secrets: ProviderSecretSealer
     make: Callable[[ProviderKind, str, str], Provider] = make_provider
     timeout: float = TIMEOUT
     found: dict[tuple[int | None, str], Sequence[ProviderIdentity]] = field(default_factory=dict)
-    """The answers to the latest searches, by who has asked for what, until the API has shown them."""
+    """Results of recent searches by account id and search text, held until the API has returned them."""
     _lanes: dict[CallLane, tuple[trio.CapacityLimiter, Semaphore]] = field(default_factory=dict)
     _shares: WeakValueDictionary[str, trio.CapacityLimiter] = field(default_factory=WeakValueDictionary)
 
@@ -57,13 +57,15 @@ class ProviderCalls:
         *,
         address: str = "",
     ) -> T:
-        """Return what `use` does with the provider; raises ProviderError and LoginRefused.
+        """Run `use(provider)` in a thread and return its result; raises ProviderError and LoginRefused.
 
-        `secret` is that of settings which are not saved yet.  A stranger's `address` gets only one round of places in
-        the queue, so that its flood delays others by no more.
+        Pass `secret` for settings that are not saved yet. Each client `address` may queue only THREADS_PER_LANE calls,
+        so a flood from it delays others by at most one round.
         """
         secret = secret or self.secret_of(config)
-        callers, threads = self._lanes.setdefault(lane, (trio.CapacityLimiter(AT_ONCE), Semaphore(AT_ONCE)))
+        callers, threads = self._lanes.setdefault(
+            lane, (trio.CapacityLimiter(THREADS_PER_LANE), Semaphore(THREADS_PER_LANE))
+        )
 
         def run() -> T:
             if not threads.acquire(blocking=False):
@@ -73,21 +75,21 @@ class ProviderCalls:
             finally:
                 threads.release()
 
-        share = self._shares.setdefault(f"{lane} {address_key(address)}", trio.CapacityLimiter(AT_ONCE))
+        share = self._shares.setdefault(f"{lane} {address_key(address)}", trio.CapacityLimiter(THREADS_PER_LANE))
         with trio.move_on_after(self.timeout):
             async with share, callers:
                 return await trio.to_thread.run_sync(run, abandon_on_cancel=True, limiter=trio.CapacityLimiter(1))
         raise ProviderError("connection", f"the provider has not answered in {self.timeout:.0f} s: try again later")
 
     def secret_of(self, config: ProviderConfig | LoginProvider) -> str:
-        """Raises ProviderError."""
+        """Return the provider's decrypted secret; raises ProviderError."""
         return self._open(config.secret, provider_purpose(config.kind, config.settings))
 
     def token_of(self, row: ExternalAccount | None) -> str:
         """Return the token of an account; raises ProviderError."""
         return "" if row is None else self._open(row.secret, row.secret_purpose)
 
-    async def seal_token(self, realm: str, person: Person) -> SealedSecret | None:
+    async def seal_token(self, realm: str, person: ProviderUser) -> SealedSecret | None:
         if not person.token:
             return None
         return await self.secrets.seal(person.token, person_purpose(realm, person.identity.id))
@@ -99,13 +101,13 @@ class ProviderCalls:
             raise ProviderError("token", "this host cannot read the cluster's secrets yet: try again") from None
 
 
-def stored(identity: ProviderIdentity) -> ExternalIdentity:
+def stored_identity(identity: ProviderIdentity) -> ExternalIdentity:
     """Return an identity as the state has it.  Ids are never cut: the state refuses long ones."""
     login, name = (text[:MAX_TEXT].encode(errors="replace").decode() for text in (identity.login, identity.name))
     return ExternalIdentity(type=identity.type, id=identity.id, login=login, name=name)
 
 
-def stored_groups(person: Person) -> tuple[ExternalIdentity, ...]:
+def stored_groups(person: ProviderUser) -> tuple[ExternalIdentity, ...]:
     """Return the groups in a fixed order, without those for which the state has no room."""
-    groups = {(each.type, each.id): stored(each) for each in person.groups if 0 < len(each.id) <= MAX_TEXT}
+    groups = {(each.type, each.id): stored_identity(each) for each in person.groups if 0 < len(each.id) <= MAX_TEXT}
     return tuple(groups[key] for key in sorted(groups)[:MAX_IDENTITIES])

@@ -1,6 +1,6 @@
-"""The leader asks the login provider about each of its accounts, again and again, and writes what has changed.
+"""Periodic revalidation of external accounts: the leader checks each with the login provider, and records changes.
 
-No verdict changes nothing: then the account's access ends by itself at `confirmed_until` (docs/access.md).
+If the provider fails, nothing is written, and the account's access expires at `confirmed_until` (docs/access.md).
 """
 
 import logging
@@ -11,8 +11,8 @@ from math import inf
 
 import trio
 
-from node.auth.providers.calls import AT_ONCE, VALID_MS, ProviderCalls, stored, stored_groups
-from node.auth.providers.provider import LoginRefused, Person, ProviderError, ProviderIdentity
+from node.auth.providers.calls import THREADS_PER_LANE, VALID_MS, ProviderCalls, stored_groups, stored_identity
+from node.auth.providers.provider import LoginRefused, ProviderError, ProviderIdentity, ProviderUser
 from node.commands import ConfirmPerson
 from node.model import ExternalAccount, ExternalIdentity, LoginProvider, RefusedError
 from node.parts import Part
@@ -31,7 +31,9 @@ log = logging.getLogger(__name__)
 
 
 @dataclass(slots=True)
-class Confirmations:
+class AccountConfirmer:
+    """The part that revalidates external accounts and their groups while this node leads."""
+
     me: NodeId
     replica: Replica
     calls: ProviderCalls
@@ -60,20 +62,20 @@ class Confirmations:
                 await self._wakeup.wait(at_most=inf if provider is None else self.interval / 10)
 
     async def confirm_all(self, provider: LoginProvider) -> None:
-        """One round."""
+        """Revalidate every account of the provider once, then check the provider's settings."""
         self._failures = []
-        numbers = iter(list(self.replica.state.external_accounts))
+        account_ids = iter(list(self.replica.state.external_accounts))
         async with trio.open_nursery() as nursery:
-            for _ in range(AT_ONCE):
-                nursery.start_soon(self._work, provider, numbers)
+            for _ in range(THREADS_PER_LANE):
+                nursery.start_soon(self._work, provider, account_ids)
         try:
             await self.calls.call(provider, "confirm", lambda each: each.check())
             self._alarms = ()
         except ProviderError as error:
             self._alarms = (f"the login provider fails at the step {error.step}: {error}; local logins still work",)
 
-    async def _work(self, provider: LoginProvider, numbers: Iterator[int]) -> None:
-        for number in numbers:
+    async def _work(self, provider: LoginProvider, account_ids: Iterator[int]) -> None:
+        for number in account_ids:
             await trio.lowlevel.checkpoint()
             if len(self._failures) >= MAX_FAILURES or self.replica.consensus.leader != self.me:
                 return
@@ -89,7 +91,7 @@ class Confirmations:
                 self._failures += [error] if error.step in ("connection", "certificate", "bind") else []
 
     async def _confirm(self, provider: LoginProvider, row: ExternalAccount) -> None:
-        before = Person(_identity(row.identity), tuple(map(_identity, row.groups)), self.calls.token_of(row))
+        before = ProviderUser(_identity(row.identity), tuple(map(_identity, row.groups)), self.calls.token_of(row))
         try:
             person = await self.calls.call(provider, "confirm", lambda each: each.confirm(before))
         except LoginRefused as refused:
@@ -99,7 +101,7 @@ class Confirmations:
                     ConfirmPerson(id=row.id, before=row.confirmed_until, identity=row.identity, valid_ms=0)
                 )
             return
-        identity, groups = stored(person.identity), stored_groups(person)
+        identity, groups = stored_identity(person.identity), stored_groups(person)
         secret = None if person.token == before.token else await self.calls.seal_token(row.realm, person)
         is_due = row.confirmed_until - self.now_ms() < VALID_MS - RENEW_MS
         if is_due or secret is not None or (identity, groups) != (row.identity, row.groups):

@@ -11,8 +11,8 @@ from urllib.parse import quote
 import msgspec
 
 from node.auth.providers.oauth import (
-    JsonAnswer,
     OAuthClient,
+    OAuthResponse,
     Tokens,
     authorization_url,
     check_site_url,
@@ -20,29 +20,29 @@ from node.auth.providers.oauth import (
     is_on_loopback,
     is_origin,
 )
-from node.auth.providers.provider import LoginRefused, Person, ProviderError, ProviderIdentity, Redirect
+from node.auth.providers.provider import LoginRefused, ProviderError, ProviderIdentity, ProviderUser, Redirect
 
 USER, ORGANISATION, TEAM = "github_user", "github_org", "github_team"
 PUBLIC = "github.com"
 SCOPE = "read:org"
 MAX_PAGES = 10
-"""Of 100 organisations or teams each; further ones give no rights."""
+"""Maximum pages read of a user's organisations or teams, at 100 each; further ones grant no permissions."""
 MAX_FOUND = 50
 
 T = TypeVar("T")
 
 
 class GitHubSettings(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """The secret is `clientSecret`."""
+    """Settings of the GitHub provider. Its secret, `clientSecret`, is stored separately."""
 
     client_id: str
     hostname: str = ""
-    """Of GitHub Enterprise Server, with the port if need be; empty for github.com."""
+    """The host of a GitHub Enterprise Server, with an optional port; empty for github.com."""
     scheme: Literal["https://", "http://"] = "https://"
     certificate_authority: str = ""
-    """In PEM; empty for those that the host trusts."""
+    """The CA certificate in PEM; empty to use the host's trust store."""
     site_url: str = ""
-    """The address of Corral at which logins end; empty for the one at which they begin."""
+    """Corral's base URL for the OAuth callback; empty to use the one at which the login started."""
 
     def __post_init__(self) -> None:
         check_site_url(self.site_url)
@@ -63,7 +63,7 @@ class GitHubSettings(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
     @property
     def plain_login_url(self) -> str:
-        """For clients that fetch a code themselves."""
+        """The authorization URL for clients that obtain a code themselves."""
         return f"{self.authorize_url}?client_id={quote(self.client_id)}&scope={SCOPE}"
 
 
@@ -94,34 +94,34 @@ class _Team(msgspec.Struct, frozen=True):
 
 
 class GitHub:
-    """A RedirectProvider.  A person's token is their access token, which lasts until they revoke it."""
+    """The RedirectProvider for GitHub. A user's token is their access token, valid until they revoke it."""
 
     def __init__(self, settings: GitHubSettings, secret: str) -> None:
         self._settings, self._secret = settings, secret
         self._client = OAuthClient(settings.certificate_authority, is_local=is_on_loopback(settings.web_url))
 
     def check(self) -> None:
-        """GitHub looks at the app's credentials before the code."""
-        self._trade({"code": "check"})
+        """Verify the app's credentials by sending a dummy code; GitHub checks them before the code."""
+        self._request_tokens({"code": "check"})
 
     def login_url(self, redirect: Redirect) -> str:
         endpoint = self._client.checked(self._settings.authorize_url)
         return authorization_url(endpoint, redirect, client_id=self._settings.client_id, scope=SCOPE)
 
-    def finish(self, redirect: Redirect, code: str) -> Person:
-        tokens = self._trade(code_grant(redirect, code))
+    def finish(self, redirect: Redirect, code: str) -> ProviderUser:
+        tokens = self._request_tokens(code_grant(redirect, code))
         if not tokens.access_token:
             raise LoginRefused(f"GitHub refuses the code: {tokens.problem}")
         return self._person(tokens.access_token)
 
-    def confirm(self, person: Person) -> Person:
+    def confirm(self, person: ProviderUser) -> ProviderUser:
         now = self._person(person.token)
         if now.identity.id != person.identity.id:
             raise LoginRefused("the token is another user's")
         return now
 
     def search(self, text: str, token: str) -> Sequence[ProviderIdentity]:
-        """Finds a user or an organisation by the whole login, and the groups of who asks by the beginning."""
+        """Find a user or organisation by exact login, and the token owner's groups by prefix."""
         wanted = text.lower()
         named = self._owner(f"/users/{quote(text, safe='')}", token) if text.strip(".") else None
         own = self._groups(token) if token else ()
@@ -129,23 +129,23 @@ class GitHub:
         return list({(each.type, each.id): each for each in (named, *found) if each}.values())[:MAX_FOUND]
 
     def find(self, type: str, id: str, token: str) -> ProviderIdentity | None:
-        """Finds only the teams of who asks."""
+        """Look up an identity by id; a team is found only if the token's owner belongs to it."""
         if not (id.isascii() and id.isdecimal()):
             return None
         found = self._groups(token) if type == TEAM and token else (self._owner(f"/user/{id}", token),)
         return next((each for each in found if each and (each.type, each.id) == (type, id)), None)
 
-    def _trade(self, form: dict[str, str]) -> Tokens:
+    def _request_tokens(self, form: dict[str, str]) -> Tokens:
         app = {"client_id": self._settings.client_id, "client_secret": self._secret}
-        answer = self._client.ask(f"{self._settings.web_url}/login/oauth/access_token", form=form | app)
-        tokens = Tokens(error="no such app") if answer.status == 404 else answer.read(Tokens, "token", (200, 400))
+        response = self._client.ask(f"{self._settings.web_url}/login/oauth/access_token", form=form | app)
+        tokens = Tokens(error="no such app") if response.status == 404 else response.read(Tokens, "token", (200, 400))
         if tokens.error in ("no such app", "incorrect_client_credentials", "redirect_uri_mismatch"):
             raise ProviderError("token", f"{tokens.problem}: check the app's client id, secret and callback URL")
         return tokens
 
-    def _person(self, token: str) -> Person:
+    def _person(self, token: str) -> ProviderUser:
         user = self._get("/user", token).read(_Owner, "search")
-        return Person(
+        return ProviderUser(
             ProviderIdentity(USER, str(user.id), user.login, user.name or user.login), self._groups(token), token
         )
 
@@ -155,23 +155,23 @@ class GitHub:
         return (*(each.identity for each in organisations), *(each.identity for each in teams))
 
     def _owner(self, path: str, token: str) -> ProviderIdentity | None:
-        answer = self._get(path, token)
-        return None if answer.status == 404 else answer.read(_Owner, "search").identity
+        response = self._get(path, token)
+        return None if response.status == 404 else response.read(_Owner, "search").identity
 
     def _list(self, path: str, shape: type[list[T]], token: str) -> list[T]:
         rows: list[T] = []
         # Pages are counted here: the token must not follow a link.
         for page in range(1, MAX_PAGES + 1):
-            answer = self._get(f"{path}?per_page=100&page={page}", token)
-            rows += answer.read(shape, "search")
-            if 'rel="next"' not in answer.headers.get("Link", ""):
+            response = self._get(f"{path}?per_page=100&page={page}", token)
+            rows += response.read(shape, "search")
+            if 'rel="next"' not in response.headers.get("Link", ""):
                 break
         return rows
 
-    def _get(self, path: str, token: str) -> JsonAnswer:
-        answer = self._client.ask(self._settings.api_url + path, f"Bearer {token}" if token else "")
-        if answer.status == 429 or (answer.status == 403 and b"rate limit" in answer.body.lower()):
+    def _get(self, path: str, token: str) -> OAuthResponse:
+        response = self._client.ask(self._settings.api_url + path, f"Bearer {token}" if token else "")
+        if response.status == 429 or (response.status == 403 and b"rate limit" in response.body.lower()):
             raise ProviderError("search", "GitHub's rate limit is reached: try again later")
-        if answer.status == 401 or (answer.status == 403 and b"suspended" in answer.body):
+        if response.status == 401 or (response.status == 403 and b"suspended" in response.body):
             raise LoginRefused("GitHub refuses the token: it is revoked, or the user is suspended")
-        return answer
+        return response

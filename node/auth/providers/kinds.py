@@ -1,4 +1,4 @@
-"""The kinds of providers: their settings, their secret, and the realm in which their ids hold."""
+"""Registry of login provider kinds: the settings, secret and realm (the namespace of user ids) of each."""
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
@@ -20,19 +20,19 @@ class KindOfProvider:
     secret_field: str
     realm: Callable[[Any], str]
     access_mode: AccessMode
-    """The default: everybody has an account at GitHub or Google."""
+    """The default access mode; restricted for providers such as GitHub or Google, where anybody has an account."""
 
 
-def _directory(settings: LdapSettings) -> str:
+def _ldap_realm(settings: LdapSettings) -> str:
     """Return the domain, not the server: replicas have the same ids, and a narrower search base keeps them."""
     parts = [part.replace(" ", "") for part in settings.domain.lower().split(",")]
     return ",".join([part for part in parts if part.startswith("dc=")] or parts)
 
 
 KINDS: Mapping[ProviderKind, KindOfProvider] = {
-    "openldapconfig": KindOfProvider(OpenLdapSettings, OpenLdap, "serviceAccountPassword", _directory, "unrestricted"),
+    "openldapconfig": KindOfProvider(OpenLdapSettings, OpenLdap, "serviceAccountPassword", _ldap_realm, "unrestricted"),
     "ldapconfig": KindOfProvider(
-        ActiveDirectorySettings, ActiveDirectory, "serviceAccountPassword", _directory, "unrestricted"
+        ActiveDirectorySettings, ActiveDirectory, "serviceAccountPassword", _ldap_realm, "unrestricted"
     ),
     "githubconfig": KindOfProvider(
         GitHubSettings, GitHub, "clientSecret", lambda each: each.web_url.lower(), "restricted"
@@ -60,7 +60,7 @@ def site_url_of(kind: ProviderKind, settings: str) -> str:
 
 
 def make_provider(kind: ProviderKind, settings: str, secret: str) -> Provider:
-    """Raises ProviderError."""
+    """Build a provider from its stored settings; raises ProviderError."""
     if (read := settings_of(kind, settings)) is None:
         raise ProviderError("connection", "this host cannot read the provider's settings: set it up again")
     return KINDS[kind].make(read, secret)

@@ -1,7 +1,7 @@
-"""Logins through OpenLDAP and Active Directory: search for the person with a service account, then bind as them.
+"""LDAP login providers (OpenLDAP, Active Directory): find the user with a service account, then bind as the user.
 
-People and groups are known by `entryUUID` (RFC 4530) or `objectGUID`.  Values in filters are escaped (RFC 4515), and
-names of attributes are checked with the settings.  Loading this module does not load the LDAP library.
+Users and groups are identified by `entryUUID` (RFC 4530) or `objectGUID`. Filter values are escaped (RFC 4515), and
+attribute names are validated with the settings. Importing this module does not import the LDAP library.
 """
 
 import re
@@ -16,7 +16,7 @@ from uuid import UUID
 
 import msgspec
 
-from node.auth.providers.provider import LoginRefused, Person, ProviderError, ProviderIdentity
+from node.auth.providers.provider import LoginRefused, ProviderError, ProviderIdentity, ProviderUser
 
 if TYPE_CHECKING:
     from node.auth.providers.ldap_connection import LdapConnection, LdapEntry
@@ -31,7 +31,7 @@ _SECONDS_FROM_1601_TO_1970 = 11_644_473_600
 
 
 class LdapSettings(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """What both kinds of directory have; the defaults are Rancher's for OpenLDAP."""
+    """Settings shared by OpenLDAP and Active Directory; the defaults are Rancher's for OpenLDAP."""
 
     server: str
     """Names or addresses, each with an optional port, separated by commas; the first that answers is used."""
@@ -42,7 +42,7 @@ class LdapSettings(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     tls: bool = False
     """LDAPS."""
     start_tls: bool = True
-    """Counts only without `tls`."""
+    """Whether to use StartTLS; ignored if `tls` is set."""
     allow_plaintext: bool = False
     certificate_authority: str = ""
     """In PEM; if empty, the host's authorities are trusted."""
@@ -92,11 +92,11 @@ class LdapSettings(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class OpenLdapSettings(LdapSettings, frozen=True, kw_only=True):
-    """`openldapconfig`."""
+    """OpenLDAP settings; `openldapconfig` in the API."""
 
 
 class ActiveDirectorySettings(LdapSettings, frozen=True, kw_only=True):
-    """`ldapconfig`."""
+    """Active Directory settings; `ldapconfig` in the API."""
 
     user_object_class: str = "person"
     user_login_field: str = "sAMAccountName"
@@ -112,7 +112,7 @@ class ActiveDirectorySettings(LdapSettings, frozen=True, kw_only=True):
 
 
 def equals(attribute: str, value: str | bytes, wildcard: str = "") -> str:
-    """Return a filter in which no byte of the value has a meaning."""
+    """Return an LDAP equality filter with every byte of the value escaped."""
     raw = value.encode(errors="replace") if isinstance(value, str) else value
     escaped = "".join(f"\\{byte:02x}" for byte in raw)
     return f"({attribute}={escaped}{wildcard})"
@@ -120,7 +120,7 @@ def equals(attribute: str, value: str | bytes, wildcard: str = "") -> str:
 
 @dataclass(frozen=True, slots=True)
 class _EntryKind:
-    """How people, or groups, are found and named."""
+    """The filter and attribute names for one kind of entry: users or groups."""
 
     type: str
     filter: str
@@ -131,18 +131,18 @@ class _EntryKind:
 
 
 class _LdapProvider(ABC):
-    """What is the same in both kinds of directory.  Each call has a connection of its own."""
+    """Logic shared by OpenLDAP and Active Directory. Each call opens its own connection."""
 
     PREFIX: ClassVar[str]
     ID: ClassVar[str]
     ATTRIBUTES: ClassVar[tuple[str, ...]]
-    ONLY_PEOPLE: ClassVar[str] = ""
+    USER_FILTER: ClassVar[str] = ""
 
     def __init__(self, settings: LdapSettings, secret: str) -> None:
         self._settings, self._secret = settings, secret
-        self._people = _EntryKind(
+        self._users = _EntryKind(
             f"{self.PREFIX}_user",
-            equals("objectClass", settings.user_object_class) + self.ONLY_PEOPLE,
+            equals("objectClass", settings.user_object_class) + self.USER_FILTER,
             settings.user_login_field,
             settings.user_name_field,
             settings.user_search_field,
@@ -158,9 +158,9 @@ class _LdapProvider(ABC):
 
     def check(self) -> None:
         with self._connect() as connection:
-            self._require_people(connection)
+            self._require_users(connection)
 
-    def log_in(self, login: str, password: str) -> Person:
+    def log_in(self, login: str, password: str) -> ProviderUser:
         # A bind without a password is anonymous, and succeeds (RFC 4513, 5.1.2).
         if not login or not password or "\0" in password:
             raise LoginRefused("the name or the password is empty")
@@ -169,11 +169,11 @@ class _LdapProvider(ABC):
             connection.verify_password(entry.dn, password)
             return self._person(connection, entry)
 
-    def confirm(self, person: Person) -> Person:
+    def confirm(self, person: ProviderUser) -> ProviderUser:
         with self._connect() as connection:
-            if entry := self._by_id(connection, self._people, person.identity.id):
+            if entry := self._by_id(connection, self._users, person.identity.id):
                 return self._person(connection, entry)
-            self._require_people(connection)
+            self._require_users(connection)
         raise LoginRefused("the person is no longer in the directory")
 
     def search(self, text: str, token: str) -> Sequence[ProviderIdentity]:
@@ -182,7 +182,7 @@ class _LdapProvider(ABC):
         found = set[ProviderIdentity]()
         with self._connect() as connection:
             # Whole names are asked for by themselves, so that longer ones cannot crowd them out.
-            for kind in (self._people, self._groups):
+            for kind in (self._users, self._groups):
                 for wildcard in ("", "*"):
                     names = "".join(equals(name, text, wildcard) for name in (kind.search, kind.login, kind.name))
                     entries = self._entries(connection, kind, f"(|{names})", MAX_FOUND)
@@ -190,7 +190,7 @@ class _LdapProvider(ABC):
         return sorted(found, key=lambda one: (one.login.lower() != text.lower(), one.login, one.type))[:MAX_FOUND]
 
     def find(self, type: str, id: str, token: str) -> ProviderIdentity | None:
-        for kind in (self._people, self._groups):
+        for kind in (self._users, self._groups):
             if kind.type == type:
                 with self._connect() as connection:
                     entry = self._by_id(connection, kind, id)
@@ -222,19 +222,19 @@ class _LdapProvider(ABC):
 
     def _entry_of(self, connection: "LdapConnection", values: Mapping[str, str]) -> "LdapEntry":
         names = "".join(equals(attribute, value) for attribute, value in values.items())
-        entries = self._entries(connection, self._people, f"(|{names})", 2)
+        entries = self._entries(connection, self._users, f"(|{names})", 2)
         if len(entries) > 1:
             raise LoginRefused(f"several people have this name: {entries[0].dn} and {entries[1].dn}")
-        # Servers ignore spaces and more; each such spelling would have its own count of wrong passwords here.
+        # Servers ignore spaces and more. Require the exact spelling, or each variant would be throttled separately.
         for entry in entries:
             if any(text.lower() == value.lower() for name, value in values.items() for text in entry.texts(name)):
                 return entry
-        self._require_people(connection)
-        raise LoginRefused(f"nobody below {self._settings.domain} has this {self._people.login}")
+        self._require_users(connection)
+        raise LoginRefused(f"nobody below {self._settings.domain} has this {self._users.login}")
 
-    def _require_people(self, connection: "LdapConnection") -> None:
-        """Only a search that can find somebody shows that a person is not there."""
-        entries = self._entries(connection, self._people, f"({self.ID}=*)", 1)
+    def _require_users(self, connection: "LdapConnection") -> None:
+        """Raise ProviderError if the search finds no users at all; only otherwise does a miss prove absence."""
+        entries = self._entries(connection, self._users, f"({self.ID}=*)", 1)
         if not entries:
             settings = self._settings
             raise ProviderError(
@@ -242,7 +242,7 @@ class _LdapProvider(ABC):
                 f"no {settings.user_object_class} with {settings.user_login_field} and {self.ID} is found below "
                 f"{settings.domain}: check domain, userObjectClass, userLoginField and the service account's rights",
             )
-        self._identity(self._people, entries[0])
+        self._identity(self._users, entries[0])
 
     def _identity(self, kind: _EntryKind, entry: "LdapEntry") -> ProviderIdentity:
         try:
@@ -252,13 +252,13 @@ class _LdapProvider(ABC):
         login = entry.text(kind.login)
         return ProviderIdentity(kind.type, str(id), login, entry.text(kind.name) or login)
 
-    def _person(self, connection: "LdapConnection", entry: "LdapEntry") -> Person:
+    def _person(self, connection: "LdapConnection", entry: "LdapEntry") -> ProviderUser:
         if self._is_disabled(entry) or self._has_ended(entry, time.time()):
             raise LoginRefused(f"the account {entry.dn} is disabled, locked or expired")
         filter = self._membership(connection, entry)
         entries = self._entries(connection, self._groups, f"(|{filter})", MAX_GROUPS) if filter else []
         groups = sorted((self._identity(self._groups, group) for group in entries), key=lambda group: group.id)
-        return Person(self._identity(self._people, entry), tuple(groups))
+        return ProviderUser(self._identity(self._users, entry), tuple(groups))
 
     def _is_disabled(self, entry: "LdapEntry") -> bool:
         attribute, mask = self._settings.user_enabled_attribute, self._settings.user_disabled_bit_mask
@@ -271,7 +271,7 @@ class _LdapProvider(ABC):
 
     def _login_values(self, login: str) -> Mapping[str, str]:
         """Return the attributes that may have a login, each with the value that it would have."""
-        return {self._people.login: login}
+        return {self._users.login: login}
 
     def _encode_id(self, id: UUID) -> bytes:
         return str(id).encode()
@@ -281,11 +281,14 @@ class _LdapProvider(ABC):
 
     @abstractmethod
     def _has_ended(self, entry: "LdapEntry", now: float) -> bool:
-        """A lockout after wrong passwords does not count: any stranger can cause one.  The bind enforces it."""
+        """Whether the account has expired or is permanently locked.
+
+        A lockout after wrong passwords does not count, since anybody can cause one; the bind enforces it.
+        """
 
     @abstractmethod
     def _membership(self, connection: "LdapConnection", entry: "LdapEntry") -> str:
-        """Return filters of which each group of a person matches one."""
+        """Return concatenated filters that, joined by OR, match the user's groups."""
 
 
 def _unreadable(entry: "LdapEntry", attribute: str) -> ProviderError:
@@ -320,7 +323,7 @@ class ActiveDirectory(_LdapProvider):
     PREFIX = "ldap"
     ID = "objectGUID"
     ATTRIBUTES = ("userPrincipalName", "accountExpires", "objectSid", "primaryGroupID")
-    ONLY_PEOPLE = "(!(objectClass=computer))"
+    USER_FILTER = "(!(objectClass=computer))"
 
     def _service_account(self) -> str:
         name, domain = self._settings.service_account_username, self._settings.login_domain
@@ -331,8 +334,8 @@ class ActiveDirectory(_LdapProvider):
     def _login_values(self, login: str) -> Mapping[str, str]:
         domain, _, name = login.partition("\\")
         if name and domain.lower() == self._settings.login_domain.lower():
-            return {self._people.login: name}
-        return {self._people.login: login} | ({"userPrincipalName": login} if "@" in login else {})
+            return {self._users.login: name}
+        return {self._users.login: login} | ({"userPrincipalName": login} if "@" in login else {})
 
     def _encode_id(self, id: UUID) -> bytes:
         return id.bytes_le

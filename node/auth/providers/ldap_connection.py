@@ -17,7 +17,7 @@ from node.auth.providers.provider import LoginRefused, ProviderError
 from node.runtime.logs import describe_error
 
 Encryption = Literal["ldaps", "starttls", "plain"]
-ANSWER_SECONDS = 5
+RESPONSE_TIMEOUT = 5
 _START_TLS = "1.3.6.1.4.1.1466.20037"
 _SIZE_LIMIT_EXCEEDED = 4
 _NEEDS_TLS = (8, 13)
@@ -47,23 +47,23 @@ class LdapEntry:
 
 
 class LdapConnection:
-    """Bound as the service account, or anonymously if that has no name."""
+    """A connection to one LDAP server, bound as the service account, or anonymously if there is none."""
 
     def __init__(self, host: str, port: int, timeout: float, account: tuple[str, str]) -> None:
         self._host, self._account = host, account
         self._where = f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
-        with self._talking():
+        with self._translate_errors():
             self._ldap = ldap3.Connection(
                 ldap3.Server(host, port, get_info=ldap3.NONE, connect_timeout=timeout),
                 auto_referrals=False,
                 auto_range=False,
                 auto_escape=False,
                 check_names=False,
-                receive_timeout=ANSWER_SECONDS,
+                receive_timeout=RESPONSE_TIMEOUT,
             )
 
     def open(self, encryption: Encryption, context: ssl.SSLContext) -> None:
-        with self._talking():
+        with self._translate_errors():
             self._ldap.open(read_server_info=False)
             if encryption == "starttls" and not self._ldap.extended(_START_TLS):
                 advice = "give the server a certificate, or set tls for LDAPS"
@@ -79,7 +79,7 @@ class LdapConnection:
             self._ldap.socket.close()
 
     def verify_password(self, dn: str, password: str) -> None:
-        """Raises LoginRefused."""
+        """Verify a password by binding as `dn`, then rebind as the service account; raises LoginRefused."""
         if not dn or not password:
             raise LoginRefused("the bind would be anonymous")
         code = self._bind(dn, password)
@@ -91,7 +91,7 @@ class LdapConnection:
 
     def search(self, base: str, filter: str, attributes: Sequence[str], limit: int) -> list[LdapEntry]:
         """Return at most `limit` entries."""
-        with self._talking():
+        with self._translate_errors():
             self._ldap.search(
                 base, filter, dereference_aliases=ldap3.DEREF_NEVER, attributes=attributes, size_limit=limit
             )
@@ -120,7 +120,7 @@ class LdapConnection:
         # ldap3 would connect again by itself, without TLS.
         if self._ldap.closed:
             raise ProviderError("connection", f"{self._where} has closed the connection: try again")
-        with self._talking():
+        with self._translate_errors():
             self._ldap.authentication = ldap3.SIMPLE if name else ldap3.ANONYMOUS
             # Bytes are sent as they are; a text would be normalised.
             self._ldap.user, self._ldap.password = name, password.encode()
@@ -135,7 +135,7 @@ class LdapConnection:
         return _printable(f"{result['description']} {result['message'] or ''}")
 
     @contextmanager
-    def _talking(self) -> Iterator[None]:
+    def _translate_errors(self) -> Iterator[None]:
         try:
             yield
         except ProviderError:
@@ -163,7 +163,7 @@ def connect(
     timeout: float,
     account: tuple[str, str],
 ) -> Iterator[LdapConnection]:
-    """Try the servers in their order.  A refused password is not tried again, for that would hasten a lockout."""
+    """Connect to the first server that works. A rejected bind is not retried, since that would hasten a lockout."""
     try:
         context = ssl.create_default_context(cadata=authority or None)
     except (ssl.SSLError, TypeError, ValueError):

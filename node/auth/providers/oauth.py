@@ -1,6 +1,6 @@
-"""What GitHub and OpenID Connect share: requests with bounded answers, and the code flow with PKCE (RFC 6749, 7636).
+"""OAuth 2 client for GitHub and OpenID Connect: size-limited requests, and the code flow with PKCE (RFC 6749, 7636).
 
-Credentials travel only over HTTPS, or to this host itself.  Redirects are never followed.
+Credentials are sent only over HTTPS or to loopback. Redirects are never followed.
 """
 
 import base64
@@ -19,7 +19,7 @@ import msgspec
 from node.auth.providers.provider import ProviderError, Redirect, Step
 
 TIMEOUT = 10.0
-MAX_ANSWER_BYTES = 2 * 1024 * 1024
+MAX_RESPONSE_BYTES = 2 * 1024 * 1024
 MAX_NAME = 255
 
 _ORIGIN = re.compile(r"https?://(?:[A-Za-z0-9._-]{1,253}|\[[0-9A-Fa-f:.]{2,45}\])(?::[0-9]{1,5})?/?\Z")
@@ -38,13 +38,13 @@ class Tokens(msgspec.Struct, frozen=True):
 
     @property
     def problem(self) -> str:
-        """The server's own words."""
+        """The server's error and its description, quoted and truncated."""
         return repr(f"{self.error or 'no token'}: {self.error_description or ''}".removesuffix(": ")[:200])
 
 
 @dataclass(frozen=True, slots=True, repr=False)
-class JsonAnswer:
-    """An answer of any status."""
+class OAuthResponse:
+    """An HTTP response of any status, whose body is expected to be JSON."""
 
     url: str
     status: int
@@ -62,10 +62,10 @@ class JsonAnswer:
 
 
 class OAuthClient:
-    """Trusts the given authority, or else those of the host."""
+    """A blocking HTTP client for an OAuth server; trusts the given CA, or else the host's trust store."""
 
     def __init__(self, authority: str, *, is_local: bool) -> None:
-        """Only a server on this host may name addresses without TLS."""
+        """`is_local` means that the server is on this host; only then are plain HTTP URLs on loopback allowed."""
         self._authority, self._is_local = authority, is_local
         self._tls: ssl.SSLContext | None = None
 
@@ -75,7 +75,7 @@ class OAuthClient:
             raise ProviderError("connection", f"{url[:200]!r} would get secrets without encryption: use https://")
         return url
 
-    def ask(self, url: str, authorization: str = "", form: Mapping[str, str] | None = None) -> JsonAnswer:
+    def ask(self, url: str, authorization: str = "", form: Mapping[str, str] | None = None) -> OAuthResponse:
         """GET, or POST a form without its empty fields."""
         # The event loop imports this module for its settings, so only this worker thread may load httpx.
         from node.http.client import FetchError, environment_proxy, fetch, tls_context
@@ -92,7 +92,7 @@ class OAuthClient:
                 headers=headers,
                 body=body,
                 timeout=TIMEOUT,
-                max_bytes=MAX_ANSWER_BYTES,
+                max_bytes=MAX_RESPONSE_BYTES,
                 tls=self._tls,
                 proxy=None if self._is_local else environment_proxy(url),
             )
@@ -103,7 +103,7 @@ class OAuthClient:
             raise ProviderError("connection", f"{shown}: {error}: check the address and the firewall") from None
         except ValueError:
             raise ProviderError("connection", f"{shown} is not a valid URL: check the address") from None
-        return JsonAnswer(shown, response.status, response.headers, response.body)
+        return OAuthResponse(shown, response.status, response.headers, response.body)
 
 
 def _encode(fields: Mapping[str, str]) -> str:

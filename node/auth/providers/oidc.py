@@ -1,6 +1,6 @@
-"""Logins through OpenID Connect (Core 1.0, 3.1 and 12; Discovery 1.0).  A person is known by `sub`.
+"""OpenID Connect login provider (Core 1.0, 3.1 and 12; Discovery 1.0). Users are identified by `sub`.
 
-The provider's keys are fetched for each ID token, so new ones count at once, and withdrawn ones no longer.
+The provider's signing keys are fetched for each ID token, so new and withdrawn keys take effect at once.
 """
 
 import base64
@@ -21,7 +21,7 @@ from node.auth.providers.oauth import (
     code_grant,
     is_on_loopback,
 )
-from node.auth.providers.provider import LoginRefused, Person, ProviderError, ProviderIdentity, Redirect
+from node.auth.providers.provider import LoginRefused, ProviderError, ProviderIdentity, ProviderUser, Redirect
 
 USER, GROUP = "oidc_user", "oidc_group"
 ALGORITHMS = ("RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "ES512", "EdDSA")
@@ -35,7 +35,7 @@ Claims = Mapping[str, Any]
 
 
 class OidcSettings(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """The secret is `clientSecret`."""
+    """Settings of the OpenID Connect provider. Its secret, `clientSecret`, is stored separately."""
 
     issuer: str
     client_id: str
@@ -45,9 +45,9 @@ class OidcSettings(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     prompt: str = "consent"
     """Without `consent`, some providers give no refresh token."""
     certificate_authority: str = ""
-    """In PEM; empty for those that the host trusts."""
+    """The CA certificate in PEM; empty to use the host's trust store."""
     site_url: str = ""
-    """The address of Corral at which logins end; empty for the one at which they begin."""
+    """Corral's base URL for the OAuth callback; empty to use the one at which the login started."""
 
     def __post_init__(self) -> None:
         check_site_url(self.site_url)
@@ -88,13 +88,13 @@ def verify_id_token(token: str, keys: Sequence[dict[str, Any]], settings: OidcSe
                     leeway=LEEWAY,
                     options={"require": ["exp", "iat", "sub"], "enforce_minimum_key_length": True},
                 )
-                return _meant_for(claims, settings.client_id, nonce)
+                return _check_claims(claims, settings.client_id, nonce)
         raise jwt.InvalidSignatureError("none of the provider's keys has signed it")
     except (jwt.PyJWTError, ValueError, TypeError, LookupError, RecursionError) as error:
         raise ProviderError("token", f"the ID token is not valid: {str(error)[:200]}") from None
 
 
-def _meant_for(claims: Claims, client_id: str, nonce: str | None) -> Claims:
+def _check_claims(claims: Claims, client_id: str, nonce: str | None) -> Claims:
     is_only_ours = claims["aud"] in (client_id, [client_id])
     if claims.get("azp", client_id if is_only_ours else None) != client_id:
         raise ValueError("it was issued to another client")
@@ -106,19 +106,19 @@ def _meant_for(claims: Claims, client_id: str, nonce: str | None) -> Claims:
 
 
 class Oidc:
-    """A RedirectProvider.  A person's token is their refresh token, if the provider gives one."""
+    """The RedirectProvider for OpenID Connect. A user's token is their refresh token, if the provider issues one."""
 
     def __init__(self, settings: OidcSettings, secret: str) -> None:
         self._settings, self._secret = settings, secret
         self._client = OAuthClient(settings.certificate_authority, is_local=is_on_loopback(settings.issuer))
 
     def check(self) -> None:
-        """Providers look at the client's credentials before the code."""
+        """Fetch the keys, and verify the client's credentials with a dummy code; providers check them first."""
         self._keys()
-        self._trade(code_grant(Redirect("https://corral.invalid/", "", "", "check" * 9), "check"))
+        self._request_tokens(code_grant(Redirect("https://corral.invalid/", "", "", "check" * 9), "check"))
 
     def login_url(self, redirect: Redirect) -> str:
-        found, settings = self._found, self._settings
+        found, settings = self._discovery, self._settings
         scopes = settings.scopes.split() or [each for each in SCOPES if each in found.scopes_supported]
         return authorization_url(
             self._client.checked(found.authorization_endpoint),
@@ -130,63 +130,63 @@ class Oidc:
             access_type="offline",  # Google's word for `offline_access`.
         )
 
-    def finish(self, redirect: Redirect, code: str) -> Person:
-        tokens = self._granted(code_grant(redirect, code))
+    def finish(self, redirect: Redirect, code: str) -> ProviderUser:
+        tokens = self._require_tokens(code_grant(redirect, code))
         claims = verify_id_token(tokens.id_token or "", self._keys(), self._settings, redirect.nonce)
         return self._person(claims["sub"], claims, tokens, "")
 
-    def confirm(self, person: Person) -> Person:
-        """The result may have a new token, and then the old one is spent."""
+    def confirm(self, person: ProviderUser) -> ProviderUser:
+        """Revalidate a user with their refresh token. If the result has a new token, the old one is spent."""
         if not person.token:
             raise ProviderError("token", "the provider gave no refresh token: allow the scope offline_access there")
         keys = self._keys()  # First, since a failure after the refresh loses the new token.
-        tokens = self._granted({"grant_type": "refresh_token", "refresh_token": person.token})
+        tokens = self._require_tokens({"grant_type": "refresh_token", "refresh_token": person.token})
         claims = verify_id_token(tokens.id_token, keys, self._settings, None) if tokens.id_token else {}
         return self._person(person.identity.id, claims, tokens, person.token)
 
     def search(self, text: str, token: str) -> Sequence[ProviderIdentity]:
-        """The protocol has no search: any text may be a group."""
+        """Return `text` as a group name, since OpenID Connect has no search."""
         return [group] if (group := self.find(GROUP, text, token)) else []
 
     def find(self, type: str, id: str, token: str) -> ProviderIdentity | None:
         return ProviderIdentity(GROUP, id, id, id) if type == GROUP and 0 < len(id) <= MAX_NAME else None
 
     @cached_property
-    def _found(self) -> _Discovery:
+    def _discovery(self) -> _Discovery:
         issuer = self._settings.issuer
-        answer = self._client.ask(f"{issuer.removesuffix('/')}/.well-known/openid-configuration")
-        found = answer.read(_Discovery, "discovery")
+        response = self._client.ask(f"{issuer.removesuffix('/')}/.well-known/openid-configuration")
+        found = response.read(_Discovery, "discovery")
         if found.issuer != issuer:
             raise ProviderError("discovery", f"the provider calls itself {found.issuer[:200]!r}: use that issuer")
         return found
 
     def _keys(self) -> list[dict[str, Any]]:
-        return self._client.ask(self._found.jwks_uri).read(_KeySet, "discovery").keys
+        return self._client.ask(self._discovery.jwks_uri).read(_KeySet, "discovery").keys
 
-    def _trade(self, form: dict[str, str]) -> Tokens:
-        found, client_id = self._found, self._settings.client_id
+    def _request_tokens(self, form: dict[str, str]) -> Tokens:
+        found, client_id = self._discovery, self._settings.client_id
         if self._secret and "client_secret_basic" in found.token_endpoint_auth_methods_supported:
             pair = base64.b64encode(f"{quote_plus(client_id)}:{quote_plus(self._secret)}".encode()).decode()
-            answer = self._client.ask(found.token_endpoint, f"Basic {pair}", form)
+            response = self._client.ask(found.token_endpoint, f"Basic {pair}", form)
         else:
             form = form | {"client_id": client_id, "client_secret": self._secret}
-            answer = self._client.ask(found.token_endpoint, form=form)
-        tokens = answer.read(Tokens, "token", (200, 400, 401, 403))
+            response = self._client.ask(found.token_endpoint, form=form)
+        tokens = response.read(Tokens, "token", (200, 400, 401, 403))
         if tokens.error in ("invalid_client", "unauthorized_client"):
             raise ProviderError("token", f"{tokens.problem}: check the client's id and secret")
         return tokens
 
-    def _granted(self, form: dict[str, str]) -> Tokens:
-        tokens = self._trade(form)
+    def _require_tokens(self, form: dict[str, str]) -> Tokens:
+        tokens = self._request_tokens(form)
         if tokens.error == "invalid_grant":
             raise LoginRefused(f"the provider says {tokens.problem}")
         if not tokens.access_token:
             raise ProviderError("token", f"{tokens.problem}: check the client's settings at the provider")
         return tokens
 
-    def _person(self, subject: str, claims: Claims, tokens: Tokens, earlier: str) -> Person:
-        """What the ID token lacks comes from the userinfo endpoint."""
-        name, endpoint, sources = self._settings.groups_claim, self._found.userinfo_endpoint, [claims]
+    def _person(self, subject: str, claims: Claims, tokens: Tokens, earlier: str) -> ProviderUser:
+        """Build the user from the ID token's claims, filling gaps from the userinfo endpoint."""
+        name, endpoint, sources = self._settings.groups_claim, self._discovery.userinfo_endpoint, [claims]
         if endpoint and not (name in claims and "preferred_username" in claims):
             sources.append(self._client.ask(endpoint, f"Bearer {tokens.access_token}").read(dict[str, Any], "search"))
         if {each.get("sub") == subject for each in sources if each} != {True}:
@@ -196,7 +196,7 @@ class Oidc:
         groups = (self.find(GROUP, each, "") for each in listed if isinstance(each, str))
         login = _first_text(claims, "preferred_username", "email") or subject
         identity = ProviderIdentity(USER, subject, login, _first_text(claims, "name") or login)
-        return Person(identity, tuple(dict.fromkeys(filter(None, groups))), tokens.refresh_token or earlier)
+        return ProviderUser(identity, tuple(dict.fromkeys(filter(None, groups))), tokens.refresh_token or earlier)
 
 
 def _first_text(claims: Claims, *names: str) -> str:

@@ -1,7 +1,7 @@
-"""What a login provider does (docs/access.md).
+"""The interface of external login providers (docs/access.md).
 
-Every call blocks, within a timeout of its own, and runs in a thread.  A provider keeps nothing that a login needs
-between calls, so a login may begin on one host and end on another.  It knows nothing of accounts or the state.
+Every call blocks, has its own timeout, and runs in a thread. A provider keeps no login state between calls, so a login
+may start on one host and finish on another. It knows nothing of Corral's accounts or the cluster state.
 """
 
 from collections.abc import Sequence
@@ -12,7 +12,7 @@ Step = Literal["connection", "certificate", "bind", "search", "discovery", "toke
 
 
 class ProviderError(Exception):
-    """The provider gives no verdict: it is down, or set up wrongly.  The text says what to try, and has no secret."""
+    """The provider is down or misconfigured. The message says what to try, and contains no secret."""
 
     def __init__(self, step: Step, message: str) -> None:
         super().__init__(message)
@@ -20,12 +20,12 @@ class ProviderError(Exception):
 
 
 class LoginRefused(Exception):
-    """The provider knows no such person, or says no.  The text is for administrators only."""
+    """The provider does not know the user, or rejects the login. The message is for administrators only."""
 
 
 @dataclass(frozen=True, slots=True)
 class ProviderIdentity:
-    """A person or a group."""
+    """A user or group at the provider."""
 
     type: str
     """Rancher's `externalIdType`, such as `openldap_user`, `ldap_group` or `github_org`."""
@@ -36,54 +36,54 @@ class ProviderIdentity:
 
 
 @dataclass(frozen=True, slots=True)
-class Person:
-    """Who has logged in, as the provider sees them now."""
+class ProviderUser:
+    """An authenticated user with their current groups at the provider."""
 
     identity: ProviderIdentity
     groups: tuple[ProviderIdentity, ...] = ()
     token: str = field(default="", repr=False)
-    """What `confirm` needs to ask again without the person, if anything; it is kept sealed."""
+    """The token, if any, with which `confirm` revalidates the user in their absence; stored sealed."""
 
 
 class Provider(Protocol):
-    """All methods may raise ProviderError."""
+    """The methods common to all login providers; each may raise ProviderError."""
 
     def check(self) -> None:
-        """Try the settings as far as that is possible without a person."""
+        """Test the settings as far as possible without a user's login."""
 
-    def confirm(self, person: Person) -> Person:
-        """Return the person as they are now; raise LoginRefused if they are gone or disabled."""
+    def confirm(self, person: ProviderUser) -> ProviderUser:
+        """Return the user's current identity and groups; raise LoginRefused if they are deleted or disabled."""
 
     def search(self, text: str, token: str) -> Sequence[ProviderIdentity]:
-        """Return at most 50 people and groups whose names begin with the text; `token` is that of who asks."""
+        """Return at most 50 users and groups whose names start with `text`; `token` is the searching user's."""
 
     def find(self, type: str, id: str, token: str) -> ProviderIdentity | None:
         """Return one person or group."""
 
 
 class PasswordProvider(Provider, Protocol):
-    """A directory: Corral gets the password."""
+    """A provider to which Corral passes the user's password, such as an LDAP directory."""
 
-    def log_in(self, login: str, password: str) -> Person:
-        """Raises LoginRefused."""
+    def log_in(self, login: str, password: str) -> ProviderUser:
+        """Verify a password and return the user; raises LoginRefused."""
 
 
 @dataclass(frozen=True, slots=True)
 class Redirect:
-    """One login through the browser; both hosts can derive it."""
+    """The parameters of one OAuth authorization request; any host can derive them for the callback."""
 
     back_url: str
     state: str
     nonce: str
     verifier: str = field(repr=False)
-    """Of PKCE (RFC 7636)."""
+    """The PKCE code verifier (RFC 7636)."""
 
 
 class RedirectProvider(Provider, Protocol):
     """An OAuth server: the browser goes there, and comes back with a code."""
 
     def login_url(self, redirect: Redirect) -> str:
-        """Return where the browser goes."""
+        """Return the authorization URL to which the browser is redirected."""
 
-    def finish(self, redirect: Redirect, code: str) -> Person:
-        """Raises LoginRefused."""
+    def finish(self, redirect: Redirect, code: str) -> ProviderUser:
+        """Exchange the authorization code and return the user; raises LoginRefused."""

@@ -1,6 +1,6 @@
-"""Where a receiver is, with its login, and at which addresses only administrators may have one.
+"""The destination of an alert receiver (URL and credentials), and the networks only administrators may send to.
 
-No error repeats the URL: for most services it is the password.
+No error message repeats the URL, since for most services the URL is the password.
 """
 
 import re
@@ -17,11 +17,11 @@ _KUBERNETES_SERVICE_NETWORK = "10.43.0.0/16"
 
 
 class DeliveryError(Exception):
-    """A message was not taken; the text may be shown to every member of the receiver's environment."""
+    """An alert could not be delivered. The text may be shown to every member of the receiver's environment."""
 
 
 class Destination(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The secret of a receiver."""
+    """A receiver's URL, credentials and mail addresses; stored together as its sealed secret."""
 
     url: str
     username: str = ""
@@ -29,7 +29,7 @@ class Destination(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
     sender: str = ""
     recipients: tuple[str, ...] = ()
     authority: str = ""
-    """In PEM; empty: those that the host trusts."""
+    """The CA certificate in PEM; empty to use the host's trust store."""
 
     def __repr__(self) -> str:
         return f"<destination at {self.host}>"
@@ -69,7 +69,7 @@ class Destination(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
             raise RefusedError("InvalidOption", "a password is sent only with TLS: use smtp:// or smtps://", "url")
 
 
-def closed_networks(state: State) -> list[str]:
+def admin_only_networks(state: State) -> list[str]:
     """Return the cluster's networks and addresses, at which only administrators may have a receiver."""
     hosts = (row for row in state.hosts.values() if row.removed is None)
     addresses = (each for row in hosts for each in (row.address, *row.facts.addresses))

@@ -1,7 +1,8 @@
-"""Sends alerts: the leader all that node.capabilities.alerts.plan decides, and a survivor that there is no leader.
+"""Alert dispatcher: the leader queues and delivers the alerts that node.capabilities.alerts.plan decides on.
 
-A message is in the state before it is sent, and leaves it afterwards.  If the leader dies in between, the next one
-sends it again, with the same id.
+Delivery is at least once. A message enters the receiver's outbox in the state before it is sent, and leaves it
+afterwards; if the leader dies in between, the next one resends it with the same id. Without a leader, a surviving host
+reports the outage (node.capabilities.alerts.outage).
 """
 
 import logging
@@ -16,9 +17,9 @@ from weakref import WeakValueDictionary
 import msgspec
 import trio
 
-from node.capabilities.alerts.destination import DeliveryError, Destination, closed_networks
-from node.capabilities.alerts.outage import OUTAGE_NEWS, OutageAlerts
-from node.capabilities.alerts.plan import GIVE_UP_MS, Watch, delay_ms, is_due, plan_alerts, receivers_of
+from node.capabilities.alerts.destination import DeliveryError, Destination, admin_only_networks
+from node.capabilities.alerts.outage import OUTAGE_ALERT_STATUS, OutageAlerts
+from node.capabilities.alerts.plan import GIVE_UP_MS, ProblemTracker, delay_ms, is_due, plan_alerts, receivers_of
 from node.capabilities.keys.cluster_secrets import ClusterSecrets
 from node.capabilities.monitoring.plan.problems.problem import Problem
 from node.commands import RecordAlertDelivery
@@ -30,20 +31,20 @@ from node.ports import Offload, Unavailable
 from node.runtime.wakeup import Wakeup
 from protocol.errors import AuthenticityError
 
-MAX_INTERVAL = 15.0
-"""Between two looks at the problems.  What is due at one look is one message."""
+MAX_POLL_INTERVAL = 15.0
+"""Longest time between two evaluations of the problem list, in seconds. Alerts due together share a message."""
 THREADS = 8
-"""For the cluster's receivers; the other pools have half as many."""
+"""Delivery threads for cluster-wide receivers; the other pools have half as many."""
 
 Pool = tuple[int, bool]
-"""Receivers that share threads: their scope, and whether an administrator has added them."""
+"""Key of a delivery thread pool: the receivers' scope, and whether an administrator added them."""
 
 log = logging.getLogger("corral.alerts")
 
 
 @dataclass(slots=True)
-class AlertPost:
-    """Delivers messages, and tries receivers for the API.  No pool waits for another."""
+class AlertSender:
+    """Delivers alert messages, and tests receivers for the API, in thread pools that cannot block each other."""
 
     secrets: ClusterSecrets
     now_ms: Callable[[], int]
@@ -51,7 +52,7 @@ class AlertPost:
 
     async def _run(self, pool: Pool, work: Callable[..., Any], *args: Any) -> None:
         scope, is_by_admin = pool
-        closed = None if is_by_admin else closed_networks(self.secrets.replica.state)
+        closed = None if is_by_admin else admin_only_networks(self.secrets.replica.state)
         limiter = self._threads.setdefault(
             pool, trio.CapacityLimiter(THREADS if scope == CLUSTER_WIDE else THREADS // 2)
         )
@@ -62,7 +63,7 @@ class AlertPost:
             raise Unavailable("this host is busy with other receivers: try again shortly", 5.0)
 
     async def send(self, row: AlertReceiver, message: AlertMessage) -> None:
-        """Return when the receiver has taken the message, or raise DeliveryError."""
+        """Deliver a message to a receiver, or raise DeliveryError."""
         if row.secret is None:
             raise DeliveryError("its URL is lost with the cluster's key: remove the receiver, and add it again")
         try:
@@ -78,7 +79,7 @@ class AlertPost:
         await self._run((scope, is_by_admin), _check, to)
 
     async def test(self, row: AlertReceiver) -> None:
-        """Send a message that is about no problem."""
+        """Send a test message."""
         self._check_room((row.scope, row.is_by_admin))
         now, what = self.now_ms(), f"Alerts reach the receiver {row.name}"
         item = AlertItem(key="test", kind="test", severity="warning", what=what, since=now)
@@ -97,8 +98,8 @@ def _check(to: Destination, closed: list[str] | None) -> None:
     check_destination(to, closed)
 
 
-class Alerts:
-    """Does nothing while there is no receiver."""
+class AlertDispatcher:
+    """Turns lasting problems into alerts and delivers them. Idle while no receiver is configured."""
 
     def __init__(
         self,
@@ -113,18 +114,18 @@ class Alerts:
         self._consensus, self._problems, self._send, self._is_removed = consensus, problems, send, is_removed
         self._outage = OutageAlerts(consensus, send, link, file, offload)
         self._wakeup = Wakeup()
-        self._watch: Watch | None = None
+        self._watch: ProblemTracker | None = None
         self._busy: set[int] = set()
-        self._taken: dict[int, str] = {}
-        """By receiver, a message whose delivery is not in the state yet."""
+        self._delivered: dict[int, str] = {}
+        """By receiver id, the id of a delivered message whose delivery is not recorded in the state yet."""
 
     @property
     def part(self) -> Part:
-        handlers = OUTAGE_NEWS.serve(self._outage.answer)
+        handlers = OUTAGE_ALERT_STATUS.serve(self._outage.answer)
         return Part("alerts", self.run, wakes_on=("alert_receivers",), wake=self._wakeup.set, handlers=handlers)
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Look at the problems, four times in each delay."""
+        """Poll the problem list until cancelled, at least four times per alert delay."""
         task_status.started()
         async with trio.open_nursery() as nursery:
             while True:
@@ -132,19 +133,19 @@ class Alerts:
                     self._watch = None
                     await self._wakeup.wait(at_most=inf)
                     continue
-                interval = min(delay_ms(self._consensus.state) / 4000, MAX_INTERVAL)
+                interval = min(delay_ms(self._consensus.state) / 4000, MAX_POLL_INTERVAL)
                 with suppress(Unavailable):
-                    await self._look(nursery, interval)
+                    await self._poll(nursery, interval)
                 await trio.sleep(interval)
 
-    async def _look(self, nursery: trio.Nursery, interval: float) -> None:
+    async def _poll(self, nursery: trio.Nursery, interval: float) -> None:
         if not self._is_removed():
             await self._outage.look(nursery, self._problems, self._consensus.time_ms(), interval)
         if not self._consensus.leads_currently:
             self._watch = None
             return
         problems, now = await self._problems(), self._consensus.time_ms()
-        watch = self._watch = self._watch or Watch(now)
+        watch = self._watch = self._watch or ProblemTracker(now)
         watch.note(problems, now, delay_ms(self._consensus.state))
         for row in receivers_of(self._consensus.state):
             await trio.lowlevel.checkpoint()
@@ -155,25 +156,27 @@ class Alerts:
                 self._busy.add(row.id)
                 nursery.start_soon(self._empty_outbox, row.id)
 
-    async def _empty_outbox(self, number: int) -> None:
+    async def _empty_outbox(self, receiver_id: int) -> None:
         try:
             with suppress(RefusedError, Unavailable):
-                while self._consensus.leads_currently and (row := self._consensus.state.alert_receivers.get(number)):
+                while self._consensus.leads_currently and (
+                    row := self._consensus.state.alert_receivers.get(receiver_id)
+                ):
                     if not is_due(row, self._consensus.time_ms()):
                         break
                     await self._consensus.submit(await self._attempt(row, row.outbox[0]))
-                    self._taken.pop(number, None)
+                    self._delivered.pop(receiver_id, None)
         finally:
-            self._busy.discard(number)
+            self._busy.discard(receiver_id)
 
     async def _attempt(self, row: AlertReceiver, message: AlertMessage) -> RecordAlertDelivery:
         try:
-            if self._taken.get(row.id) != message.id:
+            if self._delivered.get(row.id) != message.id:
                 await self._send(row, message)
         except DeliveryError as error:
             log.log(logging.DEBUG if row.failures else logging.WARNING, "receiver %s fails: %s", row.name, error)
-            # The last one stays: only a delivery shows that the receiver works again.
+            # Never drop the last message: only a delivery shows that the receiver works again.
             gives_up = len(row.outbox) > 1 and self._consensus.time_ms() - message.at > GIVE_UP_MS
             return RecordAlertDelivery(id=row.id, message=message.id, error=str(error), gives_up=gives_up)
-        self._taken[row.id] = message.id
+        self._delivered[row.id] = message.id
         return RecordAlertDelivery(id=row.id, message=message.id)

@@ -1,7 +1,8 @@
-"""Tells the receivers that there is no leader, which no leader can do.
+"""Sends the "no leader" alert, which the leader's dispatcher cannot send.
 
-The survivors take turns.  Each first says that it is about to send, and then asks the others: so of two that reach each
-other, at most one sends.  What was sent is kept in a file until there is a leader, who then sends the end.
+The surviving hosts try one after another. Each marks itself as about to send and then queries the others, so of two
+hosts that reach each other at most one sends. Sent alerts are stored in a file until there is a leader again, which
+then sends the resolution.
 """
 
 import logging
@@ -24,31 +25,31 @@ from protocol.ids import NodeId
 from protocol.messages import Kind
 
 MAX_SURVIVORS = 5
-"""That take turns."""
+"""Maximum number of surviving hosts that try to send the alert."""
 TIMEOUT = 5.0
 
 log = logging.getLogger("corral.alerts")
 
 
-class OutageNews(msgspec.Struct, frozen=True):
-    """What a host tells the other survivors."""
+class OutageAlertStatus(msgspec.Struct, frozen=True):
+    """The outage alerts that a host has sent or is sending, as reported to the other survivors."""
 
     is_in_charge: bool = False
     """Whether it is about to send, or has a leader."""
     sent: dict[str, AlertItem] = {}
-    """By `_name`."""
+    """Delivered alerts by `_outage_key`."""
     sending: frozenset[str] = frozenset()
 
 
-OUTAGE_NEWS = Rpc(Kind.OUTAGE_ALERTS, EMPTY, json_codec(OutageNews), timeout=TIMEOUT)
+OUTAGE_ALERT_STATUS = Rpc(Kind.OUTAGE_ALERTS, EMPTY, json_codec(OutageAlertStatus), timeout=TIMEOUT)
 
 
-def _name(row: AlertReceiver) -> str:
+def _outage_key(row: AlertReceiver) -> str:
     return f"{row.uuid}/{row.outages}"
 
 
 class OutageAlerts:
-    """One host's share."""
+    """Sends outage alerts from this host, in coordination with the other survivors."""
 
     def __init__(
         self,
@@ -67,15 +68,18 @@ class OutageAlerts:
         self._sending: set[str] = set()
         self._saving = trio.Lock()
 
-    async def answer(self, caller: PeerCaller, _: None) -> OutageNews:
-        """Answer an OUTAGE_NEWS request."""
+    async def answer(self, caller: PeerCaller, _: None) -> OutageAlertStatus:
+        """Handle an OUTAGE_ALERT_STATUS request."""
         is_in_charge = self._is_asking or self._replica.stale_since is None
-        return OutageNews(is_in_charge, self._sent, frozenset(self._sending))
+        return OutageAlertStatus(is_in_charge, self._sent, frozenset(self._sending))
 
     async def look(
         self, nursery: trio.Nursery, problems: Callable[[], Awaitable[Sequence[Problem]]], now: int, turn: float
     ) -> None:
-        """Begin what is due; each survivor waits for `turn` seconds longer than the one before it."""
+        """Start the alerts that are due or, once there is a leader, report the sent ones to it.
+
+        Each survivor waits `turn` seconds longer than the one before it.
+        """
         if self._saved is None:
             self._saved = self._sent = await self._offload(self._load)
         if self._replica.stale_since is None:
@@ -89,56 +93,61 @@ class OutageAlerts:
             wait = delay_ms(self._replica.state) / 1000 + alive.index(me) * turn
             if me in alive[:MAX_SURVIVORS] and trio.current_time() >= max(self._lost_at + wait, self._next_at):
                 for problem in [each for each in await problems() if each.kind == "no-leader"]:
-                    await self._tell(nursery, problem, [each for each in alive[: 2 * MAX_SURVIVORS] if each != me], now)
-                # Two that have made way for each other do not meet again; a receiver that fails gets some rest.
+                    await self._send_if_unclaimed(
+                        nursery, problem, [each for each in alive[: 2 * MAX_SURVIVORS] if each != me], now
+                    )
+                # Staggered, so that two hosts that deferred to each other do not collide again; also spares a failing
+                # receiver.
                 self._next_at = trio.current_time() + wait
-        await self._keep()
+        await self._save_if_changed()
 
-    async def _keep(self) -> None:
+    async def _save_if_changed(self) -> None:
         async with self._saving:
             if self._sent != self._saved:
                 self._saved = self._sent
                 await self._offload(self._save)
 
-    async def _tell(self, nursery: trio.Nursery, problem: Problem, others: Sequence[NodeId], now: int) -> None:
-        state, heard = self._replica.state, list[OutageNews]()
+    async def _send_if_unclaimed(
+        self, nursery: trio.Nursery, problem: Problem, others: Sequence[NodeId], now: int
+    ) -> None:
+        state, replies = self._replica.state, list[OutageAlertStatus]()
         due = [(row, each) for row in receivers_of(state) if (each := outage_message(state, row, problem, now))]
-        if all(_name(row) in self._sent for row, _ in due):
+        if all(_outage_key(row) in self._sent for row, _ in due):
             return
         self._is_asking = True
         try:
             async with trio.open_nursery() as asking:
                 for node in others:
-                    asking.start_soon(self._ask, node, heard)
+                    asking.start_soon(self._query_peer, node, replies)
         finally:
             self._is_asking = False
-        taken = self._sending.union(self._sent, *(each.sending for each in heard))
+        taken = self._sending.union(self._sent, *(each.sending for each in replies))
         for row, message in due:
-            if _name(row) not in taken and not any(each.is_in_charge for each in heard):
-                self._sending.add(_name(row))
+            if _outage_key(row) not in taken and not any(each.is_in_charge for each in replies):
+                self._sending.add(_outage_key(row))
                 nursery.start_soon(self._send_one, row, message)
 
-    async def _ask(self, node: NodeId, heard: list[OutageNews]) -> None:
+    async def _query_peer(self, node: NodeId, replies: list[OutageAlertStatus]) -> None:
         with suppress(RpcError):
-            news = await OUTAGE_NEWS.call(self._link, node, None)
-            names = {*map(_name, receivers_of(self._replica.state))}
-            self._sent = {name: item for name, item in news.sent.items() if name in names} | self._sent
-            heard.append(news)
+            reply = await OUTAGE_ALERT_STATUS.call(self._link, node, None)
+            names = {*map(_outage_key, receivers_of(self._replica.state))}
+            self._sent = {name: item for name, item in reply.sent.items() if name in names} | self._sent
+            replies.append(reply)
 
     async def _send_one(self, row: AlertReceiver, message: AlertMessage) -> None:
         try:
             await self._send(row, message)
-            self._sent = {**self._sent, _name(row): message.items[0]}
+            self._sent = {**self._sent, _outage_key(row): message.items[0]}
         except DeliveryError as error:
             log.warning("receiver %s is not told that there is no leader: %s", row.name, error)
         finally:
-            self._sending.discard(_name(row))
-        await self._keep()
+            self._sending.discard(_outage_key(row))
+        await self._save_if_changed()
 
     async def _report(self) -> None:
         node, sent = self._replica.consensus.node, self._sent
         for row in receivers_of(self._replica.state):
-            if item := sent.get(_name(row)):
+            if item := sent.get(_outage_key(row)):
                 with suppress(RefusedError):
                     await self._replica.submit(ReportOutageAlert(node=node, id=row.id, outages=row.outages, item=item))
         self._sent = {name: item for name, item in self._sent.items() if name not in sent}
@@ -149,7 +158,7 @@ class OutageAlerts:
         return {}
 
     def _save(self) -> None:
-        """A file that is lost costs one message too many, or too few."""
+        """Save the sent alerts, best effort: a lost file costs one duplicate or missing message."""
         with suppress(OSError):
             if self._sent:
                 self._file.write_bytes(msgspec.json.encode(self._sent))

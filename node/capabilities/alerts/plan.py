@@ -1,7 +1,7 @@
-"""What a receiver is told, and when: each problem that lasts once, and once more when it has ended.  Pure.
+"""Alert planner: notifies each receiver once when a problem has lasted, and once more when it is resolved. Pure.
 
-What was told is in the receiver's row, so a new leader repeats nothing.  How long a problem has lasted is only in the
-leader's `Watch`: a new one waits for the whole delay again.  See docs/monitoring.md.
+Reported problems are stored in the receiver's row (`told`), so a new leader repeats nothing. Their durations are only
+in the leader's `ProblemTracker`, so a new leader waits for the whole delay again. See docs/monitoring.md.
 """
 
 from collections.abc import Iterable, Sequence
@@ -15,12 +15,16 @@ from node.capabilities.monitoring.plan.problems.problem import Problem
 from node.commands import QueueAlerts
 from node.model import CLUSTER_WIDE, AlertItem, AlertMessage, AlertReceiver, State, ToldProblem
 from node.model.timing import backoff
-from node.state.tables.alerts import MAX_OUTBOX, MAX_TEXT, MAX_TOLD
+from node.state.tables.alerts import MAX_NOTIFIED, MAX_OUTBOX, MAX_TEXT
 
 SETTING = "alert.delay.seconds"
-DEFAULT, MOST = 60, 3600
-REMEMBERED, CALM = 60, 15
-"""In delays: a problem that returns so soon after its end flaps, and then has to be gone so long to have ended."""
+DEFAULT_DELAY, MAX_DELAY = 60, 3600
+FLAP_WINDOW, FLAP_COOLDOWN = 60, 15
+"""In multiples of the alert delay.
+
+A problem that recurs within FLAP_WINDOW of its resolution is flapping, and must then be absent for FLAP_COOLDOWN to
+count as resolved.
+"""
 MAX_LISTED = 10
 FIRST_RETRY_MS, LAST_RETRY_MS, GIVE_UP_MS = 5_000, 300_000, 24 * 3600 * 1000
 
@@ -28,64 +32,65 @@ FIRST_RETRY_MS, LAST_RETRY_MS, GIVE_UP_MS = 5_000, 300_000, 24 * 3600 * 1000
 def read_delay(value: str) -> int | None:
     """Return the seconds in a value of SETTING, or None if it is not valid."""
     is_number = value.isascii() and value.isdecimal() and len(value) <= 4
-    return int(value) if is_number and 1 <= int(value) <= MOST else None
+    return int(value) if is_number and 1 <= int(value) <= MAX_DELAY else None
 
 
 def delay_ms(state: State) -> int:
     """Return how long a problem has to last, or to be gone, before that is sent."""
-    return 1000 * (read_delay(state.settings.get(SETTING, "")) or DEFAULT)
+    return 1000 * (read_delay(state.settings.get(SETTING, "")) or DEFAULT_DELAY)
 
 
 def receivers_of(state: State) -> list[AlertReceiver]:
-    """Return all that are not removed."""
+    """Return all alert receivers that are not removed."""
     return [row for row in state.alert_receivers.values() if row.removed is None]
 
 
 @dataclass(slots=True)
-class Watch:
-    """Since when a leader sees each problem.  A gap shorter than the delay does not count, or flapping would hide."""
+class ProblemTracker:
+    """Tracks how long the leader has seen each problem. Gaps shorter than the delay are ignored, to catch flapping."""
 
     began: int
     spans: dict[str, tuple[int, int, str | None]] = field(default_factory=dict)
-    """By key: first seen with this cause, last seen, and the cause.  `KEY!` is the same while it is critical."""
+    """By problem key: first seen with this cause, last seen, and the cause. `KEY!` tracks the time spent critical."""
     hidden: dict[str, int] = field(default_factory=dict)
-    """By key: when it was last impossible to know of it."""
+    """By problem key: the last time at which the problem could not be observed."""
     looked: int = 0
 
     def note(self, problems: Sequence[Problem], now: int, delay: int) -> None:
+        """Record the problems observed at `now`; times are in milliseconds."""
         if now - self.looked > delay or any(each.kind == "no-leader" for each in problems):
             self.began = now  # Nothing is known of the time before.
         self.looked = now
-        self.hidden = {key: at for key, at in self.hidden.items() if now - at < CALM * delay}
-        self.spans = {key: span for key, span in self.spans.items() if now - span[1] < CALM * delay}
+        self.hidden = {key: at for key, at in self.hidden.items() if now - at < FLAP_COOLDOWN * delay}
+        self.spans = {key: span for key, span in self.spans.items() if now - span[1] < FLAP_COOLDOWN * delay}
         for each in problems:
             for key in (each.key, f"{each.key}!") if each.severity == "critical" else (each.key,):
                 first, last, cause = self.spans.get(key, (now, now, each.cause))
                 self.spans[key] = (first if cause == each.cause and now - last < delay else now), now, each.cause
 
-    def is_news(self, group: Sequence[Problem], told: ToldProblem | None, delay: int) -> bool:
-        """Whether a group has lasted, or has been critical for as long after it was told as a warning."""
-        if told is not None and told.item.severity == "critical":
+    def should_fire(self, group: Sequence[Problem], reported: ToldProblem | None, delay: int) -> bool:
+        """Whether a new group has lasted for the delay, or one reported as a warning has been critical that long."""
+        if reported is not None and reported.item.severity == "critical":
             return False
-        keys = [group[0].key] if told is None else [f"{each.key}!" for each in group if each.severity == "critical"]
+        keys = [group[0].key] if reported is None else [f"{each.key}!" for each in group if each.severity == "critical"]
         return any(self.spans[key][1] - self.spans[key][0] >= delay for key in keys)
 
-    def has_ended(self, state: State, told: ToldProblem, now: int, delay: int) -> bool:
-        """Whether it is known to have been gone for the delay."""
-        if is_hidden(state, key := told.item.key):
+    def has_ended(self, state: State, reported: ToldProblem, now: int, delay: int) -> bool:
+        """Whether a reported problem is known to have been absent long enough to count as resolved."""
+        if is_hidden(state, key := reported.item.key):
             self.hidden[key] = now
         seen = max(self.began, self.hidden.get(key, 0), self.spans[key][1] if key in self.spans else 0)
-        return now - seen >= delay * (CALM if told.is_flapping else 1)
+        return now - seen >= delay * (FLAP_COOLDOWN if reported.is_flapping else 1)
 
 
 def _line(text: str, most: int = MAX_TEXT) -> str:
-    """Containers and registries have a say in these texts."""
+    """Reduce text to one printable line of limited length; it may come from containers and registries."""
     line = "".join(each if each.isprintable() else " " for each in text[:most])
     return line if len(text) <= most else f"{line[:-1]}…"
 
 
 def item_of(state: State, problem: Problem) -> AlertItem:
-    """Return a problem as messages have it."""
+    """Convert a problem to an item of an alert message."""
     environment = state.environments.get(problem.environment_id or CLUSTER_WIDE)
     return AlertItem(
         key=problem.key,
@@ -105,7 +110,7 @@ def _is_critical(group: Iterable[Problem]) -> bool:
 
 
 def groups_for(state: State, row: AlertReceiver, problems: Sequence[Problem], now: int) -> list[list[Problem]]:
-    """Return what the receiver is to know: each problem with those that it causes."""
+    """Return the unsilenced problems that concern a receiver, each grouped with those that it causes."""
     silenced = {
         (each.scope, each.problem)
         for each in state.alert_silences.values()
@@ -130,29 +135,33 @@ def groups_for(state: State, row: AlertReceiver, problems: Sequence[Problem], no
 
 
 def plan_alerts(
-    state: State, row: AlertReceiver, problems: Sequence[Problem], watch: Watch, now: int
+    state: State, row: AlertReceiver, problems: Sequence[Problem], watch: ProblemTracker, now: int
 ) -> QueueAlerts | None:
     """Return the messages that are due, at most two; `watch` has noted `problems` at `now`."""
     if len(row.outbox) + 2 > MAX_OUTBOX:
-        return None  # It catches up with what is wrong by then.
+        return None  # Once the outbox has room, the receiver gets the problems that exist then.
     delay = delay_ms(state)
-    known = {each.item.key: each for each in row.told if each.ended is None or now - each.ended < REMEMBERED * delay}
-    told = {key: each for key, each in known.items() if each.ended is None}
-    ended = [each for each in told.values() if watch.has_ended(state, each, now, delay)]
-    due = [each for each in groups_for(state, row, problems, now) if watch.is_news(each, told.get(each[0].key), delay)]
-    new = [each for each in due if each[0].key not in told][: max(0, MAX_TOLD - len(told) + len(ended))]
+    known = {each.item.key: each for each in row.told if each.ended is None or now - each.ended < FLAP_WINDOW * delay}
+    reported = {key: each for key, each in known.items() if each.ended is None}
+    ended = [each for each in reported.values() if watch.has_ended(state, each, now, delay)]
+    due = [
+        each
+        for each in groups_for(state, row, problems, now)
+        if watch.should_fire(each, reported.get(each[0].key), delay)
+    ]
+    new = [each for each in due if each[0].key not in reported][: max(0, MAX_NOTIFIED - len(reported) + len(ended))]
     begun = [
         [replace(group[0], severity="critical" if _is_critical(group) else "warning"), *group[1:]]
-        for group in (*(each for each in due if each[0].key in told), *new)
+        for group in (*(each for each in due if each[0].key in reported), *new)
     ]
     if not ended and not begun:
         return None
     known |= {each.item.key: replace(each, ended=now) for each in ended}
     for first, *_ in begun:
         item = replace(item_of(state, first), advice="", affects=())
-        is_flapping = told[first.key].is_flapping if first.key in told else first.key in known
+        is_flapping = reported[first.key].is_flapping if first.key in reported else first.key in known
         known[first.key] = ToldProblem(item=item, is_flapping=is_flapping)
-    kept = sorted(known.values(), key=lambda each: (each.ended is not None, -(each.ended or 0)))[:MAX_TOLD]
+    kept = sorted(known.values(), key=lambda each: (each.ended is not None, -(each.ended or 0)))[:MAX_NOTIFIED]
     shown = [each for group in begun for each in group[: max(1, MAX_LISTED // len(begun))]][:MAX_LISTED]
     messages = (
         *_message(row, "resolved", now, [each.item for each in ended], len(ended)),

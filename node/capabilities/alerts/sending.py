@@ -1,7 +1,7 @@
-"""Delivers one message by HTTP or SMTP; every function blocks.
+"""Delivers one alert message by HTTP or SMTP; every function blocks.
 
-A name is resolved once, and the address that was judged is the one connected to.  No redirect is followed and no proxy
-is used.  Errors have nothing of the server's answer but its status code.
+Against SSRF, a name is resolved once and the connection goes to the address that was checked; no redirect is followed
+and no proxy is used. Errors reveal nothing of the server's response but its status code.
 """
 
 import base64
@@ -23,7 +23,7 @@ from node.http.ssrf import is_internal, resolve_checked
 from node.model import AlertFormat, AlertMessage
 
 TIMEOUT = 20.0
-"""For the whole exchange."""
+"""Timeout for the whole exchange, in seconds."""
 MAX_ADDRESSES = 3
 MAX_REPLY_BYTES = 64 * 1024
 _ADVICE = {
@@ -64,7 +64,7 @@ def _connect(addresses: list[str], port: int, timeout: float) -> socket.socket:
 
 @contextmanager
 def _connected(to: Destination, addresses: list[str], timeout: float) -> Iterator[socket.socket]:
-    """A timer ends the connection: a server that sends a byte now and then never runs into a socket's timeout."""
+    """Connect with an overall deadline; a server that trickles bytes would never hit a socket timeout."""
     with _connect(addresses, to.port, timeout) as plain, plain.dup() as handle:
         is_late = threading.Event()
 
@@ -104,7 +104,7 @@ def _post(to: Destination, addresses: list[str], headers: dict[str, str], body: 
 
 
 class _BoundedReader(io.BufferedReader):
-    """smtplib would collect the lines of a reply without end."""
+    """Limits the size of SMTP replies, which smtplib would read without bound."""
 
     def readline(self, size: int | None = -1, /) -> bytes:
         self.count: int = getattr(self, "count", 0) + len(line := super().readline(size))
@@ -142,7 +142,7 @@ def _mail(connection: socket.socket, to: Destination, message: AlertMessage, clu
 
 
 def _explain(error: Exception) -> str:
-    """The texts of these errors may quote the server, or the URL."""
+    """Describe an error in our own words, since its message may quote the server or the URL."""
     match error:
         case FetchError():
             return _ADVICE[error.code].format(error)
@@ -171,7 +171,7 @@ def deliver(
     closed: list[str] | None,
     timeout: float = TIMEOUT,
 ) -> None:
-    """Return when the server has taken the message, or raise DeliveryError."""
+    """Deliver a message to a destination, or raise DeliveryError."""
     try:
         addresses = find_addresses(to, closed)
         if form == "mail":

@@ -1,4 +1,4 @@
-"""A message in the shapes that receivers take.  Pure."""
+"""Formats alert messages as plain text, and as webhook requests for ntfy, Slack or generic JSON. Pure."""
 
 import base64
 from datetime import UTC, datetime
@@ -25,7 +25,7 @@ def title_of(message: AlertMessage) -> str:
 
 
 def text_of(message: AlertMessage, cluster: str) -> str:
-    """Return the problems for people to read."""
+    """Return the plain-text body of a message."""
     lines = []
     for each in message.items:
         lines.append(f"{'  - ' if each.cause else ''}{'Ended: ' if message.status == 'resolved' else ''}{each.what}")

@@ -5,17 +5,17 @@ from dataclasses import dataclass, field
 
 import trio
 
-from node.capabilities.balancers.plan.status import BalancerStatus, combined
+from node.capabilities.balancers.plan.status import BalancerStatus, combine_statuses
 from node.model import Host
 from node.parts import Part
 from node.peers.rpc import PeerClient, Rpc, json_codec, msgpack_codec
 from node.ports import Offload
 from protocol.messages import Kind
 
-FRESH = 1.0
-"""How long an answer is used: clients cannot keep the hosts busy."""
+CACHE_TTL = 1.0
+"""Seconds for which a status is cached, so that clients cannot keep the hosts busy."""
 REPLY_TIMEOUT = 2.0
-MAX_ASKED = 100
+MAX_QUERIED_HOSTS = 100
 
 
 BALANCER_STATUS = Rpc(Kind.BALANCER_STATUS, json_codec(int), msgpack_codec(BalancerStatus), timeout=REPLY_TIMEOUT)
@@ -31,7 +31,7 @@ class _LastStatus:
 
 @dataclass(slots=True, eq=False)
 class BalancerCounters:
-    """Answers for this host's balancers, and asks other hosts for theirs."""
+    """Serves this host's load balancer counters to peers, and collects those of other hosts."""
 
     own_status: Callable[[int], Awaitable[BalancerStatus]]
     link: PeerClient
@@ -45,15 +45,15 @@ class BalancerCounters:
         )
 
     async def status_of(self, service_id: int, hosts: Collection[Host]) -> BalancerStatus:
-        """Return what the hosts say that answer in time."""
+        """Return a balancer's status, combined from the hosts that reply in time."""
         self._last = {key: each for key, each in self._last.items() if each.until > trio.current_time()}
         if (last := self._last.get(service_id)) is None:
             last = self._last[service_id] = _LastStatus()
             try:
-                replies = await BALANCER_STATUS.gather(self.link, list(hosts)[:MAX_ASKED], service_id)
-                last.status = await self.offload(combined, list(replies.values()))
+                replies = await BALANCER_STATUS.gather(self.link, list(hosts)[:MAX_QUERIED_HOSTS], service_id)
+                last.status = await self.offload(combine_statuses, list(replies.values()))
             finally:
-                last.until = trio.current_time() + FRESH
+                last.until = trio.current_time() + CACHE_TTL
                 last.is_known.set()
         await last.is_known.wait()
         return last.status

@@ -22,7 +22,7 @@ ACCEPTED = "accepted"
 
 @dataclass(slots=True, eq=False)
 class HaproxyFiles:
-    """What is in the folder, as far as this run of the daemon knows."""
+    """Writes one HAProxy's configuration files, and remembers what this daemon run has written."""
 
     folder: BalancerFolder
     seal_private: bytes = field(default=b"", repr=False)
@@ -31,7 +31,7 @@ class HaproxyFiles:
     layout: BalancerLayout | None = None
     targets: BalancerTargets = field(default_factory=BalancerTargets)
     digest: str = ""
-    """These three are those of `haproxy.cfg`."""
+    """The digest of the current `haproxy.cfg`, which was rendered from `layout` and `targets`."""
     _needed: frozenset[str] = frozenset()
 
     def open(self) -> None:

@@ -1,8 +1,8 @@
-"""Keeps the HAProxy of one container in line with the state: targets by its runtime API, all else by a reload.
+"""Reconciler for one HAProxy container: updates targets through the runtime API, and all else by a reload.
 
-`haproxy.cfg` has the *accepted* layout, the last one that HAProxy has taken, always with the present targets.  So a
-layout that it refuses changes nothing, also if the container or the daemon restarts.  Level-triggered: each round asks
-the worker what it has.
+The *layout* is the configuration without the target containers. `haproxy.cfg` holds the *accepted* layout, the last one
+that HAProxy loaded, always with the current targets. So a rejected layout changes nothing, even if the container or the
+daemon restarts. Level-triggered: each round queries the worker's actual configuration.
 """
 
 import logging
@@ -17,8 +17,8 @@ from msgspec.structs import replace
 from node.capabilities.balancers.files import CANDIDATE, HaproxyFiles
 from node.capabilities.balancers.plan.layout import BalancerLayout
 from node.capabilities.balancers.plan.runtime import (
-    ShownStats,
-    complaint_in,
+    StatsByProxy,
+    first_error_in,
     lacks_servers,
     parse_description,
     parse_stats,
@@ -30,28 +30,28 @@ from node.capabilities.balancers.plan.targets import TargetFinder
 from node.plan.host.spec import BALANCER_CONFIG
 from node.ports import EngineError, ExecSpec, Offload, StreamingEngine
 
-ANSWER_TIMEOUT = 5.0
+RESPONSE_TIMEOUT = 5.0
 CHECK_TIMEOUT = 30.0
 RELOAD_TIMEOUT = 15.0
-MAX_ANSWER_BYTES = 16 * 1024 * 1024
-MAX_ANSWER_PIECES = 16 * 1024
+MAX_RESPONSE_BYTES = 16 * 1024 * 1024
+MAX_RESPONSE_CHUNKS = 16 * 1024
 MAX_OUTPUT_BYTES = 64 * 1024
 COMMANDS_AT_ONCE = 40
-"""They are one line, which must fit HAProxy's buffer."""
-LOOK_EVERY, LOOK_SOON = 10.0, 0.5
+"""Runtime API commands per request; they form one line, which must fit HAProxy's buffer."""
+IDLE_INTERVAL, BUSY_INTERVAL = 10.0, 0.5
 """Seconds between rounds while nothing changes, and while something is unfinished."""
-RELOADS_APART = 1.0
+MIN_RELOAD_INTERVAL = 1.0
 RETRY_AFTER = 2.0
-CHECK_AGAIN = 60.0
+RECHECK_INTERVAL = 60.0
 """Seconds after which a refused layout gets another try."""
 MAX_SILENT_ROUNDS = 20
-SILENT = "HAProxy does not answer on its socket, so its targets may be old: restart the container"
+UNRESPONSIVE_MESSAGE = "HAProxy does not answer on its socket, so its targets may be old: restart the container"
 
 log = logging.getLogger("corral.balancers")
 
 
 async def check_in_container(engine: StreamingEngine, external_id: str | None) -> str | None:
-    """Return what the container's own HAProxy prints against the candidate, None if it takes that."""
+    """Validate the candidate configuration with `haproxy -c` in the container; return its errors, or None if valid."""
     if external_id is None:
         raise EngineError("not-found", "the new configuration waits until the cluster knows that the container runs")
     spec = ExecSpec(command=("haproxy", "-c", "-f", str(BALANCER_CONFIG.with_name(CANDIDATE))))
@@ -68,7 +68,7 @@ def _without_custom_lines(layout: BalancerLayout) -> BalancerLayout:
 
 @dataclass(slots=True, eq=False)
 class Haproxy:
-    """The processes of one container."""
+    """Controls the HAProxy master and workers of one container."""
 
     files: HaproxyFiles
     check: Callable[[], Awaitable[str | None]]
@@ -82,7 +82,7 @@ class Haproxy:
     _check_at: float = -inf
     """When the refused layout gets another try."""
     _reload_at: float = -inf
-    _look_at: float = -inf
+    _sync_at: float = -inf
     _silent_rounds: int = 0
     _was_prepared: bool = False
     _lock: trio.Lock = field(default_factory=trio.Lock)
@@ -101,20 +101,20 @@ class Haproxy:
                 await self.offload(self.files.write, self.files.accepted or wanted, finder)
             except OSError as error:
                 raise EngineError("failed", self._cannot_write(error)) from error
-            self._look_at, self._silent_rounds, self._was_prepared = -inf, 0, True
+            self._sync_at, self._silent_rounds, self._was_prepared = -inf, 0, True
 
     async def follow(self, wanted: BalancerLayout, finder: TargetFinder) -> float:
-        """Run one round; return the seconds after which the next is due."""
+        """Run one reconciliation round; return the seconds until the next is due."""
         async with self._lock:
             try:
-                return await self._follow(wanted, finder)
+                return await self._reconcile(wanted, finder)
             except (EngineError, OSError) as error:
                 self.problem = self._cannot_write(error) if isinstance(error, OSError) else str(error)
                 return RETRY_AFTER
 
-    async def stats(self) -> ShownStats:
+    async def stats(self) -> StatsByProxy:
         """Return the counters of the present worker; none if it does not answer."""
-        shown: ShownStats = await self.offload(parse_stats, await self._ask("@1 show stat"))
+        shown: StatsByProxy = await self.offload(parse_stats, await self._ask("@1 show stat"))
         return shown
 
     async def status(self) -> BalancerStatus:
@@ -122,45 +122,48 @@ class Haproxy:
         status: BalancerStatus = await self.offload(read_status, await self.stats(), files.layout, files.targets)
         return status
 
-    async def _follow(self, wanted: BalancerLayout, finder: TargetFinder) -> float:
+    async def _reconcile(self, wanted: BalancerLayout, finder: TargetFinder) -> float:
         files = self.files
         if files.layout is None:
             await self.offload(files.open)
         # Targets first: a container is stopped soon after it has left them, and a check takes its time.
         has_changed = await self.offload(files.write, files.accepted or files.layout or wanted, finder)
-        if has_changed or trio.current_time() >= self._look_at:
-            await self._look()
+        if has_changed or trio.current_time() >= self._sync_at:
+            await self._sync_worker()
         if self._silent_rounds:
-            self.problem, self._refused = SILENT if self._silent_rounds > MAX_SILENT_ROUNDS else None, None
+            self.problem, self._refused = (
+                UNRESPONSIVE_MESSAGE if self._silent_rounds > MAX_SILENT_ROUNDS else None,
+                None,
+            )
         elif wanted == files.accepted:
             self.problem = self._refused = None
         elif wanted != self._refused or trio.current_time() >= self._check_at:
             if trio.current_time() >= self._reload_at:
                 await self._change(wanted, finder)
-            return LOOK_SOON
-        return max(self._look_at - trio.current_time(), 0.0)
+            return BUSY_INTERVAL
+        return max(self._sync_at - trio.current_time(), 0.0)
 
-    async def _look(self) -> None:
-        """Bring the worker to what the file says."""
-        self._look_at = trio.current_time() + LOOK_SOON
-        running = await self._running()
+    async def _sync_worker(self) -> None:
+        """Make the running worker match `haproxy.cfg`."""
+        self._sync_at = trio.current_time() + BUSY_INTERVAL
+        running = await self._running_digest()
         self._silent_rounds = self._silent_rounds + 1 if running is None else 0
         if running is None:
             return
         if running == self.files.digest and self.files.accepted is None:
             await self.offload(self.files.accept)
         if not await self._update_servers() or running != self.files.digest:
-            self._look_at = trio.current_time() + LOOK_SOON
+            self._sync_at = trio.current_time() + BUSY_INTERVAL
             if trio.current_time() >= self._reload_at:
                 await self._reload()
 
     async def _update_servers(self) -> bool:
-        """Return False if HAProxy takes no new servers, as with some custom algorithms."""
+        """Update the servers at run time; return False if HAProxy rejects new ones, as with some custom algorithms."""
         if not (shown := await self.stats()):
             return True
         commands = await self.offload(plan_commands, self.files.targets, shown)
         if not commands:
-            self._look_at = trio.current_time() + LOOK_EVERY
+            self._sync_at = trio.current_time() + IDLE_INTERVAL
         for start in range(0, len(commands), COMMANDS_AT_ONCE):
             await self._ask("; ".join(f"@1 {each}" for each in commands[start : start + COMMANDS_AT_ONCE]))
         if lacks_servers(self.files.targets, shown) and (shown := await self.stats()):
@@ -177,34 +180,34 @@ class Haproxy:
         if output is None:
             await self.offload(self.files.write, wanted, finder)
             output = await self._reload()
-        self.problem, self._look_at = None, -inf
+        self.problem, self._sync_at = None, -inf
         if output is not None:
             serves = "without custom lines" if before == _without_custom_lines(wanted) else "the old one"
-            self.problem = f"HAProxy refuses the new configuration, and serves {serves}: {complaint_in(output)}"
-            self._refused, self._check_at = wanted, trio.current_time() + CHECK_AGAIN
+            self.problem = f"HAProxy refuses the new configuration, and serves {serves}: {first_error_in(output)}"
+            self._refused, self._check_at = wanted, trio.current_time() + RECHECK_INTERVAL
             log.warning("%s", self.problem)
             await self.offload(self.files.write, before, finder)
         await self.offload(self.files.accept)
 
     async def _reload(self) -> str | None:
-        """Return None once a worker runs with the file, else what HAProxy has said."""
-        said = await self._ask("reload")
+        """Reload HAProxy; return None once a worker runs the new file, else the error output."""
+        response = await self._ask("reload")
         with trio.move_on_after(RELOAD_TIMEOUT):
-            while not said.startswith("Success=0"):
-                if await self._running() == self.files.digest:
-                    self._reload_at = trio.current_time() + RELOADS_APART
+            while not response.startswith("Success=0"):
+                if await self._running_digest() == self.files.digest:
+                    self._reload_at = trio.current_time() + MIN_RELOAD_INTERVAL
                     return None
                 await trio.sleep(0.05)
-        self._reload_at = trio.current_time() + LOOK_EVERY
-        return said.strip() or "see the log of the container"
+        self._reload_at = trio.current_time() + IDLE_INTERVAL
+        return response.strip() or "see the log of the container"
 
-    async def _running(self) -> str | None:
+    async def _running_digest(self) -> str | None:
         return parse_description(await self._ask("@1 show info"))
 
     async def _ask(self, line: str) -> str:
-        """Return the master's answer; empty if there is none in time, or if it is too long."""
+        """Send a line to the master socket and return the response; empty on failure, timeout or excess length."""
         pieces, size = [], 0
-        with trio.move_on_after(ANSWER_TIMEOUT), suppress(OSError, trio.BrokenResourceError):
+        with trio.move_on_after(RESPONSE_TIMEOUT), suppress(OSError, trio.BrokenResourceError):
             with self.files.folder.socket_address() as address:
                 stream = await trio.open_unix_socket(address)
             async with stream:
@@ -212,7 +215,7 @@ class Haproxy:
                 await stream.send_eof()
                 async for piece in stream:
                     pieces.append(piece)
-                    if (size := size + len(piece)) > MAX_ANSWER_BYTES or len(pieces) > MAX_ANSWER_PIECES:
+                    if (size := size + len(piece)) > MAX_RESPONSE_BYTES or len(pieces) > MAX_RESPONSE_CHUNKS:
                         return ""
             return b"".join(pieces).decode("ascii", "replace")
         return ""

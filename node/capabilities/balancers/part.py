@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 import trio
 
-from node.capabilities.balancers.plan.status import BalancerStatus, TargetStatus, combined
+from node.capabilities.balancers.plan.status import BalancerStatus, TargetStatus, combine_statuses
 from node.engine.balancer_folder import BalancerFolder, drop_balancers
 from node.model import Container, Service, State, host_of_node
 from node.parts import Part
@@ -24,10 +24,10 @@ if TYPE_CHECKING:
     from node.capabilities.balancers.plan.layout import BalancerLayout
     from node.capabilities.balancers.plan.targets import TargetFinder
 
-SETTLE = 0.01
-APART = 0.05
-AT_LEAST_EVERY = 60.0
-POLL = 0.25
+DEBOUNCE_DELAY = 0.01
+MIN_INTERVAL = 0.05
+MAX_INTERVAL = 60.0
+POLL_INTERVAL = 0.25
 """How often a host with balancers looks for lost hosts, and for changes of other tables."""
 
 
@@ -47,7 +47,7 @@ class Balancers:
     replica: HasState
     engine: StreamingEngine
     root: Path | None
-    """Where their folders are; None if containers run nothing."""
+    """The parent directory of the balancers' folders; None if containers run nothing."""
     is_current: Callable[[], bool]
     lost: Callable[[], frozenset[NodeId]]
     on_problem: Callable[[], None]
@@ -85,7 +85,7 @@ class Balancers:
     async def status_of(self, service_id: int) -> BalancerStatus:
         """Return the counters of a balancer's containers on this host."""
         found = [await own.haproxy.status() for own in list(self._own.values()) if own.row.service_id == service_id]
-        status: BalancerStatus = await self.offload(combined, found)
+        status: BalancerStatus = await self.offload(combine_statuses, found)
         return status
 
     async def targets(self) -> list[TargetStatus]:
@@ -108,14 +108,16 @@ class Balancers:
                     state, facts = self.replica.state, (self.lost(), self.is_current(), len(self._own))
                     if self.root is not None and (state is not seen_state or facts != seen_facts):
                         seen_state, seen_facts = state, facts
-                        await self._look(state, self.root, nursery)
+                        await self._reconcile(state, self.root, nursery)
                     polls = self.root is not None and (self._own or not self.is_current())
-                    await self.wakeup.wait(at_most=POLL if polls else AT_LEAST_EVERY, settle=SETTLE, apart=APART)
+                    await self.wakeup.wait(
+                        at_most=POLL_INTERVAL if polls else MAX_INTERVAL, settle=DEBOUNCE_DELAY, apart=MIN_INTERVAL
+                    )
         finally:
             for own in self._own.values():
                 own.task = None
 
-    async def _look(self, state: State, root: Path, nursery: trio.Nursery) -> None:
+    async def _reconcile(self, state: State, root: Path, nursery: trio.Nursery) -> None:
         rows = self._rows(state)
         self._forget(besides=rows)
         for uuid, row in rows.items():
@@ -163,7 +165,7 @@ class Balancers:
     async def _follow(self, own: _OwnBalancer, scope: trio.CancelScope) -> None:
         with scope:
             while True:
-                before, wait = own.haproxy.problem, AT_LEAST_EVERY
+                before, wait = own.haproxy.problem, MAX_INTERVAL
                 is_to_run = own.row.desired == "running" and own.haproxy.files.layout is not None
                 if is_to_run or own.row.seen.status == "running":
                     wait = await own.haproxy.follow(*await self._plan(own.row))

@@ -1,4 +1,4 @@
-"""A catalog as one zip file: the files that matter, and an index of their templates.  All of it blocks."""
+"""Catalog archives: one zip file with a catalog's template files and their index. All functions block."""
 
 import zipfile
 from collections.abc import Iterator, Mapping
@@ -11,7 +11,7 @@ from node.capabilities.catalog.templates.template import Files, OpenCatalog, Tem
 from node.config import VERSION
 
 INDEX = ".git/index.json"
-"""No repository has a file there."""
+"""Path of the index in the archive; no repository can have a file there."""
 LIBRARY = Path(__file__).with_name("library")
 
 
@@ -36,7 +36,7 @@ class _ArchivedFiles(Mapping[str, bytes]):
 
 
 def write_archive(path: Path, commit: str, files: Files) -> int:
-    """Read the templates, and return how many there are.  That takes seconds of the interpreter."""
+    """Write the files and an index of their templates; return the number of templates. Takes seconds of CPU time."""
     templates = read_catalog(files)
     with zipfile.ZipFile(path, "w") as archive:
         archive.comment = commit.encode()
@@ -46,7 +46,7 @@ def write_archive(path: Path, commit: str, files: Files) -> int:
 
 
 def open_archive(path: Path) -> OpenCatalog:
-    """Raise ValueError if the file is damaged."""
+    """Open a catalog archive; raise ValueError if it is damaged."""
     try:
         archive = zipfile.ZipFile(path)
         templates = msgspec.json.decode(archive.read(INDEX), type=tuple[Template, ...])

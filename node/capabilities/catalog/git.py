@@ -1,7 +1,7 @@
-"""A process that fetches one catalog and writes its archive: a FetchJob on its input, a FetchResult on its output.
+"""Subprocess that fetches one catalog with git and writes its archive: a FetchJob on stdin, a FetchResult on stdout.
 
-Git is bare and shallow, has no rights and none of the host's configuration, and gets the login in its environment.
-All that it writes goes to files, whose size the kernel limits.
+The fetch is bare and shallow. Git runs unprivileged, without the host's configuration, and gets the credentials in its
+environment. All its output goes to files, whose size the kernel limits.
 """
 
 import base64
@@ -23,10 +23,10 @@ from node.capabilities.catalog.job import FetchJob, FetchResult
 from node.http.ssrf import is_link_local, resolve_checked
 
 USER = 65533
-"""Of no account, so that no other process can read git's environment."""
+"""The uid that git runs as. It belongs to no account, so no other process can read git's environment."""
 MAX_MEMORY = 2 << 30
 LISTED_BYTES = 512
-"""Of one file in git's list, on average."""
+"""Average bytes allowed per file in the output of `git ls-tree`."""
 _INHERITED = ("PATH", "https_proxy", "http_proxy", "no_proxy", "HTTPS_PROXY", "NO_PROXY")
 _CONFIG = {
     "http.followRedirects": "false",
@@ -48,7 +48,7 @@ _ADVICE = (
 
 
 class GitError(Exception):
-    """The text is for people."""
+    """A fetch has failed; the message is meant for users."""
 
 
 class Git:
@@ -62,7 +62,7 @@ class Git:
             os.chown(folder, USER, USER)
 
     def run(self, *words: str, stdin: bytes = b"", most_bytes: int = 1 << 20, timeout: float | None = None) -> bytes:
-        """Return its output; raises GitError."""
+        """Run a git command and return its stdout; raises GitError."""
         with tempfile.TemporaryFile(dir=self._folder) as out, tempfile.TemporaryFile(dir=self._folder) as errors:
             with self._start(words, out.fileno(), errors.fileno()) as process:
                 try:
@@ -113,21 +113,22 @@ class Git:
         }
 
     def _explain(self, stderr: IO[bytes], advice: str = "") -> str:
-        """Return what to do, and git's own words.  They must be the same each time, or each refresh is news."""
+        """Return advice and git's message. The text must be stable, or each failed refresh would change the state."""
         stderr.seek(max(0, stderr.seek(0, os.SEEK_END) - 4096))
         errors = stderr.read().decode(errors="replace")
         lines = [each.removeprefix("fatal: ") for each in errors.splitlines() if each.strip()]
-        said = re.sub(r" after \d+ ms|unable to access '\S+': ", "", "; ".join(lines[-3:]))
-        said = re.sub(r"could not read Username.*", "the server wants a valid login", said)
-        if len(password := self._job.login.partition(":")[2]) >= 8:  # A server may quote it; words have shorter ones.
-            said = said.replace(password, "…")
-        said = "".join(filter(str.isprintable, said))[:240]
+        message = re.sub(r" after \d+ ms|unable to access '\S+': ", "", "; ".join(lines[-3:]))
+        message = re.sub(r"could not read Username.*", "the server wants a valid login", message)
+        # A server may echo it; shorter ones could match ordinary words.
+        if len(password := self._job.login.partition(":")[2]) >= 8:
+            message = message.replace(password, "…")
+        message = "".join(filter(str.isprintable, message))[:240]
         advice = advice or next((text for pattern, text in _ADVICE if re.search(pattern, errors)), "git has failed")
-        return f"{advice} (git: {said})" if said else advice
+        return f"{advice} (git: {message})" if message else advice
 
 
 def fetch(job: FetchJob, git: Git) -> FetchResult:
-    """Do the job; raises GitError."""
+    """Fetch the branch and write its archive, unless its commit is unchanged; raises GitError."""
     ref = f"refs/heads/{job.branch}" if job.branch else "HEAD"
     git.run("init", "--quiet", "--bare", "--template=")
     listed = git.run("ls-remote", "--", job.url, ref, timeout=job.limits.answer_timeout).decode(errors="replace")
@@ -185,7 +186,7 @@ def _read_files(job: FetchJob, git: Git, commit: str) -> dict[str, bytes]:
 
 
 def _give_up(number: int, frame: object) -> None:
-    """Not an Exception, which the reader of a template would take for that template's problem."""
+    """Abort on a signal with SystemExit; an Exception would be mistaken for an error in one template."""
     raise SystemExit("fetching and reading the repository takes too long")
 
 

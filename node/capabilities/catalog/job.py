@@ -1,4 +1,4 @@
-"""What the daemon and the process that runs git (node.capabilities.catalog.git) say to each other."""
+"""Messages between the daemon and the subprocess that fetches a catalog (node.capabilities.catalog.git)."""
 
 import msgspec
 
@@ -6,7 +6,7 @@ from node.state.tables.catalog import MAX_ARCHIVE_BYTES
 
 
 class FetchLimits(msgspec.Struct, frozen=True, kw_only=True):
-    """What a repository may cost."""
+    """Limits on the time (in seconds) and size of one repository fetch."""
 
     answer_timeout: float = 20.0
     timeout: float = 120.0
@@ -33,7 +33,7 @@ class FetchJob(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class FetchResult(msgspec.Struct, frozen=True, kw_only=True):
-    """The archive that was written; without a commit there is none."""
+    """The outcome of a fetch; `commit` is empty if no archive was written."""
 
     commit: str = ""
     digest: str = ""

@@ -36,11 +36,11 @@ if TYPE_CHECKING:
     from node.capabilities.catalog.templates.template import OpenCatalog
 
 REFRESH_INTERVAL = 300.0
-RETRY = 30.0
+RETRY_INTERVAL = 30.0
 """Seconds between attempts to get a copy that is missing."""
 FETCH_TIMEOUT = FetchLimits().timeout + 10
 FETCHES_AT_ONCE = 2
-MAX_ASKED = 8
+MAX_PEERS_TRIED = 8
 NO_GIT = "no host that answers has git: `apt-get install git` on one"
 
 log = logging.getLogger("corral.catalogs")
@@ -60,7 +60,7 @@ class FetchReply(msgspec.Struct, frozen=True):
     copy: CatalogCopy | None = None
     error: str = ""
     is_unable: bool = False
-    """The error is this host's own, so another may do better."""
+    """Whether the error is specific to the replying host, so that another may succeed."""
 
 
 FETCH_CATALOG = Rpc(
@@ -74,7 +74,7 @@ FETCH_CATALOG = Rpc(
 
 @dataclass(slots=True, eq=False)
 class Catalogs:
-    """One for each node."""
+    """The part that fetches, replicates and opens catalogs; one instance per node."""
 
     me: NodeId
     replica: Replica
@@ -106,13 +106,15 @@ class Catalogs:
                 await self._refresh_if_due(name)
             if is_used := self.store.folder.exists():
                 await self.store.offload(self.store.tidy, sources_of(self.replica.state))
-            await self._wakeup.wait(at_most=min(RETRY, self.interval) if sources else GRACE if is_used else inf)
+            await self._wakeup.wait(
+                at_most=min(RETRY_INTERVAL, self.interval) if sources else GRACE if is_used else inf
+            )
 
     async def _refresh_if_due(self, name: str) -> None:
         row = sources_of(self.replica.state).get(name)
         if row is None or self.replica.consensus.leader != self.me:
             return
-        interval = self.interval if self.store.path_of(row).exists() else RETRY
+        interval = self.interval if self.store.path_of(row).exists() else RETRY_INTERVAL
         if trio.current_time() >= self._checked_at.get(row.id, inf) + interval:
             self._checked_at[row.id] = trio.current_time()
             with suppress(RefusedError, Unavailable):  # It was removed, or the next leader does it.
@@ -134,7 +136,7 @@ class Catalogs:
             return opened[1]
         await self._copy(row)
         if (path := await self.store.offload(self.store.best_of, row)) is None:
-            raise Unavailable(f"no host that answers has a copy of the catalog {row.name}: refresh it", RETRY)
+            raise Unavailable(f"no host that answers has a copy of the catalog {row.name}: refresh it", RETRY_INTERVAL)
         if opened is None or opened[0] != path:
             try:
                 opened = self._opened[source_name] = path, await self.store.offload(open_archive, path)
@@ -183,19 +185,21 @@ class Catalogs:
         return [host for host in hosts if host.up]
 
     async def _copy(self, row: CatalogSource) -> None:
-        """Ask the host that has made the archive last, so that not all hosts get it from one."""
+        """Copy a missing archive from a peer. The host that built it is tried last, to spread the load."""
         if not self.store.path_of(row).exists():
             async with self._copying:
                 if not self.store.path_of(row).exists():
                     hosts = self._others()
-                    asked = [host for host in hosts if host.id != row.copy.host_id][:MAX_ASKED]
+                    asked = [host for host in hosts if host.id != row.copy.host_id][:MAX_PEERS_TRIED]
                     asked += [host for host in hosts if host.id == row.copy.host_id]
                     await self.store.copy(row, [host.node for host in asked])
 
     async def _fetch(self, request: FetchRequest) -> FetchReply:
         own = await self._fetch_here(request)
         makers = {row.copy.host_id for row in self.replica.state.catalog_sources.values()}
-        for host in sorted(self._others(), key=lambda host: host.id not in makers)[:MAX_ASKED] if own.is_unable else ():
+        for host in (
+            sorted(self._others(), key=lambda host: host.id not in makers)[:MAX_PEERS_TRIED] if own.is_unable else ()
+        ):
             with suppress(RpcError):
                 if not (reply := await FETCH_CATALOG.call(self.store.link, host.node, request)).is_unable:
                     return reply

@@ -1,6 +1,6 @@
-"""The archives of catalogs on this host's disk, as `SOURCE@DIGEST.zip`: git makes them, or other hosts have them.
+"""On-disk store of catalog archives, named `SOURCE@DIGEST.zip`; they are built with git or copied from other hosts.
 
-A file has its name only when it is complete.  An older one of a source stays until the present one is here.
+A file gets its final name only when it is complete. A source's older archive stays until the current one has arrived.
 """
 
 import os
@@ -17,7 +17,7 @@ import msgspec
 
 from node.capabilities.catalog.job import FetchJob, FetchResult
 from node.model import CatalogSource, RefusedError
-from node.peers.file_transfer import PART_REQUEST, PartRequest, answer_part, file_digest, request_parts
+from node.peers.file_transfer import PART_REQUEST, PartRequest, file_digest, request_parts, serve_file_part
 from node.peers.rpc import BYTES, PeerCaller, PeerClient, Rpc, RpcError
 from node.ports import Offload
 from node.runtime.processes import ProgramLimitError, run_program
@@ -35,7 +35,7 @@ CATALOG_PART = Rpc(Kind.CATALOG_PART, PART_REQUEST, BYTES)
 
 @dataclass(frozen=True, slots=True)
 class ArchiveStore:
-    """A folder, which exists only if there were sources."""
+    """The directory of this host's catalog archives; created on first use."""
 
     folder: Path
     link: PeerClient
@@ -68,7 +68,7 @@ class ArchiveStore:
                 return FetchResult(error=f"the repository cannot be read: {why or f'exit status {ran.returncode}'}")
             result = msgspec.json.decode(ran.stdout, type=FetchResult)
             if result.commit:
-                await self.offload(_keep, written, self._path(f"{name}@{result.digest}"))
+                await self.offload(_sync_and_rename, written, self._path(f"{name}@{result.digest}"))
             return result
         except ProgramLimitError as error:
             return FetchResult(error=f"the repository cannot be read: {str(error)[:200]}")
@@ -85,12 +85,12 @@ class ArchiveStore:
             with suppress(RpcError, OSError):
                 await request_parts(self.link, node, CATALOG_PART, path.stem, size=row.copy.size, write=write)
                 if await self.offload(file_digest, partial_path) == row.copy.digest:
-                    await self.offload(_keep, partial_path, path)
+                    await self.offload(_sync_and_rename, partial_path, path)
                     return
 
     async def answer(self, caller: PeerCaller, request: PartRequest) -> bytes:
         """Answer a CATALOG_PART request."""
-        return await answer_part(request, self._path, self.offload, may_lack=True)
+        return await serve_file_part(request, self._path, self.offload, missing_ok=True)
 
     def tidy(self, sources: Mapping[str, CatalogSource]) -> None:
         """Delete what no source needs; it blocks."""
@@ -107,7 +107,7 @@ def _write(path: Path, offset: int, part: bytes) -> None:
         file.write(part)
 
 
-def _keep(written: Path, path: Path) -> None:
+def _sync_and_rename(written: Path, path: Path) -> None:
     with written.open("rb") as file:
         os.fsync(file.fileno())
     written.replace(path)

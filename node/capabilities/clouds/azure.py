@@ -1,7 +1,7 @@
-"""Azure, through its Resource Manager, as a service principal.
+"""Cloud driver for Azure, using the Resource Manager API as a service principal.
 
-A machine is a resource group with one deployment of a template: Azure makes the parts in their order, and deletes them
-all with the group.  Names are fixed, so a machine cannot be made twice.
+A machine is a resource group with one template deployment: Azure creates the resources in dependency order, and deletes
+them with the group. Names are deterministic, so a machine cannot be created twice.
 """
 
 import base64
@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from typing import Any
 from urllib.parse import quote, urlencode
 
-from node.capabilities.clouds.calls import guarded, name_of_parts, send_json, unique_hostname, unless_missing
+from node.capabilities.clouds.calls import resource_name, sanitize_errors, send_json, unique_hostname, unless_missing
 from node.capabilities.clouds.cloud import TAG, AzureSettings, CloudError, Instance, Offer, Offers, OpenPort
 
 _PUBLIC = "https://management.azure.com"
@@ -30,18 +30,18 @@ _INTERFACE = "Microsoft.Network/networkInterfaces"
 _FIREWALL = "Microsoft.Network/networkSecurityGroups"
 _NETWORK = "Microsoft.Network/virtualNetworks"
 _NAME = "corral"
-"""Of each part in the group."""
+"""The name of every resource in a machine's group."""
 
 
 class Azure:
-    """Machines share no network: they reach each other at their public addresses."""
+    """The Azure driver. Machines share no network: they reach each other at their public addresses."""
 
     def __init__(self, settings: AzureSettings) -> None:
         self.settings = settings
         self._endpoint = settings.endpoint.rstrip("/") or _PUBLIC
-        self._access_token, self._token_ends = "", 0.0
+        self._access_token, self._token_refresh_at = "", 0.0
 
-    @guarded
+    @sanitize_errors
     def offers(self) -> Offers:
         """See Cloud."""
         locations = self._call("GET", "locations")["value"]
@@ -62,7 +62,7 @@ class Azure:
             ],
         )
 
-    @guarded
+    @sanitize_errors
     def find(self, uuid: str) -> Sequence[Instance]:
         """See Cloud.  A deployment that is under way is a pending instance; one that has failed raises its error."""
         if not (group := self._group(uuid)):
@@ -70,12 +70,12 @@ class Azure:
         id = f"{group['id']}/providers/{_MACHINE}/{_NAME}"
         if group["properties"]["provisioningState"] == "Deleting":
             return [Instance(id, "ending")]
-        deployment = self._part(uuid, _DEPLOYMENT)
-        view = self._part(uuid, _MACHINE, "/instanceView")
+        deployment = self._read_resource(uuid, _DEPLOYMENT)
+        view = self._read_resource(uuid, _MACHINE, "/instanceView")
         codes = {each["code"] for each in view.get("statuses", [])}
         if "PowerState/running" in codes:
-            public = self._part(uuid, _ADDRESS).get("properties", {}).get("ipAddress", "")
-            inside = self._part(uuid, _INTERFACE)["properties"]["ipConfigurations"][0]["properties"]
+            public = self._read_resource(uuid, _ADDRESS).get("properties", {}).get("ipAddress", "")
+            inside = self._read_resource(uuid, _INTERFACE)["properties"]["ipConfigurations"][0]["properties"]
             return [Instance(id, "running", public, inside.get("privateIPAddress", ""))]
         progress = deployment.get("properties", {"provisioningState": "Succeeded"})
         if progress["provisioningState"] in ("Failed", "Canceled"):
@@ -85,7 +85,7 @@ class Azure:
             return [Instance(id, "pending")]
         return [Instance(id, "stopped")] if view else []
 
-    @guarded
+    @sanitize_errors
     def create(self, uuid: str, name: str, user_data: str, ports: Sequence[OpenPort]) -> Instance:
         """See Cloud."""
         if found := self.find(uuid):
@@ -110,7 +110,7 @@ class Azure:
         self._call("PUT", f"{_group_path(uuid)}/providers/{_DEPLOYMENT}/{_NAME}", deployment)
         return Instance(f"{group['id']}/providers/{_MACHINE}/{_NAME}", "pending")
 
-    @guarded
+    @sanitize_errors
     def destroy(self, uuid: str) -> bool:
         """See Cloud."""
         group = self._group(uuid)
@@ -148,7 +148,7 @@ class Azure:
         group = unless_missing(self._call, "GET", _group_path(uuid))
         return group if group and (group.get("tags") or {}).get(TAG) == uuid else None
 
-    def _part(self, uuid: str, kind: str, below: str = "") -> Any:
+    def _read_resource(self, uuid: str, kind: str, below: str = "") -> Any:
         return unless_missing(self._call, "GET", f"{_group_path(uuid)}/providers/{kind}/{_NAME}{below}") or {}
 
     def _call(self, method: str, path: str, body: object = None) -> Any:
@@ -159,7 +159,7 @@ class Azure:
         return send_json(method, url, _explain, headers=headers, json=body, params=query)
 
     def _token(self) -> str:
-        if time.monotonic() >= self._token_ends:
+        if time.monotonic() >= self._token_refresh_at:
             settings = self.settings
             url = (
                 f"{_LOGINS.get(self._endpoint, self._endpoint)}/{quote(settings.tenant_id, safe='')}/oauth2/v2.0/token"
@@ -167,27 +167,27 @@ class Azure:
             form = {"client_id": settings.client_id, "client_secret": settings.client_secret}
             form |= {"grant_type": "client_credentials", "scope": f"{self._endpoint}/.default"}
             headers, content = {"Content-Type": "application/x-www-form-urlencoded"}, urlencode(form).encode()
-            answer = send_json(
+            response = send_json(
                 "POST",
                 url,
                 lambda error: (error["error"], error["error_description"]),
                 headers=headers,
                 content=content,
             )
-            self._access_token, self._token_ends = (
-                answer["access_token"],
-                time.monotonic() + int(answer["expires_in"]) / 2,
+            self._access_token, self._token_refresh_at = (
+                response["access_token"],
+                time.monotonic() + int(response["expires_in"]) / 2,
             )
         return self._access_token
 
 
 def _group_path(uuid: str) -> str:
-    return f"resourcegroups/{name_of_parts(uuid)}"
+    return f"resourcegroups/{resource_name(uuid)}"
 
 
-def _explain(answer: Any) -> tuple[str, str]:
-    """The reason is in the innermost details; what is around them only points there."""
-    error = answer["error"]
+def _explain(response: Any) -> tuple[str, str]:
+    """Return the code and message of the innermost error; the outer ones only point to it."""
+    error = response["error"]
     while error.get("details"):
         error = error["details"][0]
     return error["code"], error["message"]

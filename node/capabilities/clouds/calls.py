@@ -1,4 +1,4 @@
-"""What the drivers share: HTTP requests that are bounded in time and size, errors without keys, and names."""
+"""Shared code of the cloud drivers: HTTP requests with time and size limits, error redaction, and resource names."""
 
 import functools
 import os
@@ -14,15 +14,15 @@ import msgspec
 from node.capabilities.clouds.cloud import REQUEST_TIMEOUT, CloudError, CloudSettings
 from node.http.client import FetchError, environment_proxy, fetch
 
-MAX_ANSWER_BYTES = 16 * 2**20
+MAX_RESPONSE_BYTES = 16 * 2**20
 MAX_PAGES = 50
 MAX_MESSAGE = 1000
 _TRY_AGAIN = {408, 409, 423, 429}
 _MISSING = {"not_found", "NotFound", "ResourceNotFound", "ResourceGroupNotFound", "DeploymentNotFound"}
-"""Other answers with 404, a proxy's or about the subscription, do not prove that anything is gone."""
+"""Error codes that prove a resource absent. Other 404s, from a proxy or about the subscription, do not."""
 
 
-class CloudAnswerError(CloudError):
+class CloudResponseError(CloudError):
     """The provider has answered with an error."""
 
     def __init__(self, status: int, code: str, message: str) -> None:
@@ -43,8 +43,8 @@ _P = ParamSpec("_P")
 _R = TypeVar("_R")
 
 
-def guarded(method: Callable[Concatenate[_D, _P], _R]) -> Callable[Concatenate[_D, _P], _R]:
-    """Let a driver's method raise only CloudError, short and without keys, which providers like to quote."""
+def sanitize_errors(method: Callable[Concatenate[_D, _P], _R]) -> Callable[Concatenate[_D, _P], _R]:
+    """Decorate a driver method to raise only CloudError, truncated and without the credentials that providers echo."""
 
     @functools.wraps(method)
     def call(driver: _D, /, *args: _P.args, **kwargs: _P.kwargs) -> _R:
@@ -78,7 +78,7 @@ def send(
     try:
         tls, proxy = _tls_context(), environment_proxy(url, use_all_proxy=True)
         response = fetch(
-            method, url, headers=headers, body=body, timeout=timeout, max_bytes=MAX_ANSWER_BYTES, tls=tls, proxy=proxy
+            method, url, headers=headers, body=body, timeout=timeout, max_bytes=MAX_RESPONSE_BYTES, tls=tls, proxy=proxy
         )
     except (FetchError, OSError) as error:
         raise CloudError(f"no answer from {urlsplit(url).hostname}: {error}") from None
@@ -95,7 +95,7 @@ def send_json(
     content: bytes | None = None,
     params: Mapping[str, object] | None = None,
 ) -> Any:
-    """Return the answer's JSON; `explain` finds the code and the message in that of an error."""
+    """Send a request and return the response's JSON; `explain` extracts the code and message from an error's JSON."""
     if params:
         url += ("&" if "?" in url else "?") + urlencode(params)
     if json is not None:
@@ -107,26 +107,26 @@ def send_json(
         code, message = explain(msgspec.json.decode(body))
     except (LookupError, TypeError, ValueError):
         code, message = "", ""
-    raise CloudAnswerError(status, code, message)
+    raise CloudResponseError(status, code, message)
 
 
 def unless_missing(request: Callable[..., Any], *arguments: Any) -> Any:
     """Make a request, and return None if there is no such thing."""
     try:
         return request(*arguments)
-    except CloudAnswerError as error:
+    except CloudResponseError as error:
         if error.status == 404 and error.code in _MISSING:
             return None
         raise
 
 
 def page_numbers() -> Iterator[int]:
-    """Count from 1, and raise where a list does not end."""
+    """Yield page numbers from 1; raise CloudError after MAX_PAGES."""
     yield from range(1, MAX_PAGES + 1)
     raise CloudError(f"the provider's list has more than {MAX_PAGES} pages")
 
 
-def name_of_parts(uuid: str) -> str:
+def resource_name(uuid: str) -> str:
     """Return the name of a machine's firewall, key or resource group."""
     return f"corral-{uuid}"
 

@@ -1,7 +1,7 @@
-"""What a cloud driver does, and its settings (docs/clouds.md).
+"""The interface of cloud drivers, and the settings of each provider (docs/clouds.md).
 
-Every call blocks, within a timeout for each request, and runs in a thread.  A driver is made as `Driver(settings)` and
-keeps nothing between calls: all that it makes carries the machine's uuid, so that another host finds it again.
+Every call blocks, with a timeout per request, and runs in a thread. A driver is built as `Driver(settings)` and is
+stateless: every resource that it creates carries the machine's uuid, so that another host can find it.
 """
 
 import importlib
@@ -23,7 +23,7 @@ class CloudError(Exception):
     def __init__(self, message: str, *, is_refusal: bool = False) -> None:
         super().__init__(message)
         self.is_refusal = is_refusal
-        """The provider has said no (a wrong key, size or image, a quota): the call has surely started no instance."""
+        """Whether the provider rejected the call (wrong key, size or image, a quota), so it started no instance."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,7 +46,7 @@ class Offer:
 
 @dataclass(frozen=True, slots=True)
 class Offers:
-    """Sizes and images are those of the settings' region."""
+    """A provider's regions, and the sizes and images available in the configured region."""
 
     regions: Sequence[Offer]
     sizes: Sequence[Offer]
@@ -62,10 +62,10 @@ class OpenPort:
 
 
 class Cloud(Protocol):
-    """All methods may raise CloudError."""
+    """A driver that creates and destroys machines at one provider. All methods may raise CloudError."""
 
     def offers(self) -> Offers:
-        """Return what can be chosen; this also tries the keys."""
+        """Return the available regions, sizes and images; this also verifies the credentials."""
 
     def find(self, uuid: str) -> Sequence[Instance]:
         """Return the machine's instances that have not ended, the oldest first; there should be one at most."""
@@ -81,7 +81,7 @@ class Cloud(Protocol):
 
 
 class CloudSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, rename="camel"):
-    """Fields are texts or booleans, with Rancher's names; one without a default is required."""
+    """Base class of driver settings: strings and booleans with Rancher's names, required if without a default."""
 
     KEYS: ClassVar[tuple[str, ...]]
     """The API's names of the fields that are sealed and never returned."""
@@ -96,7 +96,7 @@ class CloudSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
 
 
 class Ec2Settings(CloudSettings, frozen=True, kw_only=True):
-    """`amazonec2Config`."""
+    """Amazon EC2 settings; `amazonec2Config` in the API."""
 
     KEYS = ("accessKey", "secretKey", "sessionToken")
     REFUSED = {
@@ -110,7 +110,7 @@ class Ec2Settings(CloudSettings, frozen=True, kw_only=True):
     session_token: str = ""
     region: str = "us-east-1"
     zone: str = ""
-    """A letter."""
+    """The letter of the availability zone."""
     instance_type: str = "t3.small"
     ami: str = ""
     """Empty: the region's newest Debian 13 for the instance type."""
@@ -132,7 +132,7 @@ class Ec2Settings(CloudSettings, frozen=True, kw_only=True):
 
 
 class AzureSettings(CloudSettings, frozen=True, kw_only=True):
-    """`azureConfig`, with a service principal."""
+    """Azure settings, with a service principal; `azureConfig` in the API."""
 
     KEYS = ("clientSecret",)
     REFUSED = {
@@ -155,7 +155,7 @@ class AzureSettings(CloudSettings, frozen=True, kw_only=True):
 
 
 class DigitalOceanSettings(CloudSettings, frozen=True, kw_only=True):
-    """`digitaloceanConfig`."""
+    """DigitalOcean settings; `digitaloceanConfig` in the API."""
 
     KEYS = ("accessToken",)
     REFUSED = {
@@ -174,7 +174,7 @@ class DigitalOceanSettings(CloudSettings, frozen=True, kw_only=True):
 
 
 class HetznerSettings(CloudSettings, frozen=True, kw_only=True):
-    """`hetznerConfig`."""
+    """Hetzner Cloud settings; `hetznerConfig` in the API."""
 
     KEYS = ("apiToken",)
 

@@ -1,30 +1,30 @@
-"""DigitalOcean, through its API v2.  It has no idempotency tokens, and takes a name twice."""
+"""Cloud driver for DigitalOcean's API v2, which has no idempotency tokens and allows duplicate names."""
 
 from collections.abc import Mapping, Sequence
 from typing import Any, Literal
 
 from node.capabilities.clouds.calls import (
-    guarded,
-    name_of_parts,
     page_numbers,
+    resource_name,
+    sanitize_errors,
     send_json,
     unique_hostname,
     unless_missing,
 )
 from node.capabilities.clouds.cloud import TAG, DigitalOceanSettings, Instance, Offer, Offers, OpenPort
-from node.capabilities.clouds.ssh_keys import useless_key
+from node.capabilities.clouds.ssh_keys import placeholder_key
 
 _ANYWHERE = {"addresses": ["0.0.0.0/0", "::/0"]}
 _STATES: Mapping[str, Literal["pending", "running"]] = {"new": "pending", "active": "running"}
 
 
 class DigitalOcean:
-    """A machine is a tag, a firewall for that tag, a key and a droplet."""
+    """The DigitalOcean driver. A machine consists of a tag, a firewall for that tag, an SSH key and a droplet."""
 
     def __init__(self, settings: DigitalOceanSettings) -> None:
         self.settings = settings
 
-    @guarded
+    @sanitize_errors
     def offers(self) -> Offers:
         """See Cloud."""
         region = self.settings.region
@@ -38,13 +38,13 @@ class DigitalOcean:
             ],
         )
 
-    @guarded
+    @sanitize_errors
     def find(self, uuid: str) -> Sequence[Instance]:
         """See Cloud."""
         found = [each for each in self._list("droplets", tag_name=_tag(uuid)) if _tag(uuid) in each["tags"]]
         return [_instance(each) for each in sorted(found, key=lambda each: each["id"])]
 
-    @guarded
+    @sanitize_errors
     def create(self, uuid: str, name: str, user_data: str, ports: Sequence[OpenPort]) -> Instance:
         """See Cloud."""
         settings, name = self.settings, unique_hostname(name, uuid)
@@ -68,7 +68,7 @@ class DigitalOcean:
         }
         return _instance(self._call("POST", "droplets", droplet)["droplet"])
 
-    @guarded
+    @sanitize_errors
     def destroy(self, uuid: str) -> bool:
         """See Cloud."""
         if found := self.find(uuid):
@@ -76,28 +76,28 @@ class DigitalOcean:
                 unless_missing(self._call, "DELETE", f"droplets/{each.id}")
             return False
         firewalls = [f"firewalls/{each['id']}" for each in self._firewalls(uuid)]
-        keys = [] if self.settings.ssh_key_fingerprint else [f"account/keys/{useless_key(uuid)[1]}"]
+        keys = [] if self.settings.ssh_key_fingerprint else [f"account/keys/{placeholder_key(uuid)[1]}"]
         for path in (*firewalls, *keys, f"tags/{_tag(uuid)}"):
             unless_missing(self._call, "DELETE", path)
         return True
 
     def _key(self, uuid: str) -> str:
-        key, fingerprint = useless_key(uuid)
+        key, fingerprint = placeholder_key(uuid)
         if not unless_missing(self._call, "GET", f"account/keys/{fingerprint}"):
-            self._call("POST", "account/keys", {"name": name_of_parts(uuid), "public_key": key})
+            self._call("POST", "account/keys", {"name": resource_name(uuid), "public_key": key})
         return fingerprint
 
     def _firewalls(self, uuid: str) -> list[Any]:
-        """A firewall's tags say whom it protects, so one of the user's may have ours too."""
-        ours = (name_of_parts(uuid), [_tag(uuid)])
+        """Return the machine's own firewalls. The name must match too, since a user's firewall may target our tag."""
+        ours = (resource_name(uuid), [_tag(uuid)])
         return [each for each in self._list("firewalls") if (each["name"], each["tags"]) == ours]
 
     def _list(self, kind: str, **query: str) -> list[Any]:
         items: list[Any] = []
         for page in page_numbers():
-            answer = self._call("GET", kind, None, {**query, "page": page, "per_page": 200})
-            items += answer[kind] or []
-            if not answer.get("links", {}).get("pages", {}).get("next"):
+            response = self._call("GET", kind, None, {**query, "page": page, "per_page": 200})
+            items += response[kind] or []
+            if not response.get("links", {}).get("pages", {}).get("next"):
                 break
         return items
 
@@ -113,7 +113,7 @@ def _tag(uuid: str) -> str:
 
 def _firewall(uuid: str, ports: Sequence[OpenPort]) -> object:
     return {
-        "name": name_of_parts(uuid),
+        "name": resource_name(uuid),
         "tags": [_tag(uuid)],
         "inbound_rules": [{"protocol": p.protocol, "ports": str(p.number), "sources": _ANYWHERE} for p in ports],
         "outbound_rules": [{"protocol": p, "ports": "0", "destinations": _ANYWHERE} for p in ("tcp", "udp", "icmp")],

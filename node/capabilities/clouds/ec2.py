@@ -14,7 +14,7 @@ from xml.etree.ElementTree import Element, ParseError, fromstring
 
 from libcloud.common.aws import AWSRequestSignerAlgorithmV4
 
-from node.capabilities.clouds.calls import CloudAnswerError, guarded, name_of_parts, page_numbers, send
+from node.capabilities.clouds.calls import CloudResponseError, page_numbers, resource_name, sanitize_errors, send
 from node.capabilities.clouds.cloud import TAG, CloudError, Ec2Settings, Instance, Offer, Offers, OpenPort
 
 VERSION = "2016-11-15"
@@ -28,12 +28,12 @@ _STATES: Mapping[str, Literal["pending", "running", "stopped", "ending"]] = {
 
 
 class Ec2:
-    """A machine is an instance and a security group."""
+    """The EC2 driver. A machine consists of an instance and a security group."""
 
     def __init__(self, settings: Ec2Settings) -> None:
         self.settings = settings
 
-    @guarded
+    @sanitize_errors
     def offers(self) -> Offers:
         """See Cloud."""
         regions = sorted(_text(each, "regionName") for each in self._list("DescribeRegions", "regionInfo"))
@@ -45,7 +45,7 @@ class Ec2:
             [Offer(_text(image, "imageId"), _text(image, "name")) for image in images],
         )
 
-    @guarded
+    @sanitize_errors
     def find(self, uuid: str) -> Sequence[Instance]:
         """See Cloud."""
         reservations = self._list("DescribeInstances", "reservationSet", {f"tag:{TAG}": uuid})
@@ -57,7 +57,7 @@ class Ec2:
             if _has_tag(each, uuid) and _text(each, "instanceState/name") != "terminated"
         ]
 
-    @guarded
+    @sanitize_errors
     def create(self, uuid: str, name: str, user_data: str, ports: Sequence[OpenPort]) -> Instance:
         """See Cloud."""
         if found := self.find(uuid):
@@ -72,7 +72,7 @@ class Ec2:
             "AssociatePublicIpAddress": not self.settings.private_address_only,
             "DeleteOnTermination": True,
         }
-        answer = self._call_with_group(
+        response = self._call_with_group(
             "RunInstances",
             ClientToken=uuid,
             UserData=base64.b64encode(user_data.encode()).decode(),
@@ -80,9 +80,9 @@ class Ec2:
             TagSpecification=[{"ResourceType": kind, "Tag": tags} for kind in ("instance", "volume")],
             **launch,
         )
-        return _instance(answer.findall("{*}instancesSet/{*}item")[0])
+        return _instance(response.findall("{*}instancesSet/{*}item")[0])
 
-    @guarded
+    @sanitize_errors
     def destroy(self, uuid: str) -> bool:
         """See Cloud."""
         if found := self.find(uuid):
@@ -94,7 +94,7 @@ class Ec2:
                     self._call("DeleteVolume", VolumeId=_text(volume, "volumeId"))
             for group in self._tagged("DescribeSecurityGroups", "securityGroupInfo", uuid):
                 self._call("DeleteSecurityGroup", GroupId=_text(group, "groupId"))
-        except CloudAnswerError as error:
+        except CloudResponseError as error:
             if error.code in ("DependencyViolation", "VolumeInUse") or error.code.endswith(".NotFound"):
                 return False
             raise
@@ -138,7 +138,7 @@ class Ec2:
         return sorted(images, key=lambda image: (_text(image, "creationDate"), _text(image, "name")))[-1:]
 
     def _subnet(self) -> Element:
-        """Not every zone has every instance type."""
+        """Choose a subnet in a zone that offers the instance type; not every zone does."""
         settings = self.settings
         wanted = {"subnet-id": settings.subnet_id, "vpc-id": settings.vpc_id}
         wanted = {key: value for key, value in wanted.items() if value} or {"default-for-az": "true"}
@@ -169,7 +169,7 @@ class Ec2:
         groups = self._tagged("DescribeSecurityGroups", "securityGroupInfo", uuid) or [
             self._call(
                 "CreateSecurityGroup",
-                GroupName=name_of_parts(uuid),
+                GroupName=resource_name(uuid),
                 GroupDescription="A host of Corral",
                 VpcId=vpc,
                 TagSpecification=[{"ResourceType": "security-group", "Tag": tags}],
@@ -191,18 +191,18 @@ class Ec2:
         items: list[Element] = []
         token = ""
         for _ in page_numbers():
-            answer = self._call(action, Filter=filters, NextToken=token, **fields)
-            items += answer.findall(f"{{*}}{key}/{{*}}item")
-            if not (token := _text(answer, "nextToken")):
+            response = self._call(action, Filter=filters, NextToken=token, **fields)
+            items += response.findall(f"{{*}}{key}/{{*}}item")
+            if not (token := _text(response, "nextToken")):
                 break
         return items
 
     def _call_with_group(self, action: str, **fields: object) -> Element:
-        """It takes a moment until all of EC2's servers know a new security group."""
+        """Call an action, retrying while a new security group has not yet propagated through EC2."""
         for pause in (0.5, 1, 2, 4, 8):
             try:
                 return self._call(action, **fields)
-            except CloudAnswerError as error:
+            except CloudResponseError as error:
                 if error.code not in ("InvalidGroup.NotFound", "InvalidSecurityGroupID.NotFound"):
                     raise
             time.sleep(pause)
@@ -224,12 +224,12 @@ class Ec2:
         )
         status, text = send("POST", url.geturl(), headers, body.encode())
         try:
-            answer = fromstring(text)
+            response = fromstring(text)
         except ParseError:
-            answer = Element("unreadable")
-        if status == 200 and answer.tag.endswith(f"{action}Response"):
-            return answer
-        raise CloudAnswerError(status, answer.findtext(".//{*}Code", ""), answer.findtext(".//{*}Message", ""))
+            response = Element("unreadable")
+        if status == 200 and response.tag.endswith(f"{action}Response"):
+            return response
+        raise CloudResponseError(status, response.findtext(".//{*}Code", ""), response.findtext(".//{*}Message", ""))
 
 
 def _flat(name: str, value: object) -> Iterator[tuple[str, str]]:

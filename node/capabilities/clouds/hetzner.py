@@ -1,19 +1,19 @@
-"""Hetzner Cloud, through its API v1.  Names are unique in a project, so a machine cannot be made twice."""
+"""Cloud driver for Hetzner Cloud's API v1. Names are unique in a project, so a machine cannot be created twice."""
 
 from collections.abc import Mapping, Sequence
 from typing import Any, Literal
 
 from node.capabilities.clouds.calls import (
-    CloudAnswerError,
-    guarded,
-    name_of_parts,
+    CloudResponseError,
     page_numbers,
+    resource_name,
+    sanitize_errors,
     send_json,
     unique_hostname,
     unless_missing,
 )
 from node.capabilities.clouds.cloud import TAG, HetznerSettings, Instance, Offer, Offers, OpenPort
-from node.capabilities.clouds.ssh_keys import useless_key
+from node.capabilities.clouds.ssh_keys import placeholder_key
 
 _STATES: Mapping[str, Literal["pending", "running", "stopped", "ending"]] = {
     "running": "running",
@@ -24,12 +24,12 @@ _STATES: Mapping[str, Literal["pending", "running", "stopped", "ending"]] = {
 
 
 class Hetzner:
-    """A machine is a firewall, a key and a server, whose addresses are deleted with it."""
+    """The Hetzner driver. A machine is a firewall, an SSH key and a server, whose addresses are deleted with it."""
 
     def __init__(self, settings: HetznerSettings) -> None:
         self.settings = settings
 
-    @guarded
+    @sanitize_errors
     def offers(self) -> Offers:
         """See Cloud."""
         images = self._list("images", type="system", status="available")
@@ -44,12 +44,12 @@ class Hetzner:
             list({each["name"]: Offer(each["name"], each["description"]) for each in images}.values()),
         )
 
-    @guarded
+    @sanitize_errors
     def find(self, uuid: str) -> Sequence[Instance]:
         """See Cloud."""
         return [_instance(each) for each in sorted(self._labelled("servers", uuid), key=lambda each: each["id"])]
 
-    @guarded
+    @sanitize_errors
     def create(self, uuid: str, name: str, user_data: str, ports: Sequence[OpenPort]) -> Instance:
         """See Cloud."""
         if found := self.find(uuid):
@@ -64,14 +64,16 @@ class Hetzner:
             "location": settings.server_location,
             "server_type": settings.server_type,
             "image": settings.image,
-            "firewalls": [{"firewall": self._part("firewall", uuid, rules=rules)["id"]}],
-            "ssh_keys": [settings.ssh_key or self._part("ssh_key", uuid, public_key=useless_key(uuid)[0])["name"]],
+            "firewalls": [{"firewall": self._ensure_resource("firewall", uuid, rules=rules)["id"]}],
+            "ssh_keys": [
+                settings.ssh_key or self._ensure_resource("ssh_key", uuid, public_key=placeholder_key(uuid)[0])["name"]
+            ],
             "labels": {TAG: uuid},
             "user_data": user_data,
         }
         return _instance(self._call("POST", "servers", server)["server"])
 
-    @guarded
+    @sanitize_errors
     def destroy(self, uuid: str) -> bool:
         """See Cloud."""
         servers = self._labelled("servers", uuid)
@@ -79,16 +81,16 @@ class Hetzner:
             for kind in ("servers",) if servers else ("firewalls", "ssh_keys"):
                 for each in servers or self._labelled(kind, uuid):
                     unless_missing(self._call, "DELETE", f"{kind}/{each['id']}")
-        except CloudAnswerError as error:
+        except CloudResponseError as error:
             if error.code in ("resource_in_use", "locked", "conflict"):
                 return False
             raise
         return not servers
 
-    def _part(self, kind: str, uuid: str, **fields: object) -> Any:
+    def _ensure_resource(self, kind: str, uuid: str, **fields: object) -> Any:
         if found := self._labelled(f"{kind}s", uuid):
             return found[0]
-        return self._call("POST", f"{kind}s", {"name": name_of_parts(uuid), "labels": {TAG: uuid}, **fields})[kind]
+        return self._call("POST", f"{kind}s", {"name": resource_name(uuid), "labels": {TAG: uuid}, **fields})[kind]
 
     def _labelled(self, kind: str, uuid: str) -> list[Any]:
         return [each for each in self._list(kind, label_selector=f"{TAG}={uuid}") if each["labels"].get(TAG) == uuid]
@@ -96,9 +98,9 @@ class Hetzner:
     def _list(self, kind: str, **query: str) -> list[Any]:
         items: list[Any] = []
         for page in page_numbers():
-            answer = self._call("GET", kind, None, {**query, "page": page, "per_page": 50})
-            items += answer[kind]
-            if not answer.get("meta", {}).get("pagination", {}).get("next_page"):
+            response = self._call("GET", kind, None, {**query, "page": page, "per_page": 50})
+            items += response[kind]
+            if not response.get("meta", {}).get("pagination", {}).get("next_page"):
                 break
         return items
 
@@ -108,8 +110,8 @@ class Hetzner:
         return send_json(method, url, _explain, headers=headers, json=body, params=query)
 
 
-def _explain(answer: Any) -> tuple[str, str]:
-    return answer["error"]["code"], answer["error"]["message"]
+def _explain(response: Any) -> tuple[str, str]:
+    return response["error"]["code"], response["error"]["message"]
 
 
 def _instance(server: Any) -> Instance:

@@ -1,6 +1,7 @@
-"""Calls cloud providers: on the leader for the machines in the state, on any host for the API.
+"""Reconciler for cloud machines: creates, polls and destroys their instances at the cloud provider.
 
-node.capabilities.clouds.plan decides.  Each machine has one call at a time, in a thread.
+Only the leader reconciles; any host may query a provider for the API. node.capabilities.clouds.plan picks the calls.
+Each machine has at most one call in flight, in a thread.
 """
 
 import hashlib
@@ -23,7 +24,7 @@ from node.installation.wheels import digests
 from node.membership.join_script.user_data import render_user_data
 from node.model import CloudMachine, RefusedError
 from node.parts import Part
-from node.plan.tokens import Maker, new_token_uuid
+from node.plan.tokens import TokenCreator, new_token_uuid
 from node.ports import Offload, Replica, Unavailable
 from node.runtime.wakeup import Wakeup
 from node.state.tables.clouds import live_machines
@@ -35,21 +36,21 @@ T = TypeVar("T")
 POLL = 5.0
 SLOW_POLL = 60.0
 """Seconds between the calls for a machine that is in trouble."""
-CALLS_AT_ONCE = 4
+MAX_CONCURRENT_CALLS = 4
 CLAIM_MS = 60_000
-"""A leader that was held up for longer after its claim does not call any more."""
+"""Longest delay between claiming a machine and calling `create`; a leader that stalled for longer skips the call."""
 
 log = logging.getLogger("corral.machines")
 
 
 async def in_thread(work: Callable[[], T]) -> T:
-    """The daemon does not wait for a provider when it stops; the callers limit the threads."""
+    """Run a blocking call in a thread that is abandoned on cancellation. Callers must limit the number of threads."""
     return await trio.to_thread.run_sync(work, abandon_on_cancel=True, limiter=trio.CapacityLimiter(1))
 
 
 @dataclass(slots=True, eq=False)
 class CloudMachines:
-    """One for each node."""
+    """Makes all of this node's calls to cloud providers."""
 
     me: NodeId
     replica: Replica
@@ -60,23 +61,23 @@ class CloudMachines:
     offload: Offload = in_thread
     digests: Callable[[], tuple[str, str]] = digests
     _wakeup: Wakeup = field(default_factory=Wakeup)
-    _for_machines: trio.Semaphore = field(default_factory=lambda: trio.Semaphore(CALLS_AT_ONCE))
-    _for_api: trio.Semaphore = field(default_factory=lambda: trio.Semaphore(CALLS_AT_ONCE))
+    _for_machines: trio.Semaphore = field(default_factory=lambda: trio.Semaphore(MAX_CONCURRENT_CALLS))
+    _for_api: trio.Semaphore = field(default_factory=lambda: trio.Semaphore(MAX_CONCURRENT_CALLS))
 
     @property
     def part(self) -> Part:
         return Part("machines", self.run, wakes_on=("machines",), wake=self._wakeup.set)
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Look after all machines while this node leads."""
+        """Reconcile all machines while this node is the leader."""
         task_status.started()
         due: dict[int, tuple[float, str]] = {}
-        """When each machine is looked at next, unless it leaves that state before."""
+        """By machine id: the time of the next poll, and the last state. A change of state triggers a poll at once."""
 
-        async def tend(row: CloudMachine) -> None:
+        async def reconcile_and_reschedule(row: CloudMachine) -> None:
             with suppress(RefusedError, Unavailable):  # The row has changed, or the next leader does it.
                 async with self._for_machines:
-                    await self._tend(row.id)
+                    await self._reconcile(row.id)
             due[row.id] = trio.current_time() + (SLOW_POLL if row.message else POLL), row.state
 
         async with trio.open_nursery() as nursery:
@@ -88,7 +89,7 @@ class CloudMachines:
                     at, state = due.get(row.id, (0.0, ""))
                     if at < inf and (at <= trio.current_time() or state != row.state):
                         due[row.id] = inf, row.state
-                        nursery.start_soon(tend, row)
+                        nursery.start_soon(reconcile_and_reschedule, row)
                 await self._wakeup.wait(at_most=POLL / 2 if rows else inf)
 
     def settings_of(self, row: CloudMachine) -> CloudSettings:
@@ -111,12 +112,12 @@ class CloudMachines:
             answer: T = await self.offload(work)
         except CloudError:
             raise
-        except Exception as error:  # Its text may have a key, and it must not end the calls for other machines.
+        except Exception as error:  # Its text may contain a key, and it must not abort the calls for other machines.
             log.error("a cloud driver has failed with %s", type(error).__name__)
             raise CloudError(f"the driver has failed with {type(error).__name__}") from None
         return answer
 
-    async def _tend(self, machine_id: int) -> None:
+    async def _reconcile(self, machine_id: int) -> None:
         state, now = self.replica.state, self.now_ms()
         row = state.machines.get(machine_id)
         if row is None or row.removed is not None:
@@ -124,13 +125,13 @@ class CloudMachines:
         report = plan.after_hosts(state, row, now)
         if report is None and (call := plan.due_call(state, row, tuple(self.replica.consensus.voters))):
             try:
-                report = await self._make(call, row, now)
+                report = await self._call_provider(call, row, now)
             except CloudError as error:
                 report = plan.after_error(self.replica.state.machines.get(row.id, row), error)
         if report is not None:
             await self.replica.submit(report)
 
-    async def _make(self, call: plan.CloudCall, row: CloudMachine, now: int) -> ReportMachine | None:
+    async def _call_provider(self, call: plan.CloudCall, row: CloudMachine, now: int) -> ReportMachine | None:
         settings = self.settings_of(row)
         cloud = await self._call(lambda: self.connect(row.driver, settings))
         if call == "find":
@@ -140,7 +141,10 @@ class CloudMachines:
         return await self._create(cloud, row)
 
     async def _create(self, cloud: Cloud, row: CloudMachine) -> ReportMachine | None:
-        """All that can fail comes before the claim.  The token's secret is in no state."""
+        """Claim the machine in the Raft log, then create its instance.
+
+        All preparation that can fail precedes the claim. The join token's secret is never stored in the state.
+        """
         package, ca = (await self._call(self.digests))[0], self.replica.state.cluster.ca
         token, now = (
             new_join_token(f"1a{row.host_environment_id}", hashlib.sha256(ca).digest(), self.rng),
@@ -151,7 +155,7 @@ class CloudMachines:
         )
         claim = ClaimMachine(
             id=row.id,
-            token_uuid=new_token_uuid(Maker(), self.rng),
+            token_uuid=new_token_uuid(TokenCreator(), self.rng),
             token_id=token.token_id,
             secret_hash=token_secret_hash(token.secret),
             expires=now + plan.JOIN_MS,

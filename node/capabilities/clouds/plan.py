@@ -1,7 +1,7 @@
-"""Decides which call a machine needs, and what the provider's answer means.
+"""Planner for cloud machines: picks the next provider call, and turns its result into a status report.
 
-`create` is called at most once for a machine, by the leader whose claim was committed.  Every other leader only looks
-for the tag.  So there are never two instances, also at providers whose calls are not idempotent.
+`create` is called at most once per machine, by the leader whose claim was committed. Later leaders only search for the
+instance by its tag. So there are never two instances, even if the provider's calls are not idempotent.
 """
 
 from collections.abc import Sequence
@@ -14,22 +14,22 @@ from node.commands import ReportMachine
 from node.config import OVERLAY_PORTS, PEER_PORT
 from node.model import CloudMachine, MachineInstance, State
 from node.plan.host.firewall_advice import SWARM_DATA_PORT, ports_for
-from node.state.tables.clouds import host_on
+from node.state.tables.clouds import host_of_machine
 
 QUIET_MS = 10 * 60_000
-"""After a claim: longer than any call of `create`, and than the lag of any list."""
+"""How long after a claim an instance may still appear: longer than any `create` call, and than any listing's lag."""
 LAG_MS = 30_000
-"""After an instance was first listed, another of the provider's servers may not know it yet."""
+"""How long after an instance was first listed the provider's other API servers may still not know it."""
 JOIN_MS = 30 * 60_000
 """How long the join token is valid."""
-_SAME_TROUBLE = 40
-"""Characters; the rest of a provider's message may have the id of the request."""
+_ERROR_PREFIX_LENGTH = 40
+"""Characters compared to recognize a repeated error; the rest of a provider's message may contain a request id."""
 
 CloudCall = Literal["create", "find", "destroy"]
 
 
 def due_call(state: State, row: CloudMachine, voters: Sequence[str]) -> CloudCall | None:
-    """Return what the provider is asked next.  Nothing is destroyed while a removed host still votes."""
+    """Return the provider call that a machine needs next. Nothing is destroyed while a removed host still votes."""
     if state.cluster.is_paused:
         return None
     if row.state == "removing":
@@ -55,10 +55,10 @@ def _report(row: CloudMachine, **changes: Any) -> ReportMachine | None:
 
 
 def after_hosts(state: State, row: CloudMachine, now: int) -> ReportMachine | None:
-    """Return what follows from the hosts and the time alone."""
+    """Return the report that needs no provider call: the machine's host has joined, is gone, or is overdue."""
     if row.instance is None or row.asked is None or row.state == "removing":
         return None
-    if (host := host_on(state, row)) is not None and host.start:
+    if (host := host_of_machine(state, row)) is not None and host.start:
         return _report(row, state="active", message="")
     if row.state == "active" and host is None:
         return _report(row, state="error", message=f"its host is gone, but instance {row.instance.id} is not destroyed")
@@ -69,7 +69,7 @@ def after_hosts(state: State, row: CloudMachine, now: int) -> ReportMachine | No
 
 
 def after_find(row: CloudMachine, found: Sequence[Instance], now: int) -> ReportMachine | None:
-    """Adopt what is listed."""
+    """Return the report after a `find` call: adopt the first listed instance, or fail if none can appear any more."""
     if found:
         first = found[0]
         seen = MachineInstance(id=first.id, public_address=first.public_address, private_address=first.private_address)
@@ -82,19 +82,19 @@ def after_find(row: CloudMachine, found: Sequence[Instance], now: int) -> Report
 
 
 def after_destroy(row: CloudMachine, is_gone: bool, now: int) -> ReportMachine | None:
-    """`now` is from before the call."""
+    """Return the report after a `destroy` call. `now` must have been read before the call."""
     if is_gone and now >= row.quiet_after:
         return _report(row, state="removed")
     return _report(row, message="")
 
 
 def after_refusal(row: CloudMachine, why: str, now: int) -> ReportMachine | None:
-    """The one call of `create` has certainly started no instance."""
+    """Return the report after a refused `create` call, which has certainly started no instance."""
     return _report(row, state="removing" if row.state == "removing" else "error", message=why, quiet_after=now)
 
 
 def after_error(row: CloudMachine, error: CloudError) -> ReportMachine | None:
-    """Only say so: nothing is known."""
-    if row.state == "error" or row.message[:_SAME_TROUBLE] == str(error)[:_SAME_TROUBLE]:
+    """Return a report that only records the error message, since the call's outcome is unknown."""
+    if row.state == "error" or row.message[:_ERROR_PREFIX_LENGTH] == str(error)[:_ERROR_PREFIX_LENGTH]:
         return None
     return _report(row, message=str(error))

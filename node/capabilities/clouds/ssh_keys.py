@@ -7,7 +7,7 @@ _PRIME = 2**255 - 19
 _D = -121665 * pow(121666, -1, _PRIME)
 
 
-def useless_key(uuid: str) -> tuple[str, str]:
+def placeholder_key(uuid: str) -> tuple[str, str]:
     """Return a machine's public key and its MD5 fingerprint.
 
     It is a point of Ed25519 (RFC 8032, 5.1.3) that is derived from a hash, so no private key has ever existed.

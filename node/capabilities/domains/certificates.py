@@ -56,7 +56,7 @@ class BadCertificate(ValueError):
         self.field = field
 
 
-class Described(msgspec.Struct, frozen=True):
+class CertificateDetails(msgspec.Struct, frozen=True):
     """The contents of a certificate."""
 
     common_name: str | None
@@ -121,12 +121,12 @@ def warnings_of(cert: str, chain: str | None, now: datetime) -> list[str]:
 
 
 @lru_cache(maxsize=256)
-def describe(cert: str) -> Described:
+def describe(cert: str) -> CertificateDetails:
     """Return the contents of the first certificate in a PEM text, or raise BadCertificate."""
     leaf = _read(cert, "cert")[0]
     common = leaf.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
     digest = leaf.fingerprint(hashes.SHA1())
-    return Described(
+    return CertificateDetails(
         common_name=str(common[0].value) if common else None,
         names=_names(leaf),
         issuer=leaf.issuer.rfc4514_string(),
@@ -187,7 +187,7 @@ def _public_of(certificate: x509.Certificate) -> bytes:
 
 
 def _der(key: "PublicKeyTypes") -> bytes:
-    # Keys are told by what they can do: cryptography warns of each use of its class for DSA.
+    # Duck typing, because cryptography warns on each use of its DSA key class.
     if not hasattr(key, "verify"):
         raise ValueError("a key that cannot sign")
     return key.public_bytes(serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo)

@@ -13,7 +13,7 @@ import trio
 
 from node.capabilities.domains import plan as plan
 from node.capabilities.domains.acme import keys
-from node.capabilities.domains.acme.internet import AcmeOrder, AcmeOutcome, Internet
+from node.capabilities.domains.acme.internet import AcmeNetwork, AcmeOrder, AcmeOutcome
 from node.capabilities.domains.certificates import BadCertificate, describe
 from node.capabilities.domains.plan import CertificateDuty
 from node.commands import AddDomainIssuer, ClaimDomainOrder, DropDomainCertificate, StoreDomainCertificate
@@ -28,11 +28,11 @@ from node.state.traffic.certificates import CA_SETTING, EMAIL_SETTING, acme_dire
 from protocol.errors import AuthenticityError
 from protocol.ids import NodeId
 
-AT_LEAST_EVERY = 60.0
+MAX_POLL_INTERVAL = 60.0
 RETRY = 2.0
 MAX_CHECKS = 16
 MAX_ORDERS = 2
-"""At a time; each is a process."""
+"""Limit of concurrent orders; each runs in its own process."""
 STORE_TIMEOUT = 600.0
 """How long a new certificate waits for a leader; less than the shortest back-off, after which another host orders."""
 
@@ -40,14 +40,14 @@ log = logging.getLogger("corral.domains")
 
 
 class DomainCertifier:
-    """Does this host's share for the certificates of domains; without an `internet` it only signs."""
+    """Carries out the certificate duties planned for this host. Without `internet` it signs but never orders."""
 
     def __init__(
         self,
         me: NodeId,
         seal_private: bytes,
         replica: Replica,
-        internet: Internet | None,
+        internet: AcmeNetwork | None,
         now_ms: Callable[[], int],
         rng: Random,
     ) -> None:
@@ -70,30 +70,30 @@ class DomainCertifier:
         )
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Look after the certificates until cancelled."""
+        """Issue and renew certificates until cancelled."""
         task_status.started()
         async with trio.open_nursery() as nursery:
             while True:
-                wait = await self._look(nursery) if self._replica.stale_since is None else RETRY
+                wait = await self._reconcile(nursery) if self._replica.stale_since is None else RETRY
                 await self.wakeup.wait(at_most=wait, settle=0.02, apart=0.5)
 
-    async def _look(self, nursery: trio.Nursery) -> float:
+    async def _reconcile(self, nursery: trio.Nursery) -> float:
         """Begin the duties whose turn has come to this host; return how long to wait if nothing changes."""
         now, now_ms = trio.current_time(), self._now_ms()
         planned = plan.plan_certificates(self._replica.state, self._me, now_ms)
         self._since = {duty: self._since.get(duty, now) for duty in planned.duties}
-        waits = [AT_LEAST_EVERY, (planned.wake_at - now_ms) / 1000]
+        waits = [MAX_POLL_INTERVAL, (planned.wake_at - now_ms) / 1000]
         for duty, since in self._since.items():
             if (wait := since + duty.turn * plan.TURN_MS / 1000 - now) > 0:
                 waits.append(wait)
             elif duty.step != "order":
-                waits.append(AT_LEAST_EVERY if await self._try(duty) else RETRY)
+                waits.append(MAX_POLL_INTERVAL if await self._try(duty) else RETRY)
             elif self._internet is not None and duty.name not in self._busy and len(self._busy) < MAX_CHECKS:
                 self._busy.add(duty.name)
-                nursery.start_soon(self._try_beside, duty)
+                nursery.start_soon(self._try_in_background, duty)
         return min(waits)
 
-    async def _try_beside(self, duty: CertificateDuty) -> None:
+    async def _try_in_background(self, duty: CertificateDuty) -> None:
         try:
             if not await self._try(duty):
                 await trio.sleep(RETRY)
@@ -121,7 +121,7 @@ class DomainCertifier:
         elif duty.step == "sign":
             (issuer, issuer_keys), key = self._open_issuer(environment_id), keys.new_key(self._rng)
             chain = keys.sign_domain(duty.name, key, (issuer.cert, issuer_keys.authority), self._now_ms(), self._rng)
-            await self._replica.submit(self._storing(environment_id, duty, chain, key))
+            await self._replica.submit(self._store_command(environment_id, duty, chain, key))
         elif (row := certificate_of(self._replica.state, environment_id, duty.name)) and row.revision == duty.revision:
             await self._check_and_order(row, duty)
 
@@ -146,12 +146,12 @@ class DomainCertifier:
                     ca=settings.get(CA_SETTING, ""),
                     email=settings.get(EMAIL_SETTING, ""),
                     account_key=issuer_keys.account,
-                    request=keys.request_for(row.name, key),
+                    request=keys.make_csr(row.name, key),
                 )
             )
         if outcome.chain:
             try:
-                await self._keep(row, duty, keys.accept_chain(outcome.chain, row.name, key), key, directory)
+                await self._store(row, duty, keys.accept_chain(outcome.chain, row.name, key), key, directory)
                 return
             except (BadCertificate, RefusedError) as error:
                 outcome = AcmeOutcome(
@@ -159,12 +159,12 @@ class DomainCertifier:
                 )
         await self._report(row, command, outcome, problem)
 
-    async def _keep(self, row: DomainCertificate, duty: CertificateDuty, chain: str, key: str, directory: str) -> None:
+    async def _store(self, row: DomainCertificate, duty: CertificateDuty, chain: str, key: str, directory: str) -> None:
         """Store a certificate from an ACME server, also if the leader or the environment's key changes meanwhile."""
         ends_at = trio.current_time() + STORE_TIMEOUT
         while True:
             try:
-                await self._replica.submit(self._storing(row.environment_id, duty, chain, key, directory))
+                await self._replica.submit(self._store_command(row.environment_id, duty, chain, key, directory))
                 break
             except (RefusedError, Unavailable) as error:
                 if trio.current_time() > ends_at or (isinstance(error, RefusedError) and error.code != "Conflict"):
@@ -191,7 +191,7 @@ class DomainCertifier:
         )
 
     def _open_issuer(self, environment_id: int) -> tuple[DomainIssuer, keys.IssuerKeys]:
-        """Raise AuthenticityError as long as the keys are sealed to an old key that this host never had."""
+        """Return the issuer and its decrypted keys; AuthenticityError if this host lacks the key to open them."""
         state = self._replica.state
         issuer = issuer_of(state, environment_id)
         if issuer is None or issuer.secret is None:
@@ -200,7 +200,7 @@ class DomainCertifier:
         opened = open_bytes(private, issuer.secret, issuer.secret_purpose)
         return issuer, msgspec.json.decode(opened, type=keys.IssuerKeys)
 
-    def _storing(
+    def _store_command(
         self, environment_id: int, duty: CertificateDuty, chain: str, key: str, directory: str = ""
     ) -> StoreDomainCertificate:
         described = describe(chain)

@@ -1,8 +1,8 @@
-"""What a host does next for the certificates of its environment's domains.
+"""Planner for domain certificates: decides which ones a host signs, orders or drops next.
 
-Pure and level-triggered; times are milliseconds.  A name first gets a certificate from the environment's own authority.
-A public name is then checked and ordered by ACME.  The hosts take turns, and the log lets only one claim an order.
-The limits are those of Let's Encrypt, less a margin.
+Pure and level-triggered; times are milliseconds. A name first gets a certificate from the environment's own CA. A
+public name is then checked and ordered through ACME. The hosts take turns, and the Raft log lets only one claim an
+order. The rate limits are those of Let's Encrypt, less a margin.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -23,19 +23,19 @@ MINUTE, HOUR, DAY = 60_000, 3_600_000, 86_400_000
 TURN_MS = 30_000
 """How long a duty waits for each host whose turn comes earlier."""
 ORDERS_PER_HOUR = 4
-"""For one name; Let's Encrypt allows 5 failed validations."""
+"""Rate limit per name; Let's Encrypt allows 5 failed validations."""
 CERTIFICATES_PER_WEEK = 4
-"""For one name; it allows 5."""
+"""Rate limit per name; Let's Encrypt allows 5."""
 ORDERS_PER_ACCOUNT = 250
-"""In three hours; it allows 300."""
-PATIENT_CHECKS = 8
+"""Rate limit per three hours; Let's Encrypt allows 300."""
+MAX_FAILED_CHECKS = 8
 """After so many failed checks, about 9 minutes, a name that resolves is ordered all the same: behind NAT, hosts often
 cannot reach their own public address."""
 CertificateStep = Literal["issuer", "sign", "order", "drop"]
 
 
 class CertificateDuty(msgspec.Struct, frozen=True):
-    """One step for the environment's issuer or for one name."""
+    """A pending task: create the environment's issuer, or sign, order or drop the certificate of one name."""
 
     step: CertificateStep
     name: str = ""
@@ -45,14 +45,14 @@ class CertificateDuty(msgspec.Struct, frozen=True):
 
 
 class CertificatePlan(msgspec.Struct, frozen=True):
-    """What is due now, and when more is."""
+    """The duties that are due now, and the time at which the next one becomes due."""
 
     duties: tuple[CertificateDuty, ...] = ()
     wake_at: float = inf
 
 
 def plan_certificates(state: State, me: NodeId, now: int) -> CertificatePlan:
-    """Return what `me` may do, if it can read the secrets of its environment."""
+    """Return the certificate duties of node `me`; none if it cannot read its environment's secrets."""
     host = host_of_node(state, me)
     if host is None:
         return CertificatePlan()
@@ -71,7 +71,7 @@ def plan_certificates(state: State, me: NodeId, now: int) -> CertificatePlan:
         unused: Sequence[tuple[int, CertificateStep]] = [(row.renew_at, "drop")]
         steps = _steps(row, directory, account_at) if name in names else unused
         if step := next((step for at, step in steps if at <= now), None):
-            # After a failure the next host tries: this one may be the only one without a way out.
+            # After a failure the next host tries: this one may be the only one without internet access.
             turn = (place - row.failed_checks - row.attempts) % count if step == "order" and host.up else place
             duties.append(CertificateDuty(step, name, row.revision, turn))
         wake_at = min((wake_at, *(at for at, _ in steps if at > now)))
@@ -146,8 +146,8 @@ def after_check(
     row: DomainCertificate, problem: str, *, resolves: bool, now: int
 ) -> ClaimDomainOrder | ReportDomainProblem:
     """Return the command that follows on a check: the claim of an order, or the reason to wait."""
-    is_rested = now >= max(row.orders, default=0) + order_backoff(row.attempts)
-    if problem and not (resolves and row.failed_checks >= PATIENT_CHECKS and is_rested):
+    is_backoff_over = now >= max(row.orders, default=0) + order_backoff(row.attempts)
+    if problem and not (resolves and row.failed_checks >= MAX_FAILED_CHECKS and is_backoff_over):
         return _report(row, row.revision, "check", problem, check_backoff(row.failed_checks + 1))
     return ClaimDomainOrder(
         environment_id=row.environment_id,

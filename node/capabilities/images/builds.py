@@ -1,4 +1,7 @@
-"""Resolves an image tag to a build, and gets that build from a registry or from another host."""
+"""Resolves an image tag to a build, and gets that build from a registry or from another host.
+
+A build is the exact image that a tag stood for at one time, identified by its registry digest or its image id.
+"""
 
 import logging
 from collections.abc import Awaitable, Callable
@@ -18,7 +21,7 @@ from node.plan.host.agent_steps import (
     Resolution,
     Resolve,
 )
-from node.plan.host.logins import CANNOT_READ, SealedLogin, explain_pull, how_to_log_in, is_refusal, warn_of_login
+from node.plan.host.logins import CANNOT_READ, SealedLogin, explain_pull, how_to_log_in, is_auth_failure, login_warning
 from node.ports import Engine, EngineError, Login
 from protocol.errors import AuthenticityError
 
@@ -45,7 +48,7 @@ async def resolve(engine: Engine, step: Resolve, login: Login | None, fetch: Fet
     image, may_ask = step.image, step.asks and not is_local(step.image)
     is_origin_known = not may_ask or await verify_origin(engine, image, login)
     here = await engine.find_image(image, step.platform)
-    if fetch and _looks_on_other_hosts(step, here) and (image_id := await fetch(image)):
+    if fetch and _should_search_other_hosts(step, here) and (image_id := await fetch(image)):
         return await _with_warning(engine, step, login, ImageBuild(id=image_id))
     if here is None:
         raise _missing_image_error(step)
@@ -70,7 +73,7 @@ async def verify_origin(engine: Engine, image: str, login: Login | None) -> bool
     return True
 
 
-def _looks_on_other_hosts(step: Resolve, here: ImageBuild | None) -> bool:
+def _should_search_other_hosts(step: Resolve, here: ImageBuild | None) -> bool:
     """Return whether a manual build on another host would be used, if there is one."""
     if not step.asks:
         return here is None  # The pull has failed, and has copied another host's image without its tag.
@@ -94,7 +97,7 @@ async def _with_warning(engine: Engine, step: Resolve, login: Login | None, buil
         await _ask_registry(partial(engine.ask_registry, step.image), login)
         why = "the registry has another"
     except EngineError as error:
-        if error.code in ("image-missing", "not-found") or is_refusal(str(error)):
+        if error.code in ("image-missing", "not-found") or is_auth_failure(str(error)):
             return Resolution(build)
         why = "the registry could not be asked"
     advice = f"to run the registry's, `node pull {step.image}` and upgrade the service"
@@ -162,8 +165,8 @@ async def pull_image(engine: Engine, action: Pull, seal_private: bytes, fetch: F
     try:
         return await _pull(engine, action, seal_private)
     except EngineError:
-        is_open = action.build == UNRESOLVED and not await engine.has_image(action.image)
-        if is_open and fetch is not None and await fetch(action.image):
+        is_unresolved = action.build == UNRESOLVED and not await engine.has_image(action.image)
+        if is_unresolved and fetch is not None and await fetch(action.image):
             return None
         raise
 
@@ -178,14 +181,14 @@ async def _pull(engine: Engine, action: Pull, seal_private: bytes) -> str | None
         await engine.pull(image, None if login is None else open_login(login, seal_private), action.platform)
     except EngineError as error:
         reason = explain_pull(image, login, str(error))
-        if login is None or login.secret is None or not is_refusal(str(error)):
+        if login is None or login.secret is None or not is_auth_failure(str(error)):
             raise EngineError(error.code, reason) from error
         try:
             await engine.pull(image, None, action.platform)
         except EngineError:
             raise EngineError(error.code, reason) from error
         log.warning("%s was pulled without a login: %s", image, reason)
-        return warn_of_login(login)
+        return login_warning(login)
     return None
 
 

@@ -1,8 +1,8 @@
-"""Builds and receives local images, and copies them between the hosts of an environment.
+"""Builds, receives and replicates local images, which hosts get from each other instead of from a registry.
 
-A host that lacks an image asks the others what they have, and loads it from one of them.  A host that has the only copy
-of an image that is needed, or new, has another host fetch it, and each host keeps a backup of such images outside
-Docker.  Nothing of this is in the Raft log.
+A host that lacks an image queries the environment's other hosts and loads it from one of them. A host with the only
+copy of a needed or new image has another host fetch it, and each host keeps a backup of such images outside Docker.
+None of this is in the Raft log.
 """
 
 import logging
@@ -25,7 +25,7 @@ from node.capabilities.images.plan import (
     pick_spares,
 )
 from node.model import Host, ImageBuild, State, host_of_node
-from node.model.images import find_fault
+from node.model.images import image_name_error
 from node.model.local_images import COPY, HostImages, LocalImage, Origin, is_local, local_reference
 from node.parts import Part
 from node.peers.rpc import TEXT, PeerCaller, PeerClient, Rpc, msgpack_codec
@@ -53,20 +53,20 @@ from protocol.errors import DecodeError
 from protocol.ids import NodeId
 from protocol.messages import Kind
 
-SPARES_EVERY = 60.0
-NEW_FOR = 300.0
+REPLICATION_INTERVAL = 60.0
+NEW_IMAGE_GRACE = 300.0
 """Seconds for which an image is protected although nothing needs it: the state learns of a build after its host."""
-AFTER_FAILURE = 900.0
+RETRY_INTERVAL = 900.0
 """Seconds until a second copy is tried again, unless there is a new image: each try may send all of it."""
 MAX_ALARMS = 3
 """A host reports a limited number of alarms, and other parts need room for theirs."""
 REPLY_TIMEOUT = 10.0
-SILENCE = 900.0
+IDLE_TIMEOUT = 900.0
 """Seconds without data after which a transfer is given up; Docker packs a large image for minutes."""
 MAX_IMAGES = 1000
-"""The newest so many of a host count."""
+"""Most images that a host lists; older ones are left out."""
 MAX_AT_ONCE = 8
-"""Builds and pushes on one host."""
+"""Limit of concurrent builds and pushes on one host."""
 MAX_OUTPUT_BYTES = 64 * 1024
 
 log = logging.getLogger("corral.images")
@@ -78,7 +78,7 @@ LIST_IMAGES = Rpc(Kind.IMAGES, TEXT, msgpack_codec(HostImages), timeout=REPLY_TI
 
 @dataclass(slots=True, eq=False)
 class LocalImages:
-    """The local images of this host, and the way to those of others."""
+    """Manages this host's local images and transfers them to and from other hosts."""
 
     me: NodeId
     replica: HasState
@@ -90,8 +90,8 @@ class LocalImages:
     """`ManualBuildFinder.find`."""
     seal_private: bytes = b""
     _wakeup: Wakeup = field(default_factory=Wakeup)
-    _kept_at: dict[str, float] = field(default_factory=dict)
-    """When each new image arrived, by reference.  It counts as needed for NEW_FOR seconds."""
+    _stored_at: dict[str, float] = field(default_factory=dict)
+    """When each new image arrived, by reference. It counts as needed for NEW_IMAGE_GRACE seconds."""
     _must_retry: bool = False
     _has_failed: bool = False
     _alarms: tuple[str, ...] = ()
@@ -109,11 +109,11 @@ class LocalImages:
         task_status.started()
         unpullable: set[str] = set()
         while True:
-            await self._wakeup.wait(at_most=AFTER_FAILURE if self._has_failed else SPARES_EVERY)
+            await self._wakeup.wait(at_most=RETRY_INTERVAL if self._has_failed else REPLICATION_INTERVAL)
             with suppress(EngineError):
                 state, host, before = self.replica.state, self._host(), unpullable
                 unpullable = await in_slices(find_unpullable_builds(state, host.environment_id))
-                if (self._must_retry or self._kept_at or unpullable or before) and not state.cluster.is_paused:
+                if (self._must_retry or self._stored_at or unpullable or before) and not state.cluster.is_paused:
                     self._must_retry = self._has_failed = False
                     await self._protect(state, host, unpullable)
 
@@ -122,8 +122,10 @@ class LocalImages:
         failures = await self._adopt_all(sorted(each for each in unpullable if not is_local(each)))
         own, others = await self.store.find(), other_hosts(state, host)
         is_first = all(host.id < each.id for each in others)
-        self._kept_at = {name: at for name, at in self._kept_at.items() if trio.current_time() < at + NEW_FOR}
-        needed = {*await in_slices(find_image_users(state, host.environment_id)), *self._kept_at}
+        self._stored_at = {
+            name: at for name, at in self._stored_at.items() if trio.current_time() < at + NEW_IMAGE_GRACE
+        }
+        needed = {*await in_slices(find_image_users(state, host.environment_id)), *self._stored_at}
         failures |= await self.store.back_up(pick_protected((own,), needed))
         alarms = [
             f"{name} has no backup, so `docker system prune` can delete it: {why}" for name, why in failures.items()
@@ -161,7 +163,9 @@ class LocalImages:
         return alarms
 
     async def _handle_list(self, caller: PeerCaller, name: str) -> HostImages:
-        if name and (find_fault(name) or caller.host(self.replica.state).environment_id != self._host().environment_id):
+        if name and (
+            image_name_error(name) or caller.host(self.replica.state).environment_id != self._host().environment_id
+        ):
             raise DecodeError("only hosts of the environment may ask, and only for an image")
         found = await self.store.find(name)
         newest = sorted(found.images, key=lambda each: each.origin)[-MAX_IMAGES:]
@@ -172,11 +176,11 @@ class LocalImages:
         return await LIST_IMAGES.gather(self.link, (host for host in hosts if host.up), name)
 
     async def request(self, host: Host, request: FetchImage | RemoveImage) -> None:
-        """Have a host do something, and wait until it has.  Raises EngineError."""
-        await self._talk(host, request, _receive)
+        """Have a host fetch or remove an image, and wait until it is done. Raises EngineError."""
+        await self._exchange(host, request, _receive)
 
     async def fetch(self, reference: str) -> str | None:
-        """As `node.capabilities.images.builds.Fetch`."""
+        """Get an image from another host and return its id; implements `node.capabilities.images.builds.Fetch`."""
         if not is_local(reference):
             return await self._copy(reference)
         lock = self._fetching.setdefault(reference, trio.Lock())
@@ -223,21 +227,21 @@ class LocalImages:
             return False
         image = LocalImage(name=COPY, id=image_id, origin=Origin(self.now_ms(), self._host().id))
         known = (each for each in (await self.store.find()).images if each.reference == image.reference)
-        await self._keep(next(known, image))
+        await self._store_image(next(known, image))
         return True
 
     async def _obtain(self, image: LocalImage, source: Host, name_there: str) -> None:
         """Keep an image; load it from `source` first, unless this host has it in Docker or in a sound backup."""
         with suppress(EngineError):
             if (await self.store.find(image.id)).images:
-                await self._keep(image)
+                await self._store_image(image)
                 return
-        await self._talk(source, SendImage(name_there), partial(self._load_copy, image))
-        await self._keep(image)
+        await self._exchange(source, SendImage(name_there), partial(self._load_copy, image))
+        await self._store_image(image)
 
-    async def _keep(self, image: LocalImage) -> None:
+    async def _store_image(self, image: LocalImage) -> None:
         await self.store.keep(image)
-        self._kept_at[image.reference] = trio.current_time()
+        self._stored_at[image.reference] = trio.current_time()
         self._wakeup.set()
 
     async def _load_copy(self, image: LocalImage, stream: StreamEnd) -> None:
@@ -245,18 +249,20 @@ class LocalImages:
         if not (await self.store.find(image.id)).images:
             raise EngineError("failed", f"it has arrived with the id {loaded[:19]}, so it is another image")
 
-    async def _talk(self, host: Host, request: ImageRequest, talk: Callable[[StreamEnd], Awaitable[object]]) -> None:
+    async def _exchange(
+        self, host: Host, request: ImageRequest, use_stream: Callable[[StreamEnd], Awaitable[object]]
+    ) -> None:
         problem = None
         try:
             async with self.open_stream(host.id, request) as stream:
-                await talk(stream)
+                await use_stream(stream)
         except* (EngineError, StreamFailed, StreamClosed) as errors:
             problem = str(first_error(errors)) or "the host broke off"
         if problem is not None:
             raise EngineError("failed", problem)
 
     async def serve(self, request: ImageRequest, stream: StreamEnd) -> Ended:
-        """Serve a stream.  Raises EngineError and StreamClosed."""
+        """Handle a streamed request to add, fetch, send or remove an image. Raises EngineError and StreamClosed."""
         if isinstance(request, AddImage):
             await self._add(request, stream)
         elif isinstance(request, FetchImage):
@@ -292,7 +298,7 @@ class LocalImages:
                 is_sent.set()
             return data
 
-        async def say(data: bytes) -> None:
+        async def send_output(data: bytes) -> None:
             await stream.send(ExecOutput(OUT, data[:MAX_OUTPUT_BYTES]))
 
         async with self._adding, trio.open_nursery() as nursery:
@@ -301,10 +307,12 @@ class LocalImages:
                 image_id = await self.store.load(_untagged(read))
             else:
                 image_id = await self.store.build(
-                    request.build, open_logins(self.replica.state, host, self.seal_private), read, say
+                    request.build, open_logins(self.replica.state, host, self.seal_private), read, send_output
                 )
             nursery.cancel_scope.cancel()
-        await self._keep(image := LocalImage(name=request.name, id=image_id, origin=Origin(self.now_ms(), host.id)))
+        await self._store_image(
+            image := LocalImage(name=request.name, id=image_id, origin=Origin(self.now_ms(), host.id))
+        )
         await stream.send(ExecOutput(BOTH, image.reference.encode()))
 
     def _host(self) -> Host:
@@ -315,7 +323,7 @@ class LocalImages:
 
 async def _receive(stream: StreamEnd) -> bytes:
     """Return the next part of an archive, or b"" at its end."""
-    with trio.move_on_after(SILENCE):
+    with trio.move_on_after(IDLE_TIMEOUT):
         match await stream.receive():
             case Input(data=data) if data:
                 return data
@@ -324,7 +332,7 @@ async def _receive(stream: StreamEnd) -> bytes:
             case Ended(error=error):
                 raise EngineError("failed", error)
         raise StreamClosed
-    raise EngineError("failed", f"nothing has arrived for {SILENCE:g} s")
+    raise EngineError("failed", f"nothing has arrived for {IDLE_TIMEOUT:g} s")
 
 
 async def _raise_when_closed(stream: StreamEnd, is_sent: trio.Event) -> None:

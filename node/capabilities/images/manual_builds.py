@@ -16,7 +16,7 @@ from node.capabilities.images.builds import REGISTRY_TIMEOUT, verify_origin
 from node.capabilities.images.local_images import open_logins
 from node.capabilities.images.plan import other_hosts
 from node.model import Host, host_of_node
-from node.model.images import find_fault, registry_of
+from node.model.images import image_name_error, registry_of
 from node.model.local_images import HostImages
 from node.parts import Part
 from node.peers.rpc import (
@@ -107,7 +107,7 @@ class ManualBuildFinder:
             return search.builds
 
     async def _handle_query(self, caller: PeerCaller, query: BuildQuery) -> BuildsByHost:
-        if fault := find_fault(query.image):
+        if fault := image_name_error(query.image):
             raise DecodeError(fault)
         return await (self._search(query.image) if query.is_delegated else self._find_own(query.image))
 

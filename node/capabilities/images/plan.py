@@ -1,4 +1,4 @@
-"""Who needs a local image, from which hosts to fetch it, and which host gets a second copy.  Pure."""
+"""Planner for local (registry-less) images: who needs them, where to fetch them, where to replicate them. Pure."""
 
 from collections.abc import Collection, Iterator, Mapping
 

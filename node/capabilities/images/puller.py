@@ -16,16 +16,16 @@ from node.model import Done, PullTask, RefusedError, State, host_of_node
 from node.parts import Part
 from node.plan.host.agent_steps import Pull
 from node.plan.host.logins import find_login
-from node.plan.leader.pull_tasks import LONGEST_MS, TOO_LONG, pulls_of_host
+from node.plan.leader.pull_tasks import PULL_TIMEOUT_MS, TIMEOUT_MESSAGE, pulls_of_host
 from node.ports import Engine, EngineError, Unavailable
 from node.runtime.logs import name_error
 from node.runtime.wakeup import Wakeup
 from node.state.tables.pull_tasks import MAX_ERROR
 from protocol.ids import NodeId
 
-AT_ONCE = 2
+MAX_CONCURRENT_PULLS = 2
 """Fewer than the engine pulls in parallel, so that containers need not wait for these pulls."""
-AT_LEAST_EVERY = 30.0
+MAX_POLL_INTERVAL = 30.0
 RETRY_AFTER = 1.0
 
 log = logging.getLogger("corral.images")
@@ -59,7 +59,7 @@ class ImagePuller:
         self._seal_private = seal_private
         self._fetch = fetch
         self._busy: set[int] = set()
-        self._limit = trio.CapacityLimiter(AT_ONCE)
+        self._limit = trio.CapacityLimiter(MAX_CONCURRENT_PULLS)
         self.wakeup = Wakeup()
 
     @property
@@ -76,23 +76,23 @@ class ImagePuller:
                 for task in () if host is None else pulls_of_host(self._replica.state, host.id):
                     if task.id not in self._busy:
                         self._busy.add(task.id)
-                        nursery.start_soon(self._do, task)
-                await self.wakeup.wait(at_most=AT_LEAST_EVERY)
+                        nursery.start_soon(self._pull_and_report, task)
+                await self.wakeup.wait(at_most=MAX_POLL_INTERVAL)
 
-    async def _do(self, task: PullTask) -> None:
-        report = ReportPull(node=self._me, id=task.id, error=TOO_LONG)
+    async def _pull_and_report(self, task: PullTask) -> None:
+        report = ReportPull(node=self._me, id=task.id, error=TIMEOUT_MESSAGE)
         async with self._limit:
             # By then the leader has given up this pull; it must not delay others.
-            with trio.move_on_after(LONGEST_MS / 1000):
-                report = await self._try(task)
+            with trio.move_on_after(PULL_TIMEOUT_MS / 1000):
+                report = await self._pull(task)
                 with suppress(EngineError):
                     report = replace(report, build=await self._engine.find_image(task.image))
         await self._report(report)
         self._busy.discard(task.id)
 
-    async def _try(self, task: PullTask) -> ReportPull:
+    async def _pull(self, task: PullTask) -> ReportPull:
         """Pull the image.  In mode `cached`, hosts without the image do nothing; in mode `all`, having it is enough."""
-        done = self._done(task)
+        done = self._success_report(task)
         try:
             if task.mode == "all" or await self._engine.has_image(task.image):
                 why = f"{task.image} is pulled in advance"
@@ -101,11 +101,11 @@ class ImagePuller:
                 host = host_of_node(state, self._me)
                 login = None if host is None else find_login(state, task.environment_id, task.image, host)
                 pull = Pull(key=task.uuid, image=task.image, why=why, login=login)
-                return self._done(task, await pull_image(self._engine, pull, self._seal_private, self._fetch))
+                return self._success_report(task, await pull_image(self._engine, pull, self._seal_private, self._fetch))
         except EngineError as error:
             log.warning("the pull of %s failed: %s", task.image, error)
             if task.mode == "all" and await self._has(task.image):
-                return self._done(task, str(error))
+                return self._success_report(task, str(error))
             return replace(done, error=str(error))
         except Exception as error:
             # If raised, the error would end all other pulls, too.
@@ -113,7 +113,7 @@ class ImagePuller:
             return replace(done, error=f"{name_error(error)}: see this host's log")
         return done
 
-    def _done(self, task: PullTask, warning: str | None = None) -> ReportPull:
+    def _success_report(self, task: PullTask, warning: str | None = None) -> ReportPull:
         return ReportPull(node=self._me, id=task.id, warning=warning[:MAX_ERROR] if warning else None)
 
     async def _has(self, image: str) -> bool:

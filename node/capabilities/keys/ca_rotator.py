@@ -25,25 +25,25 @@ from protocol.pki import certificate_from_der, certificate_to_pem, is_issued_by,
 
 SETTLE = 0.05
 RETRY = 1.0
-AT_REST = 3600.0
+IDLE_INTERVAL = 3600.0
 
 log = logging.getLogger("corral.certificate")
 
 
 @dataclass(slots=True, eq=False)
 class CaRotator:
-    """This host's part in rotations of the CA, and the leader's."""
+    """Performs this host's steps of a CA rotation and, on the leader, advances the phases."""
 
     consensus: Consensus
     link: Link
     admission: Admission
     renewal: CertificateRenewal
     is_api_renewed: Callable[[], bool] = lambda: True
-    """Whether the API needs no certificate of the CA that signs."""
+    """Returns False while the API server still needs a certificate from the new CA."""
     wakeup: Wakeup = field(default_factory=Wakeup)
     _problem: str = ""
     _closed_for: str = ""
-    """The CA for which connections of all others were closed."""
+    """PEM of the sole trusted CA when connections with certificates of other CAs were last closed."""
 
     @property
     def part(self) -> Part:
@@ -62,7 +62,7 @@ class CaRotator:
                 level = logging.DEBUG if str(error) == self._problem else logging.INFO
                 log.log(level, "a step in the rotation of the CA is tried again: %s", error)
                 self._problem = str(error)
-            await self.wakeup.wait(at_most=AT_REST if is_done else RETRY, settle=SETTLE)
+            await self.wakeup.wait(at_most=IDLE_INTERVAL if is_done else RETRY, settle=SETTLE)
 
     @property
     def _is_state_recent(self) -> bool:

@@ -20,7 +20,10 @@ from protocol.errors import AuthenticityError
 
 @dataclass(frozen=True, slots=True)
 class ClusterSecrets:
-    """The row that gets a secret is a node.state.secrets.SecretRow whose `environment_id` is CLUSTER_WIDE."""
+    """Encrypts and decrypts cluster-wide secrets.
+
+    Store the result in a node.state.secrets.SecretRow whose `environment_id` is CLUSTER_WIDE.
+    """
 
     seal_private: bytes = field(repr=False)
     replica: Replica

@@ -13,7 +13,7 @@ from node.model import JoinToken, State
 from node.model.sealing import open_key, open_secret
 from node.parts import Part
 from node.peers.rpc import TEXT, PeerCaller, PeerClient, Rpc
-from node.plan.host.secret_keys import hosts_to_ask
+from node.plan.host.secret_keys import hosts_that_can_unseal
 from protocol.errors import AuthenticityError
 from protocol.ids import NodeId
 from protocol.messages import Kind
@@ -25,7 +25,7 @@ MAX_ASKED = 3
 """Hosts that are asked for one secret."""
 MAX_AT_ONCE = 100
 """Secrets that are opened for one request: one page of them."""
-MAX_KNOWN = 1000
+MAX_CACHED = 1000
 
 
 JOIN_SECRET = Rpc(Kind.JOIN_SECRET, TEXT, TEXT, timeout=REPLY_TIMEOUT)
@@ -33,7 +33,7 @@ JOIN_SECRET = Rpc(Kind.JOIN_SECRET, TEXT, TEXT, timeout=REPLY_TIMEOUT)
 
 
 class JoinSecrets:
-    """The secrets of join tokens that this node has seen or opened."""
+    """In-memory cache of the decrypted secrets of join tokens."""
 
     def __init__(self, me: NodeId, seal_private: bytes, state: Callable[[], State], link: PeerClient) -> None:
         self._me = me
@@ -41,7 +41,7 @@ class JoinSecrets:
         self._state = state
         self._link = link
         self._known: dict[bytes, str] = {}
-        """By the hash that the state has."""
+        """The cached secrets, by `JoinToken.secret_hash`."""
 
     @property
     def part(self) -> Part:
@@ -54,7 +54,7 @@ class JoinSecrets:
     def note(self, secret_hash: bytes, secret: str) -> None:
         """Remember a secret."""
         self._known[secret_hash] = secret
-        if len(self._known) > MAX_KNOWN:
+        if len(self._known) > MAX_CACHED:
             del self._known[next(iter(self._known))]
 
     async def refresh(self, tokens: Collection[JoinToken]) -> None:
@@ -63,7 +63,7 @@ class JoinSecrets:
         with trio.move_on_after(REPLY_TIMEOUT):
             async with trio.open_nursery() as nursery:
                 for token in due[:MAX_AT_ONCE]:
-                    nursery.start_soon(self._learn, token)
+                    nursery.start_soon(self._fetch, token)
                     await trio.lowlevel.checkpoint()
 
     async def _handle_request(self, caller: PeerCaller, token_id: str) -> str:
@@ -71,9 +71,9 @@ class JoinSecrets:
         token = next((each for each in self._state().tokens.values() if each.token_id == token_id), None)
         return "" if token is None else self._open(token) or ""
 
-    async def _learn(self, token: JoinToken) -> None:
+    async def _fetch(self, token: JoinToken) -> None:
         if not (secret := self._open(token)):
-            hosts = hosts_to_ask(self._state(), token.secret, self._me)[:MAX_ASKED]
+            hosts = hosts_that_can_unseal(self._state(), token.secret, self._me)[:MAX_ASKED]
             secret = await JOIN_SECRET.first(
                 self._link, hosts, token.token_id, partial(secret_matches, token.secret_hash)
             )

@@ -20,7 +20,7 @@ from node.capabilities.keys.plan import awaited_hosts, plan_key_rotation
 from node.capabilities.keys.shared_keys import SharedKeys
 from node.commands import ConfirmKeyStep, EndKeyStep, InstallKeys
 from node.consensus.driver import Consensus
-from node.membership.claims import Asker
+from node.membership.claims import ClaimTransport
 from node.membership.local_identity import LocalIdentity
 from node.model import KeyRotation, RefusedError, State, host_of_node
 from node.parts import Part
@@ -34,8 +34,8 @@ from protocol.errors import DecodeError
 from protocol.ids import NodeId
 from protocol.messages import Kind
 
-BUSY_EVERY = 0.5
-ASK_EVERY = 3.0
+BUSY_POLL_INTERVAL = 0.5
+PEER_QUERY_INTERVAL = 3.0
 """Seconds without a leader before other hosts are asked, between two rounds, and for their answers."""
 MAX_KNOWN, MAX_GUESSED = 2, 8
 """Connections in one round: to hosts at their last addresses, and to seeds, at which any host may be."""
@@ -45,12 +45,12 @@ log = logging.getLogger("corral.keys")
 
 @dataclass(slots=True, eq=False)
 class KeyRotator:
-    """Follows the rotation in the state."""
+    """Confirms each step of a key rotation for this host and, on the leader, starts and advances rotations."""
 
     identity: LocalIdentity
     keys: SharedKeys
     consensus: Consensus
-    link: Asker
+    link: ClaimTransport
     rng: Random
     wakeup: Wakeup = field(default_factory=Wakeup)
     _saved: tuple[bytes, str] | None = None
@@ -76,8 +76,8 @@ class KeyRotator:
         while True:
             await self._save()
             if self.consensus.stale_since is not None:
-                await self._look_for_later()
-                await self.wakeup.wait(at_most=ASK_EVERY / 2)
+                await self._query_peers()
+                await self.wakeup.wait(at_most=PEER_QUERY_INTERVAL / 2)
                 continue
             self._ask_at = inf
             try:
@@ -85,11 +85,11 @@ class KeyRotator:
             except (RefusedError, Unavailable) as error:
                 log.debug("the rotation of keys has to wait: %s", error)
             is_busy = self.keys.applied.due or self.keys.applied.step != "done"
-            await self.wakeup.wait(at_most=BUSY_EVERY if is_busy else 10 * ASK_EVERY, settle=0.05)
+            await self.wakeup.wait(at_most=BUSY_POLL_INTERVAL if is_busy else 10 * PEER_QUERY_INTERVAL, settle=0.05)
 
     async def answer(self, caller: PeerCaller, payload: bytes) -> bytes:
         """Take note of the caller's rotation, and show it this host's."""
-        self._note(payload)
+        self._offer_rotation(payload)
         return self._encode_for(caller.node)
 
     def _alarms(self) -> Sequence[str]:
@@ -117,10 +117,10 @@ class KeyRotator:
         if move == "go on":
             await self.consensus.submit(EndKeyStep(number=rotation.number, step=rotation.step))
         elif move == "begin" and host_of_node(state, me) is not None:
-            await self.consensus.submit(await in_slices(self._draw(state, rotation)))
+            await self.consensus.submit(await in_slices(self._generate_keys(state, rotation)))
             log.info("rotation %d of the shared keys has begun (%s)", rotation.number + 1, rotation.due)
 
-    def _draw(self, state: State, before: KeyRotation) -> Steps[InstallKeys]:
+    def _generate_keys(self, state: State, before: KeyRotation) -> Steps[InstallKeys]:
         me, now, copies = self.identity.current, self.consensus.time_ms(), {}
         ring = ring_of(me, before).rotate(self.rng, now, ends_sessions=before.due == "sessions")
         for host in state.hosts.values():
@@ -130,25 +130,29 @@ class KeyRotator:
         box = ring.seal_box(self.rng)
         return InstallKeys(node=me.node, number=before.number + 1, cause=before.due, copies=copies, box=box)
 
-    async def _look_for_later(self) -> None:
-        self._ask_at = min(self._ask_at, trio.current_time() + ASK_EVERY)
+    async def _query_peers(self) -> None:
+        self._ask_at = min(self._ask_at, trio.current_time() + PEER_QUERY_INTERVAL)
         if trio.current_time() < self._ask_at:
             return
         self._ask_at = inf
-        with trio.move_on_after(ASK_EVERY):
+        with trio.move_on_after(PEER_QUERY_INTERVAL):
             async with trio.open_nursery() as nursery:
                 for node, where in self._choose_peers():
                     nursery.start_soon(self._compare, node, where)
 
     def _choose_peers(self) -> list[tuple[NodeId, tuple[str, int]]]:
-        """Hosts that gossip hears have the same key.  But a host that cannot follow the log asks before they change."""
+        """Pick the peers to compare rotations with.
+
+        Peers that are alive in gossip have the same key and are skipped, unless this host cannot follow the log: then
+        it must ask before they change keys.
+        """
         me, members = self.identity.current, self.consensus.members.values()
-        heard = {each.node: (each.address, each.peer_port) for each in members if each.status == "alive"}
-        skipped = {me.node, *(() if self.consensus.problem else heard)}
+        alive = {each.node: (each.address, each.peer_port) for each in members if each.status == "alive"}
+        skipped = {me.node, *(() if self.consensus.problem else alive)}
         hosts = (host for host in self.consensus.state.hosts.values() if host.removed is None)
         known = {host.node: (host.address, host.peer_port) for host in hosts if host.node not in skipped}
         chosen = self.rng.sample(list(known.items()), min(MAX_KNOWN, len(known)))
-        seeds = sorted({*me.seeds} - {*heard.values()})
+        seeds = sorted({*me.seeds} - {*alive.values()})
         pairs = self.rng.sample(range(count := len(seeds) * len(known)), min(MAX_GUESSED, count))
         nodes = list(known)
         guessed = [(nodes[each // len(seeds)], seeds[each % len(seeds)]) for each in pairs]
@@ -157,16 +161,16 @@ class KeyRotator:
     async def _compare(self, node: NodeId, where: tuple[str, int]) -> None:
         reply = await self.link.ask_apart(node, where, Kind.KEY_ROTATION, self._encode_for(node))
         with suppress(DecodeError):
-            self._note(reply or b"")
+            self._offer_rotation(reply or b"")
 
-    def _note(self, payload: bytes) -> None:
+    def _offer_rotation(self, payload: bytes) -> None:
         try:
             self.keys.offer(msgspec.msgpack.decode(payload, type=KeyRotation))
         except (msgspec.MsgspecError, ValueError, RecursionError):
             raise DecodeError("expected a rotation of keys") from None
 
     def _encode_for(self, node: NodeId | None) -> bytes:
-        """Return the latest rotation with the copy of one host."""
+        """Encode the latest rotation, including only the sealed copy of the keys for `node`."""
         latest = self.keys.latest
         copies = {each: copy for each, copy in latest.copies.items() if each == node}
         return msgspec.msgpack.encode(msgspec.structs.replace(latest, copies=copies, confirmed=()))

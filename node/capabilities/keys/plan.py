@@ -1,16 +1,16 @@
-"""When the leader begins a rotation of the keys of gossip and sessions, and when it goes on to the next step.
+"""Planner for rotating the gossip and session keys: when the leader starts a rotation or advances it.
 
-Pure.  The steps are those of memberlist's keyring: install on all, use on all, retire.  Hosts that are one step apart
-understand each other.  Hosts that are down are not waited for: node.capabilities.keys.key_rotator brings them back.
+Pure. The steps are those of memberlist's keyring: install on all, use on all, retire. Hosts that are one step apart
+understand each other. Hosts that are down are not waited for: they catch up through node.capabilities.keys.key_rotator.
 """
 
 from typing import Literal
 
 from node.model import Host, State
 
-GATHER = 10.0
+REMOVAL_DELAY = 10.0
 """Seconds from a removal to the rotation: more removals may follow, and a host that leaves still gossips that."""
-PATIENCE = 60.0
+STEP_TIMEOUT = 60.0
 """Seconds for which a step waits for a host that is up, but does not follow the log."""
 
 
@@ -24,10 +24,10 @@ def awaited_hosts(state: State) -> list[Host]:
 
 
 def plan_key_rotation(state: State, waited: float) -> Literal["begin", "go on", "wait"]:
-    """Return what the leader does, which has seen the rotation at this step for `waited` seconds."""
+    """Return the leader's next action, after it has seen the rotation at this step for `waited` seconds."""
     rotation = state.cluster.key_rotation
     if rotation is None:
         return "wait"
     if rotation.step != "done":
-        return "wait" if awaited_hosts(state) and waited < PATIENCE else "go on"
-    return "begin" if rotation.due and (rotation.due != "removal" or waited >= GATHER) else "wait"
+        return "wait" if awaited_hosts(state) and waited < STEP_TIMEOUT else "go on"
+    return "begin" if rotation.due and (rotation.due != "removal" or waited >= REMOVAL_DELAY) else "wait"

@@ -21,9 +21,9 @@ from node.model import (
     SealedSecret,
     State,
 )
-from node.model.sealing import copy_key, draw_key, open_bytes, open_key, seal_secret
+from node.model.sealing import copy_key, generate_key_pair, open_bytes, open_key, seal_secret
 from node.parts import Part
-from node.plan.host.secret_keys import AnyDuty, MakeKey, Reseal, ShareKey, secrets_steps
+from node.plan.host.secret_keys import AnyKeyTask, MakeKey, Reseal, ShareKey, secrets_steps
 from node.plan.leader.builder import Steps, finish
 from node.ports import Unavailable
 from node.runtime.slices import in_slices
@@ -34,22 +34,22 @@ from protocol.ids import NodeId
 
 TURN = 2.0
 """Seconds that each host gets for a duty before the next host does it."""
-AT_LEAST_EVERY = 15.0
+MAX_POLL_INTERVAL = 15.0
 RETRY = 0.5
-AGAIN = 0.02
+DELAY_AFTER_SUCCESS = 0.02
 
 log = logging.getLogger("corral.keys")
 
 
 class KeyDistributor:
-    """Does this host's share of key distribution; node.plan.host.secret_keys plans it."""
+    """Carries out the duties (make a key, share it, reseal secrets) that node.plan.host.secret_keys gives this host."""
 
     def __init__(self, me: NodeId, seal_private: bytes, consensus: Consensus, rng: Random) -> None:
         self._me = me
         self._seal_private = seal_private
         self._consensus = consensus
         self._rng = rng
-        self._since: dict[tuple[type[AnyDuty], int], float] = {}
+        self._since: dict[tuple[type[AnyKeyTask], int], float] = {}
         """When each duty was first seen, by type and environment."""
         self.wakeup = Wakeup()
 
@@ -63,15 +63,15 @@ class KeyDistributor:
         """Distribute keys until cancelled."""
         task_status.started()
         while True:
-            wait = await self._look() if self._consensus.is_current else RETRY
+            wait = await self._reconcile() if self._consensus.is_current else RETRY
             await self.wakeup.wait(at_most=wait, settle=0.02)
 
-    async def _look(self) -> float:
+    async def _reconcile(self) -> float:
         """Do the duties whose turn has come to this host; return how long to wait if nothing changes."""
         state, now = self._consensus.state, trio.current_time()
         duties = await in_slices(secrets_steps(state, self._me))
         self._since = {_name(duty): self._since.get(_name(duty), now) for duty in duties}
-        waits, errors = [AT_LEAST_EVERY], []
+        waits, errors = [MAX_POLL_INTERVAL], []
         for duty in duties:
             wait = self._since[_name(duty)] + duty.turn * TURN - now
             try:
@@ -82,36 +82,36 @@ class KeyDistributor:
             raise ExceptionGroup("duties that failed", errors)
         return min(waits)
 
-    async def _do(self, state: State, duty: AnyDuty) -> float:
+    async def _do(self, state: State, duty: AnyKeyTask) -> float:
         try:
             command = await in_slices(command_steps(state, duty, self._seal_private, self._rng))
             if command is None:
-                return AT_LEAST_EVERY
+                return MAX_POLL_INTERVAL
             await self._consensus.submit(command)
             log.log(logging.INFO if isinstance(duty, MakeKey) and duty.after else logging.DEBUG, "%s: done", duty.why)
         except AuthenticityError as error:
             log.error("%s, and this host cannot help: %s", duty.why, error)
-            return AT_LEAST_EVERY
+            return MAX_POLL_INTERVAL
         except (RefusedError, Unavailable) as error:
             log.debug("%s: %s", duty.why, error)
             return RETRY
-        return AGAIN
+        return DELAY_AFTER_SUCCESS
 
 
-def _name(duty: AnyDuty) -> tuple[type[AnyDuty], int]:
+def _name(duty: AnyKeyTask) -> tuple[type[AnyKeyTask], int]:
     return type(duty), duty.environment_id
 
 
-def command_for(state: State, duty: AnyDuty, seal_private: bytes, rng: Random) -> SingleCommand | None:
+def command_for(state: State, duty: AnyKeyTask, seal_private: bytes, rng: Random) -> SingleCommand | None:
     """Return the command for a duty, or None if no host can take the key; AuthenticityError if this one cannot help."""
     return finish(command_steps(state, duty, seal_private, rng))
 
 
-def command_steps(state: State, duty: AnyDuty, seal_private: bytes, rng: Random) -> Steps[SingleCommand | None]:
+def command_steps(state: State, duty: AnyKeyTask, seal_private: bytes, rng: Random) -> Steps[SingleCommand | None]:
     """As `command_for`, in steps of one sealed copy: an environment may have a thousand hosts."""
     match duty:
         case MakeKey():
-            private, public = draw_key(rng)
+            private, public = generate_key_pair(rng)
             copies = yield from _copy_steps(private, duty.hosts, rng)
             made = AddEnvironmentKey(
                 uuid=f"{rng.getrandbits(128):032x}",

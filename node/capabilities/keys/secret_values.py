@@ -1,6 +1,6 @@
-"""Opens the secrets of a container on its host: those that become files, and those that its texts refer to.
+"""Decrypts a container's secrets on its host: mounted files, and `${secret:NAME}` references in its configuration.
 
-Values live for one step of the agent, or one answer of the metadata server, and are in no error that leaves here.
+Values live for one step of the agent or one response of the metadata server, and never appear in an error.
 """
 
 import json
@@ -14,7 +14,14 @@ from node.model import Host, LaunchConfig, Service, State
 from node.model.sealing import open_bytes, open_copy
 from node.plan.host.secret_files import HostSecrets, SealedFiles, SealedValue
 from node.ports import EngineError, SecretFiles
-from node.state.rules.secret_references import MAX_ADDED, Expander, map_launch, map_texts, reference_to, references_in
+from node.state.rules.secret_references import (
+    MAX_EXPANDED_CHARS,
+    Expander,
+    map_launch,
+    map_texts,
+    reference_to,
+    references_in,
+)
 from protocol.errors import AuthenticityError
 
 
@@ -53,7 +60,7 @@ async def open_files(sealed: SealedFiles, seal_private: bytes, values: Mapping[s
     for file in sealed.files:
         content = _open(file, seal_private)
         if values and file.mount.kind == "file":
-            with _bounded():
+            with _as_engine_error():
                 content = expander.expand(content.decode(errors="surrogateescape")).encode(errors="surrogateescape")
         files.append((file.mount, content))
         await trio.lowlevel.checkpoint()
@@ -61,25 +68,28 @@ async def open_files(sealed: SealedFiles, seal_private: bytes, values: Mapping[s
 
 
 def expand_launch(launch: LaunchConfig, values: Mapping[str, str]) -> LaunchConfig:
-    """Return the launch config for the engine.  Raises EngineError."""
-    with _bounded():
+    """Return the launch config with secret references replaced by their values. Raises EngineError."""
+    with _as_engine_error():
         return map_launch(launch, Expander(values).expand) if values else launch
 
 
 def expand_metadata(service: Service, state: State, host: Host, seal_private: bytes) -> Any:
-    """Return the metadata of a service with the values in it.  Raises EngineError."""
+    """Return a service's metadata with secret references replaced by their values. Raises EngineError."""
     names = set(references_in(service.metadata)).intersection(service.launch.secret_references)
     secrets = HostSecrets(state, host)
     known = [secrets.value_of(name) for name in names if secrets.has(name)]  # The service may be from an earlier state.
-    if sum(len(each.row.secret.box) for each in known if each.row.secret) > MAX_ADDED:  # This is one step of the loop.
-        raise EngineError("failed", f"the metadata of {service.name} refers to over {MAX_ADDED >> 20} MiB of secrets")
+    # Decrypting blocks the event loop.
+    if sum(len(each.row.secret.box) for each in known if each.row.secret) > MAX_EXPANDED_CHARS:
+        raise EngineError(
+            "failed", f"the metadata of {service.name} refers to over {MAX_EXPANDED_CHARS >> 20} MiB of secrets"
+        )
     values = {each.row.name: _open_text(each, seal_private) for each in known}
-    with _bounded():
+    with _as_engine_error():
         return map_texts(service.metadata, Expander(values).expand)
 
 
 @contextmanager
-def _bounded() -> Iterator[None]:
+def _as_engine_error() -> Iterator[None]:
     try:
         yield
     except ValueError as error:
@@ -87,8 +97,8 @@ def _bounded() -> Iterator[None]:
 
 
 @contextmanager
-def hiding(values: Mapping[str, str]) -> Iterator[None]:
-    """Put the references back into an engine's error: Docker quotes a command that it cannot run."""
+def redacting_secrets(values: Mapping[str, str]) -> Iterator[None]:
+    """Replace secret values in an EngineError by their references: Docker quotes a command that it cannot run."""
     try:
         yield
     except EngineError as error:

@@ -23,22 +23,23 @@ _STEPS = get_args(KeyStep)
 
 
 def progress_of_rotation(rotation: KeyRotation) -> tuple[int, int]:
-    """Return what orders rotations and their steps."""
+    """Return a sort key that orders rotations by number, then by step."""
     return rotation.number, _STEPS.index(rotation.step)
 
 
 @dataclass(frozen=True, slots=True, repr=False)
-class _Derived:
+class _SigningKeys:
     """The signing keys in the box of one rotation."""
 
     box: bytes
     newest: bytes
     fading: tuple[tuple[bytes, int], ...]
+    """Retired keys that still verify, each with its expiry time in milliseconds."""
     lasting: bytes
 
 
 class SharedKeys:
-    """Opens each rotation once."""
+    """Provides the current gossip and signing keys, decrypting each rotation only once."""
 
     def __init__(
         self, owner: RingOwner, path: Path, replica: Callable[[], LocalReplica], now_ms: Callable[[], int]
@@ -46,7 +47,7 @@ class SharedKeys:
         self._owner, self._replica, self._now_ms = owner, replica, now_ms
         self._ahead = NO_ROTATION
         self._gossip: tuple[KeyRotation, Keyring] | None = None
-        self._opened: _Derived | None = None
+        self._opened: _SigningKeys | None = None
         with suppress(OSError, CorruptFileError, msgspec.MsgspecError):  # The log has it too.
             self.offer(msgspec.msgpack.decode(read_checked(path), type=KeyRotation))
 
@@ -79,19 +80,19 @@ class SharedKeys:
 
     @property
     def signing(self) -> tuple[bytes, ...]:
-        """Sign with the first, verify with each."""
+        """The signing keys: sign with the first, verify with any."""
         opened, now = self._open(), self._now_ms()
-        return (opened.newest, *(key for key, ends in opened.fading if now < ends))
+        return (opened.newest, *(key for key, expires_at in opened.fading if now < expires_at))
 
     def lasting(self) -> bytes:
         """Return the key from which containers get their API keys, and services their tokens."""
         return self._open().lasting
 
-    def _open(self) -> _Derived:
+    def _open(self) -> _SigningKeys:
         rotation = self.applied
         if self._opened is None or self._opened.box != rotation.box:
             ring = ring_of(self._owner, rotation)
-            self._opened = _Derived(
+            self._opened = _SigningKeys(
                 rotation.box, derive_key(ring.newest, SIGNING), ring.fading, derive_key(ring.first, SIGNING)
             )
         return self._opened

@@ -1,8 +1,8 @@
-"""The tree of the metadata server: what a container may know about its environment, and how it is written.
+"""Builds and serializes the metadata tree: what a container may know about its environment.
 
-Pure.  Lists of rows are rendered only where a path leads, and long work is a generator with pauses.  Names and formats
-are those of Rancher's metadata service.  Variables and commands are not in it, and secrets only where the `metadata`
-of a service in the asker's stack refers to them.
+Pure. Lists of rows are rendered lazily, and long computations are generators that yield to the event loop. Names and
+formats are those of Rancher's metadata service. Environment variables and commands are left out; secrets appear only
+where the `metadata` of a service in the client's stack refers to them.
 """
 
 from collections import defaultdict
@@ -21,9 +21,9 @@ from node.plan.host.spec import render_labels
 from node.state.tables.health import container_health
 
 VERSIONS = ("2015-07-25", "2015-12-19", "2016-07-29", "latest")
-"""In the first, services list their containers and stacks their services by name."""
-HASH = "io.rancher.service.hash"
-"""A digest of a launch config with its variables, against which guesses could be tried."""
+"""Supported protocol versions. In the first, services list their containers and stacks their services by name."""
+HASH_LABEL = "io.rancher.service.hash"
+"""A label that is hidden: it is a digest of the launch config, against which variables could be guessed."""
 ROWS_AT_A_TIME = 250
 
 Fields = dict[str, Any]
@@ -47,7 +47,7 @@ class ServicePart:
 
 @dataclass(frozen=True, slots=True)
 class LazyRows:
-    """A list whose items are rendered when they are needed.  All are equal: their rows are compared by themselves."""
+    """A list whose items are rendered on demand. All instances compare equal: the rows are compared separately."""
 
     rows: Sequence[Any] = field(compare=False)
     render: Callable[[Any], Any] = field(compare=False)
@@ -64,8 +64,8 @@ class Inventory:
     containers: list[Container] = field(default_factory=list)
     of_stack: dict[int, list[ServicePart]] = field(default_factory=lambda: defaultdict(list))
     of_service: dict[tuple[int | None, str], list[Container]] = field(default_factory=lambda: defaultdict(list))
-    askers: dict[str, Container] = field(default_factory=dict)
-    """The containers of this host, by address; without load balancers, which ask for strangers."""
+    clients_by_address: dict[str, Container] = field(default_factory=dict)
+    """This host's containers, except load balancers, which forward requests from outsiders."""
 
 
 def take_inventory(state: State, host: Host) -> Generator[None, None, Inventory]:
@@ -98,7 +98,9 @@ def _add(found: Inventory, row: object, host: Host) -> None:
             found.of_service[row.service_id, row.sidekick].append(row)
             if row.host_id == host.id and row.address is not None and not row.launch.is_balancer:
                 # An upgrade may leave two with one address.
-                found.askers[row.address] = max(row, found.askers.get(row.address, row), key=_liveliness)
+                found.clients_by_address[row.address] = max(
+                    row, found.clients_by_address.get(row.address, row), key=_liveliness
+                )
 
 
 def _is_member(row: Container, state: State) -> bool:
@@ -116,7 +118,7 @@ def _parts_of(service: Service) -> list[ServicePart]:
     return [ServicePart(service), *(ServicePart(service, each.name) for each in service.sidekicks)]
 
 
-def has_news(before: State, after: State, environment_id: int) -> Generator[None, None, bool]:
+def has_tree_changed(before: State, after: State, environment_id: int) -> Generator[None, None, bool]:
     """Return whether the tree of an environment differs between two states."""
 
     def shown(state: State, row: Any) -> object:
@@ -248,7 +250,7 @@ def _name_of(row: Any) -> str:
 
 
 def _without_hash(values: Mapping[str, Any]) -> Fields:
-    return {key: value for key, value in values.items() if key != HASH}
+    return {key: value for key, value in values.items() if key != HASH_LABEL}
 
 
 def walk(value: Any, path: Iterable[str]) -> Any:
@@ -314,7 +316,7 @@ def write_json(value: Any) -> Iterator[bytes]:
             yield b"," if at else b""
             yield from write_json(value.render(row))
         yield b"]"
-    elif isinstance(value, dict) and (LazyRows in map(type, value.values()) or _is_own(value)):
+    elif isinstance(value, dict) and (LazyRows in map(type, value.values()) or _may_be_self(value)):
         for at, (key, each) in enumerate(value.items()):
             yield (b"," if at else b"{") + msgspec.json.encode(key) + b":"
             yield from write_json(each)
@@ -323,6 +325,6 @@ def write_json(value: Any) -> Iterator[bytes]:
         yield msgspec.json.encode(value)
 
 
-def _is_own(value: Fields) -> bool:
+def _may_be_self(value: Fields) -> bool:
     """Whether it may be `self`, the one map that has lazy lists only further down."""
     return "service" in value

@@ -1,8 +1,7 @@
-"""The server that containers reach at `http://rancher-metadata/`: metadata, and `/v1` for those with a key.
+"""The HTTP server at `http://rancher-metadata/`: serves metadata to containers, and `/v1` to those with an API key.
 
-It answers from the local state, which it reads only while someone asks or waits.  node.capabilities.metadata.plan has
-the tree,
-and node.network.overlay.address_guard makes the address of a request a proof of who asks.
+It reads the local state only while a request or long poll is open. node.capabilities.metadata.plan builds the tree. A
+client is identified by its source address, which node.network.overlay.address_guard protects from spoofing.
 """
 
 from collections.abc import Callable, Generator, Iterator, Sequence
@@ -32,7 +31,7 @@ from node.parts import Part
 from node.plan.host.overlay_rules import METADATA_PORT
 from node.plan.host.waking import Topic
 from node.ports import EngineError, Replica
-from node.runtime.turns import Turns
+from node.runtime.turns import BurstLimiter
 from node.runtime.wakeup import Wakeup
 from protocol.ids import NodeId
 
@@ -49,36 +48,36 @@ LIMITS = HttpLimits(
     write_timeout=10.0,
 )
 """All containers of a host are one network, and 256 of them at their limit leave room for each other."""
-MAX_WAITING = 48
-"""Of one container.  One more ends the oldest wait, whose client may be gone."""
-USUAL_WAIT, LONGEST_WAIT = 60, 120
-LARGE_ANSWER = 128 * KIB
-"""Larger answers are written one at a time."""
+MAX_LONG_POLLS = 48
+"""Limit per container. One more ends the oldest long poll, whose client may have disconnected."""
+DEFAULT_WAIT, LONGEST_WAIT = 60, 120
+LARGE_RESPONSE_BYTES = 128 * KIB
+"""Larger responses are rendered one at a time."""
 MAX_ANSWER = 32 * MIB
-REST, BYTES_A_SECOND = 0.002, 4 * MIB
-"""After an answer, the next one for the same container waits this long, and as long as its size takes at this rate."""
+MIN_RESPONSE_GAP, BYTES_A_SECOND = 0.002, 4 * MIB
+"""Rate limit per container: after a response, the next waits these seconds plus the size divided by this rate."""
 SLICE = 0.002
-NEWS_APART = 0.2
-"""The shortest time between two looks at the state for those who wait."""
-LISTEN_AGAIN = 10.0
+MIN_REFRESH_INTERVAL = 0.2
+"""Shortest time between two checks of the state for long polls, in seconds."""
+LISTEN_RETRY_INTERVAL = 10.0
 TEXT = "text/plain; charset=utf-8"
-_STRANGER = "this is for the cluster's containers in the network mode managed, and {} is none on this host"
+_UNKNOWN_CLIENT = "this is for the cluster's containers in the network mode managed, and {} is none on this host"
 _UNGUARDED = "this host cannot verify the addresses of containers now: see `node status` there"
 
 T = TypeVar("T")
 
 
 @dataclass(slots=True, eq=False)
-class _Share:
-    """What one container uses of the server."""
+class _ClientUsage:
+    """One container's rate limit state and open long polls."""
 
     turn: trio.Lock = field(default_factory=trio.Lock)
-    rests_until: float = -inf
+    throttled_until: float = -inf
     waits: list[trio.CancelScope] = field(default_factory=list)
 
 
 class MetadataServer:
-    """The part that serves containers; `api` makes the route for `/v1` when it is first needed."""
+    """Serves metadata to this host's containers. `api` builds the route for `/v1` on first use."""
 
     def __init__(
         self,
@@ -97,10 +96,10 @@ class MetadataServer:
         self._version = ""
         self._seen: State | None = None
         """The newest state that has the same tree as the inventory's."""
-        self._news = trio.Event()
-        self._askers: dict[str, _Share] = {}
+        self._changed = trio.Event()
+        self._clients: dict[str, _ClientUsage] = {}
         """By address, so there are no more than the host's subnet has."""
-        self._refreshing, self._large, self._turns = trio.Lock(), trio.Lock(), Turns(1)
+        self._refreshing, self._large, self._turns = trio.Lock(), trio.Lock(), BurstLimiter(1)
         self._alarms: tuple[str, ...] = ()
 
     @property
@@ -119,8 +118,8 @@ class MetadataServer:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(partial(serve, self.handle, [listener], upgrader=self.upgrade, limits=LIMITS))
             while True:
-                await self.wakeup.wait(at_most=inf, apart=NEWS_APART)
-                if any(asker.waits for asker in self._askers.values()):
+                await self.wakeup.wait(at_most=inf, apart=MIN_REFRESH_INTERVAL)
+                if any(client.waits for client in self._clients.values()):
                     await self._refresh()
 
     async def _listen(self) -> trio.abc.Listener[trio.abc.Stream]:
@@ -130,7 +129,7 @@ class MetadataServer:
             except OSError as error:
                 advice = f"see who holds it with `ss -lntp 'sport = :{METADATA_PORT}'`"
                 self._alarms = (f"containers get no metadata here: TCP port {METADATA_PORT}: {error}; {advice}",)
-                await trio.sleep(LISTEN_AGAIN)
+                await trio.sleep(LISTEN_RETRY_INTERVAL)
             else:
                 return listener
 
@@ -168,13 +167,13 @@ class MetadataServer:
         if request.method not in ("GET", "HEAD"):
             raise ApiError("Method not allowed", "metadata can only be read")
         await self._admit(request.client)
-        asker = self._askers.setdefault(request.client, _Share())
+        client = self._clients.setdefault(request.client, _ClientUsage())
         query = dict(parse_qsl(request.query, keep_blank_values=True))
         if query.get("wait") == "true" and "value" in query:
-            await self._wait(asker, partial(self._find, request.client, path), query["value"], _max_wait(query))
-        async with asker.turn:
-            await trio.sleep_until(asker.rests_until)
-            asker.rests_until = trio.current_time() + REST
+            await self._wait(client, partial(self._find, request.client, path), query["value"], _max_wait(query))
+        async with client.turn:
+            await trio.sleep_until(client.throttled_until)
+            client.throttled_until = trio.current_time() + MIN_RESPONSE_GAP
             await self._turns.take()
             try:
                 value = self._find(request.client, path)
@@ -182,14 +181,14 @@ class MetadataServer:
                 raise ApiError("Not Found", "Not found") from None
             is_json = _wants_json(request)
             body = await self._join(metadata.write_json(value) if is_json else metadata.write_text(value))
-            asker.rests_until += len(body) / BYTES_A_SECOND
+            client.throttled_until += len(body) / BYTES_A_SECOND
         return Response(200, body, (("Content-Type", JSON if is_json else TEXT),))
 
     def _find(self, address: str, path: Sequence[str]) -> Any:
-        """Return what a path leads to; LookupError if to nothing, ApiError for a stranger."""
-        row = None if self._inventory is None else self._inventory.askers.get(address)
+        """Return the value at a path; LookupError if there is none, ApiError for an unknown client."""
+        row = None if self._inventory is None else self._inventory.clients_by_address.get(address)
         if row is None or self._inventory is None:
-            raise ApiError("Forbidden", _STRANGER.format(address))
+            raise ApiError("Forbidden", _UNKNOWN_CLIENT.format(address))
         if not path:
             return {version: f"/{version}" for version in VERSIONS}
         if path[0] not in VERSIONS:
@@ -200,34 +199,34 @@ class MetadataServer:
         root = tree.root(row, self._version, lambda service: derive_secret(self._key(), "token", service.uuid))
         return metadata.walk(root, path[1:])
 
-    def _metadata_for(self, asker: Container, service: Service) -> Any:
+    def _metadata_for(self, client: Container, service: Service) -> Any:
         """Only the containers of its own stack get the values of the secrets in a service's metadata."""
         state = self._replica.state
-        if not service.launch.secret_references or service.stack_id != asker.stack_id:
+        if not service.launch.secret_references or service.stack_id != client.stack_id:
             return service.metadata
         try:
-            return expand_metadata(service, state, state.hosts[asker.host_id or 0], self._seal_private)
+            return expand_metadata(service, state, state.hosts[client.host_id or 0], self._seal_private)
         except EngineError as error:
             raise ApiError("ServiceUnavailable", str(error)) from None
 
-    async def _wait(self, asker: _Share, find: Callable[[], Any], known: str, seconds: float) -> None:
-        """Wait until a value is there and is another than `known`."""
-        if len(asker.waits) >= MAX_WAITING:
-            asker.waits.pop(0).cancel()
+    async def _wait(self, client: _ClientUsage, find: Callable[[], Any], known: str, seconds: float) -> None:
+        """Long-poll until the value exists and differs from `known`."""
+        if len(client.waits) >= MAX_LONG_POLLS:
+            client.waits.pop(0).cancel()
         with trio.move_on_after(seconds) as scope:
-            asker.waits.append(scope)
+            client.waits.append(scope)
             try:
                 await self._refresh()
                 while True:
                     await self._turns.take()
-                    news = self._news
+                    changed = self._changed
                     with suppress(LookupError):
                         if metadata.leaf_text(find()) != known:
                             return
-                    await news.wait()
+                    await changed.wait()
             finally:
                 with suppress(ValueError):
-                    asker.waits.remove(scope)
+                    client.waits.remove(scope)
 
     async def _refresh(self) -> None:
         """Catch up with the state; if the tree has changed, give it a new version and wake those who wait."""
@@ -239,10 +238,12 @@ class MetadataServer:
             if host is None:
                 self._inventory = self._seen = None
                 return
-            if self._seen is None or await self._finish(metadata.has_news(self._seen, state, host.environment_id)):
+            if self._seen is None or await self._finish(
+                metadata.has_tree_changed(self._seen, state, host.environment_id)
+            ):
                 self._inventory, self._version = await self._finish(metadata.take_inventory(state, host)), str(index)
-                self._news.set()
-                self._news = trio.Event()
+                self._changed.set()
+                self._changed = trio.Event()
             self._seen = state
 
     async def _finish(self, steps: Generator[None, None, T]) -> T:
@@ -259,7 +260,7 @@ class MetadataServer:
         body, ends_at = bytearray(), trio.current_time() + SLICE
         async with AsyncExitStack() as held:
             for piece in pieces:
-                if len(body) <= LARGE_ANSWER < len(body) + len(piece):
+                if len(body) <= LARGE_RESPONSE_BYTES < len(body) + len(piece):
                     await held.enter_async_context(self._large)
                 body += piece
                 if len(body) > MAX_ANSWER:
@@ -278,7 +279,7 @@ class MetadataServer:
 def _max_wait(query: dict[str, str]) -> int:
     text = query.get("maxWait", "")
     seconds = int(text) if text.isascii() and text.isdigit() and len(text) < 10 else 0
-    return min(seconds or USUAL_WAIT, LONGEST_WAIT)
+    return min(seconds or DEFAULT_WAIT, LONGEST_WAIT)
 
 
 def _wants_json(request: Request) -> bool:

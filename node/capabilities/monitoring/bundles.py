@@ -1,7 +1,6 @@
-"""Makes a debug bundle: asks all hosts for their logs and figures, and packs them with the state and the findings.
+"""Debug bundles: zip archives of all hosts' logs and metrics, the cluster state and the doctor's findings.
 
-Each host redacts its own part (node.capabilities.monitoring.redaction), so secrets do not even travel.  Needs no
-leader.
+Each host redacts its own files (node.capabilities.monitoring.redaction), so secrets never leave it. Needs no leader.
 """
 
 import io
@@ -23,10 +22,10 @@ from node.runtime.logs import RECENT
 from protocol.messages import Kind
 
 MAX_FILE_BYTES = 512 * 1024
-"""Of each file of a host."""
+"""Size limit of each file that a host contributes."""
 MAX_TOTAL_BYTES = 32 * 1024 * 1024
-"""Of all files of all hosts together, and again of the state."""
-CUT = b"[cut: the bundle has no room for more]\n"
+"""Size limit of all hosts' files together; the state dump has the same limit separately."""
+TRUNCATION_MARK = b"[cut: the bundle has no room for more]\n"
 
 
 class HostFiles(msgspec.Struct, frozen=True):
@@ -41,23 +40,23 @@ class HostFiles(msgspec.Struct, frozen=True):
 BUNDLE = Rpc(Kind.BUNDLE, EMPTY, msgpack_codec(HostFiles), timeout=OWN_TIMEOUT)
 
 
-def cut(lines: Iterable[bytes], limit: int) -> list[bytes]:
+def truncate_lines(lines: Iterable[bytes], limit: int) -> list[bytes]:
     """Return the first lines that fit, and a mark if there were more."""
     kept: list[bytes] = []
     for line in lines:
-        if (limit := limit - len(line)) < len(CUT):
-            return [*kept, CUT]
+        if (limit := limit - len(line)) < len(TRUNCATION_MARK):
+            return [*kept, TRUNCATION_MARK]
         kept.append(line)
     return kept
 
 
 def _fit(content: bytes, limit: int, *, keeps_end: bool = False) -> bytes:
     step = -1 if keeps_end else 1
-    return b"".join(cut(content.splitlines(keepends=True)[::step], limit)[::step])
+    return b"".join(truncate_lines(content.splitlines(keepends=True)[::step], limit)[::step])
 
 
 def _lines(rows: Iterable[object], limit: int) -> bytes:
-    return b"".join(cut((msgspec.json.encode(row) + b"\n" for row in rows), limit))
+    return b"".join(truncate_lines((msgspec.json.encode(row) + b"\n" for row in rows), limit))
 
 
 def _json(value: object) -> bytes:
@@ -66,14 +65,14 @@ def _json(value: object) -> bytes:
 
 @dataclass(slots=True, eq=False)
 class DebugBundles:
-    """Makes bundles, and this host's part of those that others make."""
+    """Creates debug bundles, and serves this host's files to other hosts that create one."""
 
     examiner: ClusterDoctor
     problems: Callable[[], Awaitable[Iterable[Problem]]]
     scrape: Callable[[], Awaitable[bytes]]
     offload: Offload
-    _turn: trio.Lock = field(default_factory=trio.Lock)
-    _own_turn: trio.Lock = field(default_factory=trio.Lock)
+    _bundle_lock: trio.Lock = field(default_factory=trio.Lock)
+    _own_files_lock: trio.Lock = field(default_factory=trio.Lock)
 
     @property
     def part(self) -> Part:
@@ -81,7 +80,7 @@ class DebugBundles:
 
     async def make(self) -> bytes:
         """Return a zip archive; its first file says which hosts are missing."""
-        async with self._turn:
+        async with self._bundle_lock:
             doctor = self.examiner.doctor
             state = doctor.consensus.state
             hosts = [each for each in state.hosts.values() if each.state != "removed"]
@@ -106,7 +105,7 @@ class DebugBundles:
         return fitted
 
     async def _own_files(self) -> HostFiles:
-        async with self._own_turn:
+        async with self._own_files_lock:
             metrics = b"# no figures: Docker or a load balancer does not answer\n"
             with trio.move_on_after(OWN_TIMEOUT / 2):
                 metrics = await self.scrape()

@@ -1,6 +1,6 @@
-"""Has all hosts examine themselves, and then those that have answered examine each other.
+"""Cluster-wide diagnostics for `node doctor`: each host checks itself, then the hosts that responded probe each other.
 
-Needs no leader.  Which pairs are examined, and how findings fold: node.capabilities.monitoring.plan.examination.
+Needs no leader. node.capabilities.monitoring.plan.examination picks the pairs and merges the findings.
 """
 
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
@@ -10,8 +10,8 @@ from typing import Annotated, TypeVar
 import msgspec
 import trio
 
-from node.capabilities.monitoring.doctor import LINK, Doctor, Ways, list_findings
-from node.capabilities.monitoring.plan.examination import Located, Row, fold, locate, plan_pairs, row_of
+from node.capabilities.monitoring.doctor import LINK, Doctor, PairFindings, list_findings
+from node.capabilities.monitoring.plan.examination import LocatedFinding, Row, fold, locate, plan_pairs, row_of
 from node.model import Host
 from node.parts import Part
 from node.peers.rpc import RequestFailedError, Rpc, fan_out, msgpack_codec
@@ -22,12 +22,12 @@ from protocol.messages import Kind
 
 HOSTS_AT_ONCE = 64
 MAX_PEERS = 50
-"""The most pairs of one host: each takes one of the keys for which it answers probes."""
+"""Most peers that one host probes; each uses one of the host's limited number of probe keys."""
 OWN_TIMEOUT = 20.0
 PAIRS_SECONDS = 45.0
 """After this a host reports the pairs that it has finished."""
 ROUND_SECONDS = 55.0
-"""The most that asking all hosts once takes, however many are silent."""
+"""Deadline for one round of requests to all hosts, however many do not respond."""
 
 T = TypeVar("T")
 
@@ -42,7 +42,7 @@ class ExamineReply(msgspec.Struct, frozen=True):
     """The findings of one host."""
 
     own: tuple[Finding, ...] = ()
-    pairs: dict[NodeId, Ways] = {}
+    pairs: dict[NodeId, PairFindings] = {}
     refusal: str = ""
     """Why the host refused the request."""
 
@@ -62,7 +62,7 @@ class ClusterDoctor:
     doctor: Doctor
     more: Callable[[], Sequence[Finding]] = tuple
     """Returns the findings of other parts of this node."""
-    _turn: trio.Lock = field(default_factory=trio.Lock)
+    _lock: trio.Lock = field(default_factory=trio.Lock)
 
     @property
     def part(self) -> Part:
@@ -73,7 +73,7 @@ class ClusterDoctor:
         hosts = {each.id: each for each in self.doctor.consensus.state.hosts.values() if each.state != "removed"}
         if only is not None:
             return await self._examine_one(only, [each for each in hosts.values() if each.id != only.id])
-        async with self._turn:
+        async with self._lock:
             return await self._examine_all(hosts)
 
     async def _examine_one(self, host: Host, others: Sequence[Host]) -> list[Row]:
@@ -81,7 +81,7 @@ class ClusterDoctor:
         if silent:
             return fold([self._explain_silence(host, silent[host.id])])
         if refusal := answers[host.id].refusal:
-            return fold([Located(_explain_refusal(refusal), host.name)])
+            return fold([LocatedFinding(_explain_refusal(refusal), host.name)])
         asked = others[:MAX_PEERS]
         answered, _ = await ask_all([host] if asked else [], lambda host: self._ask(host, asked))
         pairs = answered.get(host.id, ExamineReply()).pairs
@@ -91,17 +91,17 @@ class ClusterDoctor:
 
     async def _examine_all(self, hosts: Mapping[int, Host]) -> list[Row]:
         answers, silent = await ask_all(hosts.values(), self._ask)
-        early = [hosts[number] for number, reply in answers.items() if reply.refusal]
+        refusing = [hosts[number] for number, reply in answers.items() if reply.refusal]
         names, lost = {each.name for each in hosts.values()}, {hosts[number].name for number in silent}
         found = [self._explain_silence(hosts[number], why) for number, why in silent.items()]
-        for each in early:
-            found.append(Located(_explain_refusal(answers.pop(each.id).refusal), each.name))
+        for each in refusing:
+            found.append(LocatedFinding(_explain_refusal(answers.pop(each.id).refusal), each.name))
         for number, reply in answers.items():
             found += locate(hosts[number].name, reply.own, names, lost)
             await trio.lowlevel.checkpoint()
         me = self.doctor.identity().node
         peers = {
-            number: [*(hosts[each] for each in others), *(early if hosts[number].node == me else ())][:MAX_PEERS]
+            number: [*(hosts[each] for each in others), *(refusing if hosts[number].node == me else ())][:MAX_PEERS]
             for number, others in plan_pairs(list(answers)).items()
         }
         examiners = [hosts[number] for number in peers if peers[number]]
@@ -109,19 +109,19 @@ class ClusterDoctor:
         done = [(hosts[at], to, reply.pairs.get(to.node)) for at, reply in replies.items() for to in peers[at]]
         for host, other, ways in done:
             found += _locate_ways(host.name, other.name, ways) if ways else ()
-        count, planned = len(answers) + len(early), sum(map(len, peers.values()))
+        count, planned = len(answers) + len(refusing), sum(map(len, peers.values()))
         left_out = _count_pairs(sum(ways is not None for *_, ways in done), planned, count * (count - 1) // 2)
         return [*fold(found), *(row_of(each, "cluster") for each in left_out)]
 
-    def _explain_silence(self, host: Host, why: str) -> Located:
-        """Blame the edge if gossip still hears the host, and else the host."""
+    def _explain_silence(self, host: Host, why: str) -> LocatedFinding:
+        """Return the finding for an unresponsive host: a broken link if gossip has it alive, else a host failure."""
         member, me = self.doctor.consensus.members.get(host.node), self.doctor.identity().name
         if member is not None and member.status == "alive":
             detail = f"gossip has {host.name} alive, but it does not answer {me}, and is not examined: {why}"
             advice = f"open TCP {host.peer_port} on {host.name} for {me}; run `node doctor` on {host.name}"
-            return Located(Finding(f"{LINK} TCP {host.peer_port}", "fail", detail, advice), me, host.name)
+            return LocatedFinding(Finding(f"{LINK} TCP {host.peer_port}", "fail", detail, advice), me, host.name)
         advice = f"see that the machine and its daemon run, and that TCP and UDP {host.peer_port} are open"
-        return Located(Finding("host", "fail", "does not answer, and is not examined", advice), host.name)
+        return LocatedFinding(Finding("host", "fail", "does not answer, and is not examined", advice), host.name)
 
     async def _ask(self, host: Host, peers: Sequence[Host] = ()) -> ExamineReply:
         request, timeout = ExamineRequest(tuple(each.node for each in peers)), ROUND_SECONDS if peers else OWN_TIMEOUT
@@ -141,10 +141,13 @@ def _explain_refusal(why: str) -> Finding:
     return Finding("own checks", "warn", f"cannot be asked for them: {why}", "run `node doctor` there")
 
 
-def _locate_ways(host: str, other: str, ways: Ways) -> list[Located]:
+def _locate_ways(host: str, other: str, ways: PairFindings) -> list[LocatedFinding]:
     if ways.down is not None:  # The probes fail with it, and say no more.
-        return [Located(ways.down, host, other)]
-    return [*(Located(each, host, other) for each in ways.there), *(Located(each, other, host) for each in ways.back)]
+        return [LocatedFinding(ways.down, host, other)]
+    return [
+        *(LocatedFinding(each, host, other) for each in ways.there),
+        *(LocatedFinding(each, other, host) for each in ways.back),
+    ]
 
 
 def _count_pairs(done: int, planned: int, possible: int) -> list[Finding]:

@@ -1,6 +1,7 @@
-"""The doctor's checks from a container's place on the bridge: its DNS server, and the bridges of other hosts.
+"""Network checks of `node doctor` from a container's point of view: DNS, and reaching other hosts' containers.
 
-node.network.overlay.bridge_probe sends the packets.  Where that cannot be done, a warning says so.
+A stand-in (node.network.overlay.bridge_probe) attaches to the bridge like a container and sends the packets. Where that
+is impossible, the finding is a warning.
 """
 
 from collections.abc import Awaitable, Callable, Sequence
@@ -11,7 +12,7 @@ import trio
 
 from dns.control import LISTEN
 from node.model import Container, Host, State
-from node.network.names.self_check import ask_names
+from node.network.names.self_check import check_dns_server
 from node.plan.host.bridge_frames import pick_probe_address
 from node.plan.host.firewall_advice import Firewall, advise_bridge
 from node.plan.host.overlay_model import TUNNELS
@@ -38,8 +39,8 @@ class StandIn(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class ContainerPath:
-    """Makes findings from what the stand-in hears."""
+class ContainerPathChecker:
+    """Runs the container network checks through the stand-in, and reports them as findings."""
 
     stand_in: StandIn
     state: Callable[[], State]
@@ -58,7 +59,7 @@ class ContainerPath:
 
     async def ask_names(self) -> Finding:
         """Ask the DNS server from the bridge."""
-        found = await ask_names(LISTEN, timeout=TIMEOUT, ask=self.stand_in.ask)
+        found = await check_dns_server(LISTEN, timeout=TIMEOUT, ask=self.stand_in.ask)
         if found.ok:
             return Finding("names", "ok", f"{found.detail}, asked from {self.stand_in.bridge}")
         detail = f"for containers, {found.detail}; the host itself gets answers"

@@ -15,7 +15,7 @@ import trio
 
 from node.auth.ring import ring_of
 from node.capabilities.monitoring import container_path
-from node.capabilities.monitoring.container_path import ContainerPath
+from node.capabilities.monitoring.container_path import ContainerPathChecker
 from node.capabilities.monitoring.plan.examination import TUNNEL
 from node.consensus.driver import Consensus, Transport
 from node.membership.host_support import check_capabilities
@@ -23,7 +23,7 @@ from node.membership.preflight import (
     ProbeTarget,
     ask_docker,
     check_certificate,
-    merge_ways,
+    merge_directions,
     no_firewall,
     probe_orchestrator,
     probe_pair,
@@ -68,8 +68,8 @@ class ProbeReply(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     clock: float
 
 
-class Ways(msgspec.Struct, frozen=True):
-    """The findings on the way to another host, and on the way back."""
+class PairFindings(msgspec.Struct, frozen=True):
+    """The findings for the network path to another host (`there`) and from it (`back`)."""
 
     there: tuple[Finding, ...] = ()
     back: tuple[Finding, ...] = ()
@@ -79,12 +79,12 @@ class Ways(msgspec.Struct, frozen=True):
 
 PROBE = Rpc(Kind.PROBE, msgpack_codec(ProbeRequest), msgpack_codec(ProbeReply), timeout=PAIR_TIMEOUT)
 PROBE_BRIDGE = Rpc(Kind.PROBE_BRIDGE, EMPTY, msgpack_codec(ProbeReply), timeout=PAIR_TIMEOUT)
-"""Has a host send from its bridge to the caller's.  A success, too, has that host's advice, for the way back."""
+"""Has a host probe the caller's bridge. Even a success carries that host's firewall advice, for the reverse path."""
 
 
 @dataclass(slots=True, eq=False)
 class Doctor:
-    """Examines this host, and answers the doctors of others."""
+    """Runs this host's checks for `node doctor`, and responds to the probes of other hosts."""
 
     identity: Callable[[], Identity]
     consensus: Consensus
@@ -100,8 +100,8 @@ class Doctor:
     """Asks this host's DNS server a question, from the host itself."""
     part_alarms: Callable[[], Sequence[str]] = tuple
     """Returns the failing parts of this daemon."""
-    path: ContainerPath | None = None
-    """None without an overlay."""
+    path: ContainerPathChecker | None = None
+    """Checks of the container network; None without an overlay."""
     describe_firewall: Callable[[], Awaitable[tuple[Finding, ...]]] = no_firewall
     _limit: trio.CapacityLimiter = field(default_factory=lambda: trio.CapacityLimiter(PAIRS_AT_ONCE))
     _nonce: tuple[float, bytes] | None = None
@@ -114,10 +114,10 @@ class Doctor:
         me = self.identity().node
         return [each for each in self.consensus.state.hosts.values() if each.state != "removed" and each.node != me]
 
-    async def examine_pairs(self, hosts: Iterable[Host], seconds: float) -> dict[NodeId, Ways]:
-        """Return the findings on the paths to those of the hosts for which the time is enough."""
+    async def examine_pairs(self, hosts: Iterable[Host], seconds: float) -> dict[NodeId, PairFindings]:
+        """Probe the paths to `hosts`, and return the findings of the pairs that finish within `seconds`."""
         firewall = await self.describe_firewall()
-        found: dict[NodeId, Ways] = {}
+        found: dict[NodeId, PairFindings] = {}
 
         async def one(host: Host) -> None:
             async with self._limit:
@@ -193,14 +193,14 @@ class Doctor:
         """Return a finding for each host that reports a problem with Docker, this one only if it has no finding yet."""
         me, findings = self.identity().node, []
         for host in hosts_without_engine(self.consensus.state):
-            said = explain_engine(host)
-            if said is not None and not (is_own_known and host.node == me):
-                findings.append(Finding(f"{host.name}: docker", "fail", *said))
+            explanation = explain_engine(host)
+            if explanation is not None and not (is_own_known and host.node == me):
+                findings.append(Finding(f"{host.name}: docker", "fail", *explanation))
         return findings
 
     def _examine_consensus(self) -> Finding:
         view, loop = self.consensus.consensus, self.consensus.crash_loop
-        if loop.bars():
+        if loop.is_blocking():
             return Finding("log entry", "fail", loop.detail, loop.advice)
         if (why := self.consensus.why_disk_fails) is not None:
             return Finding("disk", "fail", why[:1000], "then the node goes on by itself")
@@ -238,7 +238,7 @@ class Doctor:
                 findings.append(Finding(TUNNEL + name, "ok", f"handshake {peer.handshake_age:.0f} s ago"))
         return findings
 
-    async def _examine_pair(self, host: Host, firewall: tuple[Finding, ...]) -> Ways:
+    async def _examine_pair(self, host: Host, firewall: tuple[Finding, ...]) -> PairFindings:
         # A pair keeps its nonce for a while, since a host answers probes for only so many keys at a time.
         if self._nonce is None or trio.current_time() > self._nonce[0]:
             self._nonce = trio.current_time() + PROBE_SECONDS, secrets.token_bytes(NONCE_BYTES)
@@ -250,7 +250,7 @@ class Doctor:
         except RpcError as error:
             advice = f"is its daemon running, and TCP {host.peer_port} open between both?"
             mine = await probe_pair(self.identity().name, self._target(host), key)
-            return Ways(mine.findings, down=Finding(LINK, "fail", describe_error(error)[:1000], advice))
+            return PairFindings(mine.findings, down=Finding(LINK, "fail", describe_error(error)[:1000], advice))
         skew = abs(reply.clock - self.now())
         mine = await probe_pair(self.identity().name, self._target(host), key)
         clock = Finding("clock", "ok" if skew < 5 else "warn", f"{skew:.1f} s apart", "run a time service on both")
@@ -258,7 +258,7 @@ class Doctor:
         there = advise_ports((*mine.findings, *await self._examine_orchestrator(host)), reply.findings, host.name)
         back = advise_ports(ports, firewall, self.identity().name)
         path = await self._examine_path(host)
-        return Ways((*there, *path.there, clock), (*back, *path.back))
+        return PairFindings((*there, *path.there, clock), (*back, *path.back))
 
     async def _examine_orchestrator(self, host: Host) -> list[Finding]:
         if (me := self._me_as_neighbour(host)) is None:
@@ -266,26 +266,26 @@ class Doctor:
         environment = self.consensus.state.environments[me.environment_id]
         return await probe_orchestrator(me.name, host, environment.orchestration)
 
-    async def _examine_path(self, host: Host) -> Ways:
+    async def _examine_path(self, host: Host) -> PairFindings:
         """Have a host send to this one's bridge, and then send to its.  A failure gets the advice of both hosts."""
         me = self._me_as_neighbour(host)
         if self.path is None or me is None or await self.path.prepare(me) is not None:
-            return Ways()
+            return PairFindings()
         try:
             reply = await PROBE_BRIDGE.call(self.transport, host.node, None)
         except RpcError as error:
             why = f"their path is not tried: {describe_error(error)}"
-            return Ways((Finding(container_path.CHECK, "warn", why[:1000]),))
+            return PairFindings((Finding(container_path.CHECK, "warn", why[:1000]),))
         back = next(iter(reply.findings), None)
         if back is None or back.level == "warn":
-            return Ways(reply.findings)
+            return PairFindings(reply.findings)
         there = await self.path.prepare(me) or await self.path.reach(me, host)
         if there.ok and back.ok:
-            return Ways((there,), (msgspec.structs.replace(back, try_=""),))
+            return PairFindings((there,), (msgspec.structs.replace(back, try_=""),))
         ours, theirs = f"on {me.name}: {await self.path.advise()}", f"on {host.name}: {back.try_}"
         ways = ((there, f"{theirs}; else {ours}"), (back, f"{ours}; else {theirs}"))
         there, back = (msgspec.structs.replace(each, try_="" if each.ok else advice[:1000]) for each, advice in ways)
-        return Ways((there,), (back,))
+        return PairFindings((there,), (back,))
 
     def _target(self, host: Host) -> ProbeTarget:
         member = self.consensus.members.get(host.node)
@@ -297,12 +297,12 @@ class Doctor:
         return derive_probe_key(ring_of(self.identity(), self.consensus.state.cluster.key_rotation).first, nonce)
 
 
-def list_findings(hosts: Iterable[Host], pairs: Mapping[NodeId, Ways]) -> list[Finding]:
+def list_findings(hosts: Iterable[Host], pairs: Mapping[NodeId, PairFindings]) -> list[Finding]:
     """Return the findings on one host's pairs, each under the name of the other host."""
     findings = []
     for host in hosts:
-        ways = pairs.get(host.node, Ways())
+        ways = pairs.get(host.node, PairFindings())
         findings += [msgspec.structs.replace(ways.down, check=f"{LINK} to {host.name}")] if ways.down else []
-        merged = merge_ways(ways.there, ways.back)
+        merged = merge_directions(ways.there, ways.back)
         findings += [msgspec.structs.replace(each, check=f"{host.name}: {each.check}") for each in merged]
     return findings

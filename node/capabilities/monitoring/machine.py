@@ -19,12 +19,12 @@ from node.capabilities.monitoring.plan.machine import (
     known_memory,
     read_addresses,
     read_load,
-    read_places,
+    read_mount_points,
     read_processor,
 )
 from node.capabilities.monitoring.plan.usage_history import counters_of_host
 from node.installation.container import IS_IMAGE, on_host
-from node.plan.host.stats import host_row
+from node.plan.host.stats import host_sample
 from node.ports import UsageCounters
 
 SAMPLE_SECONDS = 0.2
@@ -45,7 +45,7 @@ class Hardware(msgspec.Struct, frozen=True):
 
 @dataclass(slots=True, eq=False)
 class Machine:
-    """This machine."""
+    """Reads the local machine's hardware facts and resource usage."""
 
     proc: Path = Path("/proc")
     dev: Path = field(default_factory=lambda: on_host("/dev"))
@@ -65,7 +65,7 @@ class Machine:
     def read_counters(self) -> UsageCounters:
         """Return what the machine has used since its start; blocks."""
         stat, memory, net, disks = (self._read(name) for name in ("stat", "meminfo", "net/dev", "diskstats"))
-        return counters_of_host(host_row(stat, memory, net, disks, ""))
+        return counters_of_host(host_sample(stat, memory, net, disks, ""))
 
     def _read_hardware(self) -> Hardware:
         if self._processor is None:
@@ -88,9 +88,9 @@ class Machine:
     def _read_usage(self) -> Usage:
         before = self._sample
         if before is None or not SAMPLE_SECONDS <= time.monotonic() - before[0] <= SAMPLE_AGE:
-            before = self._look_at_cores()
+            before = self._sample_cores()
             time.sleep(SAMPLE_SECONDS)
-        now = self._sample = self._look_at_cores()
+        now = self._sample = self._sample_cores()
         return Usage(
             load=read_load(self._read("loadavg")),
             cores=core_shares(before[1], now[1], now[0] - before[0]),
@@ -98,14 +98,14 @@ class Machine:
             disks=self._spaces(),
         )
 
-    def _look_at_cores(self) -> tuple[float, tuple[int, ...]]:
+    def _sample_cores(self) -> tuple[float, tuple[int, ...]]:
         return time.monotonic(), busy_times(self._read("stat"))
 
     def _spaces(self) -> dict[str, Space]:
         spaces: dict[str, Space] = {}
-        for device, place in read_places(self._read("1/mounts" if IS_IMAGE else "mounts")).items():
+        for device, mount_point in read_mount_points(self._read("1/mounts" if IS_IMAGE else "mounts")).items():
             try:
-                found = os.statvfs(on_host(place))
+                found = os.statvfs(on_host(mount_point))
             except OSError:
                 continue  # Unmounted meanwhile, or hidden under another mount.
             spaces[device] = Space(found.f_blocks * found.f_frsize, found.f_bavail * found.f_frsize)

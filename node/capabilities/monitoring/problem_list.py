@@ -1,4 +1,4 @@
-"""This node's list of problems: worked out when someone asks, with pauses, and shared by all who ask."""
+"""Cache of the cluster's problem list: computed on demand without blocking the event loop, shared by all callers."""
 
 from collections.abc import Callable, Collection, Iterator, Sequence
 
@@ -15,7 +15,7 @@ from protocol.errors import ProtocolError
 from protocol.ids import NodeId
 from protocol.pki import certificate_from_der
 
-KEPT_MS = 10_000
+CACHE_TTL_MS = 10_000
 """How long the list holds while nothing changes: some problems begin and end by the clock."""
 
 
@@ -30,10 +30,10 @@ class ProblemList:
         view: Callable[[], LocalView],
     ) -> None:
         self._replica, self._now_ms, self._lost, self._view = replica, now_ms, lost, view
-        self._turn = trio.Lock()
-        self._made_of: tuple[State, LocalView, int] | None = None
-        self._ends: dict[str, int | None] = {}
-        """Of the uploaded certificates, by their PEM."""
+        self._lock = trio.Lock()
+        self._cached_inputs: tuple[State, LocalView, int] | None = None
+        self._expiries: dict[str, int | None] = {}
+        """Expiry time of each uploaded certificate, by its PEM."""
         self.latest: Sequence[Problem] = ()
         """What `current` has returned last."""
 
@@ -42,35 +42,35 @@ class ProblemList:
 
     async def current(self) -> Sequence[Problem]:
         """Return the problems, the worst first, each followed by those that it causes."""
-        async with self._turn:
+        async with self._lock:
             state, view, now = self._replica.state, self.local_view(), self._now_ms()
-            old = self._made_of
-            if old is None or old[0] is not state or old[1] != view or not 0 <= now - old[2] < KEPT_MS:
-                await finish(self._work_out(state, view, now))
+            old = self._cached_inputs
+            if old is None or old[0] is not state or old[1] != view or not 0 <= now - old[2] < CACHE_TTL_MS:
+                await finish(self._compute(state, view, now))
             return self.latest
 
-    def _work_out(self, state: State, view: LocalView, now: int) -> Iterator[None]:
+    def _compute(self, state: State, view: LocalView, now: int) -> Iterator[None]:
         rows = [row for row in state.certificates.values() if row.removed is None]
         for row in rows:
-            if row.cert not in self._ends:
-                self._ends[row.cert] = _certificate_ends(row.cert)
+            if row.cert not in self._expiries:
+                self._expiries[row.cert] = _certificate_expiry(row.cert)
                 yield
-        self._ends = {row.cert: self._ends[row.cert] for row in rows}
-        ends = {row.id: end for row in rows if (end := self._ends[row.cert]) is not None}
+        self._expiries = {row.cert: self._expiries[row.cert] for row in rows}
+        ends = {row.id: end for row in rows if (end := self._expiries[row.cert]) is not None}
         self.latest = yield from find_problems(
-            state, replace(view, certificate_ends=ends, ca_ends=_ca_ends(state)), now
+            state, replace(view, certificate_ends=ends, ca_ends=_ca_expiry(state)), now
         )
-        self._made_of = state, view, now
+        self._cached_inputs = state, view, now
 
 
-def _certificate_ends(cert: str) -> int | None:
+def _certificate_expiry(cert: str) -> int | None:
     try:
         return int(describe(cert).ends.timestamp() * 1000)
     except BadCertificate:
         return None  # The host that accepted it may run a release with other rules.
 
 
-def _ca_ends(state: State) -> int | None:
+def _ca_expiry(state: State) -> int | None:
     try:
         return int(certificate_from_der(state.cluster.ca).not_valid_after_utc.timestamp() * 1000)
     except ProtocolError:

@@ -1,6 +1,7 @@
-"""Tells the cluster what only this host sees to be wrong, and as the leader notes when undated problems began.
+"""Publishes this host's alarms (problems that only it can see) to the cluster state.
 
-It writes only when that changes, and within a budget, so that an alarm that comes and goes cannot fill the log.
+On the leader it also records the onsets: the start times of problems that no row dates. It writes only on change and
+under a rate limit, so that a flapping alarm cannot fill the Raft log.
 """
 
 import logging
@@ -28,17 +29,18 @@ from node.ports import Unavailable
 from protocol.ids import NodeId
 from protocol.pki import Certificate
 
-LOOK_EVERY = 5.0
+POLL_INTERVAL = 5.0
 LASTING_MS = 9000
 """Connections that fail for less are no alarm: hosts restart, and programs take a moment to listen."""
 MAX_WRITES, WRITES_SPAN = 30, 600.0
-"""Writes of one host in so many seconds.  Figures that change in a text are written once in that time."""
+"""Rate limit: writes per host in so many seconds. An alarm in which only numbers change is written once per span."""
 MAX_PROBED_PORTS, MAX_PROBED_TARGETS = 8, 3
-"""In one look, and for one port."""
+"""Most ports probed per poll, and most targets probed per port."""
 
 log = logging.getLogger(__name__)
 
 ServicePort = tuple[int, int]
+"""A service id and a port number."""
 
 
 @dataclass(slots=True, eq=False)
@@ -51,22 +53,23 @@ class TargetProbes:
     targets: Callable[[], Awaitable[Sequence[TargetStatus]]]
     check: Callable[[str, HealthCheck], Awaitable[str | None]]
     _tried: dict[ServicePort, tuple[object, bool]] = field(default_factory=dict)
-    """What its targets were like then, and whether all refused; the one that was tried last is at the end."""
+    """By port: its targets' status at the last probe, and whether all refused. Least recently probed first."""
 
     async def refusing(self) -> list[ServicePort]:
+        """Probe the ports that are due, and return all whose targets refuse connections."""
         ports: dict[ServicePort, list[TargetStatus]] = {}
         for each in await self.targets():
             if each.service_id:
                 ports.setdefault((each.service_id, int(each.target.rpartition(":")[2])), []).append(each)
         tried = self._tried = {port: result for port, result in self._tried.items() if port in ports}
-        looks = {port: {(each.target, each.state, each.errors) for each in rows} for port, rows in ports.items()}
-        again = (port for port in tried if tried[port] != (looks[port], False))
+        statuses = {port: {(each.target, each.state, each.errors) for each in rows} for port, rows in ports.items()}
+        again = (port for port in tried if tried[port] != (statuses[port], False))
         async with trio.open_nursery() as nursery:
             for port in [*(ports.keys() - tried.keys()), *again][:MAX_PROBED_PORTS]:
-                nursery.start_soon(self._try, port, ports[port], looks[port])
+                nursery.start_soon(self._probe, port, ports[port], statuses[port])
         return sorted(port for port, (_, refuses) in tried.items() if refuses)
 
-    async def _try(self, port: ServicePort, targets: Sequence[TargetStatus], look: object) -> None:
+    async def _probe(self, port: ServicePort, targets: Sequence[TargetStatus], status: object) -> None:
         refuses = True
         for each in sorted(targets, key=lambda each: -each.requests)[:MAX_PROBED_TARGETS]:
             if not each.container_id:  # Outside the cluster: only HAProxy connects there.
@@ -74,7 +77,7 @@ class TargetProbes:
             elif refuses:
                 refuses = await self.check(each.target.rpartition(":")[0], HealthCheck(port=port[1])) is not None
         self._tried.pop(port, None)
-        self._tried[port] = look, refuses
+        self._tried[port] = status, refuses
 
 
 def _identity(alarm: HostAlarm) -> tuple[object, ...]:
@@ -83,7 +86,7 @@ def _identity(alarm: HostAlarm) -> tuple[object, ...]:
 
 @dataclass(slots=True, eq=False)
 class ProblemReporter:
-    """Keeps this host's `alarms` true, and while it leads, the cluster's `onsets`."""
+    """Keeps this host's `alarms` in the state up to date and, on the leader, the cluster's `onsets`."""
 
     me: NodeId
     consensus: Consensus
@@ -92,11 +95,11 @@ class ProblemReporter:
     unconnected: Callable[[], Iterable[NodeId]] = tuple
     """The nodes to which this one wants a connection and has none."""
     certificates: Callable[[], dict[str, Certificate | None]] = dict
-    """This host's, by what people call them."""
+    """Returns this host's certificates, by display name."""
     probes: TargetProbes | None = None
     _began: dict[tuple[object, ...], int] = field(default_factory=dict)
     _connections: Sequence[HostAlarm] | None = None
-    """None before the first look."""
+    """Alarms about failing connections; None before the first poll."""
     _onsets: dict[str, int] = field(default_factory=dict)
     _writes: deque[float] = field(default_factory=lambda: deque([-inf] * MAX_WRITES, MAX_WRITES))
 
@@ -114,7 +117,7 @@ class ProblemReporter:
         )
 
     def _alarms(self) -> tuple[HostAlarm, ...]:
-        """What was reported before a restart keeps its time."""
+        """Return this host's current alarms. One that was reported before a restart keeps its start time."""
         host, now = host_of_node(self.consensus.state, self.me), self.now_ms()
         stored = {_identity(each): each for each in host.alarms} if host else {}
         found = [HostAlarm(kind="alarm", text=text[:MAX_ALARM_TEXT]) for text in self.part_alarms()]
@@ -135,14 +138,14 @@ class ProblemReporter:
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         task_status.started()
         while True:
-            await trio.sleep(LOOK_EVERY)
+            await trio.sleep(POLL_INTERVAL)
             self._connections = await self._find_failing_connections()
             state, view = self.consensus.state, self.view()
             undated = undated_problems(state, view, self.now_ms())
             self._onsets = {each.key: each.since for each in islice(undated, MAX_ONSETS)}
             if self.consensus.leads_currently and self._onsets.keys() != state.cluster.onsets.keys():
                 await self._write(NoteOnsets(onsets=self._onsets))
-            if (host := host_of_node(state, self.me)) is not None and self._is_news(host, view.alarms):
+            if (host := host_of_node(state, self.me)) is not None and self._should_report(host, view.alarms):
                 await self._write(ReportAlarms(node=self.me, alarms=view.alarms))
 
     async def _find_failing_connections(self) -> list[HostAlarm]:
@@ -155,7 +158,7 @@ class ProblemReporter:
             *(HostAlarm(kind="targets-refuse", about=service, port=port) for service, port in refusing),
         ]
 
-    def _is_news(self, host: Host, alarms: Sequence[HostAlarm]) -> bool:
+    def _should_report(self, host: Host, alarms: Sequence[HostAlarm]) -> bool:
         if {*map(_identity, alarms)} != {*map(_identity, host.alarms)}:
             return True
         return {*alarms} != {*host.alarms} and trio.current_time() >= self._writes[-1] + WRITES_SPAN

@@ -1,7 +1,7 @@
-"""What a debug bundle may contain.  Pure.
+"""Redacts the state, logs and findings that go into a debug bundle. Pure.
 
-Everything here is an allow-list: a new field, log line or check shows no text until it is named here.  Free texts are
-never kept, since errors of Docker and of other servers quote what users gave them.
+Everything here is an allow-list: a new field, log line or check shows no text until it is named here. Free text is
+never kept, since errors of Docker and of other servers quote user input.
 """
 
 from collections.abc import Collection, Iterator, Mapping
@@ -18,7 +18,7 @@ from node.runtime.logs import RecentLine
 
 REDACTED = "[redacted]"
 MAX_ROWS = 5000
-"""Of each table, the newest."""
+"""Most rows included per table; the newest are taken."""
 KEPT_TEXTS: Mapping[str, str] = {
     "AuditRow": "event resource_type",
     "Cluster": "id overlay_network",
@@ -43,7 +43,7 @@ KEPT_CHECKS = (
     "peer ", "overlay port", "orchestrator port", "path MTU", "clock", "containers", "tunnel", "host", "leader",
     "certificate", "own checks", "pairs",
 )  # fmt: skip
-"""How the doctor's checks begin whose failures quote nothing but names, addresses and the network's errors."""
+"""Name prefixes of the doctor's checks whose failures quote only names, addresses and network errors."""
 _KEPT_WORDS = ("alive", "suspect", "dead", "left", "leader", "follower", "candidate", "voter", "learner")
 _KEPT_ACTIONS = ("create", "start", "stop", "restart", "remove")
 
@@ -110,7 +110,7 @@ def _keep_known(text: str, known: Collection[str]) -> str:
 
 
 def redact_line(line: RecentLine, known: Collection[str]) -> str:
-    """Return a line of the log with its own sentence, its numbers, and the known words of its values."""
+    """Format a log line, keeping its template and numbers, and redacting all words of its arguments not in `known`."""
     values = tuple(_keep_known(each, known) if isinstance(each, str) else each for each in line.values)
     try:
         message = line.template % values if values else line.template

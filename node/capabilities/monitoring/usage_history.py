@@ -43,16 +43,16 @@ USAGE_HISTORY = Rpc(
 
 @dataclass(slots=True, eq=False)
 class UsageHistory:
-    """The rings of this host, and the way to those of the others."""
+    """Records this host's usage samples on disk, and queries the samples of other hosts."""
 
     me: NodeId
     replica: HasState
     engine: Engine
     link: PeerClient
     read_host: Callable[[], UsageCounters]
-    """Blocks."""
+    """Reads the host's counters; blocking."""
     folder: Path | None
-    """None: nothing is kept."""
+    """Where samples are stored; None disables recording."""
     now_ms: Callable[[], int]
     offload: Offload = trio.to_thread.run_sync
     _latest: UsageReading | None = None
@@ -77,7 +77,7 @@ class UsageHistory:
                 if time % step == 0:
                     # Otherwise the clock was set, or the host has slept.
                     if FRESH_MS <= reading.at - before[period].at <= 2000 * step:
-                        await self.offload(self._keep, period, time, before[period], reading)
+                        await self.offload(self._store, period, time, before[period], reading)
                     before[period] = reading
 
     async def measure(self) -> UsageReading:
@@ -91,7 +91,7 @@ class UsageHistory:
                 self._latest = UsageReading(now, await self.offload(self.read_host), containers)
             return self._latest
 
-    def _keep(self, period: Period, time: int, before: UsageReading, reading: UsageReading) -> None:
+    def _store(self, period: Period, time: int, before: UsageReading, reading: UsageReading) -> None:
         assert self.folder is not None
         try:
             UsageRing(self.folder, period).write(time, used_between(before, reading))

@@ -18,7 +18,7 @@ _STEP = msgspec.msgpack.Decoder(tuple[int, dict[str, bytes]])
 
 @dataclass(frozen=True, slots=True)
 class UsageRing:
-    """Times are in seconds since the epoch."""
+    """On-disk ring buffer of one period's resource usage samples. Times are in seconds since the epoch."""
 
     folder: Path
     period: Period

@@ -1,4 +1,4 @@
-"""Checks a joining host for the Kubernetes or Swarm of its environment; a member names that in the pre-flight."""
+"""Pre-flight checks that a joining host can run its environment's Kubernetes or Swarm; a cluster member names which."""
 
 from collections.abc import Iterable
 from functools import partial
@@ -36,7 +36,7 @@ async def check_for(choice: str, overlay_network: str) -> tuple[Finding, ...]:
 
 
 def check_swarm(local: LocalSwarm) -> list[Finding]:
-    """Only the keeper can tell whether a swarm that Docker is in is the environment's, so that is a warning."""
+    """Check that this Docker can join a swarm. Being in one is only a warning: it may be the environment's own."""
     if local.has_live_restore:
         return [Finding("Swarm", "fail", *LIVE_RESTORE.split(": ", 1))]
     if local.state != "inactive":

@@ -1,6 +1,6 @@
-"""What node.capabilities.orchestrators.part needs of an orchestrator on one host, and what it gives it.
+"""The interface of a keeper: the reconciler that runs one orchestrator (Kubernetes or Swarm) on one host.
 
-Each orchestrator has a module `keeper` with a function `make_keeper(outside: KeeperOutside) -> Keeper`.
+node.capabilities.orchestrators.part drives it. Each orchestrator has a module `keeper` with a function `make_keeper`.
 """
 
 from collections.abc import Awaitable, Callable
@@ -13,21 +13,20 @@ from typing import Protocol
 from node.model import Host, OrchestratorStatus, State
 from node.ports import Connection, Offload, Replica, StreamingEngine
 
-ABOUT_SNAPSHOTS = b"snapshots "
-"""Begins the questions that a host answers without a keeper: see
-node.capabilities.orchestrators.kubernetes.snapshots."""
+SNAPSHOT_REQUEST_PREFIX = b"snapshots "
+"""Prefix of the requests for etcd snapshots, which a host serves without a keeper; see `kubernetes.snapshots`."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class KeeperOutside:
-    """All that a keeper takes from its node."""
+class KeeperDependencies:
+    """The services and settings that the node provides to a keeper."""
 
     replica: Replica
     engine: StreamingEngine
     folder: Path
-    """The keeper's own, readable by root only; it is deleted after `remove`."""
+    """The keeper's private directory, readable by root only; it is deleted after `Keeper.remove`."""
     ask: Callable[[Host, bytes], Awaitable[bytes]]
-    """Returns what `answer` says on a host of the environment; raises OrchestratorError."""
+    """Calls `Keeper.answer` on a host of the environment and returns the response; raises OrchestratorError."""
     seal_private: bytes = field(repr=False)
     now_ms: Callable[[], int]
     rng: Random
@@ -40,10 +39,10 @@ class Keeper(Protocol):
     """Keeps one orchestrator alive on this host.  Each call may raise OrchestratorError or EngineError."""
 
     async def step(self, state: State, host: Host) -> OrchestratorStatus:
-        """Look at everything, and act on the difference.
+        """Reconcile once, and return the orchestrator's status on this host.
 
-        Called after changes of environments and hosts, and on a timer; also with a stale or a paused state.  It is
-        cancelled when the host leaves.  A drain counts as done once the phase is not `starting`, and `node leave` waits
+        Called after changes of environments and hosts, and on a timer; also with a stale or a paused state. It is
+        cancelled when the host leaves. A drain counts as done once the phase is not `starting`, and `node leave` waits
         until an inactive host has given up `is_control`.
         """
 
@@ -54,7 +53,7 @@ class Keeper(Protocol):
         """
 
     async def answer(self, asker: Host, payload: bytes) -> bytes:
-        """Answer `KeeperOutside.ask` or the API of any host of the cluster; `payload` is untrusted."""
+        """Handle a request from a keeper or from the API of any host of the cluster; `payload` is untrusted."""
 
     async def contents(self) -> list[str]:
         """Name what users have in the orchestrator, and would lose with it: `service web`, `secret shop/db`.

@@ -1,6 +1,7 @@
-"""Runs the keeper of the orchestrator that this host's environment has chosen, and reports how it stands.
+"""Runs the keeper (per-host reconciler) of the environment's orchestrator, Kubernetes or Swarm, and reports its status.
 
-Level-triggered.  A file says for which choice the host was set up; after another choice that is taken away first.
+Level-triggered. A file records which choice the host was set up for; when the choice changes, the old orchestrator is
+removed first.
 """
 
 import importlib
@@ -20,7 +21,7 @@ import msgspec
 import trio
 from msgspec.structs import replace
 
-from node.capabilities.orchestrators.keeper import ABOUT_SNAPSHOTS, Keeper, KeeperOutside
+from node.capabilities.orchestrators.keeper import SNAPSHOT_REQUEST_PREFIX, Keeper, KeeperDependencies
 from node.commands import ReportOrchestrator
 from node.consensus.driver import Consensus
 from node.model import MAX_STATUS_MESSAGE, Host, OrchestratorStatus, RefusedError, State, host_of_node
@@ -34,18 +35,18 @@ from node.store.files import write_private
 from protocol.ids import NodeId
 from protocol.messages import Kind
 
-EVERY = {"starting": 0.5, "ready": 3.0, "problem": 3.0}
+STEP_INTERVALS = {"starting": 0.5, "ready": 3.0, "problem": 3.0}
 """Seconds between steps, by phase."""
-SOONEST, SHARE_OF_CALM = 0.1, 0.25
-"""One change brings the next: after a new status, steps are apart by this share of the time since."""
+MIN_STEP_INTERVAL, BACKOFF_FRACTION = 0.1, 0.25
+"""Changes come in bursts, so the interval between steps is this fraction of the time since the last status change."""
 IDLE = 600.0
 STEP_TIMEOUT = 600.0
 REMOVE_TIMEOUT = 120.0
 FOLDER = "orchestrator"
-"""In the data folder."""
+"""Name of the keeper's folder within the data folder."""
 ASK_TIMEOUT = 60.0
 CONTENTS = b"contents"
-"""A question that is not for `Keeper.answer`."""
+"""The request that is routed to `Keeper.contents` instead of `Keeper.answer`."""
 CONTENTS_TIMEOUT = 20.0
 MAX_CONTENTS = 20
 
@@ -56,7 +57,7 @@ ASK_KEEPER = Rpc(Kind.ORCHESTRATOR, BYTES, BYTES, timeout=ASK_TIMEOUT, errors=(O
 """Carries the messages of a keeper, which has its own formats and is loaded only when it is used."""
 
 
-def _import_keeper(name: str, outside: KeeperOutside) -> Keeper:
+def _import_keeper(name: str, outside: KeeperDependencies) -> Keeper:
     keeper: Keeper = importlib.import_module(f"node.capabilities.orchestrators.{name}.keeper").make_keeper(outside)
     return keeper
 
@@ -74,7 +75,7 @@ class Orchestrator:
     now_ms: Callable[[], int]
     rng: Random
     offload: Offload
-    make_keeper: Callable[[str, KeeperOutside], Keeper] = _import_keeper
+    make_keeper: Callable[[str, KeeperDependencies], Keeper] = _import_keeper
     _keeper: Keeper | None = None
     _choice: str | None = None
     """What this host is set up for; None until the file is read."""
@@ -94,7 +95,7 @@ class Orchestrator:
         )
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Keep until cancelled."""
+        """Step the keeper and report its status until cancelled."""
         task_status.started()
         changed_at = -inf
         while True:
@@ -104,14 +105,14 @@ class Orchestrator:
                 status, self._stepping = None, trio.CancelScope()
                 with self._stepping:
                     status = None if host is None else await self._step(state, host)
-            wait = IDLE if status is None else EVERY[status.phase]
+            wait = IDLE if status is None else STEP_INTERVALS[status.phase]
             if host is not None and not self._has_left and status != host.orchestrator:
-                wait = min(wait, EVERY["problem"])
+                wait = min(wait, STEP_INTERVALS["problem"])
                 with suppress(RefusedError, Unavailable):
                     await self.consensus.submit(ReportOrchestrator(node=self.me, status=status), timeout=3.0)
                     changed_at = trio.current_time()
             if status is not None and status.phase != "problem":
-                wait = min(wait, max(SOONEST, SHARE_OF_CALM * (trio.current_time() - changed_at)))
+                wait = min(wait, max(MIN_STEP_INTERVAL, BACKOFF_FRACTION * (trio.current_time() - changed_at)))
             await self._wakeup.wait(at_most=wait, apart=0.1)
 
     async def remove_all(self) -> None:
@@ -125,7 +126,7 @@ class Orchestrator:
                 raise EngineError("failed", str(first_error(errors))) from None
 
     async def ask(self, host: Host, payload: bytes) -> bytes:
-        """Return the answer of a host's keeper; raises OrchestratorError."""
+        """Send a request to a host's keeper and return the response; raises OrchestratorError."""
         try:
             return await ASK_KEEPER.call(self.link, host.node, payload)
         except RpcError as error:
@@ -149,7 +150,7 @@ class Orchestrator:
 
     def connect(self, name: str) -> AbstractAsyncContextManager[Connection]:
         """Connect to the orchestrator's API; raises OrchestratorError or EngineError."""
-        # A request that was judged for one API must never reach the other.
+        # A request that was authorized for one API must never reach the other.
         if (self._choice or "").partition(" ")[0] != name:
             raise OrchestratorError(f"{name[:20]} is not set up on this host yet")
         return self._running().connect()
@@ -157,10 +158,10 @@ class Orchestrator:
     async def _handle_request(self, caller: PeerCaller, payload: bytes) -> bytes:
         if payload == CONTENTS:
             return msgspec.json.encode((await self._running().contents())[:MAX_CONTENTS])
-        if payload.startswith(ABOUT_SNAPSHOTS):
-            from node.capabilities.orchestrators.kubernetes.snapshots import answer_from_disk
+        if payload.startswith(SNAPSHOT_REQUEST_PREFIX):
+            from node.capabilities.orchestrators.kubernetes.snapshots import handle_snapshot_request
 
-            return cast(bytes, await self.offload(answer_from_disk, self.folder, payload))
+            return cast(bytes, await self.offload(handle_snapshot_request, self.folder, payload))
         return await self._running().answer(caller.host(self.consensus.state), payload)
 
     def _running(self) -> Keeper:
@@ -217,7 +218,7 @@ class Orchestrator:
 
     def _load(self, choice: str) -> Keeper:
         if self._keeper is None:
-            outside = KeeperOutside(
+            outside = KeeperDependencies(
                 replica=self.consensus,
                 engine=self.engine,
                 folder=self.folder,

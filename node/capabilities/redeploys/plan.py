@@ -11,16 +11,16 @@ import msgspec
 from node.commands import AdvanceRedeploy, CreatePullTask, FinishUpgrade, UpgradeService
 from node.model import ImageBuild, PullTask, Redeploy, RedeployStatus, RedeployStep, Service, Stack, State, UsualPace
 from node.state.service_kinds import runs_containers
-from node.state.service_states import STAGES, rolls_back_well
+from node.state.service_states import STATE_TRAITS, is_rollback_progressing
 from node.state.tables.redeploys import next_number
 
-APART_MS = 3000
-"""Between two redeploys of a stack, so that callers can flood neither the log nor a registry."""
+MIN_GAP_MS = 3000
+"""Least time between two redeploys of a stack, so that callers can flood neither the Raft log nor a registry."""
 LONGEST_MS = 3_600_000
 INTERVAL_MS = 1000
 ROLL_BACK_AFTER_MS = 300_000
 MONITOR_MS = 5000
-"""These three unless the service has its own: no person watches."""
+"""Like INTERVAL_MS and ROLL_BACK_AFTER_MS, a default for services without their own: redeploys are unattended."""
 
 
 class RedeployMove(msgspec.Struct, frozen=True):
@@ -32,7 +32,7 @@ class RedeployMove(msgspec.Struct, frozen=True):
 
 
 def has_redeploy(stack: Stack) -> bool:
-    """Whether one is asked for or under way."""
+    """Return whether a redeploy of the stack is requested or in progress."""
     is_running = stack.redeploy is not None and stack.redeploy.ended is None
     return stack.state == "active" and (is_running or stack.redeploy_request is not None)
 
@@ -41,7 +41,7 @@ def plan_redeploy(state: State, stack: Stack, now: int, uuid: str) -> AdvanceRed
     """Return the next step of a stack that `has_redeploy`, or None if it has to wait."""
     redeploy = stack.redeploy
     if redeploy is None or redeploy.ended is not None:
-        is_early = redeploy is not None and abs(now - (redeploy.ended or 0)) < APART_MS
+        is_early = redeploy is not None and abs(now - (redeploy.ended or 0)) < MIN_GAP_MS
         return None if is_early else AdvanceRedeploy(id=stack.id, number=next_number(stack))
     services = [row for row in state.services.values() if row.stack_id == stack.id and runs_containers(row)]
     left = [row for row in services if _is_open(redeploy, row)]
@@ -51,8 +51,9 @@ def plan_redeploy(state: State, stack: Stack, now: int, uuid: str) -> AdvanceRed
         return outcome(left[0], "failed", f"not done after {LONGEST_MS // 60_000} minutes: it is {left[0].state}")
     name = f"redeploy {redeploy.number} of {stack.uuid}"
     own = (row for row in state.pull_tasks.values() if row.environment_id == stack.environment_id)
-    pulls = {row.image: row for row in own if row.name == name and row.created >= redeploy.began}  # Anyone names tasks.
-    for row in (row for row in left if str(row.id) not in redeploy.steps and STAGES[row.state].runs):
+    # Names can be forged.
+    pulls = {row.image: row for row in own if row.name == name and row.created >= redeploy.began}
+    for row in (row for row in left if str(row.id) not in redeploy.steps and STATE_TRAITS[row.state].runs):
         for image in (each for each in _tags_of(row) if _needs_pull(pulls.get(each))):
             mode: Literal["all", "cached"] = "all" if image in pulls else "cached"
             pull = CreatePullTask(uuid=uuid, environment_id=row.environment_id, image=image, mode=mode, name=name)
@@ -76,7 +77,7 @@ def _tags_of(row: Service) -> list[str]:
 
 
 def _needs_pull(task: PullTask | None) -> bool:
-    """First the hosts that have the tag pull it; all do if none has it, as after `docker rmi`."""
+    """Return whether to start a pull: first on hosts that have the tag, then on all if none has (`docker rmi`)."""
     if task is None:
         return True
     return task.mode == "cached" and all(each.status == "done" and each.build is None for each in task.hosts)
@@ -87,7 +88,7 @@ def _plan_service(
 ) -> RedeployMove | None:
     if (step := redeploy.steps.get(str(row.id))) is not None:
         return _watch(row, step)
-    if not STAGES[row.state].runs:
+    if not STATE_TRAITS[row.state].runs:
         return outcome(row, "stopped")
     needed = {name.lower() for name in row.depends_on}
     if any(pulls[each].finished is None for each in _tags_of(row)) or any(each.name.lower() in needed for each in left):
@@ -114,7 +115,7 @@ def _failure_of(task: PullTask) -> str | None:
 
 
 def _other_builds(task: PullTask, runs: ImageBuild) -> Iterator[ImageBuild]:
-    """A host whose pull has failed may have an older build."""
+    """Yield the pulled builds that differ from the running one. Hosts whose pull failed may have an older one."""
     found = (each.build for each in task.hosts if each.status == "done" and each.build is not None)
     return (each for each in found if each.digest not in ("", runs.digest) and each.id != runs.id)
 
@@ -124,7 +125,7 @@ def _upgrade(row: Service, builds: dict[str, ImageBuild]) -> RedeployMove | None
         return outcome(row, "failed", f"it is {row.state}: finish that upgrade or roll it back first")
     if row.state == "upgraded":  # Else a rollback would skip the version that runs now.
         return RedeployMove(row, FinishUpgrade(id=row.id))
-    if row.state == "finishing-upgrade" or rolls_back_well(row):
+    if row.state == "finishing-upgrade" or is_rollback_progressing(row):
         return None
     pace = row.pace or UsualPace(interval_ms=INTERVAL_MS)
     command = UpgradeService(
@@ -142,7 +143,7 @@ def _upgrade(row: Service, builds: dict[str, ImageBuild]) -> RedeployMove | None
 
 
 def _watch(row: Service, step: RedeployStep) -> RedeployMove | None:
-    if row.state == "upgrading" or rolls_back_well(row):
+    if row.state == "upgrading" or is_rollback_progressing(row):
         return None
     if row.upgrade_failure or row.version_stamp == step.stamp:
         return outcome(row, "failed", row.upgrade_failure or "the upgrade was rolled back")

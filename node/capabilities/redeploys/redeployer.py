@@ -1,6 +1,7 @@
-"""Carries the redeploys of stacks out while this node leads; node.capabilities.redeploys.plan decides each step.
+"""Executes redeploys (pull a stack's tags again, upgrade what changed) while this node is the leader.
 
-It submits one command at a time, with the rights of who has asked, so that a refusal becomes the service's outcome.
+node.capabilities.redeploys.plan decides each step. Commands are submitted one at a time with the requester's
+permissions, so that a refusal becomes the service's outcome.
 """
 
 import uuid
@@ -19,8 +20,8 @@ from node.parts import Part
 from node.ports import Replica, Unavailable
 from node.runtime.wakeup import Wakeup
 
-LOOK_AGAIN = 0.25
-AT_REST = 60.0
+BUSY_POLL_INTERVAL = 0.25
+IDLE_INTERVAL = 60.0
 
 
 @dataclass(slots=True, eq=False)
@@ -46,7 +47,7 @@ class Redeployer:
                 with suppress(RefusedError, Unavailable):
                     await self._step(stack_id)
                 await trio.lowlevel.checkpoint()
-            await self.wakeup.wait(at_most=LOOK_AGAIN if busy else AT_REST)
+            await self.wakeup.wait(at_most=BUSY_POLL_INTERVAL if busy else IDLE_INTERVAL)
 
     async def _step(self, stack_id: int) -> None:
         state = self.replica.state

@@ -1,8 +1,8 @@
-"""This host's part in an upgrade of Corral itself: installs the release, restarts on its turn, and reports.
+"""Upgrades Corral itself on this host: installs the release, restarts on its turn, and reports the result.
 
-Level-triggered; node.capabilities.self_upgrade.plan decides.  `current` moves only when the new release has run here
-for a while, so
-until then each start, also after a power loss, is one of the old release.  node.installation.trial does the restart.
+Level-triggered; node.capabilities.self_upgrade.plan decides. `current` is switched only after the new release has run
+here for a while; until then every start, even after a power loss, runs the old release. node.installation.trial does
+the restart.
 """
 
 import logging
@@ -19,7 +19,7 @@ import trio
 from node.capabilities.self_upgrade.plan import UpgradeStep, plan_own_upgrade
 from node.capabilities.self_upgrade.wheel_store import WHEEL_PART, WheelStore
 from node.commands import ReportHostUpgrade
-from node.installation.layout import INSTALLED_BY, InstallDir, find_place, installed_by
+from node.installation.layout import INSTALLED_BY, InstallDir, find_install_dir, installed_by
 from node.installation.releases import InstallError, install_release
 from node.installation.trial import Trial
 from node.model import ClusterUpgrade, RefusedError, host_of_node
@@ -30,7 +30,7 @@ from node.runtime.wakeup import Wakeup
 from node.store.files import write_private
 from protocol.ids import NodeId
 
-AT_LEAST_EVERY = 300.0
+MAX_POLL_INTERVAL = 300.0
 RETRY_AFTER = 0.5
 READ_TIMEOUT = 5.0
 FETCH_ATTEMPTS = 30
@@ -38,12 +38,12 @@ POLL = 0.1
 STEADY = 1.0
 """Seconds for which a release on trial must be healthy."""
 PROVEN_AFTER = 10.0
-"""Seconds for which it must then be healthy, before it is the one that this host starts with."""
+"""Seconds for which a release must stay healthy after its trial, before this host starts with it by default."""
 
 log = logging.getLogger("corral.upgrade")
 
 
-class ReadsLatest(Replica, Protocol):
+class LinearizableReplica(Replica, Protocol):
     """A replica that can catch up with the leader."""
 
     async def linearizable_read(self, timeout: float) -> None: ...
@@ -54,15 +54,15 @@ class Upgrader:
     """Follows the cluster's upgrade on this host."""
 
     me: NodeId
-    replica: ReadsLatest
+    replica: LinearizableReplica
     wheels: WheelStore
     running: Path
-    """The environment of this process."""
+    """The virtual environment (release directory) of this process."""
     is_healthy: Callable[[], bool]
     stop: trio.Event
     rng: Random
     is_on_trial: bool = False
-    """Then it only ends the daemon, as soon as that is healthy."""
+    """Whether this is the trial run of a new release; the upgrader then only stops the daemon once it is healthy."""
     has_passed: bool = False
     trial: Trial | None = None
     """What the process has to do after the daemon has stopped."""
@@ -70,7 +70,7 @@ class Upgrader:
 
     @property
     def part(self) -> Part:
-        run: Callable[..., Awaitable[None]] = self._stand_trial if self.is_on_trial else self.run
+        run: Callable[..., Awaitable[None]] = self._run_trial if self.is_on_trial else self.run
         handlers = WHEEL_PART.serve(self.wheels.answer)
         return Part("upgrader", run, wakes_on=("cluster",), wake=self.wakeup.set, handlers=handlers)
 
@@ -78,7 +78,7 @@ class Upgrader:
         """Follow upgrades until cancelled."""
         task_status.started()
         while True:
-            wait = AT_LEAST_EVERY
+            wait = MAX_POLL_INTERVAL
             try:
                 if self._plan()[0] != "rest":
                     # A daemon that has just started reads its old log, where it may still be its turn.
@@ -89,7 +89,7 @@ class Upgrader:
                 wait = RETRY_AFTER
             await self.wakeup.wait(at_most=wait)
 
-    async def _stand_trial(self, *, task_status: trio.TaskStatus[None]) -> None:
+    async def _run_trial(self, *, task_status: trio.TaskStatus[None]) -> None:
         task_status.started()
         while not await self._stays_healthy(STEADY):
             await trio.sleep(POLL)
@@ -117,14 +117,18 @@ class Upgrader:
         upgrade, host = self.replica.state.cluster.upgrade, host_of_node(self.replica.state, self.me)
         if upgrade is None or host is None:
             return "rest", self.running
-        place, target = find_place(self.running), self.running
-        if place is not None and not upgrade.is_rollback:
-            target = place.release(upgrade.wheel.version, upgrade.wheel.digest)
-        elif place is not None and (previous := upgrade.of_host(host.id).previous):
+        install_dir, target = find_install_dir(self.running), self.running
+        if install_dir is not None and not upgrade.is_rollback:
+            target = install_dir.release(upgrade.wheel.version, upgrade.wheel.digest)
+        elif install_dir is not None and (previous := upgrade.of_host(host.id).previous):
             target = self.running.with_name(previous)
         was_tried = self._verdict(upgrade).exists()
         step = plan_own_upgrade(
-            upgrade, host.id, is_managed=place is not None, runs_target=target == self.running, was_tried=was_tried
+            upgrade,
+            host.id,
+            is_managed=install_dir is not None,
+            runs_target=target == self.running,
+            was_tried=was_tried,
         )
         return "rest" if step == "tidy" and not self._marker.exists() else step, target
 
@@ -138,31 +142,31 @@ class Upgrader:
         try:
             self.wheels.folder.mkdir(mode=0o700, exist_ok=True)
             self._marker.touch()
-            await self._take(step, upgrade, target)
+            await self._perform(step, upgrade, target)
         except InstallError as error:
             await self._report(upgrade, "failed", f"{error}; try: {error.try_}")
         except OSError as error:
             await self._report(upgrade, "failed", str(error))
 
-    async def _take(self, step: UpgradeStep, upgrade: ClusterUpgrade, target: Path) -> None:
-        place = find_place(self.running)
-        if place is None:
+    async def _perform(self, step: UpgradeStep, upgrade: ClusterUpgrade, target: Path) -> None:
+        install_dir = find_install_dir(self.running)
+        if install_dir is None:
             await self._report(upgrade, "manual", installed_by(self.running))
         elif step == "install":
-            await self._install(upgrade, place, target)
+            await self._install(upgrade, install_dir, target)
             await self._report(upgrade, "ready")
         elif step == "restart":
             await self._restart(Trial(target, self._verdict(upgrade)))
         elif step == "fail":
             why = self._verdict(upgrade).read_text(errors="replace")
             await self._report(upgrade, "failed", f"it runs {self.running.name} again, because {target.name} {why}")
-        elif not await self._stays_healthy(0 if place.current_release() == target else PROVEN_AFTER):
+        elif not await self._stays_healthy(0 if install_dir.current_release() == target else PROVEN_AFTER):
             raise Unavailable("this host is not active yet")
         else:
-            await self.wheels.offload(place.make_current, target)
+            await self.wheels.offload(install_dir.make_current, target)
             await self._report(upgrade, "done")
 
-    async def _install(self, upgrade: ClusterUpgrade, place: InstallDir, target: Path) -> None:
+    async def _install(self, upgrade: ClusterUpgrade, install_dir: InstallDir, target: Path) -> None:
         if installed_by(target) == "installer":
             return
         if upgrade.is_rollback:
@@ -170,7 +174,7 @@ class Upgrader:
         await self._fetch(upgrade)
         log.info("installing release %s beside the running one", target.name)
         wheel = self.wheels.path(upgrade.wheel.digest)
-        await trio.to_thread.run_sync(install_release, place, wheel, abandon_on_cancel=True)
+        await trio.to_thread.run_sync(install_release, install_dir, wheel, abandon_on_cancel=True)
 
     async def _fetch(self, upgrade: ClusterUpgrade) -> None:
         """Get the wheel from the host that had it first, or from one that is ready."""
@@ -204,15 +208,15 @@ class Upgrader:
     ) -> None:
         if status == "failed":
             log.error("the upgrade has failed on this host: %s", message)
-        running = "" if find_place(self.running) is None else self.running.name
+        running = "" if find_install_dir(self.running) is None else self.running.name
         report = ReportHostUpgrade(node=self.me, number=upgrade.number, status=status, running=running, message=message)
         await self.replica.submit(report)
 
 
 def _tidy(folder: Path, running: Path) -> None:
     """Delete all releases but the running and the current one.  The wheel stays: it may be that of the next upgrade."""
-    if (place := find_place(running)) is not None:
-        for release in {*place.releases()} - {running, place.current_release()}:
+    if (install_dir := find_install_dir(running)) is not None:
+        for release in {*install_dir.releases()} - {running, install_dir.current_release()}:
             (release / INSTALLED_BY).unlink()
             release.rename(release.with_name(f"{release.name}.old"))
         for old in running.parent.glob("*.old"):  # Also what a stop has left of one.

@@ -1,6 +1,6 @@
-"""The wheel of an upgrade on this host's disk: it comes in parts, from a client or another host, and goes to others.
+"""Stores the Python wheel of an upgrade: receives it in chunks from a client or another host, and serves it to others.
 
-A file has its final name only after its digest was checked.  There is one wheel at a time.
+A file gets its final name only after its digest is verified. There is one wheel at a time.
 """
 
 from dataclasses import dataclass, field
@@ -11,7 +11,7 @@ import trio
 
 from node.installation.offered_wheel import describe_wheel
 from node.model import RefusedError, Wheel
-from node.peers.file_transfer import PART_REQUEST, PartRequest, answer_part, file_digest, request_parts
+from node.peers.file_transfer import PART_REQUEST, PartRequest, file_digest, request_parts, serve_file_part
 from node.peers.rpc import BYTES, PeerCaller, PeerClient, Rpc
 from node.ports import Offload
 from node.state.tables.self_upgrade import DIGEST, MAX_WHEEL_BYTES
@@ -47,7 +47,11 @@ class WheelStore:
             raise RefusedError("Conflict", f"the wheel cannot be saved in {self.folder}: {error.strerror}") from None
 
     async def complete(self, digest: str) -> Wheel:
-        """Check what has come, and describe it; RefusedError unless it is a wheel of Corral with this digest."""
+        """Verify the received file and return its metadata.
+
+        Raises:
+            RefusedError: the file is not a Corral wheel with this digest.
+        """
         async with self._writing:
             wheel: Wheel = await self.offload(_complete, self.path(digest))
         return wheel
@@ -60,7 +64,7 @@ class WheelStore:
 
     async def answer(self, caller: PeerCaller, request: PartRequest) -> bytes:
         """Answer a WHEEL_PART request."""
-        return await answer_part(request, self.path, self.offload)
+        return await serve_file_part(request, self.path, self.offload)
 
 
 def _write(path: Path, offset: int, part: bytes) -> None:

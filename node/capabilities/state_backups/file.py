@@ -21,12 +21,12 @@ from protocol.seal import (
     BOX_SEAL_BYTES,
     DATAGRAM_SEAL_BYTES,
     KEY_BYTES,
-    MAX_KEPT_BYTES,
+    MAX_STORED_BYTES,
     NONCE_BYTES,
-    open_kept,
     open_sealed,
+    open_stored,
     public_of,
-    seal_kept,
+    seal_stored,
 )
 
 MAGIC, FORMAT = b"corral-backup ", b"1"
@@ -52,7 +52,7 @@ class Recipient(msgspec.Struct, frozen=True):
 
 
 class BackupHeader(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """What all who have the file can read.  Later releases may add fields."""
+    """The unencrypted metadata of a backup. Later releases may add fields."""
 
     cluster: str
     created: int
@@ -63,9 +63,9 @@ class BackupHeader(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     host: str
     recipient: str
     missing: tuple[str, ...] = ()
-    """The keys that no host has handed over, in words."""
+    """Descriptions of the keys that the backup lacks because no host supplied them."""
     missing_snapshots: tuple[str, ...] = ()
-    """The same for snapshots of etcd."""
+    """Descriptions of the etcd snapshots that the backup lacks."""
 
     @property
     def problem(self) -> str:
@@ -74,17 +74,17 @@ class BackupHeader(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class BackupContents(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
-    """What only the owner of the private key can read."""
+    """The encrypted payload of a backup."""
 
     state: bytes
-    """As in a snapshot."""
+    """The cluster state, encoded as in a Raft snapshot."""
     term: int
     gossip_key: bytes
-    """The newest one; it opens the other keys that all hosts share."""
+    """The newest gossip key; it decrypts the other keys that all hosts share."""
     keys: dict[str, bytes]
     """Private keys by name, each sealed to the recipient by a host that holds it."""
     snapshots: dict[str, tuple[str, bytes]] = {}
-    """Of etcd, by the uuid of the control plane: the name, and the file as its host keeps it."""
+    """Name and gzip file of each etcd snapshot, by the uuid of its control plane."""
 
 
 def _render_key(prefix: str, raw: bytes) -> str:
@@ -119,12 +119,12 @@ def render_key_file(private: bytes) -> str:
 
 
 def read_key_file(text: str) -> bytes:
-    """Return the private key in such a text, or raise BackupError."""
+    """Parse the private key from the text of a key file, or raise BackupError."""
     return _read_key(PRIVATE, next((word for word in text.split() if word.startswith(PRIVATE)), ""), KEY_BYTES)
 
 
 def key_of_passphrase(passphrase: str, salt: bytes) -> bytes:
-    """Return the private key that a passphrase stands for.  It takes 64 MiB; the costs are part of the format."""
+    """Derive a private key from a passphrase with scrypt. Uses 64 MiB; the cost parameters are part of the format."""
     typed = unicodedata.normalize("NFKC", passphrase).encode("utf-8", "replace")
     return hashlib.scrypt(typed, salt=salt, n=2**16, r=8, p=2, maxmem=2**27, dklen=KEY_BYTES)
 
@@ -138,12 +138,14 @@ def recipient_of_passphrase(passphrase: str, rng: Random) -> Recipient:
 
 
 def encode_backup(header: BackupHeader, contents: BackupContents, rng: Random) -> bytes:
-    """Return the file; `rng` must be the system's."""
+    """Encrypt a backup and return the file's bytes; `rng` must be the system's."""
     head, key = MAGIC + FORMAT + b"\n" + msgspec.json.encode(header) + b"\n", rng.randbytes(KEY_BYTES)
     parts = [head, seal_text(read_recipient(header.recipient).public, key, _purpose(head), rng)]
-    chunks = _cut(zlib.compress(msgspec.msgpack.encode(contents), 1), MAX_KEPT_BYTES)
+    chunks = _cut(zlib.compress(msgspec.msgpack.encode(contents), 1), MAX_STORED_BYTES)
     for number, chunk in enumerate(chunks):
-        parts.append(seal_kept(key, chunk, nonce=rng.randbytes(NONCE_BYTES), context=b"%d/%d" % (number, len(chunks))))
+        parts.append(
+            seal_stored(key, chunk, nonce=rng.randbytes(NONCE_BYTES), context=b"%d/%d" % (number, len(chunks)))
+        )
     whole = b"".join(parts)
     return whole + hashlib.sha256(whole).digest()
 
@@ -160,10 +162,10 @@ def decode_backup(data: bytes, private: bytes) -> BackupContents:
     if public_of(private) != recipient.public:
         raise BackupError("the passphrase is wrong" if recipient.salt else f"the key is not that of {recipient.text}")
     box_bytes = BOX_SEAL_BYTES + KEY_BYTES
-    chunks = _cut(body[box_bytes:], DATAGRAM_SEAL_BYTES + MAX_KEPT_BYTES)
+    chunks = _cut(body[box_bytes:], DATAGRAM_SEAL_BYTES + MAX_STORED_BYTES)
     try:
         key = open_sealed(private, body[:box_bytes], context=_purpose(head).encode())
-        plain = [open_kept((key,), each, context=b"%d/%d" % (at, len(chunks))) for at, each in enumerate(chunks)]
+        plain = [open_stored((key,), each, context=b"%d/%d" % (at, len(chunks))) for at, each in enumerate(chunks)]
         return msgspec.msgpack.decode(zlib.decompress(b"".join(plain)), type=BackupContents)
     except (AuthenticityError, zlib.error):
         raise BackupError("the file was changed after it was made") from None

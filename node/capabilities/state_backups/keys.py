@@ -31,7 +31,7 @@ class HeldKey(msgspec.Struct, frozen=True):
 
 
 class KeyRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True, array_like=True):
-    """Asks a host to seal what it finds in `copy` to a backup's recipient."""
+    """A request that a host decrypt its sealed `copy` of a key, and seal the key to a backup's recipient."""
 
     name: Annotated[str, msgspec.Meta(max_length=256)]
     copy: Annotated[bytes, msgspec.Meta(max_length=4096)]
@@ -50,7 +50,7 @@ def held_keys(state: State) -> list[HeldKey]:
     return found
 
 
-def answer_request(request: KeyRequest, seal_private: bytes, rng: Random) -> bytes:
+def reseal_for_recipient(request: KeyRequest, seal_private: bytes, rng: Random) -> bytes:
     """Return the key sealed to the recipient; empty if this host cannot open the copy."""
     try:
         if request.name == CA:

@@ -24,7 +24,7 @@ from node.capabilities.state_backups.file import (
     read_recipient,
     recipient_of_passphrase,
 )
-from node.capabilities.state_backups.keys import HeldKey, KeyRequest, answer_request, held_keys
+from node.capabilities.state_backups.keys import HeldKey, KeyRequest, held_keys, reseal_for_recipient
 from node.capabilities.state_backups.plan import (
     TURN_MS,
     StateSchedule,
@@ -71,7 +71,7 @@ BACKUP_KEY = Rpc(Kind.BACKUP_KEY, msgpack_codec(KeyRequest), BYTES, timeout=REPL
 
 @dataclass(slots=True, eq=False)
 class StateBackups:
-    """This host's share in the backups of the state."""
+    """Creates backups of the cluster state, and supplies this host's keys to the backups of other hosts."""
 
     identity: LocalIdentity
     replica: Replica
@@ -82,7 +82,7 @@ class StateBackups:
     ask_keeper: Callable[[Host, bytes], Awaitable[bytes]]
     wakeup: Wakeup = field(default_factory=Wakeup)
     _making: trio.Lock = field(default_factory=trio.Lock)
-    """Each backup holds the state in memory a few times."""
+    """Serializes backups, since each holds several copies of the state in memory."""
 
     @property
     def part(self) -> Part:
@@ -143,10 +143,10 @@ class StateBackups:
         await trio.lowlevel.checkpoint()
         if caller.node != self.identity.current.node:
             log.info("%s asks for the key %a, for a backup", caller.host(self.replica.state).name, request.name[:40])
-        return answer_request(request, self.identity.current.seal_private, self.rng)
+        return reseal_for_recipient(request, self.identity.current.seal_private, self.rng)
 
     async def record(self, place: str, size_bytes: int, problem: str) -> None:
-        """Tell the cluster of a backup, if it has a leader: the backup is good without that."""
+        """Record a backup in the cluster state if there is a leader; the backup is valid either way."""
         command = RecordBackup(node=self.identity.current.node, place=place, size_bytes=size_bytes, problem=problem)
         if self.replica.stale_since is None:
             with suppress(RefusedError, Unavailable):
@@ -184,7 +184,7 @@ class StateBackups:
 
 
 def _store_in_folder(schedule: StateSchedule, cluster_id: str, name: str, data: bytes) -> None:
-    """The folder is never created: it may be on a file system that is not mounted."""
+    """Write a backup and delete surplus ones. The folder is never created: its file system may not be mounted."""
     folder: Path = on_host(schedule.to)
     try:
         write_private(folder / name, data)
@@ -204,7 +204,10 @@ class _StateSnapshot(msgspec.Struct, frozen=True):
 async def _store_in_repository(
     restic: Restic, schedule: StateSchedule, header: BackupHeader, name: str, data: bytes
 ) -> None:
-    """The file's name is a tag, so that `restic dump --tag corral-state latest` needs no name but `state.backup`."""
+    """Store a backup with restic and prune surplus ones.
+
+    The file's name is a tag, so that `restic dump --tag corral-state latest` needs no name but `state.backup`.
+    """
     run, tag = partial(restic.run, timeout=RESTIC_TIMEOUT), "corral-incomplete" if header.problem else "corral-state"
     await run("backup", "--quiet", "--stdin", "--stdin-filename=state.backup", f"--tag={tag},{name}", stdin=data)
     printed = await run("snapshots", "--json", "--tag=corral-state", "--tag=corral-incomplete")

@@ -1,4 +1,4 @@
-"""The schedule of the state's backups: its settings, whose turn it is, which files go, and what is wrong.  Pure."""
+"""Planner for scheduled backups of the cluster state: settings, which host makes them, retention and problems. Pure."""
 
 import re
 from collections.abc import Iterable, Mapping, Sequence
@@ -18,16 +18,16 @@ FORMATS = {
     KEEP: (re.compile(r"[1-9][0-9]{0,2}"), "a number from 1 to 999"),
     TO: (re.compile(r"/[ -~]{0,300}|restic:1a[0-9]{1,9}"), "a folder such as /mnt/backups, or restic:1a5"),
 }
-"""What each setting may be, also in words."""
+"""The pattern of each setting's valid values, and its description for error messages."""
 RETRY_MS = 600_000
 TURN_MS = 120_000
-"""What each host gets before the next one makes the backup."""
+"""How long each host has to make a due backup before the next host tries."""
 OVERDUE_MS = 1_800_000
 MAX_NAMED = 50
 
 
 class StateSchedule(msgspec.Struct, frozen=True):
-    """The settings, as values."""
+    """The parsed `backup.*` settings."""
 
     to: str
     recipient: str
@@ -101,7 +101,10 @@ def explain_state_backups(state: State, now: int) -> tuple[str, str] | None:
 
 
 def describe_resuming(state: State, unknown: Mapping[int, Sequence[str]]) -> list[str]:
-    """Return what the end of the pause does; `unknown` has the containers without a row of each host that answers."""
+    """Describe what resuming a restored cluster will do.
+
+    `unknown` lists, for each host that responded, its containers that have no row in the restored state.
+    """
     rows = [row for row in state.containers.values() if row.removed is None]
     lines = []
     for host in (host for host in state.hosts.values() if host.removed is None):
@@ -117,9 +120,9 @@ def describe_resuming(state: State, unknown: Mapping[int, Sequence[str]]) -> lis
                 row.title for row in differing if row.desired == "running" and not has_ended(row)
             ],
         }
-        lines += [f"{host.name} {what}: {_some(names)}" for what, names in effects.items() if names]
+        lines += [f"{host.name} {what}: {_abbreviate(names)}" for what, names in effects.items() if names]
     return lines
 
 
-def _some(names: Sequence[str]) -> str:
+def _abbreviate(names: Sequence[str]) -> str:
     return ", ".join(names[:MAX_NAMED]) + (f" and {len(names) - MAX_NAMED} more" if len(names) > MAX_NAMED else "")

@@ -1,7 +1,7 @@
-"""Founds the cluster of a backup again on a new host, which is its only voter and holds all its keys.
+"""Restores a cluster from a backup onto a new host, which becomes its only voter and holds all its keys.
 
-The cluster is paused, since its state is older than what the hosts run.  node.state.recovery makes the new Raft group,
-which the hosts that are kept follow.  As with a new cluster, the identity is written last: a crash leaves an unused
+The cluster starts paused, since its state is older than what the hosts run. node.state.recovery creates the new Raft
+group, which the retained hosts follow. As with a new cluster, the identity is written last, so a crash leaves an unused
 folder.
 """
 
@@ -39,7 +39,7 @@ MAX_CLOCK_BEHIND_MS = 3_600_000
 
 @dataclass(frozen=True, slots=True)
 class OpenedBackup:
-    """All that is in a backup."""
+    """The decrypted and validated contents of a backup."""
 
     header: BackupHeader
     state: State = field(repr=False)
@@ -51,7 +51,7 @@ class OpenedBackup:
 
 @dataclass(frozen=True, slots=True)
 class RestoredCluster:
-    """What the new host begins with."""
+    """The initial data of the host on which a cluster is restored."""
 
     identity: Identity = field(repr=False)
     state: State = field(repr=False)
@@ -125,7 +125,7 @@ def restore_cluster(
 
 
 def _paused(state: State, at: int) -> State:
-    """End what was under way: done again, it would overwrite or delete data that is newer."""
+    """Pause the cluster and abort operations in progress: repeating them would overwrite or delete newer data."""
     cluster = replace(state.cluster, upgrade=None, restore=Restore(at=at, is_paused=True))
     ended = {
         id_: replace(row, finished=at, has_failed=True, message="its end is not in the restored state")
@@ -137,20 +137,20 @@ def _paused(state: State, at: int) -> State:
 
 
 def _with_new_ca(state: State, ca: bytes) -> State:
-    """Join tokens end, since they name the old CA."""
+    """Replace the CA, and deactivate the join tokens, since they name the old one."""
     ended = {id_: replace(row, state="inactive") for id_, row in state.tokens.items() if row.state == "active"}
     cluster = replace(state.cluster, ca=ca, ca_rotation=None, former_ca_holders=())
     return replace(state, cluster=cluster, sealed_ca_keys={}, tokens=state.tokens | ended)
 
 
 def _with_founder(state: State, identity: Identity, settings: ClusterSettings, at: int) -> State:
-    """Its name comes later: it may be that of a host that is given up."""
+    """Admit the new host under a temporary name: its real name may be that of a host that is yet to be given up."""
     admit = replace(admit_founder(identity, settings), name=f"h{identity.node}", ca_step=state.cluster.ca_step)
     return _applied(state, admit, at)
 
 
 def _with_keys(state: State, identity: Identity, keys: dict[str, bytes], at: int, rng: Random) -> State:
-    """The hosts of another environment replace its key when they see this copy, as after any stranger."""
+    """Seal all keys to the new host. Other environments then replace theirs, as after any copy for an outside host."""
     own = public_of(identity.seal_private)
     sealed = seal_ca_key(keys[CA], own, rng)
     state = _applied(state, SealCaKey(node=identity.node, sealed=sealed, ca_step=state.cluster.ca_step), at)

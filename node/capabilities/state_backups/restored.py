@@ -1,7 +1,7 @@
-"""Tells hosts that cannot hear gossip where their leader is; after a restore, also asks them what they run.
+"""Sends the leader's address to hosts that gossip cannot reach; after a restore, also lists their unknown containers.
 
-A host that has missed a rotation of the gossip key, or is taken back by a restore, may not know who leads or campaigns.
-Without that one's address it could not answer, and so never get the log with the new key.
+A host that has missed a rotation of the gossip key, or is re-admitted by a restore, may not know the address of the
+leader or of a candidate. Without it the host could not respond, and would never get the log with the new key.
 """
 
 from collections.abc import Callable, Sequence
@@ -25,7 +25,7 @@ from protocol.messages import Kind
 
 REPLY_TIMEOUT = 3.0
 CALL_EVERY, CHECK_EVERY = 1.0, 60.0
-"""While there are hosts to call, and at other times."""
+"""Seconds between rounds: while some hosts need an introduction, and otherwise."""
 MAX_INTRODUCED = 16
 
 
@@ -48,7 +48,7 @@ UNKNOWN_CONTAINERS = Rpc(
 
 @dataclass(slots=True, eq=False)
 class RestoredHosts:
-    """Both sides of these requests."""
+    """Sends and serves the INTRODUCE and UNKNOWN_CONTAINERS requests."""
 
     me: NodeId
     replica: Replica
@@ -57,7 +57,7 @@ class RestoredHosts:
     offload: Offload
     join_gossip: Callable[[Sequence[tuple[str, int]]], None] = lambda addresses: None
     introduced: dict[NodeId, tuple[str, int]] = field(default_factory=dict)
-    """The last nodes that have told their addresses."""
+    """The addresses of the nodes that most recently introduced themselves."""
     wakeup: Wakeup = field(default_factory=Wakeup)
 
     @property
@@ -73,21 +73,21 @@ class RestoredHosts:
         """Call the hosts that may be unable to find this one, until cancelled."""
         task_status.started()
         while True:
-            hosts = self._unheard()
+            hosts = self._missing_from_gossip()
             if hosts and (own := self.replica.members.get(self.me) or host_of_node(self.replica.state, self.me)):
                 await INTRODUCE.gather(self.link, hosts, PeerAddress(own.address, own.peer_port))
             await self.wakeup.wait(at_most=CALL_EVERY if hosts else CHECK_EVERY, apart=CALL_EVERY)
 
-    def _unheard(self) -> list[Host]:
+    def _missing_from_gossip(self) -> list[Host]:
         """Return the hosts that gossip does not hear: all for the leader, and the voters for one that may campaign."""
         state, view = self.replica.state, self.replica.consensus
         if state.cluster.restore is None and state.cluster.key_rotation is None:
             return []
         if view.leader != self.me and (view.leader is not None or self.me not in view.voters):
             return []
-        heard = {self.me, *(node for node, member in self.replica.members.items() if member.status == "alive")}
+        alive = {self.me, *(node for node, member in self.replica.members.items() if member.status == "alive")}
         hosts = (host for host in state.hosts.values() if host.removed is None and host.address)
-        return [host for host in hosts if host.node not in heard and (view.leader or host.node in view.voters)]
+        return [host for host in hosts if host.node not in alive and (view.leader or host.node in view.voters)]
 
     async def _handle_introduction(self, caller: PeerCaller, address: PeerAddress) -> None:
         await trio.lowlevel.checkpoint()

@@ -29,8 +29,8 @@ from node.ports import EngineError, EngineVolume, HasState, OutcomeUnknown
 from node.runtime.wakeup import Wakeup
 from protocol.messages import Kind
 
-FRESH = 1.0
-"""Seconds for which an answer is used, or the fact that there was none."""
+CACHE_TTL = 1.0
+"""Seconds for which a response, or the lack of one, is cached."""
 SIZES_TIMEOUT = 2.0
 """After so many seconds a host answers with the sizes that it has measured before."""
 REPLY_TIMEOUT = 3.0
@@ -39,7 +39,7 @@ PAUSE_FACTOR = 9
 MAX_ASKED = 100
 """Hosts that are asked at the same time."""
 MAX_VOLUMES = 2048
-"""Of one host."""
+"""Most volumes that are listed per host."""
 
 
 LIST_VOLUMES = Rpc(Kind.VOLUMES, EMPTY, msgpack_codec(list[EngineVolume]), timeout=REPLY_TIMEOUT, errors=(EngineError,))
@@ -47,7 +47,7 @@ REMOVE_VOLUME = Rpc(Kind.REMOVE_VOLUME, TEXT, TEXT, timeout=REMOVE_TIMEOUT)
 """Removes a volume by name.  Returns why Docker has refused, or an empty string."""
 
 
-class KeepsVolumes(Protocol):
+class VolumeEngine(Protocol):
     """The part of the engine that this module needs."""
 
     async def list_volumes(self) -> tuple[EngineVolume, ...]: ...
@@ -58,11 +58,11 @@ class KeepsVolumes(Protocol):
 
 
 @dataclass(slots=True, eq=False)
-class Volumes:
-    """Answers for this host's volumes, and asks other hosts about theirs."""
+class VolumeInventory:
+    """Lists and removes volumes on any host, and serves these requests for this host."""
 
     replica: HasState
-    engine: KeepsVolumes
+    engine: VolumeEngine
     link: PeerClient
     _wanted: Wakeup = field(default_factory=Wakeup)
     _measured: trio.Event = field(default_factory=trio.Event)
@@ -98,7 +98,7 @@ class Volumes:
         for gone in self._asked_at.keys() - self.replica.state.hosts.keys():
             del self._asked_at[gone]
             self._known.pop(gone, None)
-        due = [host for host in hosts if self._asked_at.get(host.id, -inf) + FRESH <= trio.current_time()]
+        due = [host for host in hosts if self._asked_at.get(host.id, -inf) + CACHE_TTL <= trio.current_time()]
         due.sort(key=lambda host: self._asked_at.get(host.id, -inf))
         self._asked_at |= {host.id: trio.current_time() for host in due[:MAX_ASKED]}
         await fan_out(due[:MAX_ASKED], self._ask, timeout=REPLY_TIMEOUT)

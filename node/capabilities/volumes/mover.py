@@ -1,8 +1,8 @@
-"""Carries out the moves of volumes from this host, one after the other, and receives those to it.
+"""Migrates volumes between hosts: sends this host's outgoing moves one at a time, and receives incoming ones.
 
-A move is made by one run of the source's daemon.  Whatever goes wrong, that reports it as failed; so does a daemon that
-finds one that it has not begun.  Only the source says `done`, so until it has, it may let its containers run again
-without asking anyone.  The steps are in node.state.tables.volume_moves.
+A move lives within one run of the source's daemon, which reports any error as a failure; so does a daemon that finds a
+move that it did not start. Only the source reports `done`, so until then it may restart its containers without
+coordination. The steps are in node.state.tables.volume_moves.
 """
 
 import logging
@@ -25,27 +25,27 @@ from node.peers.stream_messages import Ended, ExecOutput, Input, ReceiveVolumes,
 from node.peers.streams import StreamFailed
 from node.plan.host.agent_steps import Pull
 from node.plan.host.logins import pull_login
-from node.plan.leader.placement.arrival import check_arrival, find_cargoes
+from node.plan.leader.placement.arrival import check_arrival, find_migration_groups
 from node.ports import OUT, CopyPass, Engine, EngineError, Unavailable, VolumeCopier
 from node.runtime.error_groups import first_error
 from node.runtime.slices import in_slices
 from node.runtime.wakeup import Wakeup
-from node.state.resources.migration_groups import Cargo, replaced_units
+from node.state.resources.migration_groups import MigrationGroup, replaced_units
 from node.state.tables.volume_moves import MAX_ERROR, open_moves
 from protocol.ids import NodeId
 
 MAX_PASSES = 5
-"""While the containers run."""
+"""Most pre-copy passes, which are made while the containers still run."""
 SHORT_PASS = 5.0
-"""Seconds; after such a pass, little is left for the last one."""
+"""Pre-copying ends after a pass shorter than this many seconds: little is left for the final pass."""
 PROGRESS_EVERY = 5.0
 RETRY_AFTER = 1.0
-LOOK_EVERY = 0.05
+POLL_INTERVAL = 0.05
 
 log = logging.getLogger("corral.volumes")
 
 
-class KeepsHolds(Protocol):
+class MoverAgent(Protocol):
     """The part of the agent that a move needs."""
 
     at_rest: frozenset[str]
@@ -55,12 +55,12 @@ class KeepsHolds(Protocol):
 
 @dataclass(slots=True, eq=False)
 class VolumeMover:
-    """The loop of this host."""
+    """Sends and receives the volume moves of this host."""
 
     me: NodeId
     replica: PullerReplica
     engine: Engine
-    agent: KeepsHolds
+    agent: MoverAgent
     open_stream: Callable[[int, StreamRequest], AbstractAsyncContextManager[StreamEnd]]
     seal_private: bytes = b""
     fetch: Fetch | None = None
@@ -84,13 +84,13 @@ class VolumeMover:
             while True:
                 wait = inf
                 try:
-                    await self._look(nursery)
+                    await self._reconcile(nursery)
                 except (EngineError, Unavailable, RefusedError) as error:
                     log.debug("what a move has left is not deleted yet: %s", error)
                     wait = RETRY_AFTER
                 await self._wakeup.wait(at_most=wait)
 
-    async def _look(self, nursery: trio.Nursery) -> None:
+    async def _reconcile(self, nursery: trio.Nursery) -> None:
         host = host_of_node(self.replica.state, self.me)
         targets = (move.target_id for each in self.replica.state.hosts.values() for move in each.volume_moves)
         if host is None or not (host.volume_moves or host.holds or host.id in targets):
@@ -123,7 +123,7 @@ class VolumeMover:
                 if error:
                     log.warning("the move of %s has failed: %s", ", ".join(move.volumes), error)
                     with suppress(RefusedError):
-                        await self._insist(move, "failed", error[:MAX_ERROR])
+                        await self._report_with_retry(move, "failed", error[:MAX_ERROR])
                 await trio.sleep_forever()
         finally:
             del self._working[move.uuid]
@@ -133,11 +133,11 @@ class VolumeMover:
         """Return why the move has failed, or "" if it is done."""
         self._sent, why, may_give_up = 0, "", False
         try:
-            await self._insist(move, "copying")
+            await self._report_with_retry(move, "copying")
             may_give_up = True
             await self._copy(host, move)
             may_give_up = False
-            await self._insist(move, "done")
+            await self._report_with_retry(move, "done")
         except* (EngineError, OSError) as errors:
             why = f"{host.name}: {first_error(errors)}"
         except* (RefusedError, StreamFailed, Unavailable) as errors:
@@ -153,7 +153,7 @@ class VolumeMover:
     async def _copy(self, host: Host, move: VolumeMove) -> None:
         """Return once the containers are stopped, and the target has all their data on its disk."""
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(self._tell_progress, move)
+            nursery.start_soon(self._report_progress, move)
             await self._check(host.id, move)
             before = inf
             for _ in range(MAX_PASSES):
@@ -165,40 +165,44 @@ class VolumeMover:
             await self._check(host.id, move)
             await self._report(move, "stopping")
             while move.uuid not in self.agent.at_rest:
-                await trio.sleep(LOOK_EVERY)
+                await trio.sleep(POLL_INTERVAL)
             await self._send(move, is_last=True)
             nursery.cancel_scope.cancel()
         # With this entry the disk learns that the hold is committed: after a power loss, it starts nothing.
         await self._report(move, "progress")
         await self._check(host.id, move)
 
-    def _cargo(self, source: Host, move: VolumeMove) -> Cargo:
-        found = (each for each in find_cargoes(self.replica.state, source) if each.volumes == move.volumes)
-        if (cargo := next(found, None)) is None:
+    def _migration_group(self, source: Host, move: VolumeMove) -> MigrationGroup:
+        found = (each for each in find_migration_groups(self.replica.state, source) if each.volumes == move.volumes)
+        if (group := next(found, None)) is None:
             raise RefusedError("Conflict", "its containers have other volumes by now: ask for the move again")
-        return cargo
+        return group
 
     async def _check(self, host_id: int, move: VolumeMove) -> None:
         state = self.replica.state
         source, target = state.hosts[host_id], state.hosts.get(move.target_id)
         if target is None:
             raise RefusedError("Conflict", "the target was removed")
-        await in_slices(check_arrival(state, source, target, self._cargo(source, move)))
+        await in_slices(check_arrival(state, source, target, self._migration_group(source, move)))
 
     async def _report(self, move: VolumeMove, step: Any, error: str = "") -> None:
         await self.replica.submit(
             ReportVolumeMove(node=self.me, uuid=move.uuid, step=step, sent_bytes=self._sent, error=error)
         )
 
-    async def _insist(self, move: VolumeMove, step: str, error: str = "") -> None:
+    async def _report_with_retry(self, move: VolumeMove, step: str, error: str = "") -> None:
         """Report until there is an answer; RefusedError also if an earlier attempt has arrived after all."""
         while True:
             with suppress(Unavailable):
                 return await self._report(move, step, error)
             await trio.sleep(RETRY_AFTER)
 
-    async def _tell_progress(self, move: VolumeMove) -> None:
-        """Raises Unavailable if the leader is away for long while containers are stopped."""
+    async def _report_progress(self, move: VolumeMove) -> None:
+        """Report progress periodically.
+
+        Raises:
+            Unavailable: there was no leader for too long while containers are stopped.
+        """
         while True:
             await trio.sleep(PROGRESS_EVERY)
             with nullcontext() if move.uuid in self.agent.at_rest else suppress(Unavailable):
@@ -233,14 +237,14 @@ class VolumeMover:
         """Serve one pass of a move to this host."""
         with trio.move_on_after(PROGRESS_EVERY):
             while request.move not in open_moves(self.replica.state.hosts) or request.move in self._working:
-                await trio.sleep(LOOK_EVERY)
+                await trio.sleep(POLL_INTERVAL)
         host, found = host_of_node(self.replica.state, self.me), open_moves(self.replica.state.hosts).get(request.move)
         if host is None or found is None or found[1].target_id != host.id or request.move in self._working:
             raise StreamFailed("it expects no such volumes")
         source, move = found
         try:
             with self._working.setdefault(move.uuid, trio.CancelScope()):
-                await self._get_images(host, self._cargo(source, move))
+                await self._get_images(host, self._migration_group(source, move))
                 await self._copier.make_room(move.uuid, move.volumes, overwrites=move.overwrites)
                 job = CopyPass(move.uuid, move.volumes, False, request.is_last)
                 digest = await self._copier.copy(
@@ -255,9 +259,9 @@ class VolumeMover:
             self._wakeup.set()
         raise StreamFailed("the move is over")
 
-    async def _get_images(self, host: Host, cargo: Cargo) -> None:
-        """A pull must not add to the downtime, or fail when there is no way back."""
-        rows = (row for unit in replaced_units(cargo) for row in unit)
+    async def _get_images(self, host: Host, group: MigrationGroup) -> None:
+        """Pull the containers' images in advance, so that a pull neither adds downtime nor fails after the switch."""
+        rows = (row for unit in replaced_units(group) for row in unit)
         for (image, build), row in {(row.launch.image, row.build or UNRESOLVED): row for row in rows}.items():
             name = image if build == UNRESOLVED else await name_of(self.engine, image, build, self.fetch)
             if not await self.engine.has_image(name):

@@ -1,6 +1,6 @@
-"""Gets the answers to a template's questions: from options, from a file, or from the person at the terminal.
+"""Collects the answers to a catalog template's questions: from options, from a file, or by prompting.
 
-The questions are a stranger's text, so all of it is cleaned before it is printed.  A password is never echoed.
+The questions are untrusted text, so they are sanitized before printing. A password is never echoed.
 """
 
 import json
@@ -16,7 +16,7 @@ import click
 
 from node.capabilities.catalog.templates.generating import signing_variable
 from node.cli.errors import CliError, say
-from node.cli.inputs import read_file, read_pairs
+from node.cli.inputs import read_env_file, read_pairs
 from node.cli.output import clean
 from node.compose.project import DOCKER_FILE, RANCHER_FILE, ComposeFiles
 from node.compose.questions import AnswerError, Question, check_answers, read_questions
@@ -32,7 +32,7 @@ def questions_in(version: Json) -> list[Question]:
 
 
 def given_answers(version: Json, file: Path | None, pairs: Sequence[str], domains: Sequence[str]) -> dict[str, str]:
-    """Return what the options answer; --set counts more than the file."""
+    """Return the answers given on the command line; --set overrides the answers file."""
     asked = [each["variable"] for each in version["questions"] if each["type"] == "domain"]
     if len(domains) > len(asked):
         raise click.UsageError(f"the template asks for {len(asked) or 'no'} domain(s): `node domain add` adds others")
@@ -47,7 +47,7 @@ def given_answers(version: Json, file: Path | None, pairs: Sequence[str], domain
 
 
 def _read_answers(file: Path) -> dict[str, str]:
-    lines = read_file(file)
+    lines = read_env_file(file)
     if not "".join(lines).startswith("{"):
         return read_pairs(lines, "--answers")
     try:

@@ -1,4 +1,4 @@
-"""Makes or upgrades a stack from a version of a template: the plan, the question, the change, the wait, the result."""
+"""Creates or upgrades a stack from a catalog template: shows the plan, confirms, applies, waits, prints the result."""
 
 import shlex
 import sys
@@ -13,7 +13,7 @@ from node.cli.compose.stack import RemoteStack
 from node.cli.errors import CliError, Interrupted
 from node.cli.output import clean
 from node.cli.session import ApiSession
-from node.cli.waiting import outcome
+from node.cli.waiting import outcome_verb
 from node.compose.project import DOCKER_FILE, RANCHER_FILE
 
 Json = dict[str, Any]
@@ -23,14 +23,14 @@ SWARM_TIMEOUT = 90.0
 
 @dataclass(frozen=True, slots=True)
 class TemplateLaunch:
-    """A version with its answers, for a stack."""
+    """A template version with the answers to its questions, to be deployed as the stack `name`."""
 
     session: ApiSession
     name: str
     version: Json
     answers: Mapping[str, str]
     stack_id: str | None = None
-    """Of the stack to upgrade; None makes a new one."""
+    """The id of the stack to upgrade; None creates a new one."""
 
     def send(self, **params: str) -> Json:
         """Send the change, or with `dryRun` ask for its plan."""
@@ -60,7 +60,7 @@ class TemplateLaunch:
         return {name: value for name, value in pairs if self.answers.get(name) == value}
 
 
-def carry_out(launch: TemplateLaunch, *, yes: bool, dry_run: bool, finish: bool = False) -> None:
+def deploy_template(launch: TemplateLaunch, *, yes: bool, dry_run: bool, finish: bool = False) -> None:
     """Show the plan, ask, make the change and wait for it and print the result; `finish` ends an upgrade."""
     session, plan = launch.session, launch.send(dryRun="true")
     plan["warnings"] = [*launch.version["warnings"], *plan["warnings"]]
@@ -87,7 +87,7 @@ def carry_out(launch: TemplateLaunch, *, yes: bool, dry_run: bool, finish: bool 
         if row or not _is_refusal(error):
             _rescue_passwords(launch)
         raise
-    _print_result(launch, row, outcome(session, "started" if launch.stack_id is None else "upgraded"))
+    _print_result(launch, row, outcome_verb(session, "started" if launch.stack_id is None else "upgraded"))
 
 
 def deploy_to_swarm(launch: TemplateLaunch, *, yes: bool, dry_run: bool) -> None:
@@ -122,7 +122,7 @@ def _is_refusal(error: BaseException) -> bool:
 
 
 def _rescue_passwords(launch: TemplateLaunch) -> None:
-    """Unless the cluster has refused the change, the passwords may be in use."""
+    """Print the generated passwords after a failure: unless the cluster refused the change, they may be in use."""
     for line in _password_lines(launch):
         print(line, file=sys.stderr)
 

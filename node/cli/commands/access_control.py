@@ -8,10 +8,10 @@ from node.cli.errors import CliError
 from node.cli.identities import find_identity
 from node.cli.lazy import CliGroup
 from node.cli.login_providers import COMMANDS, MODES
-from node.cli.options import one_options, reach_options
+from node.cli.options import connection_options, output_options
 from node.cli.output import clean, paint
 from node.cli.passwords import STDIN_HELP, read_login, read_password
-from node.cli.session import CLUSTER, ApiSession, open_alarms, pass_session
+from node.cli.session import CLUSTER, ApiSession, open_access_alarms, pass_session
 
 Json = dict[str, Any]
 LOCAL = "/v1/localauthconfig"
@@ -29,11 +29,11 @@ def _login_state(session: ApiSession) -> Json:
 
 
 @command.command("status", examples=("node access-control status", "node access-control status --json"))
-@one_options()
-@reach_options()
+@output_options()
+@connection_options()
 @pass_session
 def status(session: ApiSession) -> None:
-    """Show whether the API needs a key, and whether people can log in."""
+    """Show whether the API needs a key, and whether users can log in."""
     found = _login_state(session)
     shown = {
         "accessControl": "closed" if found.get("security") else "open",
@@ -56,7 +56,7 @@ def _active(session: ApiSession) -> tuple[str, Json]:
 
 
 def _render(shown: Json, *, colour: bool) -> str:
-    alarms = [paint(text, "alarm") if colour else f"!! {text}" for text in open_alarms(shown)]
+    alarms = [paint(text, "alarm") if colour else f"!! {text}" for text in open_access_alarms(shown)]
     if alarms:
         return "\n".join(["access control is off", *alarms])
     if shown["logins"]:
@@ -65,10 +65,10 @@ def _render(shown: Json, *, colour: bool) -> str:
 
 
 class LocalByDefault(CliGroup):
-    """Without the name of a provider, `local` is meant."""
+    """A command group that defaults to its subcommand `local`."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        """Insert the word."""
+        """Prepend `local` unless the arguments name a subcommand or ask for help."""
         is_named = bool(args) and (args[0] in ctx.help_option_names or not args[0].startswith("-"))
         return super().parse_args(ctx, args if is_named or ctx.resilient_parsing else ["local", *args])
 
@@ -94,7 +94,7 @@ def enable() -> None:
 )
 @click.option("--name", metavar="NAME", help="Name of the administrator; default: the login.")
 @click.option("--password-stdin", is_flag=True, help=STDIN_HELP)
-@reach_options()
+@connection_options()
 @pass_session
 def enable_local(session: ApiSession, login: str | None, name: str | None, password_stdin: bool) -> None:
     """Create the first administrator, and require a key or a login for the API.
@@ -121,21 +121,21 @@ for each in COMMANDS:
     examples=("node access-control site-access", "node access-control site-access restricted --allow ops --revoke bob"),
 )
 @click.argument("mode", type=click.Choice(MODES), required=False)
-@click.option("--allow", metavar="NAME", multiple=True, help="Add a person or a group to the allowed ones.")
-@click.option("--revoke", metavar="NAME", multiple=True, help="Take one out.")
-@one_options()
-@reach_options()
+@click.option("--allow", metavar="NAME", multiple=True, help="Add a user or a group to the allow list.")
+@click.option("--revoke", metavar="NAME", multiple=True, help="Remove a user or a group from the allow list.")
+@output_options()
+@connection_options()
 @pass_session
 def site_access(session: ApiSession, mode: str | None, allow: tuple[str, ...], revoke: tuple[str, ...]) -> None:
-    """Show or change who of the provider's people may log in.
+    """Show or change which of the provider's users may log in.
 
-    Restricted: administrators, the allowed people and groups, and members of environments that others have made.
+    Restricted: administrators, the allowed users and groups, and members of environments that others have made.
     """
     path, row = _active(session)
     allowed = row["allowedIdentities"]
     if mode or allow or revoke:
-        gone = [_allowed_id(session, name, allowed) for name in revoke]
-        allowed = [who for who in allowed if who["externalId"] not in gone]
+        revoked = [_allowed_id(session, name, allowed) for name in revoke]
+        allowed = [who for who in allowed if who["externalId"] not in revoked]
         allowed += [find_identity(session, name, allowed) for name in allow]
         row = session.client.post(path, {**row, "accessMode": mode or row["accessMode"], "allowedIdentities": allowed})
     lines = [f"allowed: {who['login'] or ''} ({who['id']})" for who in row["allowedIdentities"]]
@@ -154,7 +154,7 @@ def _allowed_id(session: ApiSession, name: str, allowed: list[Json]) -> str:
 @command.command("disable", examples=("node access-control disable", "node access-control disable --provider --yes"))
 @click.option("--provider", is_flag=True, help="Turn only the login provider off: access control stays on.")
 @click.option("--yes", "-y", is_flag=True, help="Do not ask.")
-@reach_options()
+@connection_options()
 @pass_session
 def disable(session: ApiSession, provider: bool, yes: bool) -> None:
     """Let anyone who can reach the API administer the cluster; accounts and keys are kept."""

@@ -6,18 +6,25 @@ import click
 
 from node.cli.completing import complete_names
 from node.cli.errors import CliError
-from node.cli.identities import look_up
+from node.cli.identities import fetch_identity
 from node.cli.lazy import CliGroup
 from node.cli.names import NamedRow, pick
-from node.cli.options import list_options, one_options, reach_options, wait_options
+from node.cli.options import connection_options, list_options, output_options, wait_options
 from node.cli.output import Column, age_column, clean
-from node.cli.passwords import STDIN_HELP, post_until_code_fits, post_with_code, read_code, read_login, read_password
+from node.cli.passwords import (
+    STDIN_HELP,
+    post_until_code_accepted,
+    post_with_second_factor,
+    read_code,
+    read_login,
+    read_password,
+)
 from node.cli.session import ApiSession, pass_session
 
 Json = dict[str, Any]
 ACCOUNTS, PASSWORDS, FACTORS = "/v1/accounts", "/v1/passwords", "/v1/secondfactors"
-_PEOPLE = frozenset({"admin", "user"})
-_GONE = frozenset({"removed", "purged"})
+_USER_KINDS = frozenset({"admin", "user"})
+_REMOVED_STATES = frozenset({"removed", "purged"})
 
 
 @click.group("account", cls=CliGroup, examples=("node account create alice", "node account ls"))
@@ -26,14 +33,20 @@ def command() -> None:
 
 
 def _passwords(session: ApiSession) -> list[Json]:
-    return [row for row in session.client.list(PASSWORDS) if row.get("state") not in _GONE]
+    return [row for row in session.client.list(PASSWORDS) if row.get("state") not in _REMOVED_STATES]
 
 
 def _rows(session: ApiSession) -> list[Json]:
     """Return the accounts of people with their logins, without internal accounts."""
     logins = {row["accountId"]: row["publicValue"] for row in _passwords(session)}
-    rows = [row for row in session.client.list(ACCOUNTS) if row.get("state") not in _GONE and row["kind"] in _PEOPLE]
-    logins |= {row["id"]: look_up(session, "rancher_id", row["id"])["login"] for row in rows if row.get("externalId")}
+    rows = [
+        row
+        for row in session.client.list(ACCOUNTS)
+        if row.get("state") not in _REMOVED_STATES and row["kind"] in _USER_KINDS
+    ]
+    logins |= {
+        row["id"]: fetch_identity(session, "rancher_id", row["id"])["login"] for row in rows if row.get("externalId")
+    }
     return [{**row, "login": logins.get(row["id"])} for row in rows]
 
 
@@ -47,7 +60,7 @@ def _find(session: ApiSession, text: str) -> NamedRow:
 
 @command.command("ls", examples=("node account ls", "node account ls --filter kind=admin --json"))
 @list_options()
-@reach_options()
+@connection_options()
 @pass_session
 def ls(session: ApiSession) -> None:
     """List accounts with their logins."""
@@ -71,7 +84,7 @@ def ls(session: ApiSession) -> None:
 @click.option("--admin", is_flag=True, help="An administrator of the whole cluster.")
 @click.option("--password-stdin", is_flag=True, help=STDIN_HELP)
 @wait_options()
-@reach_options()
+@connection_options()
 @pass_session
 def create(session: ApiSession, login: str, name: str | None, admin: bool, password_stdin: bool) -> None:
     """Create an account with this login."""
@@ -91,8 +104,8 @@ def create(session: ApiSession, login: str, name: str | None, admin: bool, passw
 
 @command.command("inspect", examples=("node account inspect alice", "node account inspect 1a7 --format '{{.kind}}'"))
 @click.argument("account", shell_complete=complete_names("account"))
-@one_options()
-@reach_options()
+@output_options()
+@connection_options()
 @pass_session
 def inspect(session: ApiSession, account: str) -> None:
     """Print all fields of an account, as JSON."""
@@ -102,24 +115,24 @@ def inspect(session: ApiSession, account: str) -> None:
 @command.command("activate", examples=("node account activate alice", "node account activate 1a7"))
 @click.argument("account", shell_complete=complete_names("account"))
 @wait_options()
-@reach_options()
+@connection_options()
 @pass_session
 def activate(session: ApiSession, account: str) -> None:
     """Activate an account again."""
-    _turn(session, account, "activate", "active")
+    _set_state(session, account, "activate", "active")
 
 
 @command.command("deactivate", examples=("node account deactivate alice", "node account deactivate 1a7"))
 @click.argument("account", shell_complete=complete_names("account"))
 @wait_options()
-@reach_options()
+@connection_options()
 @pass_session
 def deactivate(session: ApiSession, account: str) -> None:
     """Lock an account with its sessions and keys, until you activate it again."""
-    _turn(session, account, "deactivate", "inactive")
+    _set_state(session, account, "deactivate", "inactive")
 
 
-def _turn(session: ApiSession, account: str, action: str, state: str) -> None:
+def _set_state(session: ApiSession, account: str, action: str, state: str) -> None:
     found = _find(session, account)
     if found.row["state"] == state:
         session.note(f"{clean(found.names[0])} is {state}: nothing to do")
@@ -133,7 +146,7 @@ def _turn(session: ApiSession, account: str, action: str, state: str) -> None:
 @click.argument("account", shell_complete=complete_names("account"))
 @click.option("--yes", "-y", is_flag=True, help="Do not ask.")
 @wait_options()
-@reach_options()
+@connection_options()
 @pass_session
 def rm(session: ApiSession, account: str, yes: bool) -> None:
     """Remove an account with its password, keys, sessions and memberships."""
@@ -152,7 +165,7 @@ def rm(session: ApiSession, account: str, yes: bool) -> None:
     is_flag=True,
     help="Read from standard input: your old password if it is yours, then the new one.",
 )
-@reach_options()
+@connection_options()
 @pass_session
 def passwd(session: ApiSession, login: str, password_stdin: bool) -> None:
     """Set the password of LOGIN, which ends its sessions.
@@ -167,7 +180,7 @@ def passwd(session: ApiSession, login: str, password_stdin: bool) -> None:
     new = read_password(f"New password of {name}", from_stdin=password_stdin, is_new=True)
     # The API requires an old password even if it does not check it.
     body = {"oldSecret": old or "-", "newSecret": new}
-    post_with_code(session.client, f"{PASSWORDS}/{row['id']}/?action=changesecret", body)
+    post_with_second_factor(session.client, f"{PASSWORDS}/{row['id']}/?action=changesecret", body)
     click.echo(f"changed the password of {name}")
 
 
@@ -197,8 +210,8 @@ def _own_factor(session: ApiSession, *, is_on: bool) -> str:
 
 @totp.command("enable", examples=("node account totp enable", "node account totp enable --context lab --json"))
 @click.option("--password-stdin", is_flag=True, help=STDIN_HELP)
-@one_options()
-@reach_options()
+@output_options()
+@connection_options()
 @pass_session
 def enable(session: ApiSession, password_stdin: bool) -> None:
     """Turn on your second factor, and print recovery codes; your other sessions end."""
@@ -207,15 +220,15 @@ def enable(session: ApiSession, password_stdin: bool) -> None:
     setup = session.client.post(f"{path}prepare")
     click.echo(f"Give your authenticator app this key: {clean(setup['secret'])}", err=True)
     click.echo(f"or this address: {clean(setup['uri'])}", err=True)
-    made = post_until_code_fits(session.client, f"{path}enable", {"password": password, "secret": setup["secret"]})
+    made = post_until_code_accepted(session.client, f"{path}enable", {"password": password, "secret": setup["secret"]})
     session.note("the second factor is on. Keep these recovery codes: each works once, and they are not shown again")
     session.printer.one(made, "\n".join(map(clean, made["recoveryCodes"])))
 
 
 @totp.command("disable", examples=("node account totp disable", "node account totp disable --password-stdin < lines"))
 @click.option("--password-stdin", is_flag=True, help="Read from standard input: the password, then a code.")
-@one_options()
-@reach_options()
+@output_options()
+@connection_options()
 @pass_session
 def disable(session: ApiSession, password_stdin: bool) -> None:
     """Turn off your second factor; that needs your password and a code."""
@@ -227,8 +240,8 @@ def disable(session: ApiSession, password_stdin: bool) -> None:
 @totp.command("reset", examples=("node account totp reset alice", "node account totp reset 1a7 --yes"))
 @click.argument("account", shell_complete=complete_names("account"))
 @click.option("--yes", "-y", is_flag=True, help="Do not ask.")
-@one_options()
-@reach_options()
+@output_options()
+@connection_options()
 @pass_session
 def reset(session: ApiSession, account: str, yes: bool) -> None:
     """Turn off the second factor of another account, whose phone is lost; for administrators."""

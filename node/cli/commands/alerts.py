@@ -1,4 +1,4 @@
-"""`alert`: who is told of problems, and silences."""
+"""`alert`: manage alert receivers (webhooks and mailboxes) and silences."""
 
 import sys
 import time
@@ -11,7 +11,7 @@ import click
 from node.cli.errors import CliError
 from node.cli.lazy import CliGroup
 from node.cli.names import candidates_of, pick
-from node.cli.options import list_options, one_options, reach_options
+from node.cli.options import connection_options, list_options, output_options
 from node.cli.output import Column, clean, parse_span, render_age, render_span
 from node.cli.passwords import STDIN_HELP, read_password
 from node.cli.session import ApiSession, pass_session
@@ -42,7 +42,7 @@ def _path(row: Json) -> str:
     return str(urlsplit(row["links"]["self"]).path)
 
 
-def _whose(session: ApiSession, row: Json) -> str:
+def _owner_name(session: ApiSession, row: Json) -> str:
     if row["accountId"] is None:
         return "the cluster"
     return next((str(each["name"]) for each in session.environments if each["id"] == row["accountId"]), "")
@@ -65,8 +65,8 @@ def _whose(session: ApiSession, row: Json) -> str:
 @click.option("--username", help="Log in; the password is asked for.")
 @click.option("--password-stdin", is_flag=True, help=f"{STDIN_HELP} Without --username it is a bearer token.")
 @click.option("--authority", type=click.File("r"), help="Has the CA of the server, if the hosts do not trust it.")
-@one_options()
-@reach_options()
+@output_options()
+@connection_options()
 @pass_session
 def add(session: ApiSession, /, name: str, address: str, authority: TextIO | None, **given: Any) -> None:
     """Add a receiver. Its URL is never shown again; - reads it from standard input.
@@ -81,13 +81,13 @@ def add(session: ApiSession, /, name: str, address: str, authority: TextIO | Non
         body["password"] = read_password("Password", from_stdin=given["password_stdin"])
     body["authority"] = authority and authority.read()
     made = session.client.post(f"{_root(session)}/alertreceivers", body, timeout=TIMEOUT)
-    session.printer.one(made, clean(f"{name} gets the problems of {_whose(session, made)}, as {made['format']}"))
+    session.printer.one(made, clean(f"{name} gets the problems of {_owner_name(session, made)}, as {made['format']}"))
     session.note(f"try it with `node alert test {made['id'] if made['accountId'] else name}`")
 
 
 @command.command("ls", examples=("node alert ls", "node alert ls --json"))
 @list_options()
-@reach_options()
+@connection_options()
 @pass_session
 def ls(session: ApiSession) -> None:
     """List the receivers and whether they work, and the silences."""
@@ -118,8 +118,8 @@ def _find(session: ApiSession, name: str) -> Json:
 
 @command.command("test", examples=("node alert test chat", "node alert test 1ar2"))
 @click.argument("name")
-@one_options()
-@reach_options()
+@output_options()
+@connection_options()
 @pass_session
 def test(session: ApiSession, name: str) -> None:
     """Send a message to a receiver now, from the host that answers; fails if it is not taken."""
@@ -130,8 +130,8 @@ def test(session: ApiSession, name: str) -> None:
 @command.command("rm", examples=("node alert rm chat", "node alert rm 1ar2 --yes"))
 @click.argument("name")
 @click.option("--yes", "-y", is_flag=True, help="Do not ask.")
-@one_options()
-@reach_options()
+@output_options()
+@connection_options()
 @pass_session
 def rm(session: ApiSession, name: str, yes: bool) -> None:
     """Remove a receiver, with its URL and the messages that wait for it."""
@@ -144,22 +144,22 @@ def rm(session: ApiSession, name: str, yes: bool) -> None:
 @click.argument("span", metavar="DURATION")
 @click.argument("problem", required=False)
 @click.option("--why", help="A note for others.")
-@one_options()
-@reach_options()
+@output_options()
+@connection_options()
 @pass_session
 def silence(session: ApiSession, span: str, problem: str | None, why: str | None) -> None:
-    """Send no new problem for a time, or not the one with this id; what lasts longer is sent then."""
+    """Suppress new alerts for a time, or only those of PROBLEM; problems that outlast it are sent then."""
     body, root = {"seconds": int(parse_span(span)), "problem": problem, "description": why}, _root(session)
     if problem and not any(each["id"] == problem for each in session.client.list(f"{root}/problems")):
         session.note(f"there is no problem {clean(problem)} now: `node problems --json` has their ids")
     made = session.client.post(f"{root}/alertsilences", body)
-    session.printer.one(made, clean(f"silenced {problem or 'all problems'} of {_whose(session, made)} for {span}"))
+    session.printer.one(made, clean(f"silenced {problem or 'all problems'} of {_owner_name(session, made)} for {span}"))
 
 
 @command.command("unsilence", examples=("node alert unsilence", "node alert unsilence host-3-down"))
 @click.argument("name", metavar="[PROBLEM|ID]", required=False)
-@one_options()
-@reach_options()
+@output_options()
+@connection_options()
 @pass_session
 def unsilence(session: ApiSession, name: str | None) -> None:
     """End a silence early; without a name, the only one."""

@@ -1,4 +1,4 @@
-"""`api`: send one request to the API and print the answer unchanged."""
+"""`api`: send one request to the API and print the response unchanged."""
 
 import json
 import re
@@ -10,7 +10,7 @@ import click
 
 from node.cli.errors import CliError
 from node.cli.lazy import CliCommand
-from node.cli.options import reach_options
+from node.cli.options import connection_options
 from node.cli.session import ApiSession, pass_session
 
 if TYPE_CHECKING:
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 _SECRET = frozenset({"authorization", "cookie", "set-cookie"})
 _TOKEN = re.compile(r"((?:[?&]token=|/scripts/)(?!transform\b))[^&/?#]+")
-"""What a URL says that opens something."""
+"""Matches the secret tokens in a URL, to redact them."""
 
 
 @click.command(
@@ -33,28 +33,28 @@ _TOKEN = re.compile(r"((?:[?&]token=|/scripts/)(?!transform\b))[^&/?#]+")
 @click.argument("method", type=click.Choice(["GET", "POST", "PUT", "DELETE", "HEAD"], case_sensitive=False))
 @click.argument("path")
 @click.option("--data", "-d", "body", metavar="BODY|@FILE|-", help="The body: text, a file, or standard input.")
-@click.option("--include", "-i", "with_head", is_flag=True, help="Print the status and headers of the answer, too.")
+@click.option("--include", "-i", "with_head", is_flag=True, help="Print the status and headers of the response, too.")
 @click.option("--verbose", is_flag=True, help="Print what is sent to standard error, without secrets.")
-@reach_options()
+@connection_options()
 @pass_session
 def command(session: ApiSession, method: str, path: str, body: str | None, with_head: bool, verbose: bool) -> None:
-    """Send METHOD PATH and print the answer; exits 1 for an error's.
+    """Send METHOD PATH and print the response; exits 1 for an error status.
 
     A PATH that begins with / is absolute; any other is relative to the environment.
     """
     content = _read_body(body)
     full = path if path.startswith("/") else f"{session.scope}/{path}"
-    answer = session.client.send(method.upper(), full, content)
+    response = session.client.send(method.upper(), full, content)
     if verbose:
-        _print_request(answer.request)
+        _print_request(response.request)
     if with_head:
-        click.echo(f"{answer.http_version} {answer.status_code} {answer.reason_phrase}")
-        for name, value in answer.headers.items():
+        click.echo(f"{response.http_version} {response.status_code} {response.reason_phrase}")
+        for name, value in response.headers.items():
             click.echo(f"{name}: {value}")
         click.echo()
-    click.echo(_pretty(answer))
-    if answer.status_code >= 400:
-        raise CliError(f"the API answers {answer.status_code}", _reason(answer), None)
+    click.echo(_pretty(response))
+    if response.status_code >= 400:
+        raise CliError(f"the API answers {response.status_code}", _reason(response), None)
 
 
 def _read_body(text: str | None) -> bytes | None:
@@ -79,16 +79,16 @@ def _print_request(request: "httpx.Request") -> None:
         click.echo(f"> {name}: {'(not shown)' if name.lower() in _SECRET else value}", err=True)
 
 
-def _pretty(answer: "httpx.Response") -> str:
+def _pretty(response: "httpx.Response") -> str:
     try:
-        return json.dumps(answer.json(), indent=2)
+        return json.dumps(response.json(), indent=2)
     except (ValueError, RecursionError):
-        return answer.text
+        return response.text
 
 
-def _reason(answer: "httpx.Response") -> str:
+def _reason(response: "httpx.Response") -> str:
     try:
-        found = answer.json()
+        found = response.json()
         return str(found.get("detail") or found.get("code"))
     except (ValueError, AttributeError, RecursionError):
-        return answer.reason_phrase
+        return response.reason_phrase

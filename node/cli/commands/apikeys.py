@@ -8,7 +8,7 @@ from node.cli.completing import complete_names
 from node.cli.confirming import confirm, yes_option
 from node.cli.lazy import CliGroup
 from node.cli.names import NamedRow, pick
-from node.cli.options import list_options, one_options, reach_options, wait_options
+from node.cli.options import connection_options, list_options, output_options, wait_options
 from node.cli.output import Column, age_column
 from node.cli.session import ApiSession, pass_session
 
@@ -32,8 +32,8 @@ def command() -> None:
 @click.option("--admin", is_flag=True, help="Key of your account, with all its rights; not of one environment.")
 @click.option("--metrics", is_flag=True, help="Key that can read /metrics, and nothing else.")
 @click.option("--description", help="Description.")
-@one_options()
-@reach_options()
+@output_options()
+@connection_options()
 @pass_session
 def create(session: ApiSession, name: str, admin: bool, metrics: bool, description: str | None) -> None:
     """Create an API key for the environment; its secret is shown only once."""
@@ -49,7 +49,7 @@ def create(session: ApiSession, name: str, admin: bool, metrics: bool, descripti
 @command.command("ls", examples=("node apikey ls", "node apikey ls --admin --json"))
 @click.option("--admin", is_flag=True, help="All keys: of the cluster and of every environment.")
 @list_options()
-@reach_options()
+@connection_options()
 @pass_session
 def ls(session: ApiSession, admin: bool) -> None:
     """List the API keys of the environment."""
@@ -76,7 +76,7 @@ def _rows(session: ApiSession, *, admin: bool) -> list[Json]:
 @click.option("--admin", is_flag=True, help="Look among all keys of the cluster.")
 @yes_option()
 @wait_options()
-@reach_options()
+@connection_options()
 @pass_session
 def rm(session: ApiSession, key: str, admin: bool, yes: bool) -> None:
     """Remove an API key; it stops working at once."""

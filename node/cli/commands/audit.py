@@ -12,8 +12,8 @@ from node.cli.commands.events import find_type
 from node.cli.completing import complete_names
 from node.cli.errors import CliError, Interrupted
 from node.cli.lazy import CliCommand
-from node.cli.names import NoSuch
-from node.cli.options import list_options, reach_options
+from node.cli.names import NameNotFound
+from node.cli.options import connection_options, list_options
 from node.cli.output import Column, clean, parse_span
 from node.cli.session import PLURALS, ApiSession, pass_session
 
@@ -21,13 +21,13 @@ Json = dict[str, Any]
 
 LINES = 50
 POLL = 1.0
-"""Seconds between two looks for something new."""
+"""Seconds between polls for new entries."""
 _ID = re.compile(r"1[a-z]+[0-9]+|1s!.+")
 
 
 @dataclass(frozen=True, slots=True)
 class AuditQuery:
-    """What of the log was asked for."""
+    """The filters that the user gave for the audit log."""
 
     since: str | None
     user: str | None
@@ -35,7 +35,7 @@ class AuditQuery:
     failed: bool
 
     def params(self, now: float) -> dict[str, str]:
-        """Return the conditions as the API has them."""
+        """Return the filters as the API's query parameters."""
         params = {}
         if self.since is not None:
             params["created_gte"] = str(round((now - parse_span(self.since)) * 1000))
@@ -49,8 +49,8 @@ class AuditQuery:
             params |= {"resourceId": self.resource} if is_id else {"resourceType": self.resource}
         return params
 
-    def exactly(self, rows: list[Json]) -> list[Json]:
-        """Leave out what only resembles it: `1e5` has the number of `1s5`, `al` begins `alice`."""
+    def exact_matches(self, rows: list[Json]) -> list[Json]:
+        """Drop rows that the API matched only loosely: `1e5` has the number of `1s5`, `al` is a prefix of `alice`."""
         user, resource = self.user, self.resource
         if user is not None and _ID.fullmatch(user) is None:
             rows = [row for row in rows if re.split(r" \(|, ", row["description"])[0].lower() == user.lower()]
@@ -65,7 +65,7 @@ def find_resource(session: ApiSession, text: str) -> str:
         return text
     try:
         return find_type(session, text)
-    except NoSuch:
+    except NameNotFound:
         pass
     found = {each.id: noun for noun in PLURALS for each in session.candidates(noun) if text in each.names}
     if len(found) == 1:
@@ -83,12 +83,12 @@ def _resource(row: Json) -> str:
 
 
 def _change(row: Json) -> str:
-    """What became of which field, then what else was sent; of a failed login, why it has failed."""
+    """Describe the changed fields, then the other submitted ones; for a failed login, the reason."""
     old, sent, new = (_object(row, name) for name in ("previousObject", "requestObject", "responseObject"))
     if row["eventType"] == "account.login" and "detail" in new:
         return _word(new["detail"])
-    said = [f"{name} {_word(value)} → {_word(new.get(name))}" for name, value in old.items()]
-    return ", ".join(said + [f"{name} {_word(value)}" for name, value in sent.items() if name not in old])
+    changes = [f"{name} {_word(value)} → {_word(new.get(name))}" for name, value in old.items()]
+    return ", ".join(changes + [f"{name} {_word(value)}" for name, value in sent.items() if name not in old])
 
 
 def _object(row: Json, name: str) -> Json:
@@ -139,7 +139,7 @@ COLUMNS = [
 )
 @click.option("--follow", "-f", is_flag=True, help="Wait for new entries, until Ctrl-C.")
 @list_options()
-@reach_options()
+@connection_options()
 @pass_session
 def command(
     session: ApiSession,
@@ -159,7 +159,7 @@ def command(
     scope = "/v1" if session.target.environment is None else session.scope
     path, params = f"{scope}/auditlogs", wanted.params(time.time())
     newest = session.client.get(path, sort="id", order="desc", limit=str(lines), **params)["data"]
-    rows = wanted.exactly(newest[::-1])
+    rows = wanted.exact_matches(newest[::-1])
     if not follow:
         session.printer.rows(COLUMNS, rows)
         if not rows and wanted != AuditQuery(None, None, None, failed=False):
@@ -173,7 +173,7 @@ def command(
             time.sleep(POLL)
             new = session.client.list(path, **known, **params)
             known = {"id_gt": new[-1]["id"]} if new else known
-            rows = wanted.exactly(new)
+            rows = wanted.exact_matches(new)
     except KeyboardInterrupt:
         raise Interrupted("stopped watching") from None
 

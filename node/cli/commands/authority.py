@@ -7,12 +7,12 @@ from typing import Any
 import click
 
 from node.cli import contexts
-from node.cli.commands.rotations import agree, follow_rotation, read_cluster, rotation_options
+from node.cli.commands.rotations import confirm_rotation, follow_rotation, read_cluster, rotation_options
 from node.cli.completing import complete_names
 from node.cli.errors import CliError
 from node.cli.lazy import CliCommand
 from node.cli.names import NamedRow, candidates_of, pick
-from node.cli.options import one_options, reach_options
+from node.cli.options import connection_options, output_options
 from node.cli.output import clean
 from node.cli.reach import parse_url
 from node.cli.session import CLUSTER, ApiSession, pass_session
@@ -36,7 +36,7 @@ def rotate_ca(session: ApiSession, without: tuple[str, ...], yes: bool, dry_run:
     left_out = [_find_host(cluster, each) for each in without]
     is_new = cluster["authority"]["phase"] == "done"
     if is_new or left_out or dry_run:
-        if not agree(session, _effects(cluster, left_out, is_new=is_new), yes=yes, dry_run=dry_run):
+        if not confirm_rotation(session, _effects(cluster, left_out, is_new=is_new), yes=yes, dry_run=dry_run):
             return
         session.client.post(f"{CLUSTER}/?action=rotateca", {"without": [each.id for each in left_out]})
     cluster = follow_rotation(session, lambda now: list(filter(None, [now["authority"]["progress"]])))
@@ -71,9 +71,9 @@ def follow_ca(session: ApiSession, cluster: Json) -> None:
     used = next((each for each in session.saved.contexts if target.why == f"context {each.name}"), None)
     if used is None or used.ca is None or used.ca != target.authority or authority["certificate"] in used.ca:
         return
-    from node.cli.trust import has_same_name
+    from node.cli.trust import have_same_subjects
 
-    if has_same_name(used.ca, authority["certificate"]):  # Else the host shows the operator's own certificate.
+    if have_same_subjects(used.ca, authority["certificate"]):  # Else the host shows the operator's own certificate.
         changed = session.saved.put(replace(used, ca=authority["certificate"]))
         contexts.save(contexts.config_file(session.variables), changed)
         session.note(f"the CA is new, {clean(cluster['caDigest'])}: context {used.name} now trusts only that")
@@ -83,11 +83,11 @@ def follow_ca(session: ApiSession, cluster: Json) -> None:
 @click.argument("host", shell_complete=complete_names("host"))
 @_yes
 @_dry_run
-@one_options()
-@reach_options()
+@output_options()
+@connection_options()
 @pass_session
 def readmit(session: ApiSession, host: str, yes: bool, dry_run: bool) -> None:
-    """Let a host return whose certificate has ended, or that has missed a rotation of the CA.
+    """Let a host return whose certificate has expired, or that has missed a rotation of the CA.
 
     It keeps its identity, containers and volumes.
     """
@@ -96,7 +96,7 @@ def readmit(session: ApiSession, host: str, yes: bool, dry_run: bool) -> None:
     name = clean(found.names[0])
     asks = [alarm for alarm in cluster["alarms"] if f"`node host readmit {name}`" in alarm]
     effect = f"For an hour, the machine with the data folder of {name} can get a certificate, and be that host again."
-    if not agree(session, [*asks, effect], yes=yes, dry_run=dry_run):
+    if not confirm_rotation(session, [*asks, effect], yes=yes, dry_run=dry_run):
         return
     cluster = session.client.post(f"{CLUSTER}/?action=readmit", {"hostId": found.id})
     command = clean(f"node cluster rejoin {cluster['authority']['memberUrl']} {cluster['caDigest']}")
@@ -111,8 +111,8 @@ def readmit(session: ApiSession, host: str, yes: bool, dry_run: bool) -> None:
 @click.argument("digest", metavar="DIGEST]", required=False)
 @_yes
 @_dry_run
-@one_options()
-@reach_options()
+@output_options()
+@connection_options()
 @pass_session
 def rejoin(session: ApiSession, member: str | None, digest: str | None, yes: bool, dry_run: bool) -> None:
     """On a host that is locked out: trust the CA with this DIGEST, as `node host readmit` prints it.
@@ -125,7 +125,7 @@ def rejoin(session: ApiSession, member: str | None, digest: str | None, yes: boo
         raise click.UsageError("give the digest of the CA after the URL, as `node host readmit` prints it")
     body = {} if member is None or digest is None else {"joinInfo": _fetch_verified(member, digest)}
     effect = f"This host trusts the CA {digest}, and asks to return." if body else "This host signs for itself."
-    if agree(session, [effect], yes=yes, dry_run=dry_run):
+    if confirm_rotation(session, [effect], yes=yes, dry_run=dry_run):
         cluster = session.client.post(f"{CLUSTER}/?action=rejoin", body)
         session.printer.one(cluster, "this host asks to return; see `node status`" if body else "it has a certificate")
 

@@ -6,18 +6,18 @@ from typing import Any, TypeVar
 import click
 
 from node.cli.commands import services
-from node.cli.commands.upgrades import act, fail_if_rolled_back
+from node.cli.commands.upgrades import call_action, fail_if_rolled_back
 from node.cli.completing import complete_names, complete_stacks
 from node.cli.confirming import yes_option
 from node.cli.errors import CliError
 from node.cli.inputs import check_image, read_pairs
 from node.cli.lazy import CliGroup
 from node.cli.names import NamedRow
-from node.cli.options import list_options, one_options, reach_options, wait_options
+from node.cli.options import connection_options, list_options, output_options, wait_options
 from node.cli.output import Column, age_column, message_of, state_of
 from node.cli.port_rules import RULE, listener_port, listener_text, port_entries, read_listener, read_rule, rule_text
 from node.cli.session import ApiSession, pass_session
-from node.cli.waiting import GLOBAL_LABEL, Goal, is_global, outcome, wait_for
+from node.cli.waiting import GLOBAL_LABEL, Goal, is_global, outcome_verb, wait_for
 
 Json = dict[str, Any]
 F = TypeVar("F", bound=Callable[..., Any])
@@ -72,14 +72,14 @@ def _certificates(session: ApiSession, names: Sequence[str]) -> Json:
     return {"defaultCertificateId": ids[0] if ids else None, "certificateIds": ids[1:]}
 
 
-def _config(old: Json, said: Mapping[str, Any]) -> Json:
+def _config(old: Json, options: Mapping[str, Any]) -> Json:
     """Return `loadBalancerConfig` with the cookie and the custom lines of the options."""
     config = dict(old)
-    if said["sticky"] is not None:
+    if options["sticky"] is not None:
         policy = old.get("lbCookieStickinessPolicy") or _COOKIE
-        config["lbCookieStickinessPolicy"] = policy if said["sticky"] else None
+        config["lbCookieStickinessPolicy"] = policy if options["sticky"] else None
     for section in ("global", "defaults"):
-        if lines := said[f"haproxy_{section}"]:
+        if lines := options[f"haproxy_{section}"]:
             config["haproxyConfig"] = {**(config.get("haproxyConfig") or {}), section: "\n".join(lines)}
     return config
 
@@ -117,7 +117,7 @@ def _image(image: str | None) -> Json:
 )
 @click.option("--create-stack", is_flag=True, help="Create the stack if it does not exist.")
 @wait_options()
-@reach_options()
+@connection_options()
 @pass_session
 def create(session: ApiSession, /, name: str, everywhere: bool, create_stack: bool, **said: Any) -> None:
     """Create a load balancer and start it.  Its hosts publish the ports of its rules, unless it is --internal.
@@ -165,7 +165,7 @@ def create(session: ApiSession, /, name: str, everywhere: bool, create_stack: bo
 @click.option("--rm-rule", "dropped", multiple=True, metavar="LISTENER", help="Remove the rules of this listener.")
 @click.option("--no-cert", is_flag=True, help="Serve no certificate any more.")
 @wait_options()
-@reach_options()
+@connection_options()
 @pass_session
 def update(session: ApiSession, /, balancer: str, **said: Any) -> None:
     """Change a load balancer; `node lb create --help` explains rules.
@@ -191,29 +191,29 @@ def update(session: ApiSession, /, balancer: str, **said: Any) -> None:
     if launch:
         _replace_containers(session, found, launch)
     wait_for(session, [Goal("service", name, found.id)])
-    session.printer.one(session.client.get(session.path("lb", found.id)), f"{outcome(session, 'updated')} {name}")
+    session.printer.one(session.client.get(session.path("lb", found.id)), f"{outcome_verb(session, 'updated')} {name}")
 
 
-def _changes(session: ApiSession, found: NamedRow, given: list[Json], said: Mapping[str, Any]) -> Json:
+def _changes(session: ApiSession, found: NamedRow, given: list[Json], options: Mapping[str, Any]) -> Json:
     """Return the fields that change without new containers."""
     old, body = found.row, dict[str, Any]()
-    if given or said["dropped"]:
+    if given or options["dropped"]:
         known = [listener_text(each) for each in old["portRules"]]
-        dropped = {listener_text(read_listener(text.partition("=")[0])) for text in said["dropped"]}
+        dropped = {listener_text(read_listener(text.partition("=")[0])) for text in options["dropped"]}
         if missing := sorted(dropped.difference(known)):
             raise CliError(f"{found.names[0]} has no rule for {missing[0]}", None, "see `node lb ls`")
         dropped.update(map(listener_text, given))
         body["portRules"] = [each for each in old["portRules"] if listener_text(each) not in dropped] + given
-    if said["certs"] or said["no_cert"]:
-        body |= _certificates(session, said["certs"])
+    if options["certs"] or options["no_cert"]:
+        body |= _certificates(session, options["certs"])
     if body:
         _check_has_certificate({**old, **body})
-    if _config({}, said):
-        body["loadBalancerConfig"] = _config(old["loadBalancerConfig"] or {}, said)
-    if said["scale"] is not None:
+    if _config({}, options):
+        body["loadBalancerConfig"] = _config(old["loadBalancerConfig"] or {}, options)
+    if options["scale"] is not None:
         if is_global(old):
             raise CliError(f"the scale of {found.names[0]} does not count", "it has one container on each host")
-        body["scale"] = said["scale"]
+        body["scale"] = options["scale"]
     return body
 
 
@@ -244,15 +244,15 @@ def _replace_containers(session: ApiSession, found: NamedRow, changes: Json) -> 
     session.note(f"{name} gets new containers: each of its hosts pauses for a moment")
     strategy = {"launchConfig": {**old["launchConfig"], **changes}, "rollbackAfterMillis": _ROLL_BACK_AFTER_MS}
     strategy |= {} if "imageUuid" in changes else {"digestsOfVersion": old["launchVersion"]}
-    act(session, found, "upgrade", {"inServiceStrategy": strategy})
-    if old["state"] in services.AT_STOP:
+    call_action(session, found, "upgrade", {"inServiceStrategy": strategy})
+    if old["state"] in services.STOPPED_STATES:
         return
     if not session.settings.wait:
         session.note(f"next: `node service finish {name}` removes the old containers")
         return
-    wait_for(session, [Goal("service", name, found.id, undoes_itself=True)])
+    wait_for(session, [Goal("service", name, found.id, auto_rollback=True)])
     fail_if_rolled_back(session, found)
-    act(session, found, "finishupgrade")
+    call_action(session, found, "finishupgrade")
 
 
 def _rules_of(row: Json, names: Mapping[str, str]) -> str:
@@ -285,7 +285,7 @@ def _message(row: Json, names: Mapping[str, str]) -> str:
 
 @command.command("ls", examples=("node lb ls", "node lb ls --format '{{.name}} {{.scale}}'"))
 @list_options()
-@reach_options()
+@connection_options()
 @pass_session
 def ls(session: ApiSession) -> None:
     """List the load balancers of the environment with their rules.
@@ -314,8 +314,8 @@ def ls(session: ApiSession) -> None:
 
 @command.command("inspect", examples=("node lb inspect shop/lb", "node lb inspect shop/lb --format '{{.portRules}}'"))
 @click.argument("balancer", shell_complete=complete_names("lb"))
-@one_options()
-@reach_options()
+@output_options()
+@connection_options()
 @pass_session
 def inspect(session: ApiSession, balancer: str) -> None:
     """Print all fields of a load balancer, as JSON; `status` has its counters and the state of each target."""
@@ -326,8 +326,8 @@ def inspect(session: ApiSession, balancer: str) -> None:
 @click.argument("balancers", nargs=-1, required=True, shell_complete=complete_names("lb"))
 @yes_option()
 @wait_options()
-@reach_options()
+@connection_options()
 @pass_session
 def rm(session: ApiSession, balancers: tuple[str, ...], yes: bool) -> None:
     """Remove load balancers with their containers; their targets and certificates stay."""
-    services.remove_all(session, session.find_all("lb", balancers), balancers, yes=yes)
+    services.remove_services(session, session.find_all("lb", balancers), balancers, yes=yes)

@@ -1,6 +1,6 @@
-"""`catalog`: the sources of templates, and the applications that are launched from them (docs/catalog.md).
+"""`catalog`: manage template sources (git repositories), and launch and upgrade stacks from their templates.
 
-Templates are strangers' text: all that is printed of them is cleaned first.
+Templates are untrusted input, so their text is sanitized before it is printed. See docs/catalog.md.
 """
 
 import shlex
@@ -13,14 +13,14 @@ from urllib.parse import quote
 import click
 
 from node.cli.commands.catalog_check import check
-from node.cli.commands.upgrades import take_step
+from node.cli.commands.upgrades import run_upgrade_step
 from node.cli.completing import complete_names
 from node.cli.confirming import count, yes_option
 from node.cli.errors import CliError
 from node.cli.inputs import check_name
 from node.cli.lazy import CliGroup
-from node.cli.names import GONE, Ambiguous, NamedRow, NoSuch, pick
-from node.cli.options import all_options, list_options, one_options, reach_options, wait_options
+from node.cli.names import REMOVED_STATES, AmbiguousName, NamedRow, NameNotFound, pick
+from node.cli.options import all_options, connection_options, list_options, output_options, wait_options
 from node.cli.output import Column, clean
 from node.cli.passwords import STDIN_HELP, read_password
 from node.cli.session import ApiSession, Json, pass_session
@@ -50,17 +50,17 @@ def _print_sources(session: ApiSession, rows: Sequence[Json]) -> None:
 
 
 def _find_sources(session: ApiSession, names: Sequence[str]) -> list[Json]:
-    """Return the sources with these whole names; without any, all."""
-    rows = {row["name"]: row for row in session.client.list(SOURCES) if row["state"] not in GONE}
+    """Return the sources with exactly these names, or all sources if `names` is empty."""
+    rows = {row["name"]: row for row in session.client.list(SOURCES) if row["state"] not in REMOVED_STATES}
     if missing := [name for name in names if name not in rows]:
         why = "it is a part of Corral" if missing[0] == "builtin" else f"there are: {', '.join(rows) or 'none'}"
-        raise NoSuch(f"no source {missing[0][:100]!r} was added", why, "see `node catalog sources`")
+        raise NameNotFound(f"no source {missing[0][:100]!r} was added", why, "see `node catalog sources`")
     return [rows[name] for name in dict.fromkeys(names or rows)]
 
 
 @command.command("sources", examples=("node catalog sources", "node catalog sources --json"))
 @list_options()
-@reach_options()
+@connection_options()
 @pass_session
 def sources(session: ApiSession) -> None:
     """List the git repositories that were added; for administrators."""
@@ -80,8 +80,8 @@ def sources(session: ApiSession) -> None:
 @click.option("--branch", metavar="NAME", help="Default: that of the repository.")
 @click.option("--username", "-u", metavar="NAME", help="For a private repository; its password is asked for.")
 @click.option("--password-stdin", is_flag=True, help=STDIN_HELP)
-@one_options()
-@reach_options()
+@output_options()
+@connection_options()
 @pass_session
 def add(session: ApiSession, /, name: str, git_url: str | None, password_stdin: bool, **body: Any) -> None:
     """Add a git repository with templates; `dokploy` and `rancher` need no URL."""
@@ -101,8 +101,8 @@ def add(session: ApiSession, /, name: str, git_url: str | None, password_stdin: 
 @command.command("rm", examples=("node catalog rm dokploy", "node catalog rm ours theirs --yes"))
 @click.argument("names", nargs=-1, required=True, metavar="SOURCE...")
 @yes_option()
-@one_options()
-@reach_options()
+@output_options()
+@connection_options()
 @pass_session
 def rm(session: ApiSession, names: tuple[str, ...], yes: bool) -> None:
     """Remove sources with their logins; the stacks that were launched from them stay."""
@@ -115,10 +115,10 @@ def rm(session: ApiSession, names: tuple[str, ...], yes: bool) -> None:
 @command.command("refresh", examples=("node catalog refresh", "node catalog refresh ours"))
 @click.argument("names", nargs=-1, metavar="[SOURCE]...")
 @list_options()
-@reach_options()
+@connection_options()
 @pass_session
 def refresh(session: ApiSession, names: tuple[str, ...]) -> None:
-    """Fetch all sources or some now, and not within five minutes."""
+    """Fetch all sources or some now, instead of within five minutes."""
     rows = []
     for row in _find_sources(session, names):
         session.note(f"fetching {row['name']}")
@@ -128,8 +128,8 @@ def refresh(session: ApiSession, names: tuple[str, ...]) -> None:
         raise CliError(f"{', '.join(failed)} could not be fetched", None, "try again later: the last copy stays in use")
 
 
-def _base(session: ApiSession) -> str:
-    """Return whose templates the environment can launch; catalogs are also read without an environment."""
+def _template_base(session: ApiSession) -> str:
+    """Return the kind of templates that the environment can launch; "cattle" if there is no environment."""
     try:
         return "swarm" if session.environment.get("swarm") else "cattle"
     except CliError:
@@ -139,7 +139,7 @@ def _base(session: ApiSession) -> str:
 
 
 def _list(session: ApiSession, **filters: str | None) -> None:
-    filters["templateBase"] = _base(session)
+    filters["templateBase"] = _template_base(session)
     found = session.client.get(TEMPLATES, **{name: value for name, value in filters.items() if value})
     for source, problem in found["problems"].items():
         session.note(clean(f"the templates of {source} are missing: {problem}"))
@@ -160,14 +160,14 @@ def _short(text: str) -> str:
     return text if len(text) <= 70 else f"{text[:69]}…"
 
 
-def _narrowing(func: F) -> F:
+def _filter_options(func: F) -> F:
     source = click.option("--source", metavar="NAME", help="Only templates of this source.")
     category = click.option("--category", metavar="NAME", help="Only templates of this category.")
-    return source(category(list_options()(reach_options()(func))))
+    return source(category(list_options()(connection_options()(func))))
 
 
 @command.command("ls", examples=("node catalog ls", "node catalog ls --source builtin --category databases"))
-@_narrowing
+@_filter_options
 @pass_session
 def ls(session: ApiSession, source: str | None, category: str | None) -> None:
     """List the templates of all sources."""
@@ -176,7 +176,7 @@ def ls(session: ApiSession, source: str | None, category: str | None) -> None:
 
 @command.command("search", examples=("node catalog search wiki", "node catalog search git server --json"))
 @click.argument("words", nargs=-1, required=True)
-@_narrowing
+@_filter_options
 @pass_session
 def search(session: ApiSession, words: tuple[str, ...], source: str | None, category: str | None) -> None:
     """List the templates that have all words in their name, categories or description."""
@@ -185,7 +185,7 @@ def search(session: ApiSession, words: tuple[str, ...], source: str | None, cate
 
 def _find_template(session: ApiSession, text: str) -> tuple[Json, str]:
     """Return the template for `[SOURCE/]NAME[:VERSION]` or an id, and the version that is named."""
-    rows = session.client.get(TEMPLATES, all="true", templateBase=_base(session))["data"]
+    rows = session.client.get(TEMPLATES, all="true", templateBase=_template_base(session))["data"]
     for row in rows:
         if f"{text}:".startswith(f"{row['id']}:"):
             return row, text[len(row["id"]) + 1 :]
@@ -195,17 +195,17 @@ def _find_template(session: ApiSession, text: str) -> tuple[Json, str]:
         return named[0].row, version
     if named:
         paths = ", ".join(each.names[0] for each in named)
-        raise Ambiguous(f"{name!r} fits {len(named)} templates", paths, f"name its source too: {named[0].names[0]}")
-    try:  # The beginning of a name is not enough: tomorrow it may be that of another stranger's template.
+        raise AmbiguousName(f"{name!r} fits {len(named)} templates", paths, f"name its source too: {named[0].names[0]}")
+    try:  # A prefix is not accepted: tomorrow it may match another author's template.
         hint = f"did you mean {pick(known, name, 'template').names[0]}?"
-    except (NoSuch, Ambiguous) as missing:
-        is_near = isinstance(missing, NoSuch) and missing.has_suggestion
+    except (NameNotFound, AmbiguousName) as missing:
+        is_near = isinstance(missing, NameNotFound) and missing.has_suggestion
         hint = str(missing.try_) if is_near else "`node catalog search WORD`, or `node catalog add dokploy`"
-    raise NoSuch(f"no template {name[:100]!r}", None, hint)
+    raise NameNotFound(f"no template {name[:100]!r}", None, hint)
 
 
 def _read_version(session: ApiSession, versions: Sequence[Json], text: str, stack: str) -> Json:
-    """Return one of these versions, by its name or else its revision; its generated defaults are for the stack."""
+    """Fetch the version whose name, or else revision, is `text`, with defaults generated for `stack`."""
     chosen = [each for each in versions if each["version"] == text]
     chosen += [each for each in versions if each["id"].rpartition(":")[2] == text]
     if not chosen:
@@ -228,8 +228,8 @@ def _find_version(session: ApiSession, text: str, stack: str | None = None) -> t
 @command.command("show", examples=("node catalog show wordpress", "node catalog show builtin/postgres:17 --readme"))
 @click.argument("template", metavar="[SOURCE/]TEMPLATE[:VERSION]")
 @click.option("--readme", is_flag=True, help="Print its README instead.")
-@one_options()
-@reach_options()
+@output_options()
+@connection_options()
 @pass_session
 def show(session: ApiSession, template: str, readme: bool) -> None:
     """Describe a template: its versions, and the questions of one; --json also has its files."""
@@ -252,7 +252,7 @@ def show(session: ApiSession, template: str, readme: bool) -> None:
     session.printer.one(row, "\n".join(map(clean, lines)))
 
 
-def _answering(func: F) -> F:
+def _launch_options(func: F) -> F:
     options = (
         click.option("--set", "pairs", multiple=True, metavar="NAME[=VALUE]", help="An answer; NAME alone is $NAME."),
         click.option("--answers", "file", type=Path, metavar="FILE", help="Answers: lines of NAME=VALUE, or JSON."),
@@ -260,7 +260,7 @@ def _answering(func: F) -> F:
         click.option("--yes", "-y", is_flag=True, help="Ask nothing: take the defaults, and grant privileges."),
         click.option("--dry-run", "--plan", is_flag=True, help="Print the plan, and do nothing."),
         wait_options(),
-        reach_options(),
+        connection_options(),
     )
     return all_options(options)(func)
 
@@ -274,8 +274,8 @@ def _answering(func: F) -> F:
     ),
 )
 @click.argument("template", metavar="[SOURCE/]TEMPLATE[:VERSION]")
-@click.option("--name", metavar="STACK", help="Of the new stack; default: that of the template.")
-@_answering
+@click.option("--name", metavar="STACK", help="Name of the new stack; default: that of the template.")
+@_launch_options
 @pass_session
 def install(session: ApiSession, /, template: str, name: str | None, yes: bool, dry_run: bool, **given: Any) -> None:
     """Launch a template as a new stack.
@@ -285,19 +285,19 @@ def install(session: ApiSession, /, template: str, name: str | None, yes: bool, 
     with Swarm it becomes a stack of Swarm, and always needs it.
     """
     from node.cli.catalog.asking import complete_answers, given_answers, questions_in
-    from node.cli.catalog.launching import TemplateLaunch, carry_out, deploy_to_swarm
+    from node.cli.catalog.launching import TemplateLaunch, deploy_template, deploy_to_swarm
 
     version, name = _find_version(session, template, name and check_name(name, "stack"))
     if session.list("stack", name=name):
         try_ = f"choose another name with --name, or see `node catalog upgrade {name} --dry-run`"
         raise CliError(f"there is a stack {name}{session.where} already", None, try_)
     answers = complete_answers(questions_in(version), given_answers(version, **given), yes=yes)
-    launch = deploy_to_swarm if version["templateBase"] == "swarm" else carry_out
+    launch = deploy_to_swarm if version["templateBase"] == "swarm" else deploy_template
     launch(TemplateLaunch(session, name, version, answers), yes=yes, dry_run=dry_run)
 
 
 def _next_version(session: ApiSession, stack: NamedRow, wanted: str | None, *, may_stay: bool) -> Json | None:
-    """Return the version to upgrade to: the wanted one, else the latest of its major, else its own if `may_stay`."""
+    """Return the version to upgrade to: `wanted`, else the latest of the same major, else the current if `may_stay`."""
     name, own = stack.names[0], (stack.row.get("externalId") or "").removeprefix("catalog://")
     rows = session.client.list("/v1-catalog/upgrades", projectId=session.environment["id"])
     row = next((each for each in rows if each["id"] == stack.id), None)
@@ -332,7 +332,7 @@ def _next_version(session: ApiSession, stack: NamedRow, wanted: str | None, *, m
 @click.option("--finish", is_flag=True, help="Remove the old containers: of the upgrade under way, else of this one.")
 @click.option("--rollback", is_flag=True, help="Go back to the old containers and answers, and do nothing else.")
 @click.option("--trust-stack-variables", "trusts", is_flag=True, help="Keep the answers despite new host privileges.")
-@_answering
+@_launch_options
 @pass_session
 def upgrade(session: ApiSession, /, stack: str, wanted: str | None, finish: bool, rollback: bool, **given: Any) -> None:
     """Upgrade a stack to a later version of its template.
@@ -341,16 +341,16 @@ def upgrade(session: ApiSession, /, stack: str, wanted: str | None, finish: bool
     --finish, so that --rollback can start them again.
     """
     from node.cli.catalog.asking import complete_answers, given_answers, questions_in
-    from node.cli.catalog.launching import TemplateLaunch, carry_out
+    from node.cli.catalog.launching import TemplateLaunch, deploy_template
 
     yes, dry_run, trusts = given.pop("yes"), given.pop("dry_run"), given.pop("trusts")
     changes = bool(wanted or dry_run or any(given.values()))
     if (rollback and (finish or changes)) or (finish and not session.settings.wait):
         raise click.UsageError("--rollback goes with no other change, and --finish not with --no-wait")
     found = session.find("stack", stack)
-    name, kept = found.names[0], found.row.get("environment") or {}
+    name, saved_answers = found.names[0], found.row.get("environment") or {}
     if rollback or (finish and not changes and found.row["state"] != "active"):
-        take_step(session, "stack", "rollback" if rollback else "finish", [stack], yes=yes)
+        run_upgrade_step(session, "stack", "rollback" if rollback else "finish", [stack], yes=yes)
         return
     if (version := _next_version(session, found, wanted, may_stay=any(given.values()))) is None:
         session.printer.one(
@@ -359,9 +359,9 @@ def upgrade(session: ApiSession, /, stack: str, wanted: str | None, finish: bool
         )
         return
     answers = given_answers(version, **given)
-    asked = [each for each in questions_in(version) if each.variable in answers or each.variable not in kept]
-    answers = (kept if trusts else {}) | complete_answers(asked, answers, yes=yes)
-    carry_out(TemplateLaunch(session, name, version, answers, found.id), yes=yes, dry_run=dry_run, finish=finish)
+    asked = [each for each in questions_in(version) if each.variable in answers or each.variable not in saved_answers]
+    answers = (saved_answers if trusts else {}) | complete_answers(asked, answers, yes=yes)
+    deploy_template(TemplateLaunch(session, name, version, answers, found.id), yes=yes, dry_run=dry_run, finish=finish)
 
 
 command.add_command(check)

@@ -1,4 +1,4 @@
-"""`catalog check`: tries the templates in a folder, without a cluster."""
+"""`catalog check`: validate the catalog templates in a local folder, without a cluster."""
 
 import json
 import random
@@ -61,7 +61,7 @@ def _checks(folder: Path) -> "Iterator[VersionCheck]":
 
 def _read_files(folder: Path) -> dict[str, bytes]:
     """Return the files that matter, by the paths that they have, or would have, in a repository."""
-    from node.capabilities.catalog.templates.reading import LAYOUTS, is_wanted
+    from node.capabilities.catalog.templates.reading import FORMATS, is_wanted
     from node.compose.document import MAX_FILE_BYTES
 
     start, root, more = folder, "", []
@@ -69,7 +69,7 @@ def _read_files(folder: Path) -> dict[str, bytes]:
         start, root = folder.parent, "blueprints/"
     elif (folder / "config.yml").exists() and not (folder / "templates").is_dir():
         start, root = folder.parent, _root_of(folder.parent)
-    elif folder.name in LAYOUTS and not any((folder / each).is_dir() for each in LAYOUTS):
+    elif folder.name in FORMATS and not any((folder / each).is_dir() for each in FORMATS):
         start = folder.parent
     elif (folder.parent / "config.yml").exists():
         start, root, more = folder.parent.parent, _root_of(folder.parent.parent), [folder.parent / "config.yml"]
@@ -89,10 +89,10 @@ def _root_of(folder: Path) -> str:
 
 
 def _summary(checks: "list[VersionCheck]", shows_warnings: bool) -> str:
-    names, stopped = {each.template for each in checks}, {each.template for each in checks if each.problem}
+    names, failed = {each.template for each in checks}, {each.template for each in checks if each.problem}
     planned, warnings = sum(not each.problem for each in checks), sum(len(each.warnings) for each in checks)
     hint = " (--warnings prints them)" if warnings and not shows_warnings else ""
     return (
         f"versions that give a plan: {planned} of {len(checks)}; "
-        f"templates without an error: {len(names - stopped)} of {len(names)}; warnings: {warnings}{hint}"
+        f"templates without an error: {len(names - failed)} of {len(names)}; warnings: {warnings}{hint}"
     )

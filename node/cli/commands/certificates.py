@@ -1,4 +1,4 @@
-"""`certificate`: certificates of the environment's services, kept with their sealed keys."""
+"""`certificate`: manage the TLS certificates of an environment's services. Private keys are stored encrypted."""
 
 import time
 from datetime import datetime
@@ -10,7 +10,7 @@ import click
 from node.cli.completing import complete_names
 from node.cli.errors import CliError
 from node.cli.lazy import CliGroup
-from node.cli.options import list_options, one_options, reach_options, wait_options
+from node.cli.options import connection_options, list_options, output_options, wait_options
 from node.cli.output import Column, clean, render_span
 from node.cli.session import ApiSession, pass_session
 
@@ -34,7 +34,7 @@ def command() -> None:
 @click.option("--chain", type=_FILE, metavar="FILE", help="The certificates between it and a root, PEM.")
 @click.option("--replace", is_flag=True, help="Replace the certificate with this name, for instance after a renewal.")
 @wait_options()
-@reach_options()
+@connection_options()
 @pass_session
 def add(session: ApiSession, name: str, cert: Path, key: Path, chain: Path | None, replace: bool) -> None:
     """Store a certificate and its key as NAME."""
@@ -67,7 +67,7 @@ def _names(row: Json) -> str:
 
 @command.command("ls", examples=("node certificate ls", "node certificate ls --format '{{.name}} {{.expiresAt}}'"))
 @list_options()
-@reach_options()
+@connection_options()
 @pass_session
 def ls(session: ApiSession) -> None:
     """List certificates with their names and when they expire."""
@@ -76,14 +76,14 @@ def ls(session: ApiSession) -> None:
         Column("NAME", lambda row: row["name"]),
         Column("FOR", _names),
         Column("ISSUER", lambda row: row["issuer"]),
-        Column("EXPIRES", _rest),
+        Column("EXPIRES", _render_expiry),
         Column("STATE", lambda row: row["state"], is_state=True),
     ]
     session.printer.rows(columns, session.list("certificate"))
 
 
-def _rest(row: Json) -> str:
-    """How long it is still good."""
+def _render_expiry(row: Json) -> str:
+    """Return the time until the certificate expires, or since it expired."""
     left = datetime.fromisoformat(row["expiresAt"]).timestamp() - time.time()
     return f"in {render_span(left)}" if left > 0 else f"EXPIRED {render_span(-left)} ago"
 
@@ -92,8 +92,8 @@ def _rest(row: Json) -> str:
     "inspect", examples=("node certificate inspect www", "node certificate inspect www --format '{{.cert}}'")
 )
 @click.argument("certificate", shell_complete=complete_names("certificate"))
-@one_options()
-@reach_options()
+@output_options()
+@connection_options()
 @pass_session
 def inspect(session: ApiSession, certificate: str) -> None:
     """Print all fields of a certificate, as JSON; its key is never shown."""
@@ -104,7 +104,7 @@ def inspect(session: ApiSession, certificate: str) -> None:
 @click.argument("certificate", shell_complete=complete_names("certificate"))
 @click.option("--yes", "-y", is_flag=True, help="Do not ask.")
 @wait_options()
-@reach_options()
+@connection_options()
 @pass_session
 def rm(session: ApiSession, certificate: str, yes: bool) -> None:
     """Remove a certificate and its key."""

@@ -1,6 +1,6 @@
-"""`kubernetes config` and `swarm context`: a new key, in the form that kubectl or Docker's client needs.
+"""`kubernetes config` and `swarm context`: create a kubeconfig or a Docker context with a new API key.
 
-All that can be refused on this machine is checked before the key is made.
+All local checks run before the key is created.
 """
 
 import os
@@ -16,8 +16,8 @@ import click
 
 from node.cli.errors import CliError
 from node.cli.lazy import CliCommand
-from node.cli.options import one_options, reach_options
-from node.cli.orchestration import require_choice
+from node.cli.options import connection_options, output_options
+from node.cli.orchestration import require_orchestrator
 from node.cli.output import clean
 from node.cli.session import ApiSession, pass_session
 from node.config import client_context_name
@@ -32,21 +32,21 @@ def _options(where: str) -> Callable[[F], F]:
     install = click.option("--install", is_flag=True, help=f"Add it to {where}, instead of printing it.")
     name = click.option("--name", help="Name of the context.  Default: corral-ENVIRONMENT.")
     replace = click.option("--replace", is_flag=True, help="With --install: replace a context of this name.")
-    return lambda command: install(name(replace(one_options()(reach_options()(command)))))
+    return lambda command: install(name(replace(output_options()(connection_options()(command)))))
 
 
 def _context_name(session: ApiSession, orchestration: str, name: str | None) -> str:
-    require_choice(session, orchestration)
+    require_orchestrator(session, orchestration)
     return name or client_context_name(session.environment["name"])
 
 
-def _make(session: ApiSession) -> Json:
+def _create_client_config(session: ApiSession) -> Json:
     made: Json = session.client.post(f"/v1/projects/{session.environment['id']}/?action=clientconfig")
     session.note(f"it has a new key, and works until `node apikey rm --admin {clean(made['keyId'])}`")
     return made
 
 
-def _taken(name: str, where: str) -> CliError:
+def _name_taken_error(name: str, where: str) -> CliError:
     return CliError(f"{where} has {name} already", None, "--name OTHER, or --replace, which leaves the old key valid")
 
 
@@ -61,7 +61,7 @@ def _parse_kubeconfig(content: bytes, name: str) -> Json:
         config = {**(parse_plain_yaml(content) or {})}
         return config | {key: [{"name": each["name"], **each} for each in config.get(key) or ()] for key in _LISTS}
     except (ValueError, TypeError, KeyError) as error:
-        raise CliError(f"{name} is no kubeconfig", str(error), "mend it, or set KUBECONFIG to another file") from None
+        raise CliError(f"{name} is no kubeconfig", str(error), "fix it, or set KUBECONFIG to another file") from None
 
 
 @click.command(
@@ -81,10 +81,10 @@ def kubeconfig(session: ApiSession, install: bool, name: str | None, replace: bo
     path = Path(named[0] if named else Path(session.variables.get("HOME") or Path.home()) / ".kube/config").resolve()
     old = _parse_kubeconfig(path.read_bytes() if install and path.exists() else b"", str(path))
     if not replace and any(each["name"] == name for key in _LISTS for each in old[key]):
-        raise _taken(name, str(path))
+        raise _name_taken_error(name, str(path))
     if install:
         path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-    made = _make(session)
+    made = _create_client_config(session)
     new = _parse_kubeconfig(made["files"]["config"].encode(), "the answer")
     new["contexts"][0]["context"] = {"cluster": name, "user": name}
     lists = {key: [*(one for one in old[key] if one["name"] != name), {**new[key][0], "name": name}] for key in _LISTS}
@@ -124,8 +124,8 @@ def docker_context(session: ApiSession, install: bool, name: str | None, replace
     name = _context_name(session, "swarm", name)
     exists = install and _docker_context("inspect", "--", name).returncode == 0
     if exists and not replace:
-        raise _taken(name, "docker")
-    made = _make(session)
+        raise _name_taken_error(name, "docker")
+    made = _create_client_config(session)
     if not install:
         endpoint, files = _endpoint(made, ".")
         lines = ['(set -e; folder=$(mktemp -d); trap \'rm -r "$folder"\' EXIT; cd "$folder"']

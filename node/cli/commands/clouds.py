@@ -1,4 +1,4 @@
-"""`host create`, `host offers`, `host keys`: hosts at cloud providers (docs/clouds.md)."""
+"""`host create`, `host offers`, `host keys`: provision hosts at cloud providers (docs/clouds.md)."""
 
 import itertools
 import sys
@@ -12,14 +12,14 @@ from node.cli.confirming import count
 from node.cli.errors import CliError
 from node.cli.inputs import read_pairs
 from node.cli.lazy import CliCommand
-from node.cli.names import GONE, NamedRow
-from node.cli.options import list_options, one_options, reach_options, wait_options
+from node.cli.names import REMOVED_STATES, NamedRow
+from node.cli.options import connection_options, list_options, output_options, wait_options
 from node.cli.output import Column
 from node.cli.session import ApiSession, pass_session
 from node.cli.waiting import Goal, wait_for
 
 Json = dict[str, Any]
-VARIABLES = {
+CREDENTIAL_VARIABLES = {
     "amazonec2": {
         "accessKey": "AWS_ACCESS_KEY_ID",
         "secretKey": "AWS_SECRET_ACCESS_KEY",
@@ -34,17 +34,17 @@ VARIABLES = {
     "digitalocean": {"accessToken": "DIGITALOCEAN_ACCESS_TOKEN"},
     "hetzner": {"apiToken": "HCLOUD_TOKEN"},
 }
-"""Where the providers' own tools look for keys."""
+"""For each driver, the environment variable of each credential field, as the provider's own tools name it."""
 WAIT_SECONDS = 900.0
-_DRIVER = click.Choice(list(VARIABLES))
+_DRIVER = click.Choice(list(CREDENTIAL_VARIABLES))
 _set = click.option(
     "--set", "pairs", multiple=True, metavar="FIELD=VALUE", help="A setting of the driver, such as region=fra1."
 )
 
 
-def _keys(session: ApiSession, driver: str, *, may_ask: bool) -> Json:
-    """Return the keys from the environment, or else from the terminal; never from arguments."""
-    names = VARIABLES[driver]
+def _read_credentials(session: ApiSession, driver: str, *, may_ask: bool) -> Json:
+    """Read the provider's credentials from environment variables, or else prompt; never from arguments."""
+    names = CREDENTIAL_VARIABLES[driver]
     keys = {field: value for field, name in names.items() if (value := session.variables.get(name))}
     if keys or not may_ask:
         return keys
@@ -54,28 +54,28 @@ def _keys(session: ApiSession, driver: str, *, may_ask: bool) -> Json:
     return {field: click.prompt(name, hide_input=True, err=True) for field, name in needed.items()}
 
 
-def _account(session: ApiSession, driver: str, pairs: Sequence[str]) -> Json:
+def _provider_fields(session: ApiSession, driver: str, pairs: Sequence[str]) -> Json:
     """Return the fields of a request that name the provider, its settings and the keys."""
     config = read_pairs(pairs, "--set")
-    earlier = [row for row in session.client.list("/v1/machines") if row["state"] not in GONE]
+    earlier = [row for row in session.client.list("/v1/machines") if row["state"] not in REMOVED_STATES]
     earlier = [row for row in earlier if row["driver"] == driver and row["accountId"] == session.environment["id"]]
     fields = session.client.get(f"/v1/schemas/{driver}config")["resourceFields"]
     for name in config:
         if name not in fields:
             raise click.UsageError(f"{driver} has no setting {name}; docs/clouds.md lists them")
         if fields[name]["type"] == "password":
-            raise click.UsageError(f"others can read arguments: put {name} into {VARIABLES[driver][name]}")
-    if keys := _keys(session, driver, may_ask=not earlier):
+            raise click.UsageError(f"others can read arguments: put {name} into {CREDENTIAL_VARIABLES[driver][name]}")
+    if keys := _read_credentials(session, driver, may_ask=not earlier):
         return {f"{driver}Config": keys | config}
     session.note(f"using the keys of {earlier[-1]['name']}")
     return {f"{driver}Config": config, "keysFrom": earlier[-1]["id"]}
 
 
-def _names(session: ApiSession, name: str | None, driver: str, number: int) -> list[str]:
+def _pick_machine_names(session: ApiSession, name: str | None, driver: str, number: int) -> list[str]:
     if name is not None and number == 1:
         return [name]
     rows = [*session.client.list("/v1/hosts"), *session.client.list("/v1/machines")]
-    taken = {str(row["name"]).lower() for row in rows if row["state"] not in GONE}
+    taken = {str(row["name"]).lower() for row in rows if row["state"] not in REMOVED_STATES}
     names = (f"{name or driver}-{each}" for each in itertools.count(1))
     return list(itertools.islice((each for each in names if each.lower() not in taken), number))
 
@@ -90,7 +90,7 @@ def _print_user_data(session: ApiSession, number: int) -> None:
 
 
 def wait_for_machines(session: ApiSession, rows: Sequence[Json], *, is_removal: bool = False) -> None:
-    """Show the progress; a provider needs longer than other changes."""
+    """Wait until cloud machines are provisioned or removed, with a longer default timeout than other changes."""
     goals = [Goal("machine", row["name"], row["id"], is_removal=is_removal) for row in rows]
     try:
         wait_for(session, goals, default_timeout=WAIT_SECONDS)
@@ -116,7 +116,7 @@ def wait_for_machines(session: ApiSession, rows: Sequence[Json], *, is_removal: 
 @click.option("--open-port", "ports", multiple=True, type=click.IntRange(1, 65535), help="A TCP port to let in.")
 @click.option("--user-data", is_flag=True, help="Only print the cloud-init text, for any other cloud.")
 @wait_options(WAIT_SECONDS)
-@reach_options()
+@connection_options()
 @pass_session
 def create(
     session: ApiSession,
@@ -140,9 +140,13 @@ def create(
         raise click.UsageError(
             "give --driver, or only --user-data and --count; for your own machine: node token create"
         )
-    body = {**_account(session, driver, pairs), "labels": read_pairs(labels, "--label"), "openPorts": list(ports)}
+    body = {
+        **_provider_fields(session, driver, pairs),
+        "labels": read_pairs(labels, "--label"),
+        "openPorts": list(ports),
+    }
     made = []
-    for each in _names(session, name, driver, number):
+    for each in _pick_machine_names(session, name, driver, number):
         made.append(session.client.post(session.path("machine"), {**body, "name": each}))
         session.note(f"asking {driver} for {each}, which must reach {made[-1]['joinUrl']}")
     wait_for_machines(session, made)
@@ -154,11 +158,11 @@ def create(
 @click.argument("driver", type=_DRIVER)
 @_set
 @list_options()
-@reach_options()
+@connection_options()
 @pass_session
 def offers(session: ApiSession, driver: str, pairs: tuple[str, ...]) -> None:
     """List the regions of a cloud provider, and the sizes and images of one region."""
-    found = session.client.post(f"/v1/cloudproviders/{driver}?action=offers", _account(session, driver, pairs))
+    found = session.client.post(f"/v1/cloudproviders/{driver}?action=offers", _provider_fields(session, driver, pairs))
     rows = [{"kind": kind, **each} for kind in ("region", "size", "image") for each in found[f"{kind}s"]]
     columns = [
         Column("KIND", lambda row: row["kind"]),
@@ -170,20 +174,22 @@ def offers(session: ApiSession, driver: str, pairs: tuple[str, ...]) -> None:
 
 @click.command("keys", cls=CliCommand, examples=("node host keys web-1", "node host keys web-1 web-2"))
 @click.argument("machines", nargs=-1, required=True)
-@one_options()
-@reach_options()
+@output_options()
+@connection_options()
 @pass_session
 def keys(session: ApiSession, machines: tuple[str, ...]) -> None:
     """Replace the provider's keys with which machines are destroyed; they are read as by `host create`."""
     found = session.find_all("machine", machines)
-    given = {driver: _keys(session, driver, may_ask=True) for driver in {each.row["driver"] for each in found}}
+    given = {
+        driver: _read_credentials(session, driver, may_ask=True) for driver in {each.row["driver"] for each in found}
+    }
     for each in found:
         body = {f"{each.row['driver']}Config": given[each.row["driver"]]}
         session.printer.one(session.client.put(session.path("machine", each.id), body), f"{each.names[0]} has new keys")
 
 
-def fate_of(machine: Json, *, keep: bool) -> str:
-    """Return what a removal means for a machine, for the question."""
+def describe_machine_removal(machine: Json, *, keep: bool) -> str:
+    """Return the part of a confirmation prompt that says whether the cloud instance is destroyed or kept."""
     what = f"{machine['externalId'] or 'whatever was made for it'} at {machine['driver']}"
     return (
         f"{what} stays, and costs money until you delete it" if keep else f"{what} is destroyed, with all on its disk"
@@ -192,7 +198,7 @@ def fate_of(machine: Json, *, keep: bool) -> str:
 
 def remove_machine(session: ApiSession, found: NamedRow, *, keep: bool, yes: bool) -> None:
     """Remove a machine that has no host."""
-    session.confirm(f"Remove machine {found.names[0]}? {fate_of(found.row, keep=keep)}.", yes=yes)
+    session.confirm(f"Remove machine {found.names[0]}? {describe_machine_removal(found.row, keep=keep)}.", yes=yes)
     if keep:
         session.act("machine", found.id, "forget")
     else:

@@ -1,4 +1,4 @@
-"""`cluster`: the Raft group as this node sees it: its leader and voters."""
+"""`cluster`: show the Raft group as this node sees it, and manage its leader and voters."""
 
 from typing import Any
 
@@ -7,11 +7,11 @@ import click
 from node.cli.commands import key_rotations as key_rotations, rotations  # The first adds commands to the second.
 from node.cli.commands.authority import rejoin, rotate_ca
 from node.cli.completing import complete_names
-from node.cli.errors import typed
+from node.cli.errors import with_program_name
 from node.cli.lazy import CliGroup
-from node.cli.options import one_options, reach_options
+from node.cli.options import connection_options, output_options
 from node.cli.output import Column, clean, paint, render_table
-from node.cli.session import CLUSTER, ApiSession, open_alarms, pass_session
+from node.cli.session import CLUSTER, ApiSession, open_access_alarms, pass_session
 
 VOTE_LABEL = "corral.vote"
 TRANSFER_TIMEOUT = 15.0
@@ -24,22 +24,24 @@ def command() -> None:
 
 
 @command.command("status", examples=("node cluster status", "node cluster status --json"))
-@one_options()
-@reach_options()
+@output_options()
+@connection_options()
 @pass_session
 def status(session: ApiSession) -> None:
     """Show term, leader, voters, learners, who lags, the latest snapshot, and what is wrong.
 
     Only the leader knows how far behind each member is; other nodes do not show it.
     """
-    session.client.tells_stale = False  # Said below.
+    session.client.warns_if_stale = False  # The output below already reports staleness.
     cluster = session.client.get(CLUSTER)
-    session.printer.one(cluster, render_group(cluster, colour=session.printer.colour, width=session.printer.width))
+    session.printer.one(
+        cluster, render_raft_status(cluster, colour=session.printer.colour, width=session.printer.width)
+    )
 
 
 @command.command("transfer-leader", examples=("node cluster transfer-leader", "node cluster transfer-leader h2"))
 @click.argument("host", required=False, shell_complete=complete_names("host"))
-@reach_options()
+@connection_options()
 @pass_session
 def transfer_leader(session: ApiSession, host: str | None) -> None:
     """Transfer leadership to HOST, or to the best other voter; writes wait a moment, none is lost."""
@@ -51,7 +53,7 @@ def transfer_leader(session: ApiSession, host: str | None) -> None:
 
 @command.command("promote", examples=("node cluster promote h4", "node cluster promote h4 --url http://h2:8080"))
 @click.argument("host", shell_complete=complete_names("host"))
-@reach_options()
+@connection_options()
 @pass_session
 def promote(session: ApiSession, host: str) -> None:
     """Prefer HOST as a voter: it gets a vote before others, in place of another if there are enough.
@@ -63,7 +65,7 @@ def promote(session: ApiSession, host: str) -> None:
 
 @command.command("demote", examples=("node cluster demote h2", "node cluster demote h2 --url http://h1:8080"))
 @click.argument("host", shell_complete=complete_names("host"))
-@reach_options()
+@connection_options()
 @pass_session
 def demote(session: ApiSession, host: str) -> None:
     """Take the vote of HOST away as soon as another host can take it.
@@ -75,7 +77,7 @@ def demote(session: ApiSession, host: str) -> None:
 
 @command.command("contact", examples=("node cluster contact 192.0.2.1", "node cluster contact 192.0.2.2:9000"))
 @click.argument("addresses", metavar="ADDRESS[:PORT]...", nargs=-1, required=True)
-@reach_options()
+@connection_options()
 @pass_session
 def contact(session: ApiSession, addresses: tuple[str, ...]) -> None:
     """Tell this node where other hosts are, after all addresses have changed.
@@ -83,9 +85,9 @@ def contact(session: ApiSession, addresses: tuple[str, ...]) -> None:
     It needs no leader.  One address is enough: hosts pass on what they know.  PORT is the peer port; default: that of
     this host.
     """
-    session.client.tells_stale = False
+    session.client.warns_if_stale = False
     session.client.post(f"{CLUSTER}/?action=contact", {"addresses": list(addresses)})
-    click.echo(typed("this node looks for its cluster there; `node status` shows whom it hears"))
+    click.echo(with_program_name("this node looks for its cluster there; `node status` shows whom it hears"))
 
 
 rotations.command.add_command(rotate_ca)
@@ -110,24 +112,24 @@ def _lag_of(row: Json) -> str | None:
     return None if row.get("lag") is None else str(row["lag"])
 
 
-def _heard_of(row: Json) -> str | None:
+def _last_contact_of(row: Json) -> str | None:
     return None if row.get("heardAgo") is None else f"{row['heardAgo'] / 1000:.1f} s"
 
 
-def describe_spare(cluster: Json) -> str:
+def describe_failure_tolerance(cluster: Json) -> str:
     """Return how many more voters may fail."""
     spare = cluster["spareVoters"]
     return "too many voters have failed" if spare < 0 else f"{spare or 'no'} more of the voters"
 
 
-def render_group(cluster: Json, *, colour: bool, width: int | None = None) -> str:
-    """Return the group as lines for a person."""
+def render_raft_status(cluster: Json, *, colour: bool, width: int | None = None) -> str:
+    """Render the Raft group as a summary, its alarms and a table of members."""
     made = f", made {cluster['snapshotted']}" if cluster.get("snapshotted") else ""
     named = {
         "Leader": _name_of(cluster, cluster.get("leader")) if cluster.get("leader") else "none known",
         "Term": str(cluster.get("term")),
         "Voters": " ".join(sorted(_name_of(cluster, node) for node in cluster.get("voters") or ())),
-        "May fail": describe_spare(cluster),
+        "May fail": describe_failure_tolerance(cluster),
         "Learners": " ".join(sorted(_name_of(cluster, node) for node in cluster.get("learners") or ())) or "-",
         "This node": f"{_name_of(cluster, cluster.get('nodeId'))}, {cluster.get('role')}",
         "Applied": f"{cluster.get('appliedIndex')} of {cluster.get('commitIndex')} committed",
@@ -135,14 +137,14 @@ def render_group(cluster: Json, *, colour: bool, width: int | None = None) -> st
         "Stale since": str(cluster.get("staleSince") or "-"),
     }
     lines = [f"{name:<12} {clean(value)}" for name, value in named.items()]
-    alarms = [clean(str(text)) for text in (*(cluster.get("alarms") or ()), *open_alarms(cluster))]
+    alarms = [clean(str(text)) for text in (*(cluster.get("alarms") or ()), *open_access_alarms(cluster))]
     lines += [paint(text, "alarm") if colour else f"!! {text}" for text in alarms]
     columns = [
         Column("MEMBER", lambda row: row.get("hostName") or row["nodeId"][:8]),
         Column("VOTE", lambda row: "leader" if row["nodeId"] == cluster.get("leader") else row.get("role")),
         Column("STATUS", lambda row: row.get("status"), is_state=True),
         Column("LAG", _lag_of),
-        Column("HEARD", _heard_of),
+        Column("HEARD", _last_contact_of),
         Column("SENDING", lambda row: row.get("replication")),
     ]
     return "\n".join([*lines, "", render_table(columns, cluster.get("members") or [], colour=colour, width=width)])

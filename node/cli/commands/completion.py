@@ -1,4 +1,4 @@
-"""`completion`: the script that teaches a shell this program's commands and options."""
+"""`completion`: print the shell completion script for bash, zsh or fish."""
 
 import click
 from click.shell_completion import get_completion_class

@@ -1,4 +1,7 @@
-"""`compose`: the commands and options of rancher-compose, and `ps`, `config` and `diff`."""
+"""`compose`: deploy and manage a stack from compose files.
+
+It has the commands and options of rancher-compose, and adds others such as `ps`, `config` and `diff`.
+"""
 
 import json
 import sys
@@ -11,26 +14,26 @@ import msgspec
 
 from node.cli.commands.containers import print_containers
 from node.cli.commands.logs import MAX_LINES, print_logs
-from node.cli.commands.runs import like_service, run_container, run_options
-from node.cli.compose.building import use_images
-from node.cli.compose.deployment import Deployment, choose_services, interval
+from node.cli.commands.runs import one_off_body, run_container, run_options
+from node.cli.compose.building import resolve_built_images
+from node.cli.compose.deployment import Deployment, choose_services, clamp_interval
 from node.cli.compose.files import FileOptions, check_stack_variables, load_project
-from node.cli.compose.hosts import AS_IT_IS, Where, drop_unused_copies, localize, name_homes
-from node.cli.compose.jobs import STEADY
+from node.cli.compose.hosts import KEEP_PINNING, HostPinning, adapt_to_cluster, drop_unused_copies, report_data_hosts
+from node.cli.compose.jobs import STEADY_SECONDS
 from node.cli.compose.report import Report, render_planned
 from node.cli.compose.stack import RemoteStack, has_containers
-from node.cli.confirming import abandon_option, name_left_data
+from node.cli.confirming import abandon_option, warn_of_anonymous_volumes
 from node.cli.errors import FAILED, USAGE, CliError
 from node.cli.finding import Selection
 from node.cli.inputs import check_name
 from node.cli.lazy import CONTEXT_SETTINGS, CliCommand, CliGroup
-from node.cli.names import GONE, candidates_of
-from node.cli.options import list_options, progress_options, reach_options
+from node.cli.names import REMOVED_STATES, candidates_of
+from node.cli.options import connection_options, list_options, progress_options
 from node.cli.output import clean
 from node.cli.session import ApiSession, is_coloured, pass_session
-from node.compose.plan import Planned, PlanOptions
+from node.compose.plan import PlanEntry, PlanOptions
 from node.compose.syntax import render_yaml
-from node.compose.write import resolved
+from node.compose.write import merged_config
 from node.config import VERSION
 from node.state.rules.configs import MAX_SCALE
 
@@ -46,16 +49,19 @@ HINTS = {
     "top": "stats STACK/SERVICE",
     "events": "events",
 }
+"""The command to suggest for each Docker Compose subcommand that does not exist here."""
 LOG_LINES = 100
 _MARKS = {"+": "green", "-": "red", "~": "yellow"}
 
 
-def _shared(func: F) -> F:
-    return progress_options("How long to wait while nothing moves", steady=STEADY)(reach_options(env=False)(func))
+def _shared_options(func: F) -> F:
+    return progress_options("How long to wait while nothing moves", steady=STEADY_SECONDS)(
+        connection_options(env=False)(func)
+    )
 
 
-def _pace(batch_size: int | None, milliseconds: int | None) -> Callable[[F], F]:
-    """The options for batches; None: as the files say."""
+def _batch_options(batch_size: int | None, milliseconds: int | None) -> Callable[[F], F]:
+    """Add --batch-size and --interval with these defaults; None leaves the value to the compose files."""
     size = click.option(
         "--batch-size",
         type=click.IntRange(1, MAX_SCALE),
@@ -73,8 +79,8 @@ def _pace(batch_size: int | None, milliseconds: int | None) -> Callable[[F], F]:
     return lambda func: size(pause(func))
 
 
-def _lacking(*names: str, why: str) -> Callable[[F], F]:
-    """An option of Docker's Compose, which is refused with what to do instead."""
+def _unsupported_option(*names: str, why: str) -> Callable[[F], F]:
+    """Add a hidden Docker Compose option that fails with `why`, which says what to do instead."""
 
     def refuse(ctx: click.Context, param: click.Parameter, is_given: bool) -> None:
         if is_given:
@@ -110,7 +116,7 @@ _detach = click.option(
 @click.option("--profile", "profiles", multiple=True, metavar="NAME", help="Also the services of this profile.")
 @click.option("--verbose", "--debug", is_flag=True, help="Say what is looked up and found.")
 @click.version_option(VERSION, "--version", "-v", message="Corral %(version)s")
-@_shared
+@_shared_options
 @click.pass_context
 def command(ctx: click.Context, /, **options: Any) -> None:
     """Run the services of compose files as a stack.
@@ -121,8 +127,13 @@ def command(ctx: click.Context, /, **options: Any) -> None:
     ctx.obj = FileOptions(**options)
 
 
-def _open(
-    session: ApiSession, named: Sequence[str], *, warns: bool = False, deploys: bool = False, where: Where = AS_IT_IS
+def _load_deployment(
+    session: ApiSession,
+    named: Sequence[str],
+    *,
+    warns: bool = False,
+    deploys: bool = False,
+    where: HostPinning = KEEP_PINNING,
 ) -> Deployment:
     """Read the files and look the stack up; only commands that use the settings of services print warnings.
 
@@ -146,35 +157,37 @@ def _open(
     for warning in project.warnings if warns else ():
         report.warn(warning)
     if warns:
-        project = localize(project, stacks[0], report, where)
+        project = adapt_to_cluster(project, stacks[0], report, where)
     return Deployment(project, stacks[0], report)
 
 
-def _finish(work: Deployment, names: Sequence[str], *, follows: bool = False) -> None:
+def _finish(deployment: Deployment, names: Sequence[str], *, follows: bool = False) -> None:
     """Print the services for --json, or follow their logs."""
-    if work.stack.session.settings.json:
-        click.echo(json.dumps(work.stack.rows(names), indent=2))
+    if deployment.stack.session.settings.json:
+        click.echo(json.dumps(deployment.stack.rows(names), indent=2))
     elif follows:
-        _print_logs(work, names, LOG_LINES, follow=True)
+        _print_logs(deployment, names, LOG_LINES, follow=True)
 
 
-def _warn_of_unapplied(work: Deployment, plan: Sequence[Planned], *flags: str) -> None:
-    """End with the services that still differ from the files: a warning before all progress is overlooked."""
+def _warn_of_unapplied(deployment: Deployment, plan: Sequence[PlanEntry], *flags: str) -> None:
+    """Warn of services that still differ from the files. This comes last, where it is not overlooked."""
     if names := [each.name for each in plan if each.warning]:
         options: FileOptions = click.get_current_context().obj
         again = options.command("up", "-d", "--upgrade", *flags, *names)
-        work.report.warn(
+        deployment.report.warn(
             f"The changes of {', '.join(names)} are not applied: `diff` shows them, `{again}` applies them"
         )
 
 
-def _print_logs(work: Deployment, names: Sequence[str], lines: int, *, follow: bool, timestamps: bool = False) -> None:
-    services = candidates_of(row for row in work.stack.rows(names) if has_containers(row))
+def _print_logs(
+    deployment: Deployment, names: Sequence[str], lines: int, *, follow: bool, timestamps: bool = False
+) -> None:
+    services = candidates_of(row for row in deployment.stack.rows(names) if has_containers(row))
     body = {"follow": follow, "lines": lines}
-    print_logs(work.stack.session, Selection((), tuple(services)), body, prefixed=True, timestamps=timestamps)
+    print_logs(deployment.stack.session, Selection((), tuple(services)), body, prefixed=True, timestamps=timestamps)
 
 
-def _print_plan(session: ApiSession, plan: Sequence[Planned], nothing: str) -> bool:
+def _print_plan(session: ApiSession, plan: Sequence[PlanEntry], empty_message: str) -> bool:
     """Print the entries that change or differ, and return whether there are any."""
     shown = [each for each in plan if each.steps or each.differences]
     colour = is_coloured(sys.stdout, session.settings, session.variables)
@@ -184,7 +197,7 @@ def _print_plan(session: ApiSession, plan: Sequence[Planned], nothing: str) -> b
         click.echo(json.dumps(msgspec.to_builtins(entries), indent=2))
         return bool(shown)
     if not shown:
-        session.note(nothing)
+        session.note(empty_message)
     for each in shown:
         mark = "+" if "create" in each.steps else "-" if "remove" in each.steps else "~"
         steps = ", ".join([*each.steps, *(["out of sync without --upgrade"] if each.warning else [])])
@@ -219,11 +232,11 @@ def _print_plan(session: ApiSession, plan: Sequence[Planned], nothing: str) -> b
 @click.option("--on", metavar="HOST", help="Keep the whole stack on this host, also in later runs.")
 @click.option("--here", is_flag=True, help="The same for this host; relative paths are mounted in place, as by Docker.")
 @click.option("--anywhere", is_flag=True, help="Undo --on and --here.")
-@_pace(None, None)
+@_batch_options(None, None)
 @click.option("--prune", "--remove-orphans", is_flag=True, help="Remove the stack's services that the files lack.")
 @click.option("--plan", "--dry-run", "only_plan", is_flag=True, help="Print what would be done, and do nothing.")
 @click.option("--build", is_flag=True, help="Build the images first, and go on as with --upgrade.")
-@_shared
+@_shared_options
 @pass_session
 def up(session: ApiSession, /, services: tuple[str, ...], detach: bool, only_plan: bool, **given: Any) -> None:
     """Create and start services, and follow their logs.
@@ -233,85 +246,89 @@ def up(session: ApiSession, /, services: tuple[str, ...], detach: bool, only_pla
     """
     pull, builds = given.pop("pull"), given.pop("build")
     given["upgrade"] |= builds
-    where = Where(given.pop("on"), given.pop("here"), given.pop("anywhere"))
+    where = HostPinning(given.pop("on"), given.pop("here"), given.pop("anywhere"))
     if sum(map(bool, where)) > 1:
         raise click.UsageError("give only one of --on, --here and --anywhere")
     options = PlanOptions(interval_ms=given.pop("interval"), **given)
     if options.rollback and (options.confirm_upgrade or options.prune or builds):
         raise click.UsageError("--rollback goes with neither --confirm-upgrade nor --prune nor --build")
-    work = _open(
+    deployment = _load_deployment(
         session, services, warns=not options.rollback, deploys=not (only_plan or options.rollback), where=where
     )
     if not options.rollback:
-        use_images(work, services, "nothing" if only_plan else "all" if builds else "missing", no_deps=options.no_deps)
-    plan = work.plan(services, options)
+        resolve_built_images(
+            deployment, services, "nothing" if only_plan else "all" if builds else "missing", no_deps=options.no_deps
+        )
+    plan = deployment.plan(services, options)
     if only_plan:
-        _print_plan(session, plan, f"nothing to do in stack {work.stack.name}")
+        _print_plan(session, plan, f"nothing to do in stack {deployment.stack.name}")
         return
     names = [each.name for each in plan if each.kind == "service" and "remove" not in each.steps]
-    if pull and (outdated := work.pull(names, cached=False)):
-        plan = work.plan(services, replace(options, new_builds=outdated))
-    work.up(plan, no_deps=options.no_deps)
-    name_homes(work.project, work.stack, work.report)
-    drop_unused_copies(work.project, work.stack, work.report)
-    _warn_of_unapplied(work, plan, *where.flags, *(["--no-deps"] if options.no_deps else []))
-    _finish(work, choose_services(work.project, services), follows=not detach)
+    if pull and (outdated := deployment.pull(names, cached=False)):
+        plan = deployment.plan(services, replace(options, new_builds=outdated))
+    deployment.up(plan, no_deps=options.no_deps)
+    report_data_hosts(deployment.project, deployment.stack, deployment.report)
+    drop_unused_copies(deployment.project, deployment.stack, deployment.report)
+    _warn_of_unapplied(deployment, plan, *where.flags, *(["--no-deps"] if options.no_deps else []))
+    _finish(deployment, choose_services(deployment.project, services), follows=not detach)
 
 
 @command.command("build", examples=("node compose build", "node compose build web --no-cache"))
 @_services
 @click.option("--no-cache", is_flag=True, help="Run every step again.")
 @click.option("--pull", is_flag=True, help="Pull the base images, also if the host has them.")
-@_shared
+@_shared_options
 @pass_session
 def build(session: ApiSession, /, services: tuple[str, ...], **flags: bool) -> None:
     """Build the images of services on a host; `up --upgrade` runs them."""
-    work = _open(session, services, warns=True, deploys=True)
-    built = use_images(work, services, "all", no_deps=True, flags=[name for name, is_on in flags.items() if is_on])
+    deployment = _load_deployment(session, services, warns=True, deploys=True)
+    built = resolve_built_images(
+        deployment, services, "all", no_deps=True, flags=[name for name, is_on in flags.items() if is_on]
+    )
     if session.settings.json:
         click.echo(json.dumps(built, indent=2))
     elif not built:
-        work.report.warn("Nothing to build: none of these services has `build`")
+        deployment.report.warn("Nothing to build: none of these services has `build`")
 
 
 @command.command("create", examples=("node compose create", "node compose create web"))
 @_services
-@_shared
+@_shared_options
 @pass_session
 def create(session: ApiSession, services: tuple[str, ...]) -> None:
     """Create the services that are missing, and start none."""
-    work = _open(session, services, warns=True, deploys=True)
-    use_images(work, services, "missing")
-    work.up(plan := work.plan(services, PlanOptions("create")), starts=False)
-    _warn_of_unapplied(work, plan)
-    _finish(work, choose_services(work.project, services))
+    deployment = _load_deployment(session, services, warns=True, deploys=True)
+    resolve_built_images(deployment, services, "missing")
+    deployment.up(plan := deployment.plan(services, PlanOptions("create")), starts=False)
+    _warn_of_unapplied(deployment, plan)
+    _finish(deployment, choose_services(deployment.project, services))
 
 
 @command.command("start", examples=("node compose start -d", "node compose start web"))
 @_services
 @_detach
-@_shared
+@_shared_options
 @pass_session
 def start(session: ApiSession, services: tuple[str, ...], detach: bool) -> None:
     """Start services that exist, and follow their logs."""
-    work = _open(session, services)
-    work.up(work.plan(services, PlanOptions("start")))
-    _finish(work, choose_services(work.project, services), follows=not detach)
+    deployment = _load_deployment(session, services)
+    deployment.up(deployment.plan(services, PlanOptions("start")))
+    _finish(deployment, choose_services(deployment.project, services), follows=not detach)
 
 
 @command.command("stop", examples=("node compose stop", "node compose stop web"))
 @_services
 @click.option("--timeout", "-t", type=int, metavar="SECONDS", help="Has no effect: see stop_grace_period.")
-@_lacking("--volumes", "-v", why="volumes stay; `rm` removes services, and `node volume rm` a volume")
-@_shared
+@_unsupported_option("--volumes", "-v", why="volumes stay; `rm` removes services, and `node volume rm` a volume")
+@_shared_options
 @pass_session
 def stop(session: ApiSession, services: tuple[str, ...], timeout: int | None) -> None:
     """Stop services, and keep their containers."""
-    work = _open(session, services)
+    deployment = _load_deployment(session, services)
     if timeout is not None:
-        work.report.warn("--timeout is ignored: stop_grace_period in the file says how long a container may take")
-    work.stop(names := choose_services(work.project, services))
-    _finish(work, names)
+        deployment.report.warn("--timeout is ignored: stop_grace_period in the file says how long a container may take")
+    deployment.stop(names := choose_services(deployment.project, services))
+    _finish(deployment, names)
 
 
 command.add_command(
@@ -327,19 +344,19 @@ command.add_command(
 
 @command.command("restart", examples=("node compose restart", "node compose restart web --batch-size 2"))
 @_services
-@_pace(1, 1000)
-@_shared
+@_batch_options(1, 1000)
+@_shared_options
 @pass_session
 def restart(session: ApiSession, services: tuple[str, ...], batch_size: int, interval: int) -> None:
     """Restart the containers of services, batch by batch."""
-    work = _open(session, services)
-    work.restart(names := choose_services(work.project, services), batch_size, interval)
-    _finish(work, names)
+    deployment = _load_deployment(session, services)
+    deployment.restart(names := choose_services(deployment.project, services), batch_size, interval)
+    _finish(deployment, names)
 
 
 @command.command("scale", examples=("node compose scale web=3", "node compose scale web=3 worker=0"))
 @click.argument("scales", nargs=-1, required=True, metavar="SERVICE=N...")
-@_shared
+@_shared_options
 @pass_session
 def scale(session: ApiSession, scales: tuple[str, ...]) -> None:
     """Set the number of containers of services."""
@@ -349,70 +366,70 @@ def scale(session: ApiSession, scales: tuple[str, ...]) -> None:
         if not number.isdecimal() or len(number) > 9 or int(number) > MAX_SCALE:
             raise click.BadParameter(f"expected SERVICE=N with 0 to {MAX_SCALE}, such as web=3, got {text[:60]!r}")
         given[name] = int(number)
-    work = _open(session, list(given))
-    work.scale({choose_services(work.project, [name])[0]: number for name, number in given.items()})
-    _finish(work, choose_services(work.project, list(given)))
+    deployment = _load_deployment(session, list(given))
+    deployment.scale({choose_services(deployment.project, [name])[0]: number for name, number in given.items()})
+    _finish(deployment, choose_services(deployment.project, list(given)))
 
 
 @command.command("rm", examples=("node compose rm web", "node compose rm --force"))
 @_services
 @click.option("--force", "-f", "--yes", "-y", is_flag=True, help="Do not ask; scripts need it to remove all services.")
-@_shared
+@_shared_options
 @pass_session
 def rm(session: ApiSession, services: tuple[str, ...], force: bool) -> None:
     """Remove services; stack, volumes and secrets stay."""
-    work = _open(session, services)
-    names = work.existing(choose_services(work.project, services))
-    name_left_data(session, map(work.stack.require, names))
-    question = f"Remove {', '.join(names)} of stack {work.stack.name}{session.where}? Volumes stay."
+    deployment = _load_deployment(session, services)
+    names = deployment.existing(choose_services(deployment.project, services))
+    warn_of_anonymous_volumes(session, map(deployment.stack.require, names))
+    question = f"Remove {', '.join(names)} of stack {deployment.stack.name}{session.where}? Volumes stay."
     session.confirm(question, yes=force or not names or (bool(services) and not sys.stdin.isatty()))
-    work.remove(names)
-    drop_unused_copies(work.project, work.stack, work.report)
-    _finish(work, names)
+    deployment.remove(names)
+    drop_unused_copies(deployment.project, deployment.stack, deployment.report)
+    _finish(deployment, names)
 
 
 @command.command("pull", examples=("node compose pull", "node compose pull web --cached"))
 @_services
 @click.option("--cached", "-c", is_flag=True, help="Only on hosts that have some version of the image.")
-@_shared
+@_shared_options
 @pass_session
 def pull(session: ApiSession, services: tuple[str, ...], cached: bool) -> None:
     """Pull the images of services on their hosts."""
-    work = _open(session, services)
-    work.pull(names := choose_services(work.project, services), cached=cached)
-    _finish(work, names)
+    deployment = _load_deployment(session, services)
+    deployment.pull(names := choose_services(deployment.project, services), cached=cached)
+    _finish(deployment, names)
 
 
 @command.command("upgrade", examples=("node compose upgrade web web-v2", "node compose upgrade web web-v2 --cleanup"))
 @click.argument("old")
 @click.argument("new")
 @click.option(
-    "--scale", type=click.IntRange(1, MAX_SCALE), metavar="N", help="Of NEW in the end; default: that of OLD."
+    "--scale", type=click.IntRange(1, MAX_SCALE), metavar="N", help="Final scale of NEW; default: that of OLD."
 )
-@_pace(2, 2000)
+@_batch_options(2, 2000)
 @click.option(
     "--update-links/--no-update-links", default=True, help="Have links to OLD lead to NEW, too (the default)."
 )
 @click.option("--wait", "-w", is_flag=True, help="Return when NEW has taken over.")
 @click.option("--pull", "-p", is_flag=True, help="Pull the images of NEW first.")
 @click.option("--cleanup", "-c", is_flag=True, help="Wait, and then remove OLD.")
-@_shared
+@_shared_options
 @pass_session
 def upgrade(session: ApiSession, /, old: str, new: str, **given: Any) -> None:
     """Have service NEW take over from OLD, batch by batch.
 
     Of OLD the files need only the name.  To give a service itself new containers, use `up --upgrade`.
     """
-    work = _open(session, [new], warns=True, deploys=True)
-    use_images(work, [new], "missing", no_deps=True)
-    old, new = work.project.names.get(old, old), choose_services(work.project, [new])[0]
+    deployment = _load_deployment(session, [new], warns=True, deploys=True)
+    resolve_built_images(deployment, [new], "missing", no_deps=True)
+    old, new = deployment.project.names.get(old, old), choose_services(deployment.project, [new])[0]
     if given["pull"]:
-        work.pull([new], cached=False)
-    pace = {"batchSize": given["batch_size"], "intervalMillis": interval(given["interval"])}
-    work.begin_replacing(old, new, {"finalScale": given["scale"], "updateLinks": given["update_links"], **pace})
+        deployment.pull([new], cached=False)
+    pace = {"batchSize": given["batch_size"], "intervalMillis": clamp_interval(given["interval"])}
+    deployment.begin_replacing(old, new, {"finalScale": given["scale"], "updateLinks": given["update_links"], **pace})
     if given["wait"] or given["cleanup"]:
-        work.finish_replacing(old, new, cleanup=given["cleanup"])
-    _finish(work, [old, new])
+        deployment.finish_replacing(old, new, cleanup=given["cleanup"])
+    _finish(deployment, [old, new])
 
 
 @command.command("logs", examples=("node compose logs", "node compose logs web --follow --lines 20"))
@@ -425,31 +442,35 @@ def upgrade(session: ApiSession, /, old: str, new: str, **given: Any) -> None:
     type=click.IntRange(0, MAX_LINES),
     default=LOG_LINES,
     metavar="N",
-    help="Of each container.",
+    help="Lines per container.",
 )
 @click.option("--timestamps", "-t", is_flag=True, help="Show the time of each line.")
-@reach_options(env=False)
+@connection_options(env=False)
 @pass_session
 def logs(session: ApiSession, services: tuple[str, ...], follow: bool, lines: int, timestamps: bool) -> None:
     """Print the logs of services, from all hosts."""
-    work = _open(session, services)
+    deployment = _load_deployment(session, services)
     _print_logs(
-        work, work.existing(choose_services(work.project, services)), lines, follow=follow, timestamps=timestamps
+        deployment,
+        deployment.existing(choose_services(deployment.project, services)),
+        lines,
+        follow=follow,
+        timestamps=timestamps,
     )
 
 
 @command.command("ps", examples=("node compose ps", "node compose ps web --json"))
 @_services
 @list_options()
-@reach_options(env=False)
+@connection_options(env=False)
 @pass_session
 def ps(session: ApiSession, services: tuple[str, ...]) -> None:
     """List the containers of services."""
-    work = _open(session, services)
-    work.stack.refresh(with_containers=True)
-    rows = work.stack.rows(work.existing(choose_services(work.project, services)))
+    deployment = _load_deployment(session, services)
+    deployment.stack.refresh(with_containers=True)
+    rows = deployment.stack.rows(deployment.existing(choose_services(deployment.project, services)))
     print_containers(
-        session, [each for row in rows for each in row.get("instances") or () if each["state"] not in GONE]
+        session, [each for row in rows for each in row.get("instances") or () if each["state"] not in REMOVED_STATES]
     )
 
 
@@ -459,7 +480,7 @@ def ps(session: ApiSession, services: tuple[str, ...]) -> None:
 @click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 @pass_session
 def config(session: ApiSession, only_names: bool, quiet: bool, as_json: bool) -> None:
-    """Check the files, and print what they come to.
+    """Validate the files, and print the resolved configuration.
 
     It needs no cluster, so variables that only the stack has are not set.  Values of secrets are not printed.
     """
@@ -470,7 +491,7 @@ def config(session: ApiSession, only_names: bool, quiet: bool, as_json: bool) ->
         report.warn(warning)
     if quiet:
         return
-    whole = resolved(project.name, project.services.values())
+    whole = merged_config(project.name, project.services.values())
     whole["services"] |= dict.fromkeys(project.placeholders)
     if as_json or session.settings.json:
         click.echo(json.dumps(list(whole["services"]) if only_names else whole, indent=2))
@@ -488,23 +509,23 @@ def config(session: ApiSession, only_names: bool, quiet: bool, as_json: bool) ->
 @run_options
 @click.argument("service")
 @click.argument("words", metavar="[COMMAND]...", nargs=-1, type=click.UNPROCESSED)
-@reach_options(env=False)
+@connection_options(env=False)
 @pass_session
 def run(
     session: ApiSession, /, service: str, words: tuple[str, ...], variables: tuple[str, ...], no_tty: bool, **own: Any
 ) -> int:
     """Run a one-off container with the settings that a service has in the cluster, without its ports and labels."""
-    work = _open(session, [service])
-    [name] = choose_services(work.project, [service])
-    work.stack.require(name)
-    body = like_service(session, session.find("service", f"{work.stack.name}/{name}"), words, variables)
+    deployment = _load_deployment(session, [service])
+    [name] = choose_services(deployment.project, [service])
+    deployment.stack.require(name)
+    body = one_off_body(session, session.find("service", f"{deployment.stack.name}/{name}"), words, variables)
     has_tty = not no_tty and sys.stdin.isatty() and sys.stdout.isatty()
     return run_container(session, body | {"tty": has_tty, "stdinOpen": not own["detach"]}, **own)
 
 
 @command.command("diff", examples=("node compose diff", "node compose diff web --json"))
 @_services
-@_shared
+@_shared_options
 @pass_session
 def diff(session: ApiSession, services: tuple[str, ...]) -> None:
     """Compare the stack with the files, field by field.
@@ -512,11 +533,11 @@ def diff(session: ApiSession, services: tuple[str, ...]) -> None:
     Exits with 0 if nothing differs, with 1 if something does, and with 2 if they cannot be compared.
     """
     try:
-        work = _open(session, services, warns=True)
-        use_images(work, services, "nothing")
-        found = work.plan(services, PlanOptions("diff", no_deps=True, prune=not services))
+        deployment = _load_deployment(session, services, warns=True)
+        resolve_built_images(deployment, services, "nothing")
+        found = deployment.plan(services, PlanOptions("diff", no_deps=True, prune=not services))
     except CliError as error:
         error.show()
         raise click.exceptions.Exit(USAGE) from None
-    if _print_plan(session, found, f"stack {work.stack.name} is as the files say"):
+    if _print_plan(session, found, f"stack {deployment.stack.name} is as the files say"):
         raise click.exceptions.Exit(FAILED)

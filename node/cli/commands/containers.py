@@ -9,15 +9,15 @@ from node.cli.commands.services import health_column, image_of
 from node.cli.completing import complete_names
 from node.cli.confirming import confirm, yes_option
 from node.cli.crashes import runs_once
-from node.cli.errors import CliError, typed
+from node.cli.errors import CliError, with_program_name
 from node.cli.finding import check_role
 from node.cli.inputs import check_name, launch_config, launch_options, read_restart
 from node.cli.lazy import CliGroup
-from node.cli.names import LEAVING, Ambiguous, NamedRow, pick_serving, service_candidates
-from node.cli.options import list_options, one_options, reach_options, wait_options
+from node.cli.names import REMOVAL_STATES, AmbiguousName, NamedRow, pick_serving, service_candidates
+from node.cli.options import connection_options, list_options, output_options, wait_options
 from node.cli.output import Column, age_column, message_of, state_of
 from node.cli.session import ApiSession, pass_session
-from node.cli.waiting import Goal, outcome, wait_for
+from node.cli.waiting import Goal, outcome_verb, wait_for
 
 Json = dict[str, Any]
 SERVICE_LABEL, STACK_LABEL = "io.rancher.stack_service.name", "io.rancher.stack.name"
@@ -37,6 +37,7 @@ HINTS = {
         for name in ("attach", "commit", "diff", "export", "pause", "port", "top", "unpause", "wait")
     },
 }
+"""The command to suggest for each Docker subcommand that this group lacks."""
 
 
 @click.group(
@@ -52,7 +53,7 @@ def command() -> None:
 @click.option("--service", metavar="SERVICE", shell_complete=complete_names("service"), help="Only of this service.")
 @click.option("--all", "-a", is_flag=True, expose_value=False, help="Also stopped ones, as always.")
 @list_options()
-@reach_options()
+@connection_options()
 @pass_session
 def ls(session: ApiSession, service: str | None) -> None:
     """List the containers of the environment, also those that do not run."""
@@ -102,14 +103,14 @@ def print_containers(session: ApiSession, rows: Sequence[Json]) -> None:
 )
 @launch_options()
 @wait_options()
-@reach_options(env=False)
+@connection_options(env=False)
 @pass_session
 def create(
     session: ApiSession, /, name: str, image: str, host: str | None, restart: str | None, no_start: bool, **launch: Any
 ) -> None:
     """Create a container from IMAGE that belongs to no service."""
     body = {"name": check_name(name, "container"), "startOnCreate": not no_start, **launch_config(image, **launch)}
-    check_unused(session, name)
+    check_name_unused(session, name)
     if restart is not None:
         body["restartPolicy"] = read_restart(restart)
     if host is not None:
@@ -119,10 +120,13 @@ def create(
     session.printer.one(made, f"{made['id']}  {name}")
 
 
-def check_unused(session: ApiSession, name: str) -> None:
-    """Refuse a second container of a name, as Docker does.  The API allows it, for Rancher's clients."""
+def check_name_unused(session: ApiSession, name: str) -> None:
+    """Raise CliError if the container name is taken, as Docker does.
+
+    The API allows duplicates, for Rancher's clients.
+    """
     alike = [row for row in session.list("container") if str(row.get("name")).lower() == name.lower()]
-    if found := [row["id"] for row in alike if row.get("state") not in LEAVING]:
+    if found := [row["id"] for row in alike if row.get("state") not in REMOVAL_STATES]:
         raise CliError(
             f"there is a container {name} already",
             f"its id is {found[0]}",
@@ -134,17 +138,17 @@ def check_unused(session: ApiSession, name: str) -> None:
     "inspect", examples=("node container inspect web_nginx_1", "node container inspect 1i5 --format '{{.state}}'")
 )
 @click.argument("container", shell_complete=complete_names("container"))
-@one_options()
-@reach_options()
+@output_options()
+@connection_options()
 @pass_session
 def inspect(session: ApiSession, container: str) -> None:
     """Print all fields of a container, as JSON."""
     try:
         found = session.find("container", container)
-    except Ambiguous as explained:
+    except AmbiguousName as explained:
         try:
             found = pick_serving(session.candidates("container"), container, session.where)
-        except Ambiguous:
+        except AmbiguousName:
             raise explained from None  # It names the command for a stack or service of that name.
     session.printer.one(found.row)
 
@@ -173,16 +177,18 @@ def _act(session: ApiSession, containers: Sequence[str], action: str, done: str)
             session.act("container", each.id, offered[0])
         else:
             session.note(f"{each.names[0]} is {each.row['state']}: nothing to do")
-    wait_for(session, [Goal("container", each.names[0], each.id, may_end=action in ("stop", "kill")) for each in found])
+    wait_for(
+        session, [Goal("container", each.names[0], each.id, may_exit=action in ("stop", "kill")) for each in found]
+    )
     for each in found:
-        session.printer.one(each.row, f"{outcome(session, done)} {each.names[0]}")
+        session.printer.one(each.row, f"{outcome_verb(session, done)} {each.names[0]}")
     return found
 
 
 @command.command("start", examples=("node container start box", "node container start box web --no-wait"))
 @click.argument("containers", nargs=-1, required=True, shell_complete=complete_names("container"))
 @wait_options()
-@reach_options()
+@connection_options()
 @pass_session
 def start(session: ApiSession, containers: tuple[str, ...]) -> None:
     """Start containers that were stopped."""
@@ -192,7 +198,7 @@ def start(session: ApiSession, containers: tuple[str, ...]) -> None:
 @command.command("stop", examples=("node container stop box", "node container stop box web --no-wait"))
 @click.argument("containers", nargs=-1, required=True, shell_complete=complete_names("container"))
 @wait_options()
-@reach_options()
+@connection_options()
 @pass_session
 def stop(session: ApiSession, containers: tuple[str, ...]) -> None:
     """Stop containers that belong to no service; a service starts its own again, unless they are jobs."""
@@ -202,7 +208,7 @@ def stop(session: ApiSession, containers: tuple[str, ...]) -> None:
 @command.command("kill", examples=("node container kill box", "node container kill web_nginx_1 --no-wait"))
 @click.argument("containers", nargs=-1, required=True, shell_complete=complete_names("container"))
 @wait_options()
-@reach_options()
+@connection_options()
 @pass_session
 def kill(session: ApiSession, containers: tuple[str, ...]) -> None:
     """End containers and their sidekicks at once, also while they stop; what they have not saved is lost."""
@@ -214,14 +220,14 @@ def _note_services(session: ApiSession, stopped: Sequence[NamedRow]) -> None:
         if not runs_once(each.row) and (service := _service_of(session, each)) is not None:
             session.note(
                 f"{each.names[0]} belongs to {service}, which starts it again: to stop it, use "
-                + typed(f"`node service stop {service}` or `node service scale {service}=NUMBER`")
+                + with_program_name(f"`node service stop {service}` or `node service scale {service}=NUMBER`")
             )
 
 
 @command.command("restart", examples=("node container restart box", "node container restart web_nginx_1 web_nginx_2"))
 @click.argument("containers", nargs=-1, required=True, shell_complete=complete_names("container"))
 @wait_options()
-@reach_options()
+@connection_options()
 @pass_session
 def restart(session: ApiSession, containers: tuple[str, ...]) -> None:
     """Stop and start containers; those that do not run are started."""
@@ -232,13 +238,13 @@ def restart(session: ApiSession, containers: tuple[str, ...]) -> None:
 @click.argument("containers", nargs=-1, required=True, shell_complete=complete_names("container"))
 @yes_option("--force", "-f")
 @wait_options()
-@reach_options()
+@connection_options()
 @pass_session
 def rm(session: ApiSession, containers: tuple[str, ...], yes: bool) -> None:
     """Stop and remove containers; a service replaces its own."""
     found = session.find_all("container", containers)
-    # One that was stopped before and is named in full can hardly be a mistake.
-    is_small = len(found) == 1 and found[0].row["state"] == "stopped"
+    # Removing one stopped container by its full name is unlikely to be a mistake.
+    is_low_risk = len(found) == 1 and found[0].row["state"] == "stopped"
     confirm(
         session,
         "removes",
@@ -246,7 +252,7 @@ def rm(session: ApiSession, containers: tuple[str, ...], yes: bool) -> None:
         found,
         containers,
         yes=yes,
-        only_short=is_small,
+        only_short=is_low_risk,
         note="Volumes stay, other files in them are lost.",
         detail=lambda each: str(each.row["state"]),
     )
@@ -255,7 +261,7 @@ def rm(session: ApiSession, containers: tuple[str, ...], yes: bool) -> None:
         session.client.delete(session.path("container", each.id))
     wait_for(session, [Goal("container", each.names[0], each.id, is_removal=True) for each in found])
     for each in found:
-        session.printer.one(each.row, f"{outcome(session, 'removed')} {each.names[0]}")
+        session.printer.one(each.row, f"{outcome_verb(session, 'removed')} {each.names[0]}")
         if (service := services[each.id]) is not None:
-            less = typed(f"`node service scale {service}=NUMBER`")
+            less = with_program_name(f"`node service scale {service}=NUMBER`")
             session.note(f"{service} replaces {each.names[0]}: to have fewer containers, use {less}")

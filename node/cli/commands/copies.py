@@ -17,21 +17,21 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from node.cli.archives import unpack
-from node.cli.ending import clean_ending
+from node.cli.ending import exit_on_signals
 from node.cli.errors import CliError, Interrupted
-from node.cli.finding import check_offers, check_role, find_running
+from node.cli.finding import check_role, find_running, require_action
 from node.cli.lazy import CliCommand
 from node.cli.names import NamedRow
-from node.cli.options import reach_options
+from node.cli.options import connection_options
 from node.cli.output import clean
 from node.cli.session import ApiSession, pass_session
 
 if TYPE_CHECKING:
     from node.cli.sockets import ClientSocket
 
-PIECE_BYTES = 32 * 1024
+CHUNK_BYTES = 32 * 1024
 IS_FOLDER = 1 << 31
-"""In the mode of a file, as Docker tells it."""
+"""The directory bit in a file mode that Docker reports."""
 
 
 @click.command(
@@ -41,7 +41,7 @@ IS_FOLDER = 1 << 31
 )
 @click.argument("source", metavar="[CONTAINER:]SOURCE")
 @click.argument("destination", metavar="[CONTAINER:]DESTINATION")
-@reach_options()
+@connection_options()
 @pass_session
 def command(session: ApiSession, source: str, destination: str) -> None:
     """Copy a file or a folder to or from a container, also a stopped one; for a service, one of its containers.
@@ -51,17 +51,17 @@ def command(session: ApiSession, source: str, destination: str) -> None:
     """
     from node.cli.sockets import SocketEnded
 
-    (giver, source), (taker, destination) = _split(source), _split(destination)
-    if bool(giver) == bool(taker) or not source or not destination:
+    (from_container, source), (to_container, destination) = _split(source), _split(destination)
+    if bool(from_container) == bool(to_container) or not source or not destination:
         raise click.UsageError("give one local path and one CONTAINER:PATH")
-    if taker and source != "-":
+    if to_container and source != "-":
         os.lstat(source)
-    found = find_running(session, giver or taker, or_stopped=True)
+    found = find_running(session, from_container or to_container, or_stopped=True)
     check_role(session, "container", found, "copy")
-    check_offers(found, "copy", f"{found.names[0]} has no files to copy now")
+    require_action(found, "copy", f"{found.names[0]} has no files to copy now")
     try:
-        with clean_ending():
-            (_download if giver else _upload)(session, found, source, destination)
+        with exit_on_signals():
+            (_download if from_container else _upload)(session, found, source, destination)
     except (SocketEnded, tarfile.TarError) as error:
         raise CliError(f"cannot copy {source} to {destination}", clean(str(error))) from None
     except KeyboardInterrupt:
@@ -93,11 +93,11 @@ def _download(session: ApiSession, found: NamedRow, source: str, destination: st
 
 
 def _upload(session: ApiSession, found: NamedRow, source: str, destination: str) -> None:
-    there = _stat(session, found, destination)
-    if there.get("linkTarget"):
-        destination = there["linkTarget"]
-        there = _stat(session, found, destination)
-    if there.get("mode", 0) & IS_FOLDER:
+    remote_stat = _stat(session, found, destination)
+    if remote_stat.get("linkTarget"):
+        destination = remote_stat["linkTarget"]
+        remote_stat = _stat(session, found, destination)
+    if remote_stat.get("mode", 0) & IS_FOLDER:
         folder, name = destination, _base_name(source) or "."
     elif source == "-" or (destination.endswith("/") and not Path(source).is_dir()):
         raise CliError(f"{found.names[0]} has no folder {clean(destination)}", None, "create it first")
@@ -105,9 +105,9 @@ def _upload(session: ApiSession, found: NamedRow, source: str, destination: str)
         folder, name = posixpath.split(destination.rstrip("/"))
     with _open(session, found, folder or "/", "write") as remote:
         if source == "-":
-            shutil.copyfileobj(sys.stdin.buffer, remote, PIECE_BYTES)
+            shutil.copyfileobj(sys.stdin.buffer, remote, CHUNK_BYTES)
         else:
-            with tarfile.open(fileobj=remote, mode="w|", bufsize=PIECE_BYTES) as archive:
+            with tarfile.open(fileobj=remote, mode="w|", bufsize=CHUNK_BYTES) as archive:
                 archive.add(source, name, filter=_as_root)
         remote.socket.post(":eof")
         remote.wait()
@@ -120,41 +120,41 @@ def _as_root(member: tarfile.TarInfo) -> tarfile.TarInfo:
 
 
 def _stat(session: ApiSession, found: NamedRow, path: str) -> dict[str, Any]:
-    """Return what Docker says of a path; nothing if it does not exist."""
+    """Return Docker's stat of a path in the container; empty if the path does not exist."""
     with _open(session, found, path, "stat") as remote:
         return dict(json.loads(remote.readall() or "{}"))
 
 
 @contextlib.contextmanager
-def _open(session: ApiSession, found: NamedRow, path: str, mode: str) -> Iterator["_Remote"]:
+def _open(session: ApiSession, found: NamedRow, path: str, mode: str) -> Iterator["_SocketFile"]:
     from node.cli.sockets import connect_with
 
     access = session.act("container", found.id, "copy", {"path": path, "mode": mode})
     with contextlib.closing(connect_with(session.target, access, "&control=true")) as socket:
-        yield _Remote(socket)
+        yield _SocketFile(socket)
 
 
-class _Remote(io.RawIOBase):
-    """The websocket of a copy, as a file that blocks."""
+class _SocketFile(io.RawIOBase):
+    """A blocking file object over the websocket of a copy."""
 
     def __init__(self, socket: "ClientSocket") -> None:
         self.socket = socket
-        self._held = b""
+        self._buffer = b""
         self._has_ended = False
 
     def readable(self) -> bool:
         return True
 
     def readinto(self, buffer: Any) -> int:
-        while not self._held and not self._has_ended:
-            self._take(None)
-        size = min(len(buffer), len(self._held))
-        buffer[:size], self._held = self._held[:size], self._held[size:]
+        while not self._buffer and not self._has_ended:
+            self._receive(None)
+        size = min(len(buffer), len(self._buffer))
+        buffer[:size], self._buffer = self._buffer[:size], self._buffer[size:]
         return size
 
     def write(self, data: Any) -> int:
         with contextlib.suppress(TimeoutError):
-            self._take(0)  # A refusal comes at any time.
+            self._receive(0)  # The host may send an error at any time.
         if not self._has_ended:
             self.socket.post(base64.b64encode(data).decode())
         while self.socket.is_behind:
@@ -165,10 +165,10 @@ class _Remote(io.RawIOBase):
     def wait(self) -> None:
         """Return once the host says that the copy is complete."""
         while not self._has_ended:
-            self._take(None)
+            self._receive(None)
 
-    def _take(self, timeout: float | None) -> None:
+    def _receive(self, timeout: float | None) -> None:
         if not self._has_ended:
             kind, _, text = str(self.socket.receive(timeout)).partition(" ")
             self._has_ended = kind == ":exit"
-            self._held = b"" if kind.startswith(":") else base64.b64decode(text)
+            self._buffer = b"" if kind.startswith(":") else base64.b64decode(text)

@@ -1,4 +1,4 @@
-"""`ctx`: save clusters and choose one by name."""
+"""`ctx`: manage contexts, the saved URLs and credentials of clusters, and choose the current one."""
 
 import os
 import sys
@@ -8,10 +8,10 @@ import click
 
 from node.cli import contexts
 from node.cli.completing import complete_names
-from node.cli.contexts import Context, Saved
-from node.cli.errors import CliError, say, typed
+from node.cli.contexts import Context, SavedContexts
+from node.cli.errors import CliError, say, with_program_name
 from node.cli.lazy import CliGroup
-from node.cli.options import list_options, reach_options
+from node.cli.options import connection_options, list_options
 from node.cli.output import Column
 from node.cli.reach import parse_url
 from node.cli.session import ApiSession, pass_session
@@ -26,15 +26,15 @@ def command() -> None:
     """Save and choose contexts: clusters and the keys for them."""
 
 
-def _load() -> Saved:
+def _load() -> SavedContexts:
     return contexts.load(contexts.config_file(os.environ))
 
 
-def _save(saved: Saved) -> None:
+def _save(saved: SavedContexts) -> None:
     contexts.save(contexts.config_file(os.environ), saved)
 
 
-def _find(saved: Saved, name: str) -> Context:
+def _find(saved: SavedContexts, name: str) -> Context:
     found = next((each for each in saved.contexts if each.name == name), None)
     if found is None:
         known = ", ".join(each.name for each in saved.contexts) or "none"
@@ -44,7 +44,7 @@ def _find(saved: Saved, name: str) -> Context:
 
 @command.command("ls", examples=("node ctx ls", "node ctx ls -q"))
 @list_options()
-@reach_options()
+@connection_options()
 @pass_session
 def ls(session: ApiSession) -> None:
     """List saved contexts; * marks the chosen one.  Secrets are not shown."""
@@ -100,14 +100,14 @@ def add(
     _save(saved if saved.current is not None else replace(saved, current=name))
     click.echo(f"{'saved' if is_new else 'replaced'} {name} ({base})")
     if before.current is None:
-        say(typed(f"from now on commands go there; `node ctx use --none` goes back to {_LOCAL}"))
+        say(with_program_name(f"from now on commands go there; `node ctx use --none` goes back to {_LOCAL}"))
         _warn_of_variables()
     elif before.current != name:
-        say(typed(f"commands still go to {before.current}; `node ctx use {name}` chooses {name}"))
+        say(with_program_name(f"commands still go to {before.current}; `node ctx use {name}` chooses {name}"))
 
 
 def _warn_of_variables() -> None:
-    """Say so if a variable counts more than the chosen context."""
+    """Warn if an environment variable overrides the chosen context."""
     for name in ("CORRAL_CONTEXT", "CORRAL_URL", "RANCHER_URL"):
         if os.environ.get(name):
             say(f"{name} is set in this shell and counts more")
@@ -138,7 +138,7 @@ def use(name: str | None, is_none: bool) -> None:
 
 
 @command.command("show", examples=("node ctx show", "node ctx show --url h2"))
-@reach_options()
+@connection_options()
 @pass_session
 def show(session: ApiSession) -> None:
     """Show which API commands would talk to, and what chose it."""

@@ -1,4 +1,4 @@
-"""`debug`: collect what a bug report needs."""
+"""`debug bundle`: download a zip archive with diagnostics of all hosts, for a bug report."""
 
 import io
 import json
@@ -10,7 +10,7 @@ import click
 
 from node.cli.errors import CliError
 from node.cli.lazy import CliGroup
-from node.cli.options import one_options, reach_options
+from node.cli.options import connection_options, output_options
 from node.cli.output import clean, render_size
 from node.cli.session import CLUSTER, ApiSession, pass_session
 
@@ -24,8 +24,8 @@ def command() -> None:
 
 @command.command("bundle", examples=("node debug bundle", "node debug bundle report.zip --json"))
 @click.argument("file", type=click.Path(dir_okay=False, path_type=Path), required=False)
-@one_options()
-@reach_options()
+@output_options()
+@connection_options()
 @pass_session
 def bundle(session: ApiSession, file: Path | None) -> None:
     """Write the logs, states and figures of all hosts to FILE, or to a new zip archive in this folder.
@@ -40,17 +40,17 @@ def bundle(session: ApiSession, file: Path | None) -> None:
     if os.path.lexists(path):
         raise CliError(f"{path} exists", "it is never overwritten", "choose another name")
     session.note("asking all hosts; what does not answer can make this take a minute")
-    answer = session.client.send("POST", f"{CLUSTER}?action=debugbundle", timeout=TIMEOUT)
+    response = session.client.send("POST", f"{CLUSTER}?action=debugbundle", timeout=TIMEOUT)
     try:
-        if answer.status_code != 200:
-            raise failure_of(answer.request.method, answer.status_code, answer.json(), session.target)
-        summary = json.loads(zipfile.ZipFile(io.BytesIO(answer.content)).read("bundle.json"))
+        if response.status_code != 200:
+            raise failure_of(response.request.method, response.status_code, response.json(), session.target)
+        summary = json.loads(zipfile.ZipFile(io.BytesIO(response.content)).read("bundle.json"))
         with open(path, "xb", opener=lambda name, flags: os.open(name, flags, 0o600)) as made:
-            made.write(answer.content)
+            made.write(response.content)
     except (ValueError, zipfile.BadZipFile):
-        raise CliError("no bundle was made", f"the answer ({answer.status_code}) is not Corral's") from None
+        raise CliError("no bundle was made", f"the answer ({response.status_code}) is not Corral's") from None
     except OSError as error:
         raise CliError(f"cannot write {path}", error.strerror, "choose another name") from None
-    lines = [f"wrote {path}, {render_size(len(answer.content))}"]
+    lines = [f"wrote {path}, {render_size(len(response.content))}"]
     lines += [f"{each['host']} is missing: {each['why']}" for each in summary["missing"]]
-    session.printer.one({"file": str(path), "bytes": len(answer.content), **summary}, "\n".join(map(clean, lines)))
+    session.printer.one({"file": str(path), "bytes": len(response.content), **summary}, "\n".join(map(clean, lines)))

@@ -1,7 +1,7 @@
-"""`dns lookup`: look up a name as a container does, and show which server answered what, and from where.
+"""`dns lookup`: resolve a name as a container does, and show each server's response and its origin.
 
-The container's host sends the questions from the container's network.  This module applies the search list as C
-libraries do, writes the messages and prints them.
+The container's host sends the queries from the container's network. This module applies the search list as C libraries
+do, encodes the queries and prints the responses.
 """
 
 import base64
@@ -16,9 +16,9 @@ from dnslib import QTYPE, RCODE, DNSError, DNSRecord
 from dns.zone import NAMESERVER_ADDRESS, Zone
 from node.cli.completing import complete_names
 from node.cli.errors import FAILED, CliError
-from node.cli.finding import check_offers, check_role, find_running
+from node.cli.finding import check_role, find_running, require_action
 from node.cli.lazy import CliCommand, CliGroup
-from node.cli.options import list_options, reach_options
+from node.cli.options import connection_options, list_options
 from node.cli.output import Column
 from node.cli.session import ApiSession, pass_session
 from node.network.names.resolvers import ResolvConf, parse_resolv_conf
@@ -34,14 +34,14 @@ def command() -> None:
 
 @dataclass(frozen=True, slots=True)
 class DnsAnswer:
-    """What one server said to one question."""
+    """The result of one DNS query to one server."""
 
     name: str
     server: str
     milliseconds: float
     message: DNSRecord | None
     source: str
-    """Who answered, and from where; or why there is no answer."""
+    """Where the response came from, or the error if there is no response."""
 
     @property
     def result(self) -> str:
@@ -78,7 +78,7 @@ class DnsAnswer:
 @click.option("--type", "qtype", type=click.Choice(TYPES, case_sensitive=False), help="Record type; default: A.")
 @click.option("--messages", is_flag=True, help="Print the whole messages, as dig does.")
 @list_options()
-@reach_options()
+@connection_options()
 @pass_session
 def lookup(session: ApiSession, name: str, container: str, qtype: str | None, messages: bool) -> int:
     """Look up NAME as a container does: with its resolv.conf, from its network.
@@ -87,9 +87,9 @@ def lookup(session: ApiSession, name: str, container: str, qtype: str | None, me
     """
     found = find_running(session, container)
     check_role(session, "container", found, "lookup")
-    check_offers(found, "lookup", f"{found.names[0]} cannot ask")
-    asker = _Asker(session, found.id, _host_of(session, found.row))
-    answers = asker.look_up(name, qtype)
+    require_action(found, "lookup", f"{found.names[0]} cannot ask")
+    resolver = _ContainerResolver(session, found.id, _host_of(session, found.row))
+    answers = resolver.look_up(name, qtype)
     if messages:
         click.echo("\n\n".join(f";; {each.server}: {each.source}\n{each.message or ''}" for each in answers))
     else:
@@ -111,8 +111,8 @@ def expand_name(name: str, conf: ResolvConf) -> Iterator[str]:
     yield from (name, *searched) if "." in name else (*searched, name)
 
 
-class _Asker:
-    """Sends questions through the container's host."""
+class _ContainerResolver:
+    """A stub resolver that sends its queries through the container's host."""
 
     def __init__(self, session: ApiSession, container_id: str, host: str) -> None:
         self._session = session
@@ -121,9 +121,9 @@ class _Asker:
         self.resolv_conf = ""
 
     def look_up(self, name: str, qtype: str | None) -> list[DnsAnswer]:
-        """Ask until a server knows the name, or none answers."""
+        """Query each name of the search list until one has records or no server responds; return all attempts."""
         # Only our DNS server knows this name: this shows whether it answers, and what is in the resolv.conf.
-        first = self._ask(Zone().nameserver, "A")
+        first = self._query(Zone().nameserver, "A")
         is_ours = any(each.message is not None and _is_ours(each.message) for each in first)
         try:
             names: Sequence[str] = [ip_address(name).reverse_pointer]
@@ -132,30 +132,32 @@ class _Asker:
             names = [*expand_name(name, parse_resolv_conf(self.resolv_conf))]
         answers: list[DnsAnswer] = []
         for each in names:
-            answers += self._ask(each, qtype or "A", is_ours=is_ours)
+            answers += self._query(each, qtype or "A", is_ours=is_ours)
             last = answers[-1].message if answers else None
             if last is None or last.rr:
                 break
         return answers
 
-    def _ask(self, name: str, qtype: str, *, is_ours: bool = True) -> list[DnsAnswer]:
+    def _query(self, name: str, qtype: str, *, is_ours: bool = True) -> list[DnsAnswer]:
         try:
             query = bytes(DNSRecord.question(name, qtype.upper()).pack())
         except (DNSError, UnicodeError) as error:
             raise CliError(f"{name} is no name that DNS can carry", str(error)) from None
-        told = self._session.act("container", self._container_id, "lookup", {"query": base64.b64encode(query).decode()})
-        self.resolv_conf = str(told["resolvConf"])
-        return [self._read(name, each, told["forwardsTo"], is_ours=is_ours) for each in told["tries"]]
+        response = self._session.act(
+            "container", self._container_id, "lookup", {"query": base64.b64encode(query).decode()}
+        )
+        self.resolv_conf = str(response["resolvConf"])
+        return [self._read(name, each, response["forwardsTo"], is_ours=is_ours) for each in response["tries"]]
 
-    def _read(self, name: str, tried: Json, forwards_to: Sequence[str], *, is_ours: bool) -> DnsAnswer:
-        message, source = None, str(tried["error"] or "")
-        if tried["answer"]:
+    def _read(self, name: str, attempt: Json, forwards_to: Sequence[str], *, is_ours: bool) -> DnsAnswer:
+        message, source = None, str(attempt["error"] or "")
+        if attempt["answer"]:
             try:
-                message = DNSRecord.parse(base64.b64decode(tried["answer"]))
-                source = self._source(str(tried["server"]), message, forwards_to, is_ours=is_ours)
+                message = DNSRecord.parse(base64.b64decode(attempt["answer"]))
+                source = self._source(str(attempt["server"]), message, forwards_to, is_ours=is_ours)
             except DNSError as error:
                 source = f"its answer cannot be read: {error}"
-        return DnsAnswer(name, str(tried["server"]), float(tried["milliseconds"]), message, source)
+        return DnsAnswer(name, str(attempt["server"]), float(attempt["milliseconds"]), message, source)
 
     def _source(self, server: str, message: DNSRecord, forwards_to: Sequence[str], *, is_ours: bool) -> str:
         if server != NAMESERVER_ADDRESS:

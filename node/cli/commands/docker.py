@@ -20,20 +20,20 @@ from typing import TYPE_CHECKING
 import click
 
 from node.cli.completing import complete_names
-from node.cli.ending import clean_ending
+from node.cli.ending import exit_on_signals
 from node.cli.errors import CliError, Interrupted
 from node.cli.lazy import CONTEXT_SETTINGS, CliCommand
-from node.cli.names import AWAY
-from node.cli.options import reach_options
+from node.cli.names import UNREACHABLE_STATES
+from node.cli.options import connection_options
 from node.cli.session import ApiSession, pass_session
 
 if TYPE_CHECKING:
     from node.cli.sockets import ClientSocket
 
-PIECE_BYTES = 16 * 1024
+CHUNK_BYTES = 16 * 1024
 MAX_CONNECTIONS = 64
-_ELSEWHERE = frozenset({"DOCKER_CONTEXT", "DOCKER_TLS_VERIFY", "DOCKER_CERT_PATH"})
-"""Variables that would have docker talk to another place, or otherwise."""
+_CONFLICTING_VARIABLES = frozenset({"DOCKER_CONTEXT", "DOCKER_TLS_VERIFY", "DOCKER_CERT_PATH"})
+"""Environment variables that would make docker use another endpoint or TLS."""
 
 
 @click.command(
@@ -44,7 +44,7 @@ _ELSEWHERE = frozenset({"DOCKER_CONTEXT", "DOCKER_TLS_VERIFY", "DOCKER_CERT_PATH
 )
 @click.argument("host", shell_complete=complete_names("host"))
 @click.argument("words", metavar="[DOCKER ARGUMENTS]...", nargs=-1, type=click.UNPROCESSED)
-@reach_options()
+@connection_options()
 @pass_session
 def command(session: ApiSession, host: str, words: tuple[str, ...]) -> int:
     """Run this machine's `docker` on a host's Docker, and exit with its code.
@@ -57,15 +57,15 @@ def command(session: ApiSession, host: str, words: tuple[str, ...]) -> int:
     program = shutil.which("docker")
     if words and program is None:
         raise CliError("there is no `docker` on this machine", None, "install Docker's command line")
-    if found.row.get("agentState") in AWAY:
+    if found.row.get("agentState") in UNREACHABLE_STATES:
         name = found.names[0]
         raise CliError(f"{name} does not answer", f"it is {found.row['agentState']}", f"see `node host inspect {name}`")
     path = session.path("host", found.id)
-    _ask(session, path)  # Checks the rights first, because docker's own error message would be unclear.
-    with clean_ending(), _listening(session, path) as place:
+    _request_ticket(session, path)  # Checks the rights first, because docker's own error message would be unclear.
+    with exit_on_signals(), _listening(session, path) as socket_path:
         if program is not None and words:
-            return _run([program, *words], place)
-        click.echo(f"export DOCKER_HOST=unix://{place}")
+            return _run([program, *words], socket_path)
+        click.echo(f"export DOCKER_HOST=unix://{socket_path}")
         session.note(f"this is Docker on {found.names[0]}, until Ctrl-C")
         try:
             threading.Event().wait()
@@ -74,10 +74,10 @@ def command(session: ApiSession, host: str, words: tuple[str, ...]) -> int:
     return 0
 
 
-def _run(words: list[str], place: Path) -> int:
-    variables = {name: value for name, value in os.environ.items() if name not in _ELSEWHERE}
+def _run(words: list[str], socket_path: Path) -> int:
+    variables = {name: value for name, value in os.environ.items() if name not in _CONFLICTING_VARIABLES}
     before = signal.signal(signal.SIGINT, lambda *_: None)  # Ctrl-C is for docker, which may take its time.
-    docker = subprocess.Popen(words, env={**variables, "DOCKER_HOST": f"unix://{place}"})
+    docker = subprocess.Popen(words, env={**variables, "DOCKER_HOST": f"unix://{socket_path}"})
     try:
         code = docker.wait()
     finally:
@@ -86,7 +86,7 @@ def _run(words: list[str], place: Path) -> int:
     return code if code >= 0 else 128 - code
 
 
-def _ask(session: ApiSession, path: str) -> "dict[str, str]":
+def _request_ticket(session: ApiSession, path: str) -> "dict[str, str]":
     """Return a ticket for one connection."""
     access: dict[str, str] = session.client.post(f"{path}/?action=dockersocket")
     return access
@@ -94,60 +94,60 @@ def _ask(session: ApiSession, path: str) -> "dict[str, str]":
 
 @contextlib.contextmanager
 def _listening(session: ApiSession, path: str) -> Iterator[Path]:
-    """Serve a socket in a folder of its own, which goes with the block."""
+    """Serve a unix socket in a temporary folder for the duration of the block, and yield its path."""
     with tempfile.TemporaryDirectory(prefix="corral-docker-") as folder:
-        place = Path(folder) / "docker.sock"
+        socket_path = Path(folder) / "docker.sock"
         with socket.socket(socket.AF_UNIX) as listener:
-            listener.bind(str(place))
+            listener.bind(str(socket_path))
             listener.listen()
             threading.Thread(target=_accept, args=(session, path, listener), daemon=True).start()
-            yield place
+            yield socket_path
 
 
 def _accept(session: ApiSession, path: str, listener: socket.socket) -> None:
     from node.cli.sockets import connect_with
 
-    places = threading.Semaphore(MAX_CONNECTIONS)
+    slots = threading.Semaphore(MAX_CONNECTIONS)
     with contextlib.suppress(OSError):  # The listener was closed.
         while True:
             connection, _ = listener.accept()
-            places.acquire()
+            slots.acquire()
             try:
-                far = connect_with(session.target, _ask(session, path), "&control=true")
+                websocket = connect_with(session.target, _request_ticket(session, path), "&control=true")
             except CliError as error:
                 error.show()
                 connection.close()
-                places.release()
+                slots.release()
                 continue
-            threading.Thread(target=_serve, args=(connection, far, places), daemon=True).start()
+            threading.Thread(target=_serve, args=(connection, websocket, slots), daemon=True).start()
 
 
-def _serve(connection: socket.socket, far: "ClientSocket", places: threading.Semaphore) -> None:
+def _serve(connection: socket.socket, websocket: "ClientSocket", slots: threading.Semaphore) -> None:
     from node.cli.sockets import SocketEnded
 
     try:
-        pass_bytes(connection, far)
+        relay_bytes(connection, websocket)
     except (SocketEnded, OSError):
-        pass  # The end of either is that of the other.
+        pass  # When either side closes, close the other.
     finally:
         connection.close()
-        far.close()
-        places.release()
+        websocket.close()
+        slots.release()
 
 
-def pass_bytes(connection: socket.socket, far: "ClientSocket") -> None:
-    """Pass bytes both ways until the far side has ended; neither side is read while the other does not take more."""
+def relay_bytes(connection: socket.socket, websocket: "ClientSocket") -> None:
+    """Relay bytes both ways, with backpressure, until the websocket closes and raises SocketEnded."""
     has_input = True
     while True:
-        sources = [far.fileno(), *([connection.fileno()] if has_input and not far.is_behind else [])]
-        ready, writable, _ = select.select(sources, [far.fileno()] if far.is_behind else [], [])
+        sources = [websocket.fileno(), *([connection.fileno()] if has_input and not websocket.is_behind else [])]
+        ready, writable, _ = select.select(sources, [websocket.fileno()] if websocket.is_behind else [], [])
         if writable:
-            far.flush()
+            websocket.flush()
         if connection.fileno() in ready:
-            data = connection.recv(PIECE_BYTES)
+            data = connection.recv(CHUNK_BYTES)
             has_input = bool(data)
-            far.post(base64.b64encode(data).decode() if data else ":eof")
-        if far.fileno() in ready:
+            websocket.post(base64.b64encode(data).decode() if data else ":eof")
+        if websocket.fileno() in ready:
             with contextlib.suppress(TimeoutError):
                 while True:
-                    connection.sendall(base64.b64decode(str(far.receive(0)).partition(" ")[2]))
+                    connection.sendall(base64.b64decode(str(websocket.receive(0)).partition(" ")[2]))

@@ -6,7 +6,7 @@ import click
 
 from node.cli.errors import FAILED, CliError
 from node.cli.lazy import CliCommand
-from node.cli.options import one_options, reach_options
+from node.cli.options import connection_options, output_options
 from node.cli.output import Column
 from node.cli.session import CLUSTER, ApiSession, own_member, pass_session
 
@@ -17,8 +17,8 @@ Json = dict[str, Any]
 @click.command("doctor", cls=CliCommand, examples=("node doctor", "node doctor --host h2", "node doctor --json"))
 @click.option("--host", metavar="NAME", help="Check only this host and its connections, and show every finding.")
 @click.option("--local", is_flag=True, help="The same for the host that answers.")
-@one_options()
-@reach_options()
+@output_options()
+@connection_options()
 @pass_session
 def command(session: ApiSession, host: str | None, local: bool) -> None:
     """Check all hosts and the connections between them; exits 1 if anything fails.

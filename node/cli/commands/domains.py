@@ -9,7 +9,7 @@ import click
 from node.cli.completing import complete_names
 from node.cli.errors import CliError
 from node.cli.lazy import CliGroup
-from node.cli.options import list_options, reach_options, wait_options
+from node.cli.options import connection_options, list_options, wait_options
 from node.cli.output import Column, clean, message_of
 from node.cli.session import ApiSession, pass_session
 
@@ -35,22 +35,22 @@ def _targets(session: ApiSession) -> list[Json]:
     ]
 
 
-def with_targets(row: Json, targets: Sequence[Json]) -> Json:
-    """Return a domain as degraded if targets of it are down, which only the balancer knows."""
+def with_target_health(row: Json, targets: Sequence[Json]) -> Json:
+    """Return the domain row, marked as degraded if the load balancer reports any of its targets as down."""
     own = [
         each for each in targets if each["serviceId"] == row["serviceId"] and each["target"].endswith(f":{row['port']}")
     ]
     down = [each["instanceName"] or each["target"] for each in own if each["state"] == "down"]
     if not down or row["state"] not in ("active", "degraded"):
         return row
-    said = f"{len(down)} of {len(own)} targets are down, such as {down[0]}: does it answer on port {row['port']}?"
-    said = "; ".join(filter(None, (said, message_of(row))))
-    return {**row, "state": "degraded", "transitioning": "error", "transitioningMessage": said}
+    message = f"{len(down)} of {len(own)} targets are down, such as {down[0]}: does it answer on port {row['port']}?"
+    message = "; ".join(filter(None, (message, message_of(row))))
+    return {**row, "state": "degraded", "transitioning": "error", "transitioningMessage": message}
 
 
 @command.command("ls", examples=("node domain ls", "node domain ls --format '{{.url}} {{.certificateState}}'"))
 @list_options()
-@reach_options()
+@connection_options()
 @pass_session
 def ls(session: ApiSession) -> None:
     """List domains, with their certificates and what is wrong with them.
@@ -71,10 +71,10 @@ def ls(session: ApiSession) -> None:
     ]
     rows = sorted(session.list("domain"), key=lambda row: row["url"])
     targets = _targets(session) if rows else []
-    session.printer.rows(columns, [with_targets(row, targets) for row in rows])
+    session.printer.rows(columns, [with_target_health(row, targets) for row in rows])
 
 
-def _place_of(text: str) -> str:
+def _domain_key(text: str) -> str:
     """Return name and path of a domain or its URL: they identify it, whatever the port."""
     host, slash, path = text.removeprefix("https://").partition("/")
     name = host.partition(":")[0].lower().removesuffix(".")
@@ -84,10 +84,10 @@ def _place_of(text: str) -> str:
 
 
 def announce_domains(session: ApiSession, service: Json, known: Sequence[str] = ()) -> None:
-    """Say where a service will be reached, besides the `known` domains, and what is left to do for that."""
+    """Print the URL of each of the service's domains that is not in `known`, and the remaining setup steps."""
     new = [each for each in service.get("domains") or () if each not in known]
     for each in new:
-        session.note(f"https://{_place_of(each)} leads to port {each.partition(':')[2].partition('/')[0]}")
+        session.note(f"https://{_domain_key(each)} leads to port {each.partition(':')[2].partition('/')[0]}")
     if new:
         session.note(
             "next: point DNS at hosts of this environment, and open their ports 80 and 443; "
@@ -101,7 +101,7 @@ def announce_domains(session: ApiSession, service: Json, known: Sequence[str] = 
 @click.argument("service", shell_complete=complete_names("service"))
 @click.argument("domains", nargs=-1, required=True, metavar=f"{DOMAIN}...")
 @wait_options()
-@reach_options()
+@connection_options()
 @pass_session
 def add(session: ApiSession, service: str, domains: tuple[str, ...]) -> None:
     """Publish a service under more domains, or give one of them another port; its containers stay.
@@ -109,8 +109,8 @@ def add(session: ApiSession, service: str, domains: tuple[str, ...]) -> None:
     PORT is that of the containers; without it, the only one that the service exposes or publishes, or else 80.
     """
     found = session.find("service", service)
-    known, places = found.row.get("domains") or (), set(map(_place_of, domains))
-    wanted = [*(each for each in known if _place_of(each) not in places), *domains]
+    known, places = found.row.get("domains") or (), set(map(_domain_key, domains))
+    wanted = [*(each for each in known if _domain_key(each) not in places), *domains]
     changed = session.client.put(session.path("service", found.id), {"domains": wanted})
     session.printer.one(changed, f"{found.names[0]} has {', '.join(changed['domains'])}")
     announce_domains(session, changed, known)
@@ -119,12 +119,12 @@ def add(session: ApiSession, service: str, domains: tuple[str, ...]) -> None:
 @command.command("rm", examples=("node domain rm shop.example.com", "node domain rm shop.example.com/api"))
 @click.argument("domains", nargs=-1, required=True, metavar="NAME[/PATH]...")
 @wait_options()
-@reach_options()
+@connection_options()
 @pass_session
 def rm(session: ApiSession, domains: tuple[str, ...]) -> None:
     """Stop publishing domains; their services stay."""
-    rows = {_place_of(row["url"]): row for row in session.list("domain")}
-    places = dict.fromkeys(map(_place_of, domains))
+    rows = {_domain_key(row["url"]): row for row in session.list("domain")}
+    places = dict.fromkeys(map(_domain_key, domains))
     for place in places:
         if place not in rows:
             raise CliError(f"no domain {clean(place[:100])!r}{session.where}", None, "see `node domain ls`")
@@ -134,7 +134,7 @@ def rm(session: ApiSession, domains: tuple[str, ...]) -> None:
     for place in places:
         path = session.path("service", rows[place]["serviceId"])
         session.client.put(
-            path, {"domains": [each for each in session.client.get(path)["domains"] if _place_of(each) != place]}
+            path, {"domains": [each for each in session.client.get(path)["domains"] if _domain_key(each) != place]}
         )
         session.printer.one(rows[place], f"removed {place}")
 
@@ -142,7 +142,7 @@ def rm(session: ApiSession, domains: tuple[str, ...]) -> None:
 @command.command("renew", examples=("node domain renew shop.example.com", "node domain renew wiki.internal --json"))
 @click.argument("name")
 @wait_options()
-@reach_options()
+@connection_options()
 @pass_session
 def renew(session: ApiSession, name: str) -> None:
     """Get a new certificate now, for instance after DNS was corrected.
@@ -150,18 +150,18 @@ def renew(session: ApiSession, name: str) -> None:
     Hosts retry and renew by themselves. This skips their wait, but not the limits of 4 orders an hour and
     4 certificates a week for a name.
     """
-    wanted = _place_of(name).partition("/")[0]
+    wanted = _domain_key(name).partition("/")[0]
     row = next((row for row in session.list("domain") if row["name"] == wanted), None)
     if row is None:
         raise CliError(f"no domain {clean(wanted[:100])!r}{session.where}", None, "see `node domain ls`")
-    asked = session.act("domain", row["id"], "renew")
-    when = f", not before {asked['certificateRetryAt']}" if asked["certificateRetryAt"] else ""
-    session.printer.one(asked, f"a host will get a new certificate for {wanted}{when}")
+    renewal = session.act("domain", row["id"], "renew")
+    when = f", not before {renewal['certificateRetryAt']}" if renewal["certificateRetryAt"] else ""
+    session.printer.one(renewal, f"a host will get a new certificate for {wanted}{when}")
     session.note("`node domain ls` shows how it went")
 
 
 @command.command("authority", examples=("node domain authority > authority.pem", "node domain authority --env test"))
-@reach_options()
+@connection_options()
 @pass_session
 def authority(session: ApiSession) -> None:
     """Print the certificate of the environment's own authority, in PEM.
@@ -171,7 +171,7 @@ def authority(session: ApiSession) -> None:
     if not (rows := session.list("domain")):
         raise CliError(f"there is no domain{session.where}", "the first one brings the authority", "`node domain add`")
     path = f"{session.path('domain', rows[0]['id'])}/authority"
-    answer = session.client.send("GET", path)
-    if answer.status_code >= 400:
+    response = session.client.send("GET", path)
+    if response.status_code >= 400:
         session.client.get(path)  # Raises the error with its advice.
-    click.echo("\n".join(map(clean, answer.text.splitlines())))
+    click.echo("\n".join(map(clean, response.text.splitlines())))

@@ -10,9 +10,9 @@ import click
 from node.cli.commands.volume_moves import (
     PLAN_COLUMNS,
     confirm_moves,
-    make_moves,
     overwrite_option,
     plan_moves,
+    run_moves,
     show_plan,
 )
 from node.cli.completing import complete_names
@@ -20,23 +20,23 @@ from node.cli.confirming import count
 from node.cli.following import PollResult, follow
 from node.cli.lazy import CliCommand
 from node.cli.names import NamedRow
-from node.cli.options import reach_options, wait_options
+from node.cli.options import connection_options, wait_options
 from node.cli.output import clean, parse_span
 from node.cli.session import ApiSession, pass_session
 
 Json = dict[str, Any]
 
-NAMED = 3
-"""How many containers a line of progress names."""
+MAX_NAMED = 3
+"""Maximum number of containers named in one progress line."""
 
 
 def drain_of(row: Json) -> Json:
-    """Return the drain of a host as the API has it; one that was activated meanwhile counts as drained."""
+    """Return the drain status of a host row. A host that was reactivated meanwhile counts as drained."""
     return row.get("drain") or {"state": "drained", "containers": []}
 
 
-def _left(row: Json) -> list[Json]:
-    """Return the containers that still have to go."""
+def _pending_containers(row: Json) -> list[Json]:
+    """Return the containers that are moving or waiting to move."""
     return [each for each in drain_of(row)["containers"] if each["progress"] in ("moving", "waiting")]
 
 
@@ -49,20 +49,20 @@ def _brief(each: Json) -> str:
     return _describe({**each, "why": each["why"].partition(": ")[0]} if each["progress"] == "waiting" else each)
 
 
-def _keeper_says(row: Json) -> str:
+def _orchestrator_message(row: Json) -> str:
     return clean((row.get("orchestration") or {}).get("message", ""))
 
 
 def describe_progress(name: str, row: Json, total: int) -> str:
-    """Return one line about a host that is drained."""
-    left = _left(row)
+    """Return the progress line for a host's drain; `total` is the number of containers to move."""
+    left = _pending_containers(row)
     if not left and drain_of(row)["state"] == "draining":
-        return f"host {clean(name)}: {_keeper_says(row) or 'draining'}"
+        return f"host {clean(name)}: {_orchestrator_message(row) or 'draining'}"
     if not left:
         return f"host {clean(name)}: drained"
     # What cannot move now comes first: someone may have to make room.
-    told = [_brief(each) for each in sorted(left, key=lambda each: each["progress"] != "waiting") if each["why"]]
-    more = "; ".join(told[:NAMED]) + ("; …" if len(told) > NAMED else "")
+    reasons = [_brief(each) for each in sorted(left, key=lambda each: each["progress"] != "waiting") if each["why"]]
+    more = "; ".join(reasons[:MAX_NAMED]) + ("; …" if len(reasons) > MAX_NAMED else "")
     return f"host {clean(name)}: {total - len(left)} of {count(total, 'container')} gone{more and f' ({more})'}"
 
 
@@ -74,9 +74,9 @@ def wait_for_drains(
     clock: Callable[[], float] = time.monotonic,
     sleep: Callable[[float], None] = time.sleep,
 ) -> list[Json]:
-    """Return the hosts once nothing moves any more.
+    """Wait until the hosts are drained, and return their rows.
 
-    Raises NotConverged if nothing has moved for the time that one waits; before a deadline it goes on.
+    Raises NotConverged if there is no progress for the wait timeout, but never within the first `deadline` seconds.
     """
     names, total = ", ".join(clean(each.names[0]) for each in found), dict[str, int]()
     deadline_at = clock() + (deadline or 0)
@@ -84,8 +84,8 @@ def wait_for_drains(
     def poll() -> PollResult[list[Json]]:
         rows = [session.client.get(session.path("host", each.id)) for each in found]
         for row in rows:
-            total[row["id"]] = max(total.get(row["id"], 0), len(_left(row)))
-        left, is_before_deadline = [_left(row) for row in rows], clock() < deadline_at
+            total[row["id"]] = max(total.get(row["id"], 0), len(_pending_containers(row)))
+        left, is_before_deadline = [_pending_containers(row) for row in rows], clock() < deadline_at
         return PollResult(
             rows,
             not any(left) and all(drain_of(row)["state"] != "draining" for row in rows),
@@ -120,10 +120,10 @@ def _read_deadline(ctx: click.Context, param: click.Parameter, value: str | None
 @click.option("--dry-run", is_flag=True, help="Only show which volumes would move.")
 @click.option("--yes", "-y", is_flag=True, help="Do not ask before volumes move.")
 @wait_options()
-@reach_options()
+@connection_options()
 @pass_session
 def drain(session: ApiSession, /, hosts: Sequence[str], deadline: float | None, with_data: bool, **how: bool) -> None:
-    """Move the containers of hosts elsewhere, for example before a restart; `host activate` takes it back.
+    """Move the containers of hosts elsewhere, for example before a restart; `host activate` ends the drain.
 
     Each service starts a new container on another host before the old one stops.  What cannot move keeps running, and
     is named with the reason: containers with data on the host, those of global services, and stand-alone ones.
@@ -142,7 +142,7 @@ def drain(session: ApiSession, /, hosts: Sequence[str], deadline: float | None, 
             session.printer.one(each.row, f"draining {each.names[0]}")
         return
     for each, row in zip(found, wait_for_drains(session, found, deadline), strict=True):
-        _print_rest(session, each.names[0], row, with_data=with_data)
+        _print_remaining(session, each.names[0], row, with_data=with_data)
         session.printer.one(row, f"drained {each.names[0]}")
 
 
@@ -160,12 +160,12 @@ def _move_data(session: ApiSession, found: Sequence[NamedRow], *, overwrite: boo
     if found[0].row["state"] == "active":
         session.act("host", found[0].id, "deactivate")
     for move in possible:
-        make_moves(session, [move], overwrite=overwrite)
+        run_moves(session, [move], overwrite=overwrite)
     return True
 
 
-def _print_rest(session: ApiSession, name: str, row: Json, *, with_data: bool) -> None:
-    """Name what is still on a drained host."""
+def _print_remaining(session: ApiSession, name: str, row: Json, *, with_data: bool) -> None:
+    """Print the containers that remain on a drained host."""
     rest = drain_of(row)["containers"]
     for progress, one, several in (("staying", "still runs", "still run"), ("stopped", "stopped", "stopped")):
         named = [each for each in rest if each["progress"] == progress]

@@ -8,10 +8,10 @@ import click
 from node.cli import contexts
 from node.cli.completing import complete_names
 from node.cli.errors import CliError
-from node.cli.identities import find_identity, look_up
+from node.cli.identities import fetch_identity, find_identity
 from node.cli.lazy import CliGroup
-from node.cli.names import GONE, NamedRow, candidates_of, pick
-from node.cli.options import list_options, one_options, reach_options, wait_options
+from node.cli.names import REMOVED_STATES, NamedRow, candidates_of, pick
+from node.cli.options import connection_options, list_options, output_options, wait_options
 from node.cli.output import Column, age_column, clean
 from node.cli.session import ApiSession, pass_session
 
@@ -31,7 +31,7 @@ def _find(session: ApiSession, text: str) -> NamedRow:
 
 @command.command("ls", examples=("node env ls", "node env ls --format '{{.id}} {{.name}}'"))
 @list_options()
-@reach_options()
+@connection_options()
 @pass_session
 def ls(session: ApiSession) -> None:
     """List environments; * marks the one that commands work in."""
@@ -55,7 +55,7 @@ def ls(session: ApiSession) -> None:
 @click.option("--description", help="Description.")
 @click.option("--orchestration", type=ORCHESTRATIONS, help="What its hosts are set up for; default: cattle.")
 @wait_options()
-@reach_options()
+@connection_options()
 @pass_session
 def create(session: ApiSession, name: str, description: str | None, orchestration: str | None) -> None:
     """Create an environment; hosts join it with its own tokens."""
@@ -68,8 +68,8 @@ def create(session: ApiSession, name: str, description: str | None, orchestratio
 
 @command.command("inspect", examples=("node env inspect dev", "node env inspect dev --format '{{.id}}'"))
 @click.argument("environment_name", metavar="NAME", shell_complete=complete_names("environment"))
-@one_options()
-@reach_options()
+@output_options()
+@connection_options()
 @pass_session
 def inspect(session: ApiSession, environment_name: str) -> None:
     """Print all fields of an environment, as JSON."""
@@ -80,7 +80,7 @@ def inspect(session: ApiSession, environment_name: str) -> None:
 @click.argument("environment_name", metavar="NAME", shell_complete=complete_names("environment"))
 @click.argument("new_name")
 @wait_options()
-@reach_options()
+@connection_options()
 @pass_session
 def rename(session: ApiSession, environment_name: str, new_name: str) -> None:
     """Give an environment another name."""
@@ -93,8 +93,8 @@ def rename(session: ApiSession, environment_name: str, new_name: str) -> None:
 @click.argument("environment_name", metavar="NAME", shell_complete=complete_names("environment"))
 @click.option("--description", help="Description.")
 @click.option("--orchestration", type=ORCHESTRATIONS, help="What its hosts are set up for, while it is empty.")
-@one_options()
-@reach_options()
+@output_options()
+@connection_options()
 @pass_session
 def update(session: ApiSession, /, environment_name: str, **fields: str | None) -> None:
     """Change the description or the orchestration of an environment."""
@@ -107,7 +107,7 @@ def update(session: ApiSession, /, environment_name: str, **fields: str | None) 
 
 @command.command("use", examples=("node env use test", "node env use dev --context lab"))
 @click.argument("environment_name", metavar="NAME", shell_complete=complete_names("environment"))
-@reach_options()
+@connection_options()
 @pass_session
 def use(session: ApiSession, environment_name: str) -> None:
     """Choose the environment that commands work in from now on."""
@@ -129,7 +129,7 @@ def use(session: ApiSession, environment_name: str) -> None:
 @click.argument("environment_name", metavar="NAME", shell_complete=complete_names("environment"))
 @click.option("--yes", "-y", is_flag=True, help="Do not ask.")
 @wait_options()
-@reach_options()
+@connection_options()
 @pass_session
 def rm(session: ApiSession, environment_name: str, yes: bool) -> None:
     """Remove an environment with its stacks, services and containers."""
@@ -142,14 +142,14 @@ def rm(session: ApiSession, environment_name: str, yes: bool) -> None:
 def _member_rows(session: ApiSession, environment_id: str) -> list[Json]:
     rows = session.client.list(f"/v1/projects/{environment_id}/projectmembers")
     return [
-        {**row, "login": look_up(session, row["externalIdType"], row["externalId"])["login"]}
+        {**row, "login": fetch_identity(session, row["externalIdType"], row["externalId"])["login"]}
         for row in rows
-        if row.get("state") not in GONE
+        if row.get("state") not in REMOVED_STATES
     ]
 
 
 def _change_member(session: ApiSession, environment_id: str, who: Json, role: str | None) -> None:
-    """Change one member; others may be changed at the same moment."""
+    """Set one member's role, or remove the member if it is None. Safe against concurrent changes of other members."""
     body = {"externalId": who["externalId"], "externalIdType": who["externalIdType"], "role": role}
     session.client.post(f"/v1/projects/{environment_id}/?action=changemember", body)
 
@@ -157,7 +157,7 @@ def _change_member(session: ApiSession, environment_id: str, who: Json, role: st
 @command.command("members", examples=("node env members dev", "node env members dev --json"))
 @click.argument("environment_name", metavar="NAME", shell_complete=complete_names("environment"))
 @list_options()
-@reach_options()
+@connection_options()
 @pass_session
 def members(session: ApiSession, environment_name: str) -> None:
     """List the members of an environment and their roles."""
@@ -176,7 +176,7 @@ def members(session: ApiSession, environment_name: str) -> None:
 @click.argument("environment_name", metavar="NAME", shell_complete=complete_names("environment"))
 @click.argument("login", metavar="LOGIN|ID", shell_complete=complete_names("account"))
 @click.option("--role", type=click.Choice(ROLES), default="member", show_default=True, help="What they may do there.")
-@reach_options()
+@connection_options()
 @pass_session
 def add_member(session: ApiSession, environment_name: str, login: str, role: str) -> None:
     """Add an account to an environment, or a person or group of the login provider; or change its role."""
@@ -189,7 +189,7 @@ def add_member(session: ApiSession, environment_name: str, login: str, role: str
 @command.command("rm-member", examples=("node env rm-member dev alice", "node env rm-member dev 1a7"))
 @click.argument("environment_name", metavar="NAME", shell_complete=complete_names("environment"))
 @click.argument("login", metavar="LOGIN|ID", shell_complete=complete_names("account"))
-@reach_options()
+@connection_options()
 @pass_session
 def rm_member(session: ApiSession, environment_name: str, login: str) -> None:
     """Remove an account, a person or a group from an environment."""

@@ -11,8 +11,8 @@ import click
 
 from node.cli.errors import CliError, Interrupted
 from node.cli.lazy import CliCommand
-from node.cli.names import NoSuch
-from node.cli.options import reach_options
+from node.cli.names import NameNotFound
+from node.cli.options import connection_options
 from node.cli.output import clean
 from node.cli.session import ApiSession, pass_session
 
@@ -22,13 +22,13 @@ if TYPE_CHECKING:
 Json = dict[str, Any]
 
 CHANGE = "resource.change"
-SILENCE = 30.0
-"""Seconds without a message after which the node counts as gone; it sends one every five."""
-BACK_WITHIN = 300.0
+IDLE_TIMEOUT = 30.0
+"""Seconds without a message after which the connection counts as lost; the node sends one every five."""
+RECONNECT_TIMEOUT = 300.0
 """Seconds to wait for a node that restarts."""
 RETRY_AFTER = 1.0
 TYPES = {"stack": "environment", "env": "project"}
-"""What a person calls them, and what the API does."""
+"""The API's name for each resource type that the CLI names differently."""
 
 
 @click.command(
@@ -40,7 +40,7 @@ TYPES = {"stack": "environment", "env": "project"}
     "--type", "types", metavar="TYPE", multiple=True, help="Only this type: container, service, stack, host, …."
 )
 @click.option("--json", "as_json", is_flag=True, help="Print each event as one line of JSON.")
-@reach_options()
+@connection_options()
 @pass_session
 def command(session: ApiSession, types: tuple[str, ...], as_json: bool) -> None:
     """Print what changes from now on in the environment, until Ctrl-C.
@@ -52,13 +52,13 @@ def command(session: ApiSession, types: tuple[str, ...], as_json: bool) -> None:
     try:
         for event in _events(session, path):
             if not wanted or event["resourceType"].lower() in wanted:
-                click.echo(json.dumps(event) if as_json else line_of(event))
+                click.echo(json.dumps(event) if as_json else render_event(event))
     except KeyboardInterrupt:
         raise Interrupted("stopped watching") from None
 
 
 def find_type(session: ApiSession, text: str) -> str:
-    """Return the name that the API has for a type of resources, in lower case; NoSuch if there is none."""
+    """Return the name that the API has for a type of resources, in lower case; NameNotFound if there is none."""
     rows = session.client.list(f"{session.scope}/schemas")
     known = {str(row[name]).lower(): str(row["id"]).lower() for row in rows for name in ("pluralName", "id")}
     known |= {f"{ours}{plural}": theirs for ours, theirs in TYPES.items() for plural in ("", "s")}
@@ -66,7 +66,7 @@ def find_type(session: ApiSession, text: str) -> str:
         return known[text.lower()]
     near = list(dict.fromkeys(known[each] for each in difflib.get_close_matches(text.lower(), known, n=3)))
     hint = f"did you mean {' or '.join(near)}?" if near else "such as container, service, stack or host"
-    raise NoSuch(f"no type of resources is called {clean(text[:100])!r}", None, hint)
+    raise NameNotFound(f"no type of resources is called {clean(text[:100])!r}", None, hint)
 
 
 def _events(session: ApiSession, path: str) -> Iterator[Json]:
@@ -77,13 +77,13 @@ def _events(session: ApiSession, path: str) -> Iterator[Json]:
     while True:
         try:
             while True:
-                event = json.loads(socket.receive(SILENCE))
+                event = json.loads(socket.receive(IDLE_TIMEOUT))
                 if event.get("name") == CHANGE:
                     yield event
         except SocketEnded as ended:
             session.note(f"the connection was lost: {ended}")
         except TimeoutError:
-            session.note(f"the connection was lost: no message for {SILENCE:g} s")
+            session.note(f"the connection was lost: no message for {IDLE_TIMEOUT:g} s")
         finally:
             socket.close()
         socket = _connect_again(session, path)
@@ -94,7 +94,7 @@ def _connect_again(session: ApiSession, path: str) -> "ClientSocket":
     """Wait for a node that restarts; stop if it refuses the connection."""
     from node.cli.sockets import SocketRefused, connect
 
-    give_up_at = time.monotonic() + BACK_WITHIN
+    give_up_at = time.monotonic() + RECONNECT_TIMEOUT
     while True:
         time.sleep(RETRY_AFTER)
         try:
@@ -106,7 +106,7 @@ def _connect_again(session: ApiSession, path: str) -> "ClientSocket":
                 raise
 
 
-def line_of(event: dict[str, Any]) -> str:
+def render_event(event: dict[str, Any]) -> str:
     """Return an event as a line: time, resource and state."""
     resource = event["data"]["resource"]
     at = datetime.fromtimestamp(event["time"] / 1000, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")

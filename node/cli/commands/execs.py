@@ -17,11 +17,11 @@ from typing import TYPE_CHECKING
 import click
 
 from node.cli.completing import complete_names
-from node.cli.ending import clean_ending
-from node.cli.errors import WHERE_TO_LOOK, CliError, Interrupted, typed
-from node.cli.finding import check_offers, check_role, find_running
+from node.cli.ending import exit_on_signals
+from node.cli.errors import LOST_STREAM_ADVICE, CliError, Interrupted, with_program_name
+from node.cli.finding import check_role, find_running, require_action
 from node.cli.lazy import CONTEXT_SETTINGS, CliCommand
-from node.cli.options import reach_options
+from node.cli.options import connection_options
 from node.cli.session import ApiSession, pass_session
 
 if TYPE_CHECKING:
@@ -40,7 +40,7 @@ INPUT_BYTES = 16 * 1024
 @click.option("--tty", "-t", "has_tty", is_flag=True, help="Give the command a terminal.")
 @click.argument("container", metavar="CONTAINER|SERVICE", shell_complete=complete_names("container", "service"))
 @click.argument("words", metavar="COMMAND...", nargs=-1, required=True, type=click.UNPROCESSED)
-@reach_options()
+@connection_options()
 @pass_session
 def command(session: ApiSession, container: str, words: tuple[str, ...], interactive: bool, has_tty: bool) -> int:
     """Run COMMAND in a running container and exit with its code; for a service, in one of its containers.
@@ -49,46 +49,46 @@ def command(session: ApiSession, container: str, words: tuple[str, ...], interac
     """
     from node.cli.sockets import SocketEnded, connect_with
 
-    words = _own_words(container, words)
+    words = _command_arguments(container, words)
     if has_tty and interactive and not sys.stdin.isatty():
         raise CliError("standard input is no terminal", "-i with -t needs one", "leave -t out")
     found = find_running(session, container)
     name = found.names[0]
     check_role(session, "container", found, "execute")
-    check_offers(found, "execute", f"nothing can run in {name}")
+    require_action(found, "execute", f"nothing can run in {name}")
     body = {"command": list(words), "tty": has_tty, "attachStdin": interactive, "attachStdout": True}
     socket = connect_with(session.target, session.act("container", found.id, "execute", body), "&control=true")
     try:
-        with clean_ending():
-            return talk(socket, interactive=interactive, has_tty=has_tty)
+        with exit_on_signals():
+            return attach_stdio(socket, interactive=interactive, has_tty=has_tty)
     except SocketEnded as ended:
         what = f"lost the connection to the command in {name}"
-        raise CliError(what, str(ended), WHERE_TO_LOOK) from None
+        raise CliError(what, str(ended), LOST_STREAM_ADVICE) from None
     except KeyboardInterrupt:
         raise Interrupted(f"closed the connection to the command in {name}") from None
     finally:
         socket.close()
 
 
-def talk(socket: "ClientSocket", *, interactive: bool, has_tty: bool) -> int:
+def attach_stdio(socket: "ClientSocket", *, interactive: bool, has_tty: bool) -> int:
     """Connect this program's input and output to a command, and return its exit code."""
     with _raw(is_wanted=has_tty and interactive), _resizes(is_wanted=has_tty) as resizes:
-        return _Talk(socket, sys.stdin.fileno() if interactive else None, resizes).run()
+        return _StdioRelay(socket, sys.stdin.fileno() if interactive else None, resizes).run()
 
 
-def _own_words(name: str, words: tuple[str, ...]) -> tuple[str, ...]:
+def _command_arguments(name: str, words: tuple[str, ...]) -> tuple[str, ...]:
     """Return the command, without the `--` that may stand before it; no program's name begins with a hyphen."""
     if words[0] == "--" and len(words) > 1:
         return words[1:]
     if words[0].startswith("-"):
         options = list(itertools.takewhile(lambda word: word.startswith("-"), words))
         rest = words[len(options) :] or ("COMMAND",)
-        right = typed(f"`node exec {shlex.join([*options, name, *rest])}`")
+        right = with_program_name(f"`node exec {shlex.join([*options, name, *rest])}`")
         raise click.UsageError(f"options go before the name: {right}")
     return words
 
 
-class _Talk:
+class _StdioRelay:
     def __init__(self, socket: "ClientSocket", stdin: int | None, resizes: int | None) -> None:
         self._socket = socket
         self._stdin = stdin
@@ -101,7 +101,7 @@ class _Talk:
         if self._resizes is not None:
             self._send_size()
         while True:
-            # Input waits until the last of it was taken, output never does.
+            # Backpressure: read stdin only once the previous input is sent. Always read output.
             sources = [self._socket.fileno(), self._resizes, None if self._socket.is_behind else self._stdin]
             targets = [self._socket.fileno()] if self._socket.is_behind else []
             ready, writable, _ = select.select([fd for fd in sources if fd is not None], targets, [])
@@ -122,7 +122,7 @@ class _Talk:
         self._stdin = self._stdin if data else None
 
     def _pass_output(self) -> int | None:
-        """Write what has come; returns the exit code once that has."""
+        """Write the output received so far; return the exit code if it has arrived."""
         with contextlib.suppress(TimeoutError):
             while True:
                 kind, _, text = str(self._socket.receive(0)).partition(" ")
@@ -159,7 +159,7 @@ def _raw(*, is_wanted: bool) -> Iterator[None]:
 
 @contextlib.contextmanager
 def _resizes(*, is_wanted: bool) -> Iterator[int | None]:
-    """Yield what can be read once the terminal has changed its size."""
+    """Yield a file descriptor that becomes readable when the terminal is resized."""
     if not is_wanted:
         yield None
         return

@@ -8,7 +8,7 @@ from node.cli.completing import complete_names
 from node.cli.confirming import count
 from node.cli.errors import CliError
 from node.cli.lazy import CliCommand
-from node.cli.options import one_options, reach_options
+from node.cli.options import connection_options, output_options
 from node.cli.output import Column, clean, message_of, render_table
 from node.cli.session import ApiSession, pass_session
 from node.cli.targets import WITHOUT_CONTAINERS
@@ -23,8 +23,8 @@ Json = dict[str, Any]
     examples=("node service explain web/nginx", "node service explain web/nginx --format '{{.nextHostId}}'"),
 )
 @click.argument("service", shell_complete=complete_names("service"))
-@one_options()
-@reach_options()
+@output_options()
+@connection_options()
 @pass_session
 def explain(session: ApiSession, service: str) -> None:
     """Say where the containers of a service are and why, and where one more would go.
@@ -64,12 +64,12 @@ def _render(name: str, service: Json, placement: Json, width: int | None, *, col
 
 def _columns(hosts: list[Json]) -> list[Column]:
     """Return the columns for hosts; a score that is 0 everywhere decides nothing."""
-    wishes = [Column("UNMET WISHES", lambda row: row["unmetWishes"])]
+    preferences = [Column("UNMET WISHES", lambda row: row["unmetWishes"])]
     zones = [Column("ZONE", lambda row: row["zone"]), Column("OF SERVICE IN ZONE", lambda row: row["ofServiceInZone"])]
     images = [Column("IMAGES TO PULL", lambda row: row["imagesToPull"])]
     return [
         Column("HOST", lambda row: row["name"]),
-        *(wishes if any(row["unmetWishes"] for row in hosts) else []),
+        *(preferences if any(row["unmetWishes"] for row in hosts) else []),
         *(zones if any(row["zone"] for row in hosts) else []),
         Column("OF SERVICE", lambda row: row["ofService"]),
         Column("CONTAINERS", lambda row: row["containers"]),

@@ -8,14 +8,14 @@ import threading
 
 import click
 
-from node.cli.commands.docker import pass_bytes
+from node.cli.commands.docker import relay_bytes
 from node.cli.completing import complete_names
-from node.cli.ending import clean_ending
+from node.cli.ending import exit_on_signals
 from node.cli.errors import CliError, Interrupted
-from node.cli.finding import check_offers, check_role, find_running
+from node.cli.finding import check_role, find_running, require_action
 from node.cli.lazy import CliCommand
 from node.cli.names import NamedRow
-from node.cli.options import reach_options
+from node.cli.options import connection_options
 from node.cli.output import clean
 from node.cli.session import ApiSession, pass_session
 
@@ -31,7 +31,7 @@ _PORTS = re.compile(r"(?:([0-9]{0,5}):)?([0-9]{1,5})")
 @click.argument("target", metavar="SERVICE|CONTAINER", shell_complete=complete_names("container", "service"))
 @click.argument("ports", metavar="[LOCAL:]REMOTE...", nargs=-1, required=True)
 @click.option("--address", default="127.0.0.1", show_default=True, help="Where to listen; all who reach it get in.")
-@reach_options()
+@connection_options()
 @pass_session
 def command(session: ApiSession, target: str, ports: tuple[str, ...], address: str) -> None:
     """Make TCP ports of a container reachable on this machine, until Ctrl-C; :REMOTE takes a free local port.
@@ -40,16 +40,16 @@ def command(session: ApiSession, target: str, ports: tuple[str, ...], address: s
     """
     pairs = [_read_ports(each) for each in ports]
     _find(session, target)
-    places = threading.Semaphore(MAX_CONNECTIONS)
-    with clean_ending(), contextlib.ExitStack() as stack:
+    slots = threading.Semaphore(MAX_CONNECTIONS)
+    with exit_on_signals(), contextlib.ExitStack() as stack:
         listeners = {stack.enter_context(_listen(address, local)): remote for local, remote in pairs}
         for listener, remote in listeners.items():
             click.echo(f"Forwarding from {address}:{listener.getsockname()[1]} -> {remote}")
         try:
             while True:
                 for listener in select.select(list(listeners), [], [])[0]:
-                    places.acquire()
-                    _accept(session, target, listener.accept()[0], listeners[listener], places)
+                    slots.acquire()
+                    _accept(session, target, listener.accept()[0], listeners[listener], slots)
         except KeyboardInterrupt:
             raise Interrupted(f"stopped forwarding to {target}") from None
 
@@ -73,31 +73,29 @@ def _find(session: ApiSession, target: str) -> NamedRow:
     check_role(session, "container", found, "forward")
     if found.row["state"] == "running" and not found.row.get("primaryIpAddress"):
         raise CliError(f"{found.names[0]} has no address of its own", "it is not on the managed network")
-    check_offers(found, "forward", f"no port of {found.names[0]} can be reached")
+    require_action(found, "forward", f"no port of {found.names[0]} can be reached")
     return found
 
 
-def _accept(
-    session: ApiSession, target: str, connection: socket.socket, port: int, places: threading.Semaphore
-) -> None:
+def _accept(session: ApiSession, target: str, connection: socket.socket, port: int, slots: threading.Semaphore) -> None:
     from node.cli.sockets import SocketEnded, connect_with
 
     def serve() -> None:
         try:
-            with connection, contextlib.closing(far), contextlib.suppress(OSError):
-                pass_bytes(connection, far)
+            with connection, contextlib.closing(websocket), contextlib.suppress(OSError):
+                relay_bytes(connection, websocket)
         except SocketEnded as ended:
             if ended.code != 1000:
                 session.note(f"a connection to port {port} has failed: {clean(str(ended))}")
         finally:
-            places.release()
+            slots.release()
 
     try:
         access = session.act("container", _find(session, target).id, "forward", {"port": port})
-        far = connect_with(session.target, access, "&control=true")
+        websocket = connect_with(session.target, access, "&control=true")
     except CliError as error:
         error.show()
         connection.close()
-        places.release()
+        slots.release()
     else:
         threading.Thread(target=serve, daemon=True).start()

@@ -2,7 +2,7 @@
 
 import click
 
-from node.cli.errors import typed
+from node.cli.errors import with_program_name
 from node.cli.lazy import CliCommand, LazyGroup
 
 TOPICS = {
@@ -33,7 +33,7 @@ Options come before variables, variables before the chosen context, and the cont
 def command(ctx: click.Context, words: tuple[str, ...]) -> None:
     """Show help on a command, on exit-codes or on environment."""
     if len(words) == 1 and words[0] in TOPICS:
-        click.echo(typed(TOPICS[words[0]]))
+        click.echo(with_program_name(TOPICS[words[0]]))
         return
     here = ctx.find_root()
     found: click.Command = here.command

@@ -9,24 +9,24 @@ import click
 from node.cli.completing import complete_names
 from node.cli.errors import CliError, Interrupted
 from node.cli.lazy import CliCommand
-from node.cli.names import NamedRow, NoSuch, pick
-from node.cli.options import list_options, reach_options
+from node.cli.names import NamedRow, NameNotFound, pick
+from node.cli.options import connection_options, list_options
 from node.cli.output import Column, clean, parse_span, render_moment, render_span
-from node.cli.session import NAMED, ApiSession, pass_session
+from node.cli.session import COMMON_NOUNS, ApiSession, pass_session
 
 Json = dict[str, Any]
 
 LINES = 50
-POLL = 1.0
-"""Seconds between two looks for something new."""
+POLL_INTERVAL = 1.0
+"""Seconds between two polls for new events."""
 
 
 def _time(row: Json) -> str:
     return render_moment(row["createdTS"] / 1000, time.time())
 
 
-def _what(row: Json) -> str:
-    """The sentence, and how often it was true."""
+def _description(row: Json) -> str:
+    """Return the event's description, with a count if it was repeated."""
     text, times = str(row["description"]), row["times"]
     if times <= max(1, len(row["containers"] or ())):
         return text
@@ -46,7 +46,7 @@ COLUMNS = [
     Column("TIME", _time),
     Column("WHO", lambda row: row["who"] or "the cluster"),
     Column("RESULT", _result),
-    Column("WHAT", _what, is_whole=True),
+    Column("WHAT", _description, is_whole=True),
 ]
 
 
@@ -62,7 +62,7 @@ COLUMNS = [
 )
 @click.option("--follow", "-f", is_flag=True, help="Wait for new events, until Ctrl-C.")
 @list_options()
-@reach_options()
+@connection_options()
 @pass_session
 def command(session: ApiSession, name: str | None, *, since: str | None, lines: int, follow: bool) -> None:
     """Print what happened, who or what caused it, why, and how it ended: the newest last.
@@ -87,7 +87,7 @@ def command(session: ApiSession, name: str | None, *, since: str | None, lines: 
         while True:
             for row in newest[::-1]:
                 click.echo(json.dumps(row) if session.settings.json else _line(row))
-            time.sleep(POLL)
+            time.sleep(POLL_INTERVAL)
             newest = session.client.get(path, id_gt=last, limit="10000", **of, **params)["data"]
             last = newest[0]["id"] if newest else last
     except KeyboardInterrupt:
@@ -99,14 +99,14 @@ def _line(row: Json) -> str:
 
 
 def _find(session: ApiSession, text: str) -> str:
-    """Return the id of what is meant by the beginning of a name; CliError if there is nothing like it."""
+    """Return the id of the resource that a name prefix matches; raise CliError unless there is exactly one."""
     found: dict[str, NamedRow] = {}
     hints = []
-    for noun in NAMED:
+    for noun in COMMON_NOUNS:
         try:
             each = pick(session.candidates(noun), text, noun)
             found[each.id] = each
-        except NoSuch as missing:
+        except NameNotFound as missing:
             if missing.try_ and missing.has_suggestion:
                 hints.append(missing.try_)
     if len(found) == 1:

@@ -7,14 +7,14 @@ from typing import Any
 import click
 
 from node.cli.commands.authority import readmit
-from node.cli.commands.clouds import create, fate_of, keys, offers, remove_machine, wait_for_machines
+from node.cli.commands.clouds import create, describe_machine_removal, keys, offers, remove_machine, wait_for_machines
 from node.cli.commands.drains import drain
 from node.cli.completing import complete_names
-from node.cli.confirming import lose_data_option, name_lost_data
+from node.cli.confirming import check_data_loss, lose_data_option
 from node.cli.errors import CliError
 from node.cli.lazy import CliGroup
-from node.cli.names import AWAY, candidates_of
-from node.cli.options import list_options, one_options, reach_options, wait_options
+from node.cli.names import UNREACHABLE_STATES, candidates_of
+from node.cli.options import connection_options, list_options, output_options, wait_options
 from node.cli.output import UNKNOWN, Column, age_column, message_of, pluck, render_sizes
 from node.cli.session import ApiSession, pass_session
 from node.cli.waiting import Goal, wait_for
@@ -31,6 +31,7 @@ HINTS = {
     "ps": "container ls --filter host=HOST",
     "update": "host label HOST KEY=VALUE",
 }
+"""The command to suggest for each subcommand that users may expect but this group lacks."""
 
 
 @click.group("host", cls=CliGroup, hints=HINTS, examples=("node host ls", "node host label h1 zone=a"))
@@ -49,8 +50,8 @@ def _state_of(row: Json) -> str:
 def _message_of(row: Json) -> str:
     """Return what the host reports, and how many containers are on it if it is drained."""
     counts = Counter(each["progress"] for each in (row.get("drain") or {}).get("containers", ()))
-    told = ", ".join(f"{number} {progress}" for progress, number in sorted(counts.items()))
-    return "; ".join(filter(None, (message_of(row), told and f"containers: {told}")))
+    summary = ", ".join(f"{number} {progress}" for progress, number in sorted(counts.items()))
+    return "; ".join(filter(None, (message_of(row), summary and f"containers: {summary}")))
 
 
 def _info(row: Json, path: str) -> object:
@@ -81,7 +82,7 @@ def _load_of(row: Json) -> str:
 
 
 def _memory_of(row: Json) -> str:
-    return _shares(row, _info(row, "memoryInfo.memTotal"), _info(row, "memoryInfo.memAvailable"))
+    return _render_usage(row, _info(row, "memoryInfo.memTotal"), _info(row, "memoryInfo.memAvailable"))
 
 
 def _disks_of(row: Json) -> str:
@@ -89,17 +90,17 @@ def _disks_of(row: Json) -> str:
     systems: Any = _info(row, "diskInfo.fileSystems") or {}
     mounts: Any = _info(row, "diskInfo.mountPoints") or {}
     total = sum(each["capacity"] for each in systems.values())
-    return _shares(row, total or None, sum(each["free"] for each in mounts.values()) if mounts else None)
+    return _render_usage(row, total or None, sum(each["free"] for each in mounts.values()) if mounts else None)
 
 
-def _shares(row: Json, total: Any, free: Any) -> str:
+def _render_usage(row: Json, total: Any, free: Any) -> str:
     """Write megabytes as `used / total`."""
     is_known = None not in (total, free) and _state_of(row) != "reconnecting"
     return render_sizes((total - free) * MIB if is_known else None, None if total is None else total * MIB)
 
 
 def _containers_of(row: Json) -> object:
-    """Return how many containers run; what a dead host has said last is no longer true."""
+    """Return the number of running containers; UNKNOWN for an unreachable host, whose last report is stale."""
     if _info(row, "corral.reachable") is False:
         return UNKNOWN
     return sum(each["state"] == "running" for each in row.get("instances") or ())
@@ -119,7 +120,7 @@ def _reserved_of(row: Json) -> str:
 
 @command.command("ls", examples=("node host ls", "node host ls --filter labels.zone=a -q"))
 @list_options()
-@reach_options()
+@connection_options()
 @pass_session
 def ls(session: ApiSession) -> None:
     """List the hosts of the environment, with machines on their way, and what is used / what there is."""
@@ -148,7 +149,7 @@ def ls(session: ApiSession) -> None:
 @click.argument("hosts", nargs=-1, shell_complete=complete_names("host"))
 @click.option("--no-stream", "is_once", is_flag=True, help="Print once and exit.")
 @click.option("--json", "as_json", is_flag=True, help="Print each measurement as one line of JSON.")
-@reach_options()
+@connection_options()
 @pass_session
 def stats(session: ApiSession, hosts: tuple[str, ...], is_once: bool, as_json: bool) -> None:
     """Show what hosts use, until Ctrl-C; without names, all hosts of the environment."""
@@ -167,8 +168,8 @@ def stats(session: ApiSession, hosts: tuple[str, ...], is_once: bool, as_json: b
 
 @command.command("inspect", examples=("node host inspect h1", "node host inspect h1 --format '{{.agentIpAddress}}'"))
 @click.argument("host", shell_complete=complete_names("host"))
-@one_options()
-@reach_options()
+@output_options()
+@connection_options()
 @pass_session
 def inspect(session: ApiSession, host: str) -> None:
     """Print all fields of a host, as JSON."""
@@ -193,7 +194,7 @@ def change_labels(labels: dict[str, str], changes: Sequence[str]) -> dict[str, s
 @click.argument("host", shell_complete=complete_names("host"))
 @click.argument("changes", nargs=-1, required=True, metavar="KEY=VALUE|KEY-...")
 @wait_options()
-@reach_options()
+@connection_options()
 @pass_session
 def label(session: ApiSession, host: str, changes: tuple[str, ...]) -> None:
     """Set labels of a host with KEY=VALUE, take them away with KEY-."""
@@ -218,7 +219,7 @@ def _act(session: ApiSession, hosts: Sequence[str], action: str, done: str) -> N
 @command.command("deactivate", examples=("node host deactivate h2", "node host deactivate h2 h3"))
 @click.argument("hosts", nargs=-1, required=True, shell_complete=complete_names("host"))
 @wait_options()
-@reach_options()
+@connection_options()
 @pass_session
 def deactivate(session: ApiSession, hosts: tuple[str, ...]) -> None:
     """Place no new containers on hosts; existing ones keep running."""
@@ -235,7 +236,7 @@ command.add_command(keys)
 @command.command("activate", examples=("node host activate h2", "node host activate h2 h3"))
 @click.argument("hosts", nargs=-1, required=True, shell_complete=complete_names("host"))
 @wait_options()
-@reach_options()
+@connection_options()
 @pass_session
 def activate(session: ApiSession, hosts: tuple[str, ...]) -> None:
     """Allow new containers on hosts again."""
@@ -249,7 +250,7 @@ def activate(session: ApiSession, hosts: tuple[str, ...]) -> None:
 @click.option("--keep-machine", "keep", is_flag=True, help="Leave its machine at the cloud provider, and forget it.")
 @click.option("--yes", "-y", is_flag=True, help="Do not ask.")
 @wait_options()
-@reach_options()
+@connection_options()
 @pass_session
 def rm(session: ApiSession, host: str, force: bool, lose_data: bool, keep: bool, yes: bool) -> None:
     """Remove a host that will not come back; otherwise run `node leave` on the host itself.
@@ -264,12 +265,12 @@ def rm(session: ApiSession, host: str, force: bool, lose_data: bool, keep: bool,
     found = session.find("host", host)
     machine = machines.get(found.id)
     name = found.names[0]
-    if found.row["state"] == "active" and found.row.get("agentState") not in AWAY and not force:
+    if found.row["state"] == "active" and found.row.get("agentState") not in UNREACHABLE_STATES and not force:
         leave = "" if machine else f"run `node leave` on {name} itself; or "
         try_ = f"{leave}`node host drain {name}` first, or --force"
         raise CliError(f"{name} is active", "only hosts that are down or inactive can be removed", try_)
-    name_lost_data(session, session.path("host", found.id), name, lose_data=lose_data)
-    fate = f" {fate_of(machine, keep=keep)}." if machine else ""
+    check_data_loss(session, session.path("host", found.id), name, lose_data=lose_data)
+    fate = f" {describe_machine_removal(machine, keep=keep)}." if machine else ""
     session.confirm(f"Remove {name}{session.where}, and its containers from the cluster?{fate}", yes=yes)
     if found.row["state"] == "active":
         session.act("host", found.id, "deactivate")

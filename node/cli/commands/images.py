@@ -9,7 +9,7 @@ import click
 from node.cli.errors import FAILED, CliError
 from node.cli.lazy import CliGroup
 from node.cli.local_images import ImageInventory, add_image
-from node.cli.options import list_options, one_options, reach_options
+from node.cli.options import connection_options, list_options, output_options
 from node.cli.output import Column, clean, render_size
 from node.cli.session import ApiSession, pass_session
 from node.model.images import is_registry, split_image
@@ -39,14 +39,14 @@ def command() -> None:
 
 def _images(session: ApiSession) -> list[Json]:
     found = ImageInventory.ask(session)
-    if silent := sorted(map(found.host_name, found.hosts.keys() - found.architectures.keys())):
-        session.note(clean(f"the images of {', '.join(silent)} are missing: no answer"))
+    if unreachable := sorted(map(found.host_name, found.hosts.keys() - found.architectures.keys())):
+        session.note(clean(f"the images of {', '.join(unreachable)} are missing: no answer"))
     return [{**row, "hosts": sorted(map(found.host_name, row["hostIds"]))} for row in found.images]
 
 
 @command.command("ls", examples=("node image ls", "node image ls --json"))
 @list_options()
-@reach_options()
+@connection_options()
 @pass_session
 def ls(session: ApiSession) -> None:
     """List the images that were built or pushed, newest first, with their hosts and users."""
@@ -56,18 +56,20 @@ def ls(session: ApiSession) -> None:
 @command.command("push", examples=("node image push shop-web", "node image push web:dev --name shop-web"))
 @click.argument("image")
 @click.option("--name", metavar="NAME", help="Default: that of IMAGE. `node compose up` looks for STACK-SERVICE.")
-@one_options()
-@reach_options()
+@output_options()
+@connection_options()
 @pass_session
 def push(session: ApiSession, image: str, name: str | None) -> None:
     """Send an image of this machine's Docker to a host, and print the name under which services run it."""
     if (program := shutil.which("docker")) is None:
         raise CliError("there is no `docker` on this machine", None, "install Docker's command line")
     words = [program, "image", "inspect", "--format", "{{.Id}} {{.Architecture}}", "--", image]
-    seen = subprocess.run(words, capture_output=True, text=True, check=False)
-    if seen.returncode:
-        raise CliError(clean(f"cannot read {image}"), clean(seen.stderr.strip()), "`docker images` lists what is here")
-    image_id, _, architecture = seen.stdout.strip().partition(" ")
+    inspection = subprocess.run(words, capture_output=True, text=True, check=False)
+    if inspection.returncode:
+        raise CliError(
+            clean(f"cannot read {image}"), clean(inspection.stderr.strip()), "`docker images` lists what is here"
+        )
+    image_id, _, architecture = inspection.stdout.strip().partition(" ")
     first, slash, rest = (repository := split_image(image)[0]).partition("/")
     name = name or (rest if slash and is_registry(first) else repository)
 
@@ -92,7 +94,7 @@ def push(session: ApiSession, image: str, name: str | None) -> None:
 @click.option("--dry-run", is_flag=True, help="Print what would be removed, and remove nothing.")
 @click.option("--yes", "-y", is_flag=True, help="Do not ask.")
 @list_options()
-@reach_options()
+@connection_options()
 @pass_session
 def prune(session: ApiSession, dry_run: bool, yes: bool) -> int:
     """Remove the images that were built or pushed, and that no service, container or rollback needs."""

@@ -4,7 +4,7 @@ import os
 
 import click
 
-from node.cli.detaching import install_unit, kept_options, program_line, refuse_other_unit, start_unit
+from node.cli.detaching import install_unit, program_argv, read_unit_options, refuse_other_unit, start_unit
 from node.cli.errors import CliError, say
 from node.cli.lazy import CliCommand
 from node.config import DATA_DIR, Folders
@@ -19,7 +19,7 @@ def command(only_print: bool, now: bool) -> None:
 
     `node start --detach` and `node join --detach` do this too, and keep their options in the unit.
     """
-    unit = render_unit((*program_line(), "start"))
+    unit = render_unit((*program_argv(), "start"))
     if only_print:
         click.echo(unit, nl=False)
         return
@@ -29,9 +29,9 @@ def command(only_print: bool, now: bool) -> None:
     if os.geteuid() != 0:
         raise CliError("only root can install a unit", f"started by user {os.geteuid()}", "`sudo node install`")
     refuse_other_unit(Folders())
-    if kept := kept_options():
+    if unit_options := read_unit_options():
         try_ = "`systemctl stop corral`, then `node start --detach`, which keeps them"
-        raise CliError("this would drop the options of the service", f"it runs with {' '.join(kept)}", try_)
+        raise CliError("this would drop the options of the service", f"it runs with {' '.join(unit_options)}", try_)
     is_member, first = (DATA_DIR / "identity").exists(), "`node start --detach` or `node join --detach`"
     if now and not is_member:
         raise CliError("there is no node to start", "this host is in no cluster yet", first)

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from node.cli.commands.start import restart
+from node.cli.commands.start import start_member
 from node.cli.contained import advise_member
 from node.cli.errors import CliError, Interrupted
 from node.cli.hosting import (
@@ -22,17 +22,17 @@ from node.cli.hosting import (
     become_daemon,
     choose_address,
     choose_api_tls,
-    find_in_use,
-    held_folder,
+    detect_leftovers,
+    engine_version_fetcher,
+    find_overlapping_routes,
     host_name,
     host_options,
     load_identity,
-    look_at_kernel,
-    look_for_leftovers,
+    locked_data_folder,
     own_addresses,
-    say_findings,
+    print_findings,
+    probe_kernel,
     split_flags,
-    version_asker,
 )
 from node.cli.inputs import read_pairs
 from node.cli.lazy import CliCommand
@@ -42,7 +42,7 @@ from node.config import API_PORT, OVERLAY_PORTS, PEER_PORT, api_url
 from node.installation.container import IS_IMAGE, read_membership
 
 if TYPE_CHECKING:
-    from node.cli.joining.join import Joined
+    from node.cli.joining.join import JoinResult
     from node.store.identity import Identity
 
 USUAL_NETWORK = "10.42.0.0/16"
@@ -65,15 +65,15 @@ MAX_TOKEN_BYTES = 4096
 @host_options()
 def command(url: str, token: str | None, token_file: Path | None, **flags: Any) -> None:
     """Join this host to a cluster and start its node; URL is the API of any node there."""
-    place, host = split_flags(flags)
-    member = load_identity(place)
-    # Docker repeats this command at each restart, and people do for each newer image.
-    if IS_IMAGE and member and (read_membership() or _is_token_of(member, read_token(token, token_file), place)):
-        restart(place, host, member, ())
-    _refuse_members(place, member)
+    settings, host = split_flags(flags)
+    member = load_identity(settings)
+    # Docker reruns this command at each restart, and users rerun it for each new image.
+    if IS_IMAGE and member and (read_membership() or _is_token_of(member, read_token(token, token_file), settings)):
+        start_member(settings, host, member, ())
+    _refuse_members(settings, member)
     base = parse_url(url).base
     text = read_token(token, token_file)
-    joined = _join(place, host, base, text)
+    joined = _join(settings, host, base, text)
     identity = joined.identity
     click.echo(f"{identity.name} is a member now", err=True)
     welcome = render_joined(
@@ -83,10 +83,10 @@ def command(url: str, token: str | None, token_file: Path | None, **flags: Any) 
         environment=joined.environment,
         url=api_url(identity.address, identity.api_port, identity.api_tls.plain_http),
     )
-    become_daemon(place, welcome)
+    become_daemon(settings, welcome)
 
 
-def _is_token_of(identity: "Identity", text: str, place: DaemonSettings) -> bool:
+def _is_token_of(identity: "Identity", text: str, settings: DaemonSettings) -> bool:
     """Whether a token was made for this host's cluster and environment, however long ago."""
     from node.store.identity import DataFolder
     from protocol.errors import ProtocolError
@@ -97,21 +97,21 @@ def _is_token_of(identity: "Identity", text: str, place: DaemonSettings) -> bool
         token = parse_token(text)
     except ProtocolError:
         return False
-    digests = ca_digest(certificate_from_pem(identity.ca_pem.encode())), *DataFolder(place.folders.data).former_cas()
+    digests = ca_digest(certificate_from_pem(identity.ca_pem.encode())), *DataFolder(settings.folders.data).former_cas()
     return any(map(token.matches_ca, digests)) and token.environment_id == f"1a{identity.environment_id}"
 
 
-def _start_line(place: DaemonSettings) -> str:
-    """Who asked for a service, as the pasted line does, must not be led to a node that ends with the terminal."""
-    return "`node start --detach`" if place.detach else "`node start`"
+def _start_command(settings: DaemonSettings) -> str:
+    """Return the start command to suggest. It keeps --detach, so that the node does not exit with the terminal."""
+    return "`node start --detach`" if settings.detach else "`node start`"
 
 
-def _refuse_members(place: DaemonSettings, identity: "Identity | None") -> None:
+def _refuse_members(settings: DaemonSettings, identity: "Identity | None") -> None:
     if identity is not None:
         why = f"it is {identity.name} of cluster {identity.cluster_id[:12]}, environment 1a{identity.environment_id}"
-        advice = f"start it with {_start_line(place)}, or `node leave` that cluster first"
+        advice = f"start it with {_start_command(settings)}, or `node leave` that cluster first"
         if IS_IMAGE:
-            why, advice = f"{why}; the token is not from there", advise_member(place.folders)
+            why, advice = f"{why}; the token is not from there", advise_member(settings.folders)
         raise CliError("this host is a member of a cluster already", why, advice)
 
 
@@ -134,12 +134,12 @@ def read_token(token: str | None, token_file: Path | None) -> str:
     return found.strip()
 
 
-def _join(place: DaemonSettings, host: HostFlags, base: str, token: str) -> "Joined":
+def _join(settings: DaemonSettings, host: HostFlags, base: str, token: str) -> "JoinResult":
     """Join the cluster and return this host's new identity."""
     import trio
 
     from node.cli.joining.join import JoinRefusedError
-    from node.network.addresses import Chosen
+    from node.network.addresses import AdvertiseAddress
     from protocol.errors import ProtocolError
     from protocol.tokens import parse_token
 
@@ -148,30 +148,30 @@ def _join(place: DaemonSettings, host: HostFlags, base: str, token: str) -> "Joi
     except ProtocolError as error:
         raise CliError("this join token cannot be used", str(error), "make one with `node token create`") from None
     name, labels = host_name(host.name), read_pairs(host.labels, "--label")
-    chosen = Chosen("", 0) if host.advertise == AUTO else choose_address(host.advertise, USUAL_NETWORK)
+    chosen = AdvertiseAddress("", 0) if host.advertise == AUTO else choose_address(host.advertise, USUAL_NETWORK)
     try:
-        with held_folder(place):
-            return trio.run(_run_join, place, host, base, token, name, labels, chosen.address, chosen.mtu)
+        with locked_data_folder(settings):
+            return trio.run(_run_join, settings, host, base, token, name, labels, chosen.address, chosen.mtu)
     except JoinRefusedError as error:
         raise _refusal(error) from None
     except BaseExceptionGroup as group:
-        raise _first_known(group, place) from None
+        raise _pick_error(group, settings) from None
     except KeyboardInterrupt:
-        raise _interrupted(place) from None
+        raise _interrupted(settings) from None
 
 
 def _refusal(error: Any) -> CliError:
     return CliError("the join was refused; nothing was written here", str(error), error.try_ or None)
 
 
-def _first_known(group: BaseExceptionGroup[BaseException], place: DaemonSettings) -> BaseException:
+def _pick_error(group: BaseExceptionGroup[BaseException], settings: DaemonSettings) -> BaseException:
     """Return the most useful error of a group."""
     from node.cli.joining.join import JoinRefusedError
     from node.runtime.error_groups import first_error
     from protocol.errors import ProtocolError
 
     if group.subgroup(KeyboardInterrupt) is not None:
-        return _interrupted(place)
+        return _interrupted(settings)
     leaf = first_error(group)
     if isinstance(leaf, JoinRefusedError):
         return _refusal(leaf)
@@ -182,16 +182,16 @@ def _first_known(group: BaseExceptionGroup[BaseException], place: DaemonSettings
     return leaf
 
 
-def _interrupted(place: DaemonSettings) -> Interrupted:
-    if load_identity(place) is not None:
-        advice = f"{_start_line(place)} starts it, `node leave` takes it out"
+def _interrupted(settings: DaemonSettings) -> Interrupted:
+    if load_identity(settings) is not None:
+        advice = f"{_start_command(settings)} starts it, `node leave` takes it out"
         return Interrupted("this host is a member already", try_=advice)
     advice = "join again; should `node host ls` show this host as reconnecting, `node host rm` it first"
     return Interrupted("nothing was written here", try_=advice)
 
 
 async def _run_join(
-    place: DaemonSettings,
+    settings: DaemonSettings,
     host: HostFlags,
     base: str,
     token: str,
@@ -199,19 +199,19 @@ async def _run_join(
     labels: dict[str, str],
     address: str,
     mtu: int,
-) -> "Joined":
+) -> "JoinResult":
     import trio
 
     from dns.control import LISTEN
     from node.cli.client import fetch_join_info
-    from node.cli.joining.join import Joining, join_cluster
+    from node.cli.joining.join import JoinSettings, join_cluster
 
     async def fetch(url: str) -> bytes:
         return await trio.to_thread.run_sync(fetch_join_info, url, abandon_on_cancel=True)
 
-    kernel = await look_at_kernel(place, USUAL_NETWORK, host.overlay_port or OVERLAY_PORTS["wireguard"])
-    leftovers = await look_for_leftovers(place)
-    joining: Joining = Joining(
+    kernel = await probe_kernel(settings, USUAL_NETWORK, host.overlay_port or OVERLAY_PORTS["wireguard"])
+    leftovers = await detect_leftovers(settings)
+    joining: JoinSettings = JoinSettings(
         name=name,
         address=address,
         underlay_mtu=mtu,
@@ -221,21 +221,21 @@ async def _run_join(
         overlay_port=host.overlay_port,
         labels=labels,
         kernel=kernel,
-        range_in_use=lambda network: find_in_use(network, leftovers),
-        bind=place.bind or "0.0.0.0",
-        dns_listen=place.dns_listen or LISTEN,
-        has_overlay=place.has_overlay,
+        range_in_use=lambda network: find_overlapping_routes(network, leftovers),
+        bind=settings.bind or "0.0.0.0",
+        dns_listen=settings.dns_listen or LISTEN,
+        has_overlay=settings.has_overlay,
         api_tls=choose_api_tls(host),
         leftovers=leftovers,
         mtu_at=(lambda seen: choose_address(seen, USUAL_NETWORK).mtu) if host.advertise in (None, AUTO) else None,
     )
     return await join_cluster(
-        place.folders,
+        settings.folders,
         joining,
         url=base,
         token_text=token,
         fetch=fetch,
-        ask_version=version_asker(place),
-        say=say_findings,
+        ask_version=engine_version_fetcher(settings),
+        say=print_findings,
         now=time.time,
     )

@@ -1,8 +1,11 @@
-"""`cluster rotate gossip` and `cluster rotate sessions`: one rotation, after which old sessions go on or end."""
+"""`cluster rotate gossip` and `cluster rotate sessions`: rotate the gossip and session keys.
+
+Both run the same rotation. `gossip` keeps existing login sessions valid, and `sessions` revokes them.
+"""
 
 from typing import Any
 
-from node.cli.commands.rotations import agree, command, follow_rotation, read_cluster, rotation_options
+from node.cli.commands.rotations import command, confirm_rotation, follow_rotation, read_cluster, rotation_options
 from node.cli.output import clean
 from node.cli.session import CLUSTER, ApiSession, pass_session
 
@@ -21,7 +24,7 @@ _SESSIONS = {
 @rotation_options
 @pass_session
 def gossip(session: ApiSession, yes: bool, dry_run: bool) -> None:
-    """Replace the keys of gossip and sessions; people stay logged in.
+    """Replace the keys of gossip and sessions; users stay logged in.
 
     The cluster does this by itself after a host was removed.  Hosts that are off get the new keys when they are back.
     """
@@ -34,7 +37,7 @@ def gossip(session: ApiSession, yes: bool, dry_run: bool) -> None:
 def sessions(session: ApiSession, yes: bool, dry_run: bool) -> None:
     """Replace the keys of gossip and sessions, and log everybody out.
 
-    Do this after you have removed a host that you do not trust.  API keys go on, also those of containers.
+    Do this after you have removed a host that you do not trust.  API keys stay valid, also those of containers.
     """
     _rotate(session, "sessions", yes=yes, dry_run=dry_run)
 
@@ -47,16 +50,16 @@ def _rotate(session: ApiSession, cause: str, *, yes: bool, dry_run: bool) -> Non
         "This rotation is under way already." if is_begun else "All hosts get new keys for gossip and sessions.",
         _SESSIONS[cause],
         "API keys, the keys of containers and secrets stay as they are.",
-        *_name_down(before),
+        *_describe_down_hosts(before),
     ]
-    if not agree(session, effects, yes=yes or is_begun, dry_run=dry_run):
+    if not confirm_rotation(session, effects, yes=yes or is_begun, dry_run=dry_run):
         return
     if not is_begun:
         cluster = session.client.post(f"{CLUSTER}/?action=rotate{cause}")
     number = cluster[FIELD]["number"] + (cluster[FIELD]["due"] in (cause, "sessions"))
     after = follow_rotation(session, lambda each: _describe(each[FIELD], number))[FIELD]
-    said = "the rotation has begun" if _describe(after, number) else "the old gossip key is retired"
-    session.printer.one({"id": number, **after}, clean(said))
+    message = "the rotation has begun" if _describe(after, number) else "the old gossip key is retired"
+    session.printer.one({"id": number, **after}, clean(message))
 
 
 def _describe(rotation: Json, number: int) -> list[str]:
@@ -68,7 +71,7 @@ def _describe(rotation: Json, number: int) -> list[str]:
     return [f"{_STEPS[rotation['step']]}: waiting for {_join(rotation['waitingFor']) or 'the leader'}"]
 
 
-def _name_down(rotation: Json) -> list[str]:
+def _describe_down_hosts(rotation: Json) -> list[str]:
     return (
         [f"These hosts are down, and follow when they are back: {_join(down)}."] if (down := rotation["down"]) else []
     )

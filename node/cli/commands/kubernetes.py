@@ -1,4 +1,4 @@
-"""`kubernetes`: the Kubernetes of an environment that has chosen it."""
+"""`kubernetes`: the command group for environments whose orchestrator is Kubernetes."""
 
 import click
 

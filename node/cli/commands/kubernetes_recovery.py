@@ -1,4 +1,7 @@
-"""`kubernetes recover` and `kubernetes snapshots`: start etcd anew from what is left, after showing what is lost."""
+"""`kubernetes recover` and `kubernetes snapshots`: recover etcd after it has lost quorum.
+
+Recovery starts from a surviving member or a snapshot, and first shows which data will be lost.
+"""
 
 import time
 from typing import Any
@@ -8,8 +11,8 @@ import click
 from node.cli.client import ApiFailure
 from node.cli.errors import CliError
 from node.cli.lazy import CliCommand
-from node.cli.options import list_options, one_options, reach_options
-from node.cli.orchestration import require_choice
+from node.cli.options import connection_options, list_options, output_options
+from node.cli.orchestration import require_orchestrator
 from node.cli.output import Column, clean, render_moment
 from node.cli.session import ApiSession, pass_session
 
@@ -18,7 +21,7 @@ TIMEOUT = 60.0
 
 @click.command("snapshots", cls=CliCommand, examples=("node kubernetes snapshots", "node kubernetes snapshots --json"))
 @list_options()
-@reach_options()
+@connection_options()
 @pass_session
 def snapshots(session: ApiSession) -> None:
     """List the snapshots of etcd on the hosts that answer."""
@@ -34,8 +37,8 @@ def snapshots(session: ApiSession) -> None:
 @click.option("--snapshot", metavar="NAME", help="Go back to this one of `node kubernetes snapshots`.")
 @click.option("--yes", "-y", is_flag=True, help="Do not ask.")
 @click.option("--dry-run", is_flag=True, help="Only show what would happen.")
-@one_options()
-@reach_options()
+@output_options()
+@connection_options()
 @pass_session
 def recover(session: ApiSession, snapshot: str | None, yes: bool, dry_run: bool) -> None:
     """Start etcd anew after it has lost its majority: from a member that is left, or else from the newest snapshot.
@@ -55,7 +58,7 @@ def recover(session: ApiSession, snapshot: str | None, yes: bool, dry_run: bool)
 
 
 def _post(session: ApiSession, action: str, body: dict[str, Any]) -> dict[str, Any]:
-    require_choice(session, "kubernetes")
+    require_orchestrator(session, "kubernetes")
     path = f"/v1/projects/{session.environment['id']}/?action={action}"
     try:
         return session.client.post(path, body, timeout=TIMEOUT, is_patient=False)

@@ -3,8 +3,8 @@
 import click
 
 from node.cli.lazy import CliCommand
-from node.cli.options import one_options, reach_options
-from node.cli.orchestration import require_choice
+from node.cli.options import connection_options, output_options
+from node.cli.orchestration import require_orchestrator
 from node.cli.output import clean
 from node.cli.session import ApiSession, pass_session
 
@@ -16,15 +16,15 @@ from node.cli.session import ApiSession, pass_session
 )
 @click.argument("version", required=False)
 @click.option("--image-prefix", "prefix", metavar="REGISTRY", help="Where the images are; at first registry.k8s.io.")
-@one_options()
-@reach_options()
+@output_options()
+@connection_options()
 @pass_session
 def upgrade(session: ApiSession, version: str | None, prefix: str | None) -> None:
     """Set the version of the control plane; its hosts change one after the other.  Upgrade the kubelets afterwards."""
     if not version and not prefix:
         raise click.UsageError("say what to change: a VERSION or --image-prefix")
-    require_choice(session, "kubernetes")
+    require_orchestrator(session, "kubernetes")
     body = {"kubernetesVersion": version and version.removeprefix("v"), "kubernetesImagePrefix": prefix}
     row = session.client.put(f"/v1/projects/{session.environment['id']}", {k: v for k, v in body.items() if v})
-    told = f"Kubernetes {row['kubernetesVersion']} from {row['kubernetesImagePrefix']}"
-    session.printer.one(row, clean(f"{told}: `node kubernetes status` shows how far the hosts are"))
+    summary = f"Kubernetes {row['kubernetesVersion']} from {row['kubernetesImagePrefix']}"
+    session.printer.one(row, clean(f"{summary}: `node kubernetes status` shows how far the hosts are"))

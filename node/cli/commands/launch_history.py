@@ -1,4 +1,4 @@
-"""`service history`: what a service ran before, and what has changed in between."""
+"""`service history`: list the versions of a service's launch config, and the differences between them."""
 
 import json
 import time
@@ -11,7 +11,7 @@ from node.cli.completing import complete_names
 from node.cli.errors import CliError
 from node.cli.lazy import CliCommand
 from node.cli.names import NamedRow
-from node.cli.options import list_options, reach_options
+from node.cli.options import connection_options, list_options
 from node.cli.output import Column, render_age, short_digest
 from node.cli.session import ApiSession, pass_session
 from node.cli.targets import WITHOUT_CONTAINERS
@@ -19,14 +19,14 @@ from node.cli.targets import WITHOUT_CONTAINERS
 Json = dict[str, Any]
 
 HIDDEN = "(hidden)"
-_NAMED = ("environment", "labels")
+_EXPANDED_FIELDS = ("environment", "labels")
 """Fields whose entries are listed one by one."""
-_SECRET = ("environment.", "volumeOptions", "healthCmd")
-"""The beginning of fields whose values may be passwords."""
+_SECRET_PREFIXES = ("environment.", "volumeOptions", "healthCmd")
+"""Prefixes of fields whose values may be passwords."""
 
 
 def versions_of(session: ApiSession, found: NamedRow) -> list[Json]:
-    """Return what a service runs and has run, lowest number first."""
+    """Fetch the current and earlier versions of a service's launch config, lowest number first."""
     rows = session.client.list(f"{session.path('service', found.id)}/launchversions")
     return [{**row, "id": row["number"]} for row in rows]
 
@@ -53,13 +53,13 @@ def changes_between(before: Json, after: Json, *, with_values: bool = False) -> 
 def _changed(before: Json, after: Json) -> list[str]:
     old, new = dict(_fields_of(before)), dict(_fields_of(after))
     names = [name for name in sorted({*old, *new}) if old.get(name) != new.get(name)]
-    # That another image has another digest says nothing.
+    # A changed image implies a changed digest, so do not list both.
     implied = {f"{name.removesuffix('image')}digest" for name in names if name.rpartition(": ")[2] == "image"}
     return [name for name in names if name not in implied]
 
 
 def _shown(fields: Mapping[str, str], name: str, with_values: bool) -> str | None:
-    is_secret = any(each in name for each in _SECRET) and not with_values
+    is_secret = any(each in name for each in _SECRET_PREFIXES) and not with_values
     return HIDDEN if is_secret and name in fields else fields.get(name)
 
 
@@ -90,7 +90,7 @@ def _in_short(field: str) -> str:
     """Return `healthCheck` for all fields of a health check, but `environment.MODE` as it is."""
     prefix, _, name = field.rpartition(": ")
     head = name.partition(".")[0]
-    return field if head in _NAMED else f"{prefix}: {head}" if prefix else head
+    return field if head in _EXPANDED_FIELDS else f"{prefix}: {head}" if prefix else head
 
 
 def _with_changes(versions: Sequence[Json]) -> list[Json]:
@@ -114,7 +114,7 @@ def _with_changes(versions: Sequence[Json]) -> list[Json]:
 @click.option("--diff", nargs=2, type=int, metavar="N M", help="What differs between versions N and M.")
 @click.option("--values", is_flag=True, help="With --diff: also the values of environment variables.")
 @list_options()
-@reach_options()
+@connection_options()
 @pass_session
 def history(session: ApiSession, service: str, diff: tuple[int, int] | None, values: bool) -> None:
     """List what a service runs and ran before: its last ten images and settings.

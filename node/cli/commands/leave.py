@@ -8,17 +8,17 @@ from pathlib import Path
 
 import click
 
-from node.cli.confirming import lose_data_option, name_lost_data
+from node.cli.confirming import check_data_loss, lose_data_option
 from node.cli.errors import CliError, Interrupted, NotConverged, program
 from node.cli.lazy import CliCommand
-from node.cli.options import reach_options, timeout_option
+from node.cli.options import connection_options, timeout_option
 from node.cli.orchestration import HAND_OVER_SECONDS, can_hand_over, hand_over
 from node.cli.session import CLUSTER, ApiSession, own_member, pass_session
 from node.config import DATA_DIR, Folders
 from node.installation.container import LEFT, read_membership
 
 LEAVE_TIMEOUT = 180.0
-END_TIMEOUT = 30.0
+EXIT_TIMEOUT = 30.0
 
 
 @click.command("leave", cls=CliCommand, examples=("node leave", "node leave --force --yes"))
@@ -32,7 +32,7 @@ END_TIMEOUT = 30.0
 @click.option("--data-dir", type=click.Path(path_type=Path), help=f"Of a stopped daemon; default: {DATA_DIR}.")
 @click.option("--engine", type=click.Choice(["docker", "memory"]), default="docker", help="Of a stopped daemon.")
 @timeout_option(HAND_OVER_SECONDS, "How long to wait for another host to take its control role")
-@reach_options()
+@connection_options()
 @pass_session
 def command(session: ApiSession, force: bool, lose_data: bool, yes: bool, data_dir: Path | None, engine: str) -> None:
     """Remove this host from its cluster, with its containers, its overlay network and its data."""
@@ -42,7 +42,7 @@ def command(session: ApiSession, force: bool, lose_data: bool, yes: bool, data_d
             f"{session.target.base} is not this host's socket",
             "run it there, as root",
         )
-    if not is_stopped(session.target.socket):
+    if not is_daemon_stopped(session.target.socket):
         _leave_running(session, session.target.socket, force=force, lose_data=lose_data, yes=yes)
         return
     if not force:
@@ -56,7 +56,7 @@ def command(session: ApiSession, force: bool, lose_data: bool, yes: bool, data_d
     leave_stopped(session, Folders((data_dir or DATA_DIR).absolute(), api_socket.parent), engine, yes=yes)
 
 
-def is_stopped(path: str) -> bool:
+def is_daemon_stopped(path: str) -> bool:
     """Whether no daemon listens on a socket; other errors are left to the request, which explains them."""
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as connection:
         connection.settimeout(2.0)
@@ -70,7 +70,7 @@ def is_stopped(path: str) -> bool:
 def _leave_running(session: ApiSession, path: str, *, force: bool, lose_data: bool, yes: bool) -> None:
     from node.cli.client import ApiFailure
 
-    session.client.tells_stale = False  # Others elect a leader while this host leaves.
+    session.client.warns_if_stale = False  # Others elect a leader while this host leaves.
     cluster = session.client.get(CLUSTER)
     own = own_member(cluster)
     name = own.get("hostName") or cluster["nodeId"]
@@ -81,17 +81,17 @@ def _leave_running(session: ApiSession, path: str, *, force: bool, lose_data: bo
     host_path = f"/v1/hosts/{own.get('hostId')}"
     hands_over = bool(own.get("hostId")) and not force and can_hand_over(session, host_path)
     if own.get("hostId"):
-        name_lost_data(session, host_path, name, lose_data=lose_data, hands_over=hands_over)
+        check_data_loss(session, host_path, name, lose_data=lose_data, hands_over=hands_over)
     session.confirm(f"Remove {name} from cluster {cluster['uuid'][:12]}, with all its containers?", yes=yes)
     if hands_over:
         hand_over(session, host_path, name)
     session.note(f"{name} leaves: its containers are removed, then its overlay and its names")
-    daemon = _daemon_behind(path)
+    stat_fd = _open_daemon_stat(path)
     try:
         session.client.post(
             f"{CLUSTER}/?action=leave", {"force": force, "loseData": lose_data}, timeout=LEAVE_TIMEOUT, is_patient=False
         )
-        _wait_until_ended(daemon)
+        _wait_for_exit(stat_fd)
     except ApiFailure as failure:
         way = "--lose-data" if "loseData" in (failure.why or "") else None if force else "--force"
         try_ = f"`node leave {way}`" if way else "see its log"
@@ -99,15 +99,15 @@ def _leave_running(session: ApiSession, path: str, *, force: bool, lose_data: bo
     except KeyboardInterrupt:
         raise Interrupted("stopped waiting; the host is still leaving", try_="see `node status`") from None
     finally:
-        if daemon is not None:
-            os.close(daemon)
+        if stat_fd is not None:
+            os.close(stat_fd)
     again = "start` creates a new cluster" if is_last else "join` makes it a member again"
     again = "`docker rm` removes its container" if read_membership() else f"`{program()} {again}"
     click.echo(f"{name} has left; {again}")
 
 
-def _daemon_behind(path: str) -> int | None:
-    """Open the status of the process behind the socket; some builds of Python lack `os.pidfd_open`."""
+def _open_daemon_stat(path: str) -> int | None:
+    """Open /proc/PID/stat of the process that listens on the socket; some builds of Python lack `os.pidfd_open`."""
     try:
         with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as connection:
             connection.settimeout(2.0)
@@ -118,18 +118,18 @@ def _daemon_behind(path: str) -> int | None:
         return None
 
 
-def _has_ended(daemon: int) -> bool:
+def _has_exited(stat_fd: int) -> bool:
     try:
-        return os.pread(daemon, 1024, 0).rpartition(b") ")[2].startswith((b"Z", b"X"))
+        return os.pread(stat_fd, 1024, 0).rpartition(b") ")[2].startswith((b"Z", b"X"))
     except ProcessLookupError:
         return True
 
 
-def _wait_until_ended(daemon: int | None) -> None:
-    """Return when the daemon has ended: only then everything is cleaned up."""
-    give_up_at = time.monotonic() + END_TIMEOUT
-    # In the daemon's container this process would end with it, so the daemon says when it is done.
-    while daemon is not None and not _has_ended(daemon) and read_membership() != LEFT:
+def _wait_for_exit(stat_fd: int | None) -> None:
+    """Wait until the daemon has exited: only then is the cleanup complete."""
+    give_up_at = time.monotonic() + EXIT_TIMEOUT
+    # Inside the daemon's container this process would die with it, so the daemon records when it is done.
+    while stat_fd is not None and not _has_exited(stat_fd) and read_membership() != LEFT:
         time.sleep(0.1)
         if time.monotonic() > give_up_at:
             raise NotConverged(

@@ -11,12 +11,12 @@ from node.auth import approvals
 from node.cli import contexts
 from node.cli.errors import CliError
 from node.cli.lazy import CliCommand
-from node.cli.options import reach_options
+from node.cli.options import connection_options
 from node.cli.output import clean
-from node.cli.passwords import post_with_code, read_login, read_password
+from node.cli.passwords import post_with_second_factor, read_login, read_password
 from node.cli.session import ApiSession, pass_session
 
-THROUGH_BROWSER = ("githubconfig", "oidcconfig")
+BROWSER_PROVIDERS = ("githubconfig", "oidcconfig")
 POLL_SECONDS, WAIT_SECONDS = 2.0, 600.0
 
 
@@ -32,26 +32,26 @@ POLL_SECONDS, WAIT_SECONDS = 2.0, 600.0
 @click.option(
     "--browser", is_flag=True, help="Log in on the web pages, on any machine; the default with GitHub and OIDC."
 )
-@reach_options()
+@connection_options()
 @pass_session
 def command(session: ApiSession, login: str | None, password_stdin: bool, browser: bool) -> None:
     """Log in as LOGIN; commands with this context run as that account for 16 hours, or until `node logout`."""
     if browser and (login or password_stdin):
         raise click.UsageError("with --browser, login and password are typed into the web page")
     context = session.context
-    told = dict((session.client.get("/v1/token").get("data") or [{}])[0])
-    if not told.get("enabled"):
+    auth_config = dict((session.client.get("/v1/token").get("data") or [{}])[0])
+    if not auth_config.get("enabled"):
         why = "it has no accounts with a password yet: see `node access-control status`"
         raise CliError(f"{session.target.place} has no logins", why)
-    if browser or (str(told.get("authProvider")).lower() in THROUGH_BROWSER and not (login or password_stdin)):
-        made = _wait_for_approval(session)
+    if browser or (str(auth_config.get("authProvider")).lower() in BROWSER_PROVIDERS and not (login or password_stdin)):
+        token = _wait_for_approval(session)
     else:
         login = read_login(login)
-        made = _log_in(session, login, read_password(f"Password of {login}", from_stdin=password_stdin))
+        token = _log_in(session, login, read_password(f"Password of {login}", from_stdin=password_stdin))
     path = contexts.config_file(session.variables)
-    contexts.save(path, contexts.load(path).put(replace(context, session=str(made["jwt"]))))
+    contexts.save(path, contexts.load(path).put(replace(context, session=str(token["jwt"]))))
     click.echo(
-        f"logged in to {context.name} ({context.url}) as {clean(str(made.get('user') or login or made['accountId']))}"
+        f"logged in to {context.name} ({context.url}) as {clean(str(token.get('user') or login or token['accountId']))}"
     )
 
 
@@ -59,7 +59,7 @@ def _log_in(session: ApiSession, login: str, password: str) -> dict[str, Any]:
     from node.cli.client import ApiFailure
 
     try:
-        return post_with_code(session.client, "/v1/token", {"code": f"{login}:{password}"})
+        return post_with_second_factor(session.client, "/v1/token", {"code": f"{login}:{password}"})
     except ApiFailure as failure:
         if failure.status != 401:
             raise

@@ -7,12 +7,12 @@ import click
 from node.cli import contexts
 from node.cli.errors import CliError
 from node.cli.lazy import CliCommand
-from node.cli.options import reach_options
+from node.cli.options import connection_options
 from node.cli.session import ApiSession, pass_session
 
 
 @click.command("logout", cls=CliCommand, examples=("node logout", "node logout --context lab"))
-@reach_options()
+@connection_options()
 @pass_session
 def command(session: ApiSession) -> None:
     """End the session of the chosen context on every node, and delete it here."""

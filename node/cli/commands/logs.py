@@ -15,10 +15,10 @@ from typing import Any
 import click
 
 from node.cli.completing import complete_names
-from node.cli.errors import FAILED, WHERE_TO_LOOK, CliError, Interrupted
+from node.cli.errors import FAILED, LOST_STREAM_ADVICE, CliError, Interrupted
 from node.cli.finding import Selection, all_containers, find_named, replaced_among
 from node.cli.lazy import CliCommand
-from node.cli.options import reach_options
+from node.cli.options import connection_options
 from node.cli.output import parse_span
 from node.cli.session import ApiSession, is_coloured, pass_session
 
@@ -26,12 +26,12 @@ Json = dict[str, Any]
 
 MAX_LINES = 100_000
 MAX_LINE_CHARS = 1024 * 1024
-"""A line ends with the piece that makes it this long; its rest is a line of its own."""
-MAX_AFTER = 100
-"""The API takes the time of the last line of this many containers."""
+"""A line that reaches this length is split after the current chunk."""
+MAX_RESUME_CURSORS = 100
+"""Maximum number of containers for which the API accepts a timestamp to resume after."""
 RETRY_AFTER = 0.5
-NORMAL = 1000
-_TINTS = (36, 33, 32, 35, 34, 31)
+NORMAL_CLOSURE = 1000
+_ANSI_COLOURS = (36, 33, 32, 35, 34, 31)
 
 
 @click.command(
@@ -47,7 +47,7 @@ _TINTS = (36, 33, 32, 35, 34, 31)
 @click.option("--raw", is_flag=True, help="Print only what the containers wrote, without their names.")
 @click.option("--timestamps", "-t", is_flag=True, help="Show the time of each line.")
 @click.option("--since", metavar="DURATION|TIME", help="Only lines of the last 15m, or since 2016-04-12T06:00:00Z.")
-@reach_options()
+@connection_options()
 @pass_session
 def command(
     session: ApiSession, names: tuple[str, ...], follow: bool, tail: str, raw: bool, timestamps: bool, since: str | None
@@ -61,17 +61,21 @@ def command(
 
 
 def print_logs(session: ApiSession, named: Selection, body: Json, *, prefixed: bool | None, timestamps: bool) -> None:
-    """Print what the action `logs` gives for `body`; `prefixed` None: with names if there may be several containers."""
+    """Stream and print the logs of the selected containers and services.
+
+    `body` has the parameters of the API action `logs`. `prefixed` starts each line with the container's name; None does
+    so only if there may be several containers.
+    """
     follow = body["follow"]
     containers = all_containers(session, named)
-    open_to = [each for each in containers if "logs" in (each.row.get("actions") or {})]
+    readable = [each for each in containers if "logs" in (each.row.get("actions") or {})]
     for each in containers:
-        if each not in open_to:
+        if each not in readable:
             session.note(f"{each.names[0]} is {each.row['state']} and has no log{' yet' if follow else ''}")
-    if not open_to and not follow:
+    if not readable and not follow:
         raise CliError("there is no log to read", "no container of that name has one yet", "see `node container ls`")
     prefixes = _Prefixes(
-        [each.names[0] for each in open_to],
+        [each.names[0] for each in readable],
         is_wanted=len(containers) > 1 or bool(follow and named.services) if prefixed is None else prefixed,
     )
     ids = {"instanceIds": [each.id for each in named.containers], "serviceIds": [each.id for each in named.services]}
@@ -90,27 +94,27 @@ def _frames(session: ApiSession, body: Json) -> Iterator[Json]:
     from node.cli.sockets import SocketEnded, SocketRefused
 
     after: dict[str, str] = {}
-    is_away = False
+    is_reconnecting = False
     while True:
-        before = dict([*after.items()][-MAX_AFTER:])
+        before = dict([*after.items()][-MAX_RESUME_CURSORS:])
         after = dict(before)
         try:
             for frame in _read(session, {**body, "after": before}):
-                is_away = False
+                is_reconnecting = False
                 if "time" in frame:
                     after[frame["id"]] = max(frame["time"], after.pop(frame["id"], ""))  # The latest come last.
                 yield frame
         except SocketEnded as ended:
-            if ended.code == NORMAL:
+            if ended.code == NORMAL_CLOSURE:
                 return
             if not body["follow"] and after == before:
                 raise CliError("the logs were cut off", str(ended), "see `node status`") from None
-            if body["follow"] and not is_away:
+            if body["follow"] and not is_reconnecting:
                 session.note(f"the connection was lost: {ended}; connecting again")
-            is_away = body["follow"]
+            is_reconnecting = body["follow"]
         except CliError as error:
             is_refused = isinstance(error, SocketRefused) or (isinstance(error, ApiFailure) and error.status < 500)
-            if is_refused or not is_away:
+            if is_refused or not is_reconnecting:
                 raise
         time.sleep(RETRY_AFTER)
 
@@ -119,21 +123,21 @@ def _read(session: ApiSession, body: Json) -> Iterator[Json]:
     """Yield the frames of one connection, with the pieces of long lines joined; raise SocketEnded at its end."""
     from node.cli.sockets import connect_with
 
-    begun: dict[tuple[str, str], str] = {}
+    partial_lines: dict[tuple[str, str], str] = {}
     access = session.client.post(f"{session.scope}/?action=logs", body)
     with closing(connect_with(session.target, access)) as socket:
         while True:
             for frame in json.loads(socket.receive()):
                 if "line" in frame:
-                    frame["line"] = begun.pop((frame["id"], frame["stream"]), "") + frame["line"]
+                    frame["line"] = partial_lines.pop((frame["id"], frame["stream"]), "") + frame["line"]
                 if frame.get("continues") and len(frame["line"]) < MAX_LINE_CHARS:
-                    begun[frame["id"], frame["stream"]] = frame["line"]
+                    partial_lines[frame["id"], frame["stream"]] = frame["line"]
                 else:
                     yield frame
 
 
 class _Prefixes:
-    """The beginning of each line where there are several containers, each in a colour of its own."""
+    """Line prefixes with container names, each in its own colour."""
 
     def __init__(self, names: Sequence[str], *, is_wanted: bool) -> None:
         self._width = max(map(len, names), default=0)
@@ -141,12 +145,12 @@ class _Prefixes:
         self._numbers = {name: number for number, name in enumerate(names)}
 
     def of(self, name: str, *, colour: bool) -> str:
-        """Return what a line of a container begins with; containers that come later are known from then on."""
+        """Return a container's line prefix, assigning a colour if the name is new."""
         if not self._is_wanted:
             return ""
         number = self._numbers.setdefault(name, len(self._numbers))
         text = f"{name:<{self._width}} |"
-        return f"\x1b[{_TINTS[number % len(_TINTS)]}m{text}\x1b[0m " if colour else f"{text} "
+        return f"\x1b[{_ANSI_COLOURS[number % len(_ANSI_COLOURS)]}m{text}\x1b[0m " if colour else f"{text} "
 
 
 def _print(session: ApiSession, frames: Iterator[Json], prefixes: _Prefixes, timestamps: bool, follow: bool) -> None:
@@ -167,7 +171,7 @@ def _print(session: ApiSession, frames: Iterator[Json], prefixes: _Prefixes, tim
             if follow or error:  # The first is the error that the command ends with.
                 session.note(f"{what}: {frame['detail']}")
             else:
-                error = CliError(what, frame["detail"], WHERE_TO_LOOK if name else None)
+                error = CliError(what, frame["detail"], LOST_STREAM_ADVICE if name else None)
         last[name] = event
     if error:
         raise error
@@ -184,7 +188,7 @@ def _lines_of(tail: str) -> int | None:
 
 
 def _since(text: str) -> int:
-    """Return the milliseconds of a moment."""
+    """Parse a duration or an ISO 8601 time into milliseconds since the epoch."""
     if "-" not in text:
         return int((time.time() - parse_span(text)) * 1000)
     try:

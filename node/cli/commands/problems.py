@@ -1,4 +1,4 @@
-"""`problems`: all that is wrong now, the worst first."""
+"""`problems`: list the cluster's current problems, most severe first."""
 
 import time
 from collections.abc import Sequence
@@ -7,10 +7,10 @@ from typing import Any
 
 import click
 
-from node.cli.errors import HAS_PROBLEMS, typed
+from node.cli.errors import HAS_PROBLEMS, with_program_name
 from node.cli.fields import check_filters, matches
 from node.cli.lazy import CliCommand
-from node.cli.options import list_options, reach_options
+from node.cli.options import connection_options, list_options
 from node.cli.output import Column, clean, paint, render_moment
 from node.cli.session import ApiSession, pass_session
 
@@ -21,14 +21,14 @@ _COLUMNS = [Column(name.upper(), itemgetter(name)) for name in ("severity", "kin
 
 @click.command("problems", cls=CliCommand, examples=_EXAMPLES)
 @list_options()
-@reach_options()
+@connection_options()
 @pass_session
 def command(session: ApiSession) -> None:
     """List all that is wrong now, the worst first.
 
     Exits 0 if all is well, 4 if there are problems, and 1 if it could not ask.
     """
-    session.client.tells_stale = False  # The list says it.
+    session.client.warns_if_stale = False  # The problem list already reports staleness.
     printer = session.printer
     rows = list_problems(session)
     check_filters(printer.filters, rows, _COLUMNS)
@@ -36,7 +36,9 @@ def command(session: ApiSession) -> None:
     if printer.json or printer.yaml or printer.quiet or printer.template is not None:
         printer.rows(_COLUMNS, rows)
     else:
-        click.echo(typed("\n".join(render_problems(rows, colour=printer.colour) or ["No problems."])), color=True)
+        click.echo(
+            with_program_name("\n".join(render_problems(rows, colour=printer.colour) or ["No problems."])), color=True
+        )
     if rows:
         raise click.exceptions.Exit(HAS_PROBLEMS)
 
@@ -47,7 +49,7 @@ def list_problems(session: ApiSession) -> list[Json]:
 
 
 def render_problems(rows: Sequence[Json], *, colour: bool) -> list[str]:
-    """Return lines for a person; a problem that follows from another one has one line below it."""
+    """Render problems as lines of text. A problem caused by another listed one gets a single indented line."""
     lines, shown = [], {row["id"] for row in rows}
     for row in rows:
         what = clean(row["what"])

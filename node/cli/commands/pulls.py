@@ -10,7 +10,7 @@ from node.cli.errors import CliError
 from node.cli.following import PollResult, follow
 from node.cli.inputs import check_image, read_pairs
 from node.cli.lazy import CliCommand
-from node.cli.options import reach_options, wait_options
+from node.cli.options import connection_options, wait_options
 from node.cli.output import clean
 from node.cli.session import ApiSession, pass_session
 
@@ -34,7 +34,7 @@ DONE = "Done"
 @click.option("--label", "-l", "labels", multiple=True, metavar="NAME=VALUE", help="Only on hosts with this label.")
 @click.option("--cached", is_flag=True, help="Only on hosts that have some version of the image.")
 @wait_options()
-@reach_options()
+@connection_options()
 @pass_session
 def command(session: ApiSession, image: str, labels: tuple[str, ...], cached: bool) -> None:
     """Pull an image on the hosts of the environment before a container needs it.
@@ -47,15 +47,15 @@ def command(session: ApiSession, image: str, labels: tuple[str, ...], cached: bo
     body = {"image": image, "mode": "cached" if cached else "all", "labels": {HOST_LABEL: wanted} if wanted else {}}
     row = session.client.post(f"{session.scope}/pulltasks", body)
     if session.settings.wait:
-        row = watch(session, row)
+        row = wait_for_pull(session, row)
         check_pulled(row)
         if warning := row.get("transitioningMessage"):
             session.note(clean(str(warning)))
     session.printer.one(row, f"{row['id']}  {image}")
 
 
-def watch(session: ApiSession, row: Json, *, sleep: Callable[[float], None] = time.sleep) -> Json:
-    """Return the task when every host is done or has failed."""
+def wait_for_pull(session: ApiSession, row: Json, *, sleep: Callable[[float], None] = time.sleep) -> Json:
+    """Wait until every host has finished or failed the pull task `row`, and return the final task."""
     path = f"{session.scope}/pulltasks/{row['id']}"
 
     def poll() -> PollResult[Json]:
@@ -68,7 +68,7 @@ def watch(session: ApiSession, row: Json, *, sleep: Callable[[float], None] = ti
 
 
 def has_other_build(task: Json, service: Json) -> bool:
-    """Whether a pull that is over has left a host with another build of its image than the service runs."""
+    """Return whether a finished pull left any host with a different image digest than the service runs."""
     runs = (service.get("imageDigests") or {}).get(task["image"])
     found = (task.get("imageDigests") or {}).items()
     return runs is not None and any(runs not in (digest, task["imageIds"][host]) for host, digest in found)

@@ -10,8 +10,8 @@ from node.cli.confirming import count
 from node.cli.errors import CliError
 from node.cli.following import PollResult, follow
 from node.cli.lazy import CliCommand
-from node.cli.names import GONE
-from node.cli.options import reach_options, wait_options
+from node.cli.names import REMOVED_STATES
+from node.cli.options import connection_options, wait_options
 from node.cli.output import Column, clean
 from node.cli.session import ApiSession, pass_session
 
@@ -28,7 +28,7 @@ Json = dict[str, Any]
 @click.option("--dry-run", is_flag=True, help="Only show the moves.")
 @click.option("--yes", "-y", is_flag=True, help="Do not ask.")
 @wait_options()
-@reach_options()
+@connection_options()
 @pass_session
 def command(session: ApiSession, services: Sequence[str], is_all: bool, dry_run: bool, yes: bool) -> None:
     """Move containers so that all hosts have equal shares, for example after a host has joined or returned.
@@ -72,14 +72,14 @@ def _columns(session: ApiSession) -> list[Column]:
 
 
 def wait_for_moves(session: ApiSession, moves: Sequence[Json]) -> None:
-    """Return once all have moved; CliError names those that stay, NotConverged those that are not done in time."""
+    """Wait until the containers have moved. Raises CliError if some cannot move, and NotConverged on timeout."""
     left, staying = {move["containerId"]: move for move in moves}, list[Json]()
 
     def poll() -> PollResult[None]:
         rows = {row["id"]: row for row in session.list("container")}
         for each in list(left):
             row = rows.get(each)
-            if row is None or row["state"] in (*GONE, "removing", "stopping"):
+            if row is None or row["state"] in (*REMOVED_STATES, "removing", "stopping"):
                 del left[each]
             elif row.get("movesToHostId") is None:
                 staying.append(left.pop(each))

@@ -1,4 +1,7 @@
-"""`recover`: form a new majority of the hosts that are left, after showing what is lost by that."""
+"""`recover`: recover from a permanent loss of Raft quorum by forming a new group of the surviving hosts.
+
+It first shows which data will be lost, and asks for confirmation.
+"""
 
 import sys
 from typing import Any
@@ -9,7 +12,7 @@ from node.cli.client import ApiFailure
 from node.cli.confirming import count
 from node.cli.errors import CliError, Interrupted
 from node.cli.lazy import CliCommand
-from node.cli.options import one_options, reach_options
+from node.cli.options import connection_options, output_options
 from node.cli.output import clean
 from node.cli.session import CLUSTER, ApiSession, pass_session
 
@@ -30,8 +33,8 @@ SHORT_ID = 12
 )
 @click.option("--confirm", "typed_id", metavar="ID", help="Do not ask; ID is the cluster's, as in `node status`.")
 @click.option("--dry-run", is_flag=True, help="Only show what would happen.")
-@one_options()
-@reach_options()
+@output_options()
+@connection_options()
 @pass_session
 def command(session: ApiSession, typed_id: str | None, dry_run: bool) -> None:
     """Give up a majority of the voters that is lost for good, and go on with the hosts that are left.
@@ -41,9 +44,9 @@ def command(session: ApiSession, typed_id: str | None, dry_run: bool) -> None:
     if session.target.socket is None:
         why = f"{session.target.base} is not this host's socket"
         raise CliError("`node recover` works only on a host that is left", why, "run it there, as root")
-    session.client.tells_stale = False
+    session.client.warns_if_stale = False
     cluster = session.client.get(CLUSTER)
-    plan = _ask(session, {})
+    plan = _post_recover(session, {})
     if dry_run:
         session.printer.one(plan, "\n".join(describe_plan(plan) + next_steps(plan)))
         return
@@ -51,7 +54,7 @@ def command(session: ApiSession, typed_id: str | None, dry_run: bool) -> None:
         session.note(line)
     _confirm(cluster["uuid"], typed_id)
     try:
-        done = _ask(session, {"founder": plan["founder"], "giveUp": list(plan["giveUp"])})
+        done = _post_recover(session, {"founder": plan["founder"], "giveUp": list(plan["giveUp"])})
     except KeyboardInterrupt:
         try_ = "see `node status`, and run `node recover` again if there is no leader"
         raise Interrupted("stopped waiting; the recovery may have happened", try_=try_) from None
@@ -62,7 +65,7 @@ def command(session: ApiSession, typed_id: str | None, dry_run: bool) -> None:
     session.printer.one(done, "\n".join(lines + next_steps(done)))
 
 
-def _ask(session: ApiSession, body: Json) -> Json:
+def _post_recover(session: ApiSession, body: Json) -> Json:
     try:
         return session.client.post(f"{CLUSTER}/?action=recover", body, timeout=TIMEOUT, is_patient=False)
     except ApiFailure as failure:
@@ -81,7 +84,7 @@ def _confirm(cluster_id: str, typed_id: str | None) -> None:
 
 
 def describe_plan(plan: Json) -> list[str]:
-    """Return what a recovery does, as lines for a person."""
+    """Render a recovery plan as lines of text."""
     answered = ", ".join(f"{name} (entry {last})" for name, last in plan["survivors"].items())
     kept = f"{count(plan['uncommitted'], 'change')} at its end, not known to be committed, will be kept"
     named = [
@@ -97,7 +100,7 @@ def describe_plan(plan: Json) -> list[str]:
 
 
 def next_steps(plan: Json) -> list[str]:
-    """Return what is left to a person after a recovery."""
+    """Return the manual steps that the operator must take after a recovery."""
     steps = [
         f"Services with data on {clean(name)} wait: restore it with `node volume rescue {clean(name)} --to HOST`, "
         f"or give it up with `node host rm {clean(name)} --lose-data`."

@@ -8,14 +8,14 @@ from node.cli.completing import complete_names
 from node.cli.errors import CliError
 from node.cli.lazy import CliGroup
 from node.cli.names import NamedRow, pick
-from node.cli.options import list_options, reach_options, wait_options
+from node.cli.options import connection_options, list_options, wait_options
 from node.cli.output import Column, age_column, clean
 from node.cli.passwords import STDIN_HELP, read_password
 from node.cli.session import ApiSession, pass_session
 
 Json = dict[str, Any]
 NO_EMAIL = "none"
-"""The API wants an address, and no registry asks for one any more."""
+"""Placeholder for the email address, which the API requires but registries no longer use."""
 
 
 @click.group("registry", cls=CliGroup, examples=("node registry add quay.io --username ann", "node registry ls"))
@@ -62,7 +62,7 @@ def _find(session: ApiSession, text: str) -> NamedRow:
 @click.option("--password-stdin", is_flag=True, help=STDIN_HELP)
 @click.option("--email", default=NO_EMAIL, metavar="ADDRESS", help="Only for old registries that need one.")
 @wait_options()
-@reach_options()
+@connection_options()
 @pass_session
 def add(session: ApiSession, host: str, username: str, password_stdin: bool, email: str) -> None:
     """Pull from HOST as NAME, on every host of the environment, also on those that join later.
@@ -97,27 +97,27 @@ def _activate(session: ApiSession, noun: str, row: Json) -> None:
 
 @command.command("ls", examples=("node registry ls", "node registry ls --json"))
 @list_options()
-@reach_options()
+@connection_options()
 @pass_session
 def ls(session: ApiSession) -> None:
     """List registries with who pulls from them; the last login is the one that is used."""
     columns = [
         Column("ID", lambda row: row["id"]),
         Column("REGISTRY", lambda row: row["serverAddress"]),
-        Column("LOGINS", _who),
+        Column("LOGINS", _render_logins),
         Column("STATE", lambda row: row["state"], is_state=True),
         age_column(),
     ]
     session.printer.rows(columns, _rows(session))
 
 
-def _who(row: Json) -> str:
-    """The logins, with what is wrong with them."""
-    said = []
+def _render_logins(row: Json) -> str:
+    """Return a registry's user names, each with its problem if it has one."""
+    logins = []
     for each in row["logins"]:
         problem = each["state"] if each["state"] != "active" else "no password" if each["transitioningMessage"] else ""
-        said.append(f"{each['publicValue']} ({problem})" if problem else str(each["publicValue"]))
-    return ", ".join(said)
+        logins.append(f"{each['publicValue']} ({problem})" if problem else str(each["publicValue"]))
+    return ", ".join(logins)
 
 
 @command.command("rm", examples=("node registry rm quay.io", "node registry rm quay.io --username ann --yes"))
@@ -125,7 +125,7 @@ def _who(row: Json) -> str:
 @click.option("--username", "-u", metavar="NAME", help="Remove this login only.")
 @click.option("--yes", "-y", is_flag=True, help="Do not ask.")
 @wait_options()
-@reach_options()
+@connection_options()
 @pass_session
 def rm(session: ApiSession, registry: str, username: str | None, yes: bool) -> None:
     """Remove a registry and its passwords; running containers continue."""
@@ -144,7 +144,7 @@ def rm(session: ApiSession, registry: str, username: str | None, yes: bool) -> N
 
 
 def _remove(session: ApiSession, row: Json) -> None:
-    """The API does not delete an active registry."""
+    """Deactivate and delete a registry; the API refuses to delete an active one."""
     if row["state"] == "active":
         session.act("registry", row["id"], "deactivate")
     session.client.delete(session.path("registry", row["id"]))

@@ -1,6 +1,6 @@
-"""`cluster rotate`: replaces a key of the cluster, and follows how far the hosts are.
+"""`cluster rotate`: the command group for key rotations, and the helpers that its commands share.
 
-The cluster does the work, so these commands may end at any time.  Run again, they follow the same rotation.
+The cluster runs the rotation, so the commands can be interrupted at any time. Run again, they follow the same rotation.
 """
 
 import sys
@@ -12,7 +12,7 @@ import click
 from node.cli.errors import CliError
 from node.cli.following import PollResult, follow
 from node.cli.lazy import CliGroup
-from node.cli.options import all_options, follow_options, one_options, reach_options
+from node.cli.options import all_options, connection_options, follow_options, output_options
 from node.cli.output import clean
 from node.cli.session import CLUSTER, ApiSession
 
@@ -26,13 +26,13 @@ def command() -> None:
 
 
 def rotation_options(func: F) -> F:
-    """The options of every rotation; the command gets `yes` and `dry_run`."""
+    """Add the options common to all rotations; the command receives `yes` and `dry_run`."""
     options: list[Callable[[F], F]] = [
         click.option("--yes", "-y", is_flag=True, help="Do not ask. Needed without a terminal."),
         click.option("--dry-run", is_flag=True, help="Show what would happen, and change nothing."),
         follow_options(),
-        one_options(),
-        reach_options(),
+        output_options(),
+        connection_options(),
     ]
     return all_options(options)(func)
 
@@ -45,7 +45,7 @@ def read_cluster(session: ApiSession) -> Json:
     return cluster
 
 
-def agree(session: ApiSession, effects: Sequence[str], *, yes: bool, dry_run: bool) -> bool:
+def confirm_rotation(session: ApiSession, effects: Sequence[str], *, yes: bool, dry_run: bool) -> bool:
     """Show what a rotation will do, and ask.  Return False after a dry run; CliError if the user does not agree."""
     if dry_run:
         session.printer.one({"dryRun": True, "effects": list(effects)}, "\n".join(map(clean, effects)))
@@ -60,7 +60,7 @@ def agree(session: ApiSession, effects: Sequence[str], *, yes: bool, dry_run: bo
 
 
 def follow_rotation(session: ApiSession, describe: Callable[[Json], Sequence[str]]) -> Json:
-    """Show the lines that `describe` makes of the cluster until there are none, and return the cluster then."""
+    """Poll the cluster and show `describe(cluster)` as progress until it is empty; return the final resource."""
 
     def poll() -> PollResult[Json]:
         cluster = session.client.get(CLUSTER)

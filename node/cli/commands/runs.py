@@ -12,16 +12,16 @@ from typing import Any, TypeVar
 
 import click
 
-from node.cli.commands.containers import check_unused
-from node.cli.commands.execs import talk
+from node.cli.commands.containers import check_name_unused
+from node.cli.commands.execs import attach_stdio
 from node.cli.completing import complete_names
-from node.cli.ending import clean_ending
+from node.cli.ending import exit_on_signals
 from node.cli.errors import CliError, Interrupted
 from node.cli.finding import containers_of
 from node.cli.inputs import check_name, launch_config, launch_options, read_pairs
 from node.cli.lazy import CONTEXT_SETTINGS, CliCommand
-from node.cli.names import LEAVING, NamedRow
-from node.cli.options import reach_options
+from node.cli.names import REMOVAL_STATES, NamedRow
+from node.cli.options import connection_options
 from node.cli.output import clean, message_of
 from node.cli.session import ApiSession, pass_session
 
@@ -29,10 +29,11 @@ Json = dict[str, Any]
 F = TypeVar("F", bound=Callable[..., Any])
 
 POLL_SECONDS = 0.1
-TELL_AFTER = 2.0
+PROGRESS_DELAY = 2.0
+"""Seconds to wait before printing why a container is not ready."""
 ONE_OFF_LABEL = "corral.one_off"
-"""As in node.state.jobs, which help does not load."""
-_OF_SERVICE = (
+"""Duplicated from node.state.jobs, so that --help need not import that module."""
+_SERVICE_ONLY_FIELDS = (
     "healthCheck",
     "labels",
     "networkLaunchConfig",
@@ -42,7 +43,7 @@ _OF_SERVICE = (
     "publishAllPorts",
     "restartPolicy",
 )
-"""What would give a one-off container the traffic of a service, start it again, or needs its sidekicks."""
+"""Fields that a one-off container does not inherit: they would route traffic to it, restart it, or need sidekicks."""
 
 
 def run_options(func: F) -> F:
@@ -76,7 +77,7 @@ def run_options(func: F) -> F:
 @run_options
 @click.argument("image")
 @launch_options(starts=False)
-@reach_options(env=False)
+@connection_options(env=False)
 @pass_session
 def command(
     session: ApiSession, /, image: str, interactive: bool, tty: bool, host: str | None, stack: str | None, **more: Any
@@ -101,13 +102,13 @@ def _domain_of(stack: str) -> str:
     return f"{stack.lower()}.rancher.internal"
 
 
-def like_service(session: ApiSession, service: NamedRow, words: tuple[str, ...], variables: tuple[str, ...]) -> Json:
-    """Return a container with the settings of a service, on a host that has its image and its data."""
+def one_off_body(session: ApiSession, service: NamedRow, words: tuple[str, ...], variables: tuple[str, ...]) -> Json:
+    """Return the request body for a container with a service's settings, on a host that has its image and data."""
     launch = service.row["launchConfig"]
-    body = {name: value for name, value in launch.items() if name not in _OF_SERVICE and value is not None}
+    body = {name: value for name, value in launch.items() if name not in _SERVICE_ONLY_FIELDS and value is not None}
     body["environment"] = (launch.get("environment") or {}) | read_pairs(variables, "--env", session.variables)
     body["dnsSearch"] = [_domain_of(service.names[0].partition("/")[0]), *(launch.get("dnsSearch") or ())]
-    hosts = [each.row["hostId"] for each in containers_of(session, service) if each.row["state"] not in LEAVING]
+    hosts = [each.row["hostId"] for each in containers_of(session, service) if each.row["state"] not in REMOVAL_STATES]
     body |= {"requestedHostId": hosts[0]} if hosts else {}
     return body | ({"command": list(words)} if words else {})
 
@@ -116,26 +117,26 @@ def run_container(session: ApiSession, body: Json, *, detach: bool, removes: boo
     """Create the container, and return its exit code; with `detach`, 0 once it has started."""
     name = check_name(given["name"] or f"run-{secrets.token_hex(4)}", "container")
     if given["name"]:
-        check_unused(session, name)
+        check_name_unused(session, name)
     labels = {**body.get("labels", {}), ONE_OFF_LABEL: "remove" if detach and removes else "keep"}
     body = body | {"name": name, "labels": labels, "startOnCreate": detach}
     body |= {field: given[key] for key, field in (("user", "user"), ("workdir", "workingDir")) if given[key]}
     body |= {} if given["entrypoint"] is None else {"entryPoint": [given["entrypoint"]]}
     made = session.client.post(session.path("container"), body)
-    has_ended = is_left = False
+    has_exited = is_detached = False
     try:
-        with clean_ending():
+        with exit_on_signals():
             if not detach:
-                code, has_ended = _attach(session, made), True
+                code, has_exited = _attach(session, made), True
                 return code
-            _wait(session, made, lambda row: row["startCount"] or row["state"] in LEAVING)
-            is_left = True
+            _wait(session, made, lambda row: row["startCount"] or row["state"] in REMOVAL_STATES)
+            is_detached = True
             click.echo(name)
             return 0
     except KeyboardInterrupt:
         raise Interrupted(f"{name} is being {'removed' if removes else 'stopped'}") from None
     finally:
-        if not is_left and (removes or not has_ended):
+        if not is_detached and (removes or not has_exited):
             _clean_up(session, made, removes=removes)
 
 
@@ -150,26 +151,26 @@ def _attach(session: ApiSession, made: Json) -> int:
             socket.receive()  # Its host is attached.
             session.act("container", made["id"], "start")
             _wait(session, made, lambda row: row["startCount"])
-            return talk(socket, interactive=made["stdinOpen"], has_tty=made["tty"])
+            return attach_stdio(socket, interactive=made["stdinOpen"], has_tty=made["tty"])
         except SocketEnded as ended:
             raise CliError(f"lost the connection to {made['name']}", clean(str(ended))) from None
 
 
 def _wait(session: ApiSession, made: Json, is_ready: Callable[[Json], object]) -> Json:
     """Return the container once it is ready; say what it waits for if that takes long."""
-    began, told = time.monotonic(), ""
+    began, last_message = time.monotonic(), ""
     while not is_ready(row := session.client.get(session.path("container", made["id"]))):
         message = clean(message_of(row) or "")
-        if row["state"] == "error" or row["state"] in LEAVING:
+        if row["state"] == "error" or row["state"] in REMOVAL_STATES:
             raise CliError(f"cannot run {made['name']}", message or f"it is {row['state']}")
-        if message != told and time.monotonic() - began > TELL_AFTER:
-            session.note(f"{made['name']}: {(told := message)}")
+        if message != last_message and time.monotonic() - began > PROGRESS_DELAY:
+            session.note(f"{made['name']}: {(last_message := message)}")
         time.sleep(POLL_SECONDS)
     return row
 
 
 def _clean_up(session: ApiSession, made: Json, *, removes: bool) -> None:
-    """One that has never started is removed in any case."""
+    """Stop the container, or remove it if `removes` is set or it never started."""
     path = session.path("container", made["id"])
     try:
         row = session.client.get(path)

@@ -9,14 +9,14 @@ from node.cli.completing import complete_names
 from node.cli.errors import CliError
 from node.cli.lazy import CliGroup
 from node.cli.names import NamedRow
-from node.cli.options import list_options, reach_options, wait_options
+from node.cli.options import connection_options, list_options, wait_options
 from node.cli.output import Column, age_column, clean
 from node.cli.session import ApiSession, pass_session
 from node.cli.waiting import Goal, wait_for
 
 Json = dict[str, Any]
 MAX_KIB = 500
-"""node.state.secrets has the real limit."""
+"""Maximum size of a secret. The authoritative limit is in node.state.secrets."""
 
 
 @click.group("secret", cls=CliGroup, examples=("node secret create db-password password.txt", "node secret ls"))
@@ -35,7 +35,7 @@ def _read(file: BinaryIO) -> str:
 
 
 def _find(session: ApiSession, name: str) -> NamedRow:
-    """Accept only a whole name: a value that was replaced by mistake cannot be brought back."""
+    """Find a secret by its exact name or id, not a prefix: a value overwritten by mistake cannot be restored."""
     found = session.find("secret", name)
     if name not in (found.id, *found.names):
         raise CliError(f"no secret {clean(name[:100])!r}", None, f"did you mean {clean(found.names[0])}?")
@@ -68,7 +68,7 @@ def _referenced(*launches: Json) -> list[str]:
 @click.argument("file", type=click.File("rb"), default="-")
 @click.option("--description", help="Description.")
 @wait_options()
-@reach_options()
+@connection_options()
 @pass_session
 def create(session: ApiSession, name: str, file: BinaryIO, description: str | None) -> None:
     """Store FILE, or standard input, as the secret NAME."""
@@ -78,7 +78,7 @@ def create(session: ApiSession, name: str, file: BinaryIO, description: str | No
 
 @command.command("ls", examples=("node secret ls", "node secret ls --format '{{.name}} {{.version}}'"))
 @list_options()
-@reach_options()
+@connection_options()
 @pass_session
 def ls(session: ApiSession) -> None:
     """List secrets and the services that use them; values are never shown."""
@@ -101,7 +101,7 @@ def ls(session: ApiSession) -> None:
 @click.argument("secret", shell_complete=complete_names("secret"))
 @click.argument("file", type=click.File("rb"), default="-")
 @wait_options()
-@reach_options()
+@connection_options()
 @pass_session
 def update(session: ApiSession, secret: str, file: BinaryIO) -> None:
     """Give a secret the value in FILE, or from standard input.
@@ -127,7 +127,7 @@ def update(session: ApiSession, secret: str, file: BinaryIO) -> None:
 @click.argument("secret", shell_complete=complete_names("secret"))
 @click.option("--yes", "-y", is_flag=True, help="Do not ask.")
 @wait_options()
-@reach_options()
+@connection_options()
 @pass_session
 def rm(session: ApiSession, secret: str, yes: bool) -> None:
     """Remove a secret that nothing uses."""

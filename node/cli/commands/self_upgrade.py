@@ -1,6 +1,6 @@
-"""`upgrade`: brings all hosts to another release of Corral, and follows how far they are.
+"""`upgrade`: start, follow, finish or roll back a rolling upgrade of Corral itself on all hosts.
 
-The cluster does the work, so this command may end at any time.  The node that it asks restarts too.
+The cluster runs the upgrade, so this command can be interrupted at any time. The node that it polls restarts too.
 """
 
 import base64
@@ -12,21 +12,21 @@ from typing import Any
 
 import click
 
-from node.cli.errors import CliError, NotConverged, typed
+from node.cli.errors import CliError, NotConverged, with_program_name
 from node.cli.following import PollResult, follow
 from node.cli.lazy import CliCommand
-from node.cli.options import follow_options, one_options, reach_options
+from node.cli.options import connection_options, follow_options, output_options
 from node.cli.output import Column, clean, render_table
 from node.cli.session import CLUSTER, ApiSession, pass_session
 
 PART_BYTES = 512 * 1024
-POLL = 0.5
-SILENT_FOR = 300.0
-"""Seconds for which the node may not answer: longer than its own restart, with a trial that fails."""
-MOVING = ("upgrading", "rolling-back")
+POLL_INTERVAL = 0.5
+UNREACHABLE_TIMEOUT = 300.0
+"""Seconds that the polled node may be unreachable: longer than its restart, including a failed trial of the release."""
+IN_PROGRESS_STATES = ("upgrading", "rolling-back")
 Json = dict[str, Any]
 
-_DOING = {
+_STATUS_TEXTS = {
     "waiting": "prepares",
     "ready": "has the release, and waits for its turn",
     "restarting": "restarts",
@@ -35,7 +35,7 @@ _DOING = {
     "manual": "is left to you",
     "skipped": "is left out",
 }
-_NEXT = {
+_NEXT_STEPS = {
     "upgraded": "`node upgrade --finish` turns new features on; until then `node upgrade --rollback` goes back",
     "failed": "`node upgrade WHEEL` tries again, `node upgrade --rollback` brings all hosts back",
 }
@@ -55,28 +55,28 @@ _NEXT = {
 @click.option("--rollback", is_flag=True, help="Bring all hosts back to the release that they had.")
 @click.option("--finish", is_flag=True, help="Give up the way back, and turn new features on; with WHEEL, at the end.")
 @follow_options(math.inf)
-@one_options()
-@reach_options()
+@output_options()
+@connection_options()
 @pass_session
 def command(session: ApiSession, wheel: Path | None, rollback: bool, finish: bool) -> None:
     """Upgrade Corral on all hosts to the release in WHEEL; without it, show the progress.
 
-    Each host installs the release beside the running one.  Then they restart one at a time; containers, the overlay
-    and names go on.  A host on which the release does not work goes back, and the upgrade stops.  Ctrl-C only ends
-    this command: the cluster goes on.  For administrators.
+    Each host installs the release beside the running one.  Then they restart one at a time; containers, the overlay and
+    DNS keep running.  A host on which the release does not work rolls back, and the upgrade stops.  Ctrl-C only stops
+    this command: the upgrade continues.  For administrators.
     """
     if rollback and (wheel is not None or finish):
         raise click.UsageError("--rollback takes neither a wheel nor --finish")
     if wheel is not None and finish and not session.settings.wait:
         raise click.UsageError("--finish with a wheel has to wait for the upgrade")
-    session.client.tells_stale = False  # Leaders change on the way.
+    session.client.warns_if_stale = False  # The leader changes during an upgrade.
     cluster = session.client.get(CLUSTER)
     if "transferleader" not in cluster["actions"]:
         raise CliError("upgrades are for administrators", try_="run this as root on a host")
     if wheel is not None:
         cluster = _act(session, "upgrade", {"digest": _upload(session, wheel)})
     elif rollback or finish:
-        cluster = _end(session, cluster, "rollback" if rollback else "finishupgrade")
+        cluster = _finish_or_roll_back(session, cluster, "rollback" if rollback else "finishupgrade")
     if cluster["upgrade"] is None:
         session.printer.one({}, "this cluster has had no upgrade")
         return
@@ -90,7 +90,7 @@ def _act(session: ApiSession, action: str, body: Json | None = None) -> Json:
     return session.client.post(f"{CLUSTER}/?action={action}", body)
 
 
-def _end(session: ApiSession, cluster: Json, action: str) -> Json:
+def _finish_or_roll_back(session: ApiSession, cluster: Json, action: str) -> Json:
     """Finish the upgrade or roll it back; CliError if it is not in a state for that."""
     if (upgrade := cluster["upgrade"]) is None:
         raise CliError("this cluster has had no upgrade", try_="`node upgrade WHEEL` begins one")
@@ -119,7 +119,7 @@ def _upload(session: ApiSession, wheel: Path) -> str:
 
 
 def _follow(session: ApiSession, cluster: Json) -> Json:
-    """Show the step of each host until the upgrade stands still, and return the upgrade then."""
+    """Show each host's status while the upgrade is in progress, and return the final upgrade record."""
     answered_at = time.monotonic()
 
     def poll() -> PollResult[Json]:
@@ -127,16 +127,19 @@ def _follow(session: ApiSession, cluster: Json) -> Json:
         try:
             latest = session.client.ask("GET", CLUSTER, is_patient=False)
         except CliError as error:
-            if time.monotonic() > answered_at + SILENT_FOR:
+            if time.monotonic() > answered_at + UNREACHABLE_TIMEOUT:
                 raise NotConverged(error.message, error.why, "`node upgrade` on another host") from None
         else:
             answered_at = time.monotonic()
             # A node that has just started shows older states, while it reads its log.
             cluster = latest if latest["appliedIndex"] >= cluster["appliedIndex"] else cluster
         upgrade = cluster["upgrade"]
-        is_moving = upgrade["state"] in MOVING
-        lines = [clean(f"{host['hostName']} {_DOING.get(host['status'], host['status'])}") for host in upgrade["hosts"]]
-        return PollResult(upgrade, not is_moving, lines if is_moving else (), min_pause=POLL)
+        is_moving = upgrade["state"] in IN_PROGRESS_STATES
+        lines = [
+            clean(f"{host['hostName']} {_STATUS_TEXTS.get(host['status'], host['status'])}")
+            for host in upgrade["hosts"]
+        ]
+        return PollResult(upgrade, not is_moving, lines if is_moving else (), min_pause=POLL_INTERVAL)
 
     return follow(session, poll, "the upgrade", "`node upgrade` shows how far it is", default_timeout=math.inf)
 
@@ -152,13 +155,13 @@ def _show(session: ApiSession, upgrade: Json) -> None:
         clean(f"Upgrade to {upgrade['version']} ({upgrade['digest'][:12]}): {state}"),
         render_table(columns, upgrade["hosts"], colour=printer.colour, width=printer.width),
         *(
-            typed(clean(f"{host['hostName']}: {host['message']}"))
+            with_program_name(clean(f"{host['hostName']}: {host['message']}"))
             for host in upgrade["hosts"]
             if host["message"] and host["status"] != "failed"
         ),
     ]
     printer.one({"id": upgrade["digest"], **upgrade}, "\n".join(lines))
     if state == "failed":
-        raise CliError("the upgrade has stopped", clean(upgrade["message"]), _NEXT[state])
-    if state in _NEXT:
-        session.note(_NEXT[state])
+        raise CliError("the upgrade has stopped", clean(upgrade["message"]), _NEXT_STEPS[state])
+    if state in _NEXT_STEPS:
+        session.note(_NEXT_STEPS[state])

@@ -10,13 +10,13 @@ from node.cli.commands.domains import DOMAIN, announce_domains
 from node.cli.commands.explain import explain
 from node.cli.commands.upgrades import COMMANDS
 from node.cli.completing import complete_names, complete_scales, complete_stacks
-from node.cli.confirming import confirm, count, name_left_data, yes_option
+from node.cli.confirming import confirm, count, warn_of_anonymous_volumes, yes_option
 from node.cli.errors import CliError
 from node.cli.finding import check_role
 from node.cli.inputs import check_name, health_options, launch_config, launch_options, read_health_check, read_pairs
 from node.cli.lazy import CliGroup
-from node.cli.names import NamedRow, NoSuch, candidates_of, pick
-from node.cli.options import list_options, one_options, reach_options, wait_options
+from node.cli.names import NamedRow, NameNotFound, candidates_of, pick
+from node.cli.options import connection_options, list_options, output_options, wait_options
 from node.cli.output import Column, age_column, message_of, state_of
 from node.cli.session import ApiSession, pass_session
 from node.cli.targets import (
@@ -27,10 +27,10 @@ from node.cli.targets import (
     selector_fields,
     selector_options,
 )
-from node.cli.waiting import GLOBAL_LABEL, Goal, count_running, is_global, outcome, wait_for
+from node.cli.waiting import GLOBAL_LABEL, Goal, count_running, is_global, outcome_verb, wait_for
 
 Json = dict[str, Any]
-AT_STOP = frozenset({"inactive", "deactivating", "updating-inactive", "removing"})
+STOPPED_STATES = frozenset({"inactive", "deactivating", "updating-inactive", "removing"})
 """The states of a service whose containers are not to run."""
 
 VIP_HELP = "Its name answers with a stable address, which leads to its containers."
@@ -41,6 +41,7 @@ HINTS = {
     "run": "service create STACK/NAME IMAGE",
     "stats": "stats STACK/NAME",
 }
+"""The command to suggest for each subcommand that users may expect but this group lacks."""
 
 
 @click.group("service", cls=CliGroup, hints=HINTS, examples=("node service ls", "node service scale web/nginx=3"))
@@ -49,7 +50,7 @@ def command() -> None:
 
 
 def image_of(row: Json) -> str:
-    """Return the image as people write it, or what a service is that has none."""
+    """Return the image name without `docker:`, or a description for an alias or external service."""
     if row.get("type") == "dnsService":
         return "(alias)"
     if row.get("type") == "externalService":
@@ -59,7 +60,7 @@ def image_of(row: Json) -> str:
 
 
 def endpoints_of(row: Json) -> str:
-    """Return where published ports are reached."""
+    """Return the published ports as comma-separated `address:port` pairs."""
     places = ((end["ipAddress"], end["port"]) for end in row.get("publicEndpoints") or ())
     ends = [f"[{address}]:{port}" if ":" in address else f"{address}:{port}" for address, port in places]
     return ", ".join(dict.fromkeys(ends))
@@ -85,6 +86,7 @@ def _reports_health(row: Json) -> bool:
 
 
 def scale_of(row: Json) -> str:
+    """Return a service's number of containers as `running/desired`."""
     if row.get("scale") is None:
         return "-"
     return f"{count_running(row)}/{'hosts' if is_global(row) else row.get('scale')}"
@@ -93,7 +95,7 @@ def scale_of(row: Json) -> str:
 @command.command("ls", examples=("node service ls", "node service ls --format '{{.name}} {{.scale}}'"))
 @click.option("--stack", "stack", metavar="STACK", shell_complete=complete_names("stack"), help="Only of this stack.")
 @list_options()
-@reach_options()
+@connection_options()
 @pass_session
 def ls(session: ApiSession, stack: str | None) -> None:
     """List the services of the environment; SCALE is running of wanted."""
@@ -120,6 +122,7 @@ def ls(session: ApiSession, stack: str | None) -> None:
 
 
 def split_name(name: str) -> tuple[str, str]:
+    """Split STACK/NAME into its two parts; raise UsageError if it is malformed."""
     stack, slash, service = name.partition("/")
     if not slash:
         raise click.UsageError(f"a service is named STACK/NAME, such as web/nginx, not {name!r}")
@@ -127,7 +130,10 @@ def split_name(name: str) -> tuple[str, str]:
 
 
 def create_in_stack(session: ApiSession, kind: str, name: str, body: Json, *, may_create: bool) -> Json:
-    """Make a service; a stack that was made for it goes again if the service is refused."""
+    """Create a service in the stack `name`.
+
+    With `may_create` a missing stack is created first, and removed again if the API rejects the service.
+    """
     from node.cli.client import ApiFailure
 
     if not may_create or any(row["name"] == name for row in session.list("stack")):
@@ -136,7 +142,7 @@ def create_in_stack(session: ApiSession, kind: str, name: str, body: Json, *, ma
     try:
         made = session.client.post(session.path(kind), body | {"environmentId": stack})
     except ApiFailure as error:
-        # After a failure of the server it may be there all the same, and another caller may have added one.
+        # After a server error the service may exist anyway, and another client may have added one.
         with suppress(CliError):
             if error.status < 500 and not session.client.list(f"{session.path('stack', stack)}/services"):
                 session.client.delete(session.path("stack", stack))
@@ -148,7 +154,7 @@ def create_in_stack(session: ApiSession, kind: str, name: str, body: Json, *, ma
 def _stack_id(session: ApiSession, name: str) -> str:
     try:
         return session.find("stack", name).id
-    except NoSuch as error:
+    except NameNotFound as error:
         others = [str(error.try_), "add --create-stack to create it"]
         error.try_ = "; or ".join(others if error.has_suggestion else reversed(others))
         raise
@@ -177,7 +183,7 @@ def _stack_id(session: ApiSession, name: str) -> str:
 @selector_options()
 @launch_options()
 @wait_options()
-@reach_options(env=False)
+@connection_options(env=False)
 @pass_session
 def create(
     session: ApiSession,
@@ -221,7 +227,7 @@ def create(
 _LABEL_OPTION = click.option("--label", "-l", "labels", multiple=True, metavar="NAME=VALUE", help="A label.")
 
 
-def _create_name(session: ApiSession, noun: str, name: str, labels: Sequence[str], fields: Json) -> Json:
+def _create_without_containers(session: ApiSession, noun: str, name: str, labels: Sequence[str], fields: Json) -> Json:
     """Create and start a service without containers."""
     stack, service = split_name(name)
     body = {"name": service, "environmentId": session.find("stack", stack).id, "startOnCreate": True, **fields}
@@ -243,7 +249,7 @@ def _create_name(session: ApiSession, noun: str, name: str, labels: Sequence[str
 @selector_options(containers=False)
 @_LABEL_OPTION
 @wait_options()
-@reach_options(env=False)
+@connection_options(env=False)
 @pass_session
 def alias(
     session: ApiSession, name: str, targets: tuple[str, ...], selector_link: str | None, labels: tuple[str, ...]
@@ -255,7 +261,7 @@ def alias(
     if not targets and not selector_link:
         raise click.UsageError("name the services that it stands for, or give --selector-link")
     links = [{"serviceId": session.find("service", each).id} for each in targets]
-    made = _create_name(session, "alias", name, labels, selector_fields(selector_link))
+    made = _create_without_containers(session, "alias", name, labels, selector_fields(selector_link))
     session.client.post(f"{session.path('service', made['id'])}/?action=setservicelinks", {"serviceLinks": links})
     wait_for(session, [Goal("service", name, made["id"], is_new=True)])
     session.printer.one(made, f"{made['id']}  {name}")
@@ -273,7 +279,7 @@ def alias(
 @_LABEL_OPTION
 @health_options()
 @wait_options()
-@reach_options(env=False)
+@connection_options(env=False)
 @pass_session
 def external(
     session: ApiSession, /, name: str, targets: tuple[str, ...], labels: tuple[str, ...], **health: Any
@@ -283,7 +289,7 @@ def external(
     Its health check counts only for load balancers: the name answers with all addresses.
     """
     check = read_health_check(health["health_port"], health["health_path"], health["health_interval"])
-    made = _create_name(session, "external", name, labels, external_fields(targets) | check)
+    made = _create_without_containers(session, "external", name, labels, external_fields(targets) | check)
     wait_for(session, [Goal("service", name, made["id"], is_new=True)])
     session.printer.one(made, f"{made['id']}  {name}")
 
@@ -292,8 +298,8 @@ def external(
     "inspect", examples=("node service inspect web/nginx", "node service inspect 1s7 --format '{{.scale}}'")
 )
 @click.argument("service", shell_complete=complete_names("service"))
-@one_options()
-@reach_options()
+@output_options()
+@connection_options()
 @pass_session
 def inspect(session: ApiSession, service: str) -> None:
     """Print all fields of a service, as JSON."""
@@ -315,8 +321,8 @@ def inspect(session: ApiSession, service: str) -> None:
 @click.option(
     "--external", "targets", multiple=True, metavar="ADDRESS|HOSTNAME", help="All that an external service stands for."
 )
-@one_options()
-@reach_options()
+@output_options()
+@connection_options()
 @pass_session
 def update(
     session: ApiSession,
@@ -362,7 +368,7 @@ def _parse_scales(texts: Sequence[str]) -> list[tuple[str, int]]:
 @click.argument("scales", nargs=-1, required=True, metavar="SERVICE=N...", shell_complete=complete_scales)
 @yes_option()
 @wait_options()
-@reach_options()
+@connection_options()
 @pass_session
 def scale(session: ApiSession, scales: tuple[str, ...], yes: bool) -> None:
     """Set the number of containers of services.  Asks for 0 if a name is not written in full."""
@@ -386,7 +392,7 @@ def scale(session: ApiSession, scales: tuple[str, ...], yes: bool) -> None:
 
 
 def _goal(each: NamedRow, *, is_removal: bool = False, may_end: bool = False) -> Goal:
-    return Goal("service", each.names[0], each.id, is_removal, may_end=may_end)
+    return Goal("service", each.names[0], each.id, is_removal, may_exit=may_end)
 
 
 def _size_of(service: NamedRow) -> str:
@@ -398,7 +404,7 @@ def _act_on_all(session: ApiSession, found: Sequence[NamedRow], action: str, don
     for each in found:
         check_role(session, "service", each, action)
         name, state = each.names[0], each.row["state"]
-        if action not in (each.row.get("actions") or {}) and (state in AT_STOP) == (action == "activate"):
+        if action not in (each.row.get("actions") or {}) and (state in STOPPED_STATES) == (action == "activate"):
             try_ = f"wait until that is over, or end it; see `node service inspect {name}`"
             raise CliError(f"{name} cannot be {done} while it is {state}", message_of(each.row) or None, try_)
     for each in found:
@@ -408,13 +414,13 @@ def _act_on_all(session: ApiSession, found: Sequence[NamedRow], action: str, don
             session.note(f"{each.names[0]} is {each.row['state']}: nothing to do")
     wait_for(session, [_goal(each, may_end=action == "deactivate") for each in found])
     for each in found:
-        session.printer.one(each.row, f"{outcome(session, done)} {each.names[0]}")
+        session.printer.one(each.row, f"{outcome_verb(session, done)} {each.names[0]}")
 
 
 @command.command("start", examples=("node service start web/nginx", "node service start web/nginx shop/redis"))
 @click.argument("services", nargs=-1, required=True, shell_complete=complete_names("service"))
 @wait_options()
-@reach_options()
+@connection_options()
 @pass_session
 def start(session: ApiSession, services: tuple[str, ...]) -> None:
     """Start services that were stopped."""
@@ -425,7 +431,7 @@ def start(session: ApiSession, services: tuple[str, ...]) -> None:
 @click.argument("services", nargs=-1, required=True, shell_complete=complete_names("service"))
 @yes_option()
 @wait_options()
-@reach_options()
+@connection_options()
 @pass_session
 def stop(session: ApiSession, services: tuple[str, ...], yes: bool) -> None:
     """Stop services; their containers are kept.  Asks if a name is not written in full."""
@@ -438,22 +444,22 @@ def stop(session: ApiSession, services: tuple[str, ...], yes: bool) -> None:
 @click.argument("services", nargs=-1, required=True, shell_complete=complete_names("service"))
 @yes_option()
 @wait_options()
-@reach_options()
+@connection_options()
 @pass_session
 def rm(session: ApiSession, services: tuple[str, ...], yes: bool) -> None:
     """Remove services with their containers; volumes stay."""
-    remove_all(session, session.find_all("service", services), services, yes=yes)
+    remove_services(session, session.find_all("service", services), services, yes=yes)
 
 
-def remove_all(session: ApiSession, found: Sequence[NamedRow], names: Sequence[str], *, yes: bool) -> None:
+def remove_services(session: ApiSession, found: Sequence[NamedRow], names: Sequence[str], *, yes: bool) -> None:
     """Ask, then remove services; `names` are as they were typed."""
-    name_left_data(session, (each.row for each in found))
+    warn_of_anonymous_volumes(session, (each.row for each in found))
     confirm(session, "removes", "service", found, names, yes=yes, note="Volumes stay.", detail=_size_of)
     for each in found:
         session.client.delete(session.path("service", each.id))
     wait_for(session, [_goal(each, is_removal=True) for each in found])
     for each in found:
-        session.printer.one(each.row, f"{outcome(session, 'removed')} {each.names[0]}")
+        session.printer.one(each.row, f"{outcome_verb(session, 'removed')} {each.names[0]}")
 
 
 for _each in (explain, *COMMANDS):

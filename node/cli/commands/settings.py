@@ -1,4 +1,4 @@
-"""`setting`: settings of the cluster, those set and the defaults."""
+"""`setting`: list, get and set the cluster-wide settings."""
 
 from difflib import get_close_matches
 from typing import IO
@@ -7,8 +7,8 @@ import click
 
 from node.cli.completing import complete_names
 from node.cli.lazy import CliGroup
-from node.cli.names import NamedRow, NoSuch, pick
-from node.cli.options import list_options, one_options, reach_options, wait_options
+from node.cli.names import NamedRow, NameNotFound, pick
+from node.cli.options import connection_options, list_options, output_options, wait_options
 from node.cli.output import Column, clean
 from node.cli.session import ApiSession, pass_session
 
@@ -25,13 +25,13 @@ def _find(session: ApiSession, name: str) -> NamedRow:
     rows = [NamedRow(row, (str(row["name"]),)) for row in session.client.list(SETTINGS)]
     found = pick(rows, name, "setting")
     if name not in (found.id, *found.names):
-        raise NoSuch(f"no setting {clean(name[:100])!r}", None, f"did you mean {clean(found.names[0])}?")
+        raise NameNotFound(f"no setting {clean(name[:100])!r}", None, f"did you mean {clean(found.names[0])}?")
     return found
 
 
 @command.command("ls", examples=("node setting ls", "node setting ls --json"))
 @list_options()
-@reach_options()
+@connection_options()
 @pass_session
 def ls(session: ApiSession) -> None:
     """List settings with their values, and whether they are set or defaults."""
@@ -45,8 +45,8 @@ def ls(session: ApiSession) -> None:
 
 @command.command("get", examples=("node setting get api.host", "node setting get help.enabled --json"))
 @click.argument("name", shell_complete=complete_names("setting"))
-@one_options()
-@reach_options()
+@output_options()
+@connection_options()
 @pass_session
 def get(session: ApiSession, name: str) -> None:
     """Print the value of a setting."""
@@ -67,7 +67,7 @@ def get(session: ApiSession, name: str) -> None:
 @click.option("--file", type=click.File(errors="replace"), help="Read the value from a file; - is standard input.")
 @click.option("--default", "is_default", is_flag=True, help="Use the default again.")
 @wait_options()
-@reach_options()
+@connection_options()
 @pass_session
 def set_(session: ApiSession, name: str, value: str | None, file: IO[str] | None, is_default: bool) -> None:
     """Set NAME to VALUE, on every host of the cluster."""

@@ -5,18 +5,18 @@ from pathlib import Path
 
 import click
 
-from node.cli.commands.upgrades import FOR_STACKS
+from node.cli.commands.upgrades import STACK_COMMANDS
 from node.cli.commands.webhooks import redeploy, webhook
 from node.cli.completing import complete_names
-from node.cli.confirming import confirm, count, name_left_data, yes_option
+from node.cli.confirming import confirm, count, warn_of_anonymous_volumes, yes_option
 from node.cli.errors import CliError
 from node.cli.inputs import check_name
 from node.cli.lazy import CliGroup
-from node.cli.names import GONE, MAX_LISTED, NamedRow
-from node.cli.options import list_options, one_options, reach_options, wait_options
+from node.cli.names import MAX_LISTED, REMOVED_STATES, NamedRow
+from node.cli.options import connection_options, list_options, output_options, wait_options
 from node.cli.output import Column, age_column, clean, message_of, state_of
 from node.cli.session import ApiSession, Json, pass_session
-from node.cli.waiting import Goal, outcome, wait_for
+from node.cli.waiting import Goal, outcome_verb, wait_for
 from node.store.files import write_private
 
 HINTS = {
@@ -27,6 +27,7 @@ HINTS = {
     "up": "compose up -d",
     "upgrade": "compose up -d --upgrade",
 }
+"""The command to suggest for each subcommand that users may expect but this group lacks."""
 
 
 @click.group("stack", cls=CliGroup, hints=HINTS, examples=("node stack ls", "node stack create web"))
@@ -36,7 +37,7 @@ def command() -> None:
 
 @command.command("ls", examples=("node stack ls", "node stack ls --filter state=active -q"))
 @list_options()
-@reach_options()
+@connection_options()
 @pass_session
 def ls(session: ApiSession) -> None:
     """List the stacks of the environment."""
@@ -46,7 +47,7 @@ def ls(session: ApiSession) -> None:
         Column("ID", lambda row: row["id"]),
         Column("NAME", lambda row: row["name"]),
         Column("STATE", state_of, is_state=True),
-        Column("SERVICES", lambda row: sum(each["state"] not in GONE for each in row.get("services") or ())),
+        Column("SERVICES", lambda row: sum(each["state"] not in REMOVED_STATES for each in row.get("services") or ())),
         *([Column("UPGRADE", lambda row: row.get("upgradeAvailable", ""))] if later else []),
         Column("MESSAGE", message_of, is_whole=True),
         age_column(),
@@ -71,7 +72,7 @@ def _upgrades_of(session: ApiSession, stacks: list[Json]) -> dict[str, Json]:
 @click.argument("name")
 @click.option("--description", help="Description.")
 @wait_options()
-@reach_options()
+@connection_options()
 @pass_session
 def create(session: ApiSession, name: str, description: str | None) -> None:
     """Create an empty stack."""
@@ -83,8 +84,8 @@ def create(session: ApiSession, name: str, description: str | None) -> None:
 
 @command.command("inspect", examples=("node stack inspect web", "node stack inspect web --format '{{.state}}'"))
 @click.argument("stack", shell_complete=complete_names("stack"))
-@one_options()
-@reach_options()
+@output_options()
+@connection_options()
 @pass_session
 def inspect(session: ApiSession, stack: str) -> None:
     """Print all fields of a stack, as JSON."""
@@ -105,7 +106,7 @@ def inspect(session: ApiSession, stack: str) -> None:
 )
 @click.option("--force", is_flag=True, help="Replace existing files.")
 @click.option("--json", "as_json", is_flag=True, help="Print both texts as JSON, and write no file.")
-@reach_options()
+@connection_options()
 @pass_session
 def export(session: ApiSession, stack: str, output: str, force: bool, as_json: bool) -> None:
     """Write docker-compose.yml and rancher-compose.yml of a stack as it is now.
@@ -133,8 +134,8 @@ def export(session: ApiSession, stack: str, output: str, force: bool, as_json: b
 
 
 def _contents_of(stack: NamedRow) -> str:
-    """Return what goes with a stack."""
-    rows = [row for row in stack.row.get("services") or () if row.get("state") not in GONE]
+    """Describe the services and containers that are removed with a stack."""
+    rows = [row for row in stack.row.get("services") or () if row.get("state") not in REMOVED_STATES]
     names = ", ".join(clean(str(row["name"])) for row in rows[:MAX_LISTED])
     more = f", and {len(rows) - MAX_LISTED} more" if len(rows) > MAX_LISTED else ""
     containers = sum(row.get("scale") or 0 for row in rows)
@@ -145,19 +146,19 @@ def _contents_of(stack: NamedRow) -> str:
 @click.argument("stacks", nargs=-1, required=True, shell_complete=complete_names("stack"))
 @yes_option()
 @wait_options()
-@reach_options()
+@connection_options()
 @pass_session
 def rm(session: ApiSession, stacks: tuple[str, ...], yes: bool) -> None:
     """Remove stacks with their services and containers; volumes stay."""
     found = session.find_all("stack", stacks, include="services")
-    name_left_data(session, (row for each in found for row in each.row.get("services") or ()))
+    warn_of_anonymous_volumes(session, (row for each in found for row in each.row.get("services") or ()))
     confirm(session, "removes", "stack", found, stacks, yes=yes, note="Volumes stay.", detail=_contents_of)
     for each in found:
         session.client.delete(session.path("stack", each.id))
     wait_for(session, [Goal("stack", each.names[0], each.id, is_removal=True) for each in found])
     for each in found:
-        session.printer.one(each.row, f"{outcome(session, 'removed')} {each.names[0]}")
+        session.printer.one(each.row, f"{outcome_verb(session, 'removed')} {each.names[0]}")
 
 
-for _each in (*FOR_STACKS, redeploy, webhook):
+for _each in (*STACK_COMMANDS, redeploy, webhook):
     command.add_command(_each)

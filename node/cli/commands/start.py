@@ -1,4 +1,4 @@
-"""`start`: on a fresh host check it, make a cluster and become its daemon; on a member become the daemon again.
+"""`start`: run this host's daemon; on a new host, first run the preflight checks and bootstrap a cluster.
 
 Nothing is written before every check has passed.
 """
@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from node.cli.contained import keep_welcome
-from node.cli.errors import CliError, typed
+from node.cli.contained import save_welcome
+from node.cli.errors import CliError, with_program_name
 from node.cli.hosting import (
     AUTO,
     DaemonSettings,
@@ -22,17 +22,17 @@ from node.cli.hosting import (
     choose_address,
     choose_api_tls,
     clear_leftovers,
-    find_in_use,
-    held_folder,
+    detect_leftovers,
+    engine_version_fetcher,
+    find_overlapping_routes,
     host_name,
     host_options,
     load_identity,
-    look_at_kernel,
-    look_for_leftovers,
+    locked_data_folder,
     own_addresses,
-    say_findings,
+    print_findings,
+    probe_kernel,
     split_flags,
-    version_asker,
 )
 from node.cli.inputs import read_pairs
 from node.cli.lazy import CONTEXT_SETTINGS, CliCommand
@@ -94,10 +94,10 @@ def command(
     keep running.
     """
     if names := click.get_current_context().args:
-        right = typed(f"`node container start {shlex.join(names)}`")
+        right = with_program_name(f"`node container start {shlex.join(names)}`")
         raise click.UsageError(f"this starts the node of this host; to start containers, use {right}")
-    place, host = split_flags(flags)
-    identity = load_identity(place)
+    daemon_settings, host = split_flags(flags)
+    identity = load_identity(daemon_settings)
     creating = {
         "--overlay": overlay,
         "--overlay-network": overlay_network,
@@ -107,17 +107,19 @@ def command(
     if identity is not None:
         # Docker repeats the command of the first start.
         given = () if IS_IMAGE else tuple(name for name, value in creating.items() if value is not None)
-        restart(place, host, identity, given, peers)
+        start_member(daemon_settings, host, identity, given, peers)
     if peers:
         raise CliError("this host belongs to no cluster", "--peer is for members", "`node join URL --token TOKEN`")
     bits = overlay_subnet_bits or OVERLAY_SUBNET_BITS
     network = _check_network(overlay_network or OVERLAY_NETWORK, bits)
     settings = plan_cluster(host, overlay or "wireguard", network, bits, is_open=access_control == "none")
-    become_daemon(place, _welcome(place, _bootstrap(place, settings), is_open=settings.open_access))
+    become_daemon(
+        daemon_settings, _welcome(daemon_settings, _bootstrap(daemon_settings, settings), is_open=settings.open_access)
+    )
 
 
 def plan_cluster(host: HostFlags, mode: "OverlayMode", network: str, bits: int, *, is_open: bool) -> "ClusterSettings":
-    """Return the cluster that was asked for, defaults filled in; what the host is comes later."""
+    """Return the settings of a new cluster from the flags and defaults. Most host facts are filled in later."""
     from node.membership.bootstrap import ClusterSettings
     from node.model import HostFacts
 
@@ -158,10 +160,17 @@ def _check_network(text: str, bits: int) -> str:
     return str(network)
 
 
-def restart(
-    place: DaemonSettings, host: HostFlags, identity: "Identity", creating: tuple[str, ...], peers: tuple[str, ...] = ()
+def start_member(
+    daemon_settings: DaemonSettings,
+    host: HostFlags,
+    identity: "Identity",
+    creating: tuple[str, ...],
+    peers: tuple[str, ...] = (),
 ) -> None:
-    """Become the daemon of an identity; a later start may change its address, and how its API is spoken to."""
+    """Run the daemon of a host that is already a member, saving any new address, peers or API TLS settings.
+
+    `creating` lists the given options that only apply to a new cluster; any of them is an error.
+    """
     from msgspec.structs import replace
 
     from node.store.identity import seeds_with
@@ -175,7 +184,7 @@ def restart(
         why = f"{', '.join(creating)} can only be set when a cluster is created"
         raise CliError(f"this host is {member} already", why, "leave them out, or run `node leave` first to start over")
     _refuse_contradictions(host, identity, member)
-    with held_folder(place) as folder:
+    with locked_data_folder(daemon_settings) as folder:
         wanted = replace(identity, api_tls=choose_api_tls(host, identity.api_tls), seeds=seeds)
         # Docker repeats the options of the join.
         if host.advertise is not None and not (IS_IMAGE and host.advertise == AUTO):
@@ -185,7 +194,7 @@ def restart(
             folder.save(wanted)
         if wanted.address != identity.address:
             click.echo(f"the address of {identity.name} is now {wanted.address}, it was {identity.address}", err=True)
-    become_daemon(place, "")
+    become_daemon(daemon_settings, "")
 
 
 def _refuse_contradictions(host: HostFlags, identity: "Identity", member: str) -> None:
@@ -201,51 +210,54 @@ def _refuse_contradictions(host: HostFlags, identity: "Identity", member: str) -
         raise CliError(f"this host is {member} already", "; ".join(wrong), "leave them out, or `node leave` first")
 
 
-def _bootstrap(place: DaemonSettings, settings: "ClusterSettings") -> "NewCluster":
+def _bootstrap(daemon_settings: DaemonSettings, settings: "ClusterSettings") -> "NewCluster":
     """Check this host and write a new cluster into its folder."""
     import trio
 
     from node.membership.bootstrap import bootstrap_cluster
 
-    facts = trio.run(check_host, place, settings)
-    with held_folder(place) as folder:
+    facts = trio.run(check_host, daemon_settings, settings)
+    with locked_data_folder(daemon_settings) as folder:
         try:
             return bootstrap_cluster(folder, dataclasses.replace(settings, facts=facts), time.time())
         except OSError as error:
-            why = f"{place.folders.data}: {error.strerror or error}"
+            why = f"{daemon_settings.folders.data}: {error.strerror or error}"
             try_ = "make room, or choose another --data-dir"
             raise CliError("the new cluster could not be written", why, try_) from None
 
 
-async def check_host(place: DaemonSettings, settings: "ClusterSettings") -> "HostFacts":
-    """Print what was found out about this host, a line each, and return what it is; CliError if it cannot be a node."""
+async def check_host(daemon_settings: DaemonSettings, settings: "ClusterSettings") -> "HostFacts":
+    """Run and print the preflight checks, clear the leftovers of a former membership, and return the host's facts.
+
+    Raises CliError if a check fails.
+    """
     from dns.control import LISTEN
-    from node.membership.preflight import Local, ask_docker, check_local
+    from node.membership.preflight import LocalRequirements, ask_docker, check_local
     from node.network.overlay.firewall import find_firewall
 
-    asks = version_asker(place)
-    network, leftovers = settings.overlay_network, await look_for_leftovers(place)
-    local = Local(
-        data_dir=place.folders.data,
+    fetch_version = engine_version_fetcher(daemon_settings)
+    network, leftovers = settings.overlay_network, await detect_leftovers(daemon_settings)
+    local = LocalRequirements(
+        data_dir=daemon_settings.folders.data,
         api_port=settings.api_port,
         peer_port=settings.peer_port,
-        overlay_port=settings.overlay_port if place.has_overlay else None,
-        kernel=await look_at_kernel(place, network, settings.overlay_port),
+        overlay_port=settings.overlay_port if daemon_settings.has_overlay else None,
+        kernel=await probe_kernel(daemon_settings, network, settings.overlay_port),
         overlay_mode=settings.overlay_mode,
         overlay_network=network,
-        range_in_use=find_in_use(network, leftovers) if place.has_overlay else (),
+        range_in_use=find_overlapping_routes(network, leftovers) if daemon_settings.has_overlay else (),
         tunnel_port=leftovers.overlay.port if leftovers else None,
         # Without Docker and an overlay there is nothing that needs root.
-        euid=os.geteuid() if place.has_overlay else 0,
-        address=place.bind or "0.0.0.0",
-        dns_listen=place.dns_listen or LISTEN,
-        dns_socket=place.folders.dns_socket,
+        euid=os.geteuid() if daemon_settings.has_overlay else 0,
+        address=daemon_settings.bind or "0.0.0.0",
+        dns_listen=daemon_settings.dns_listen or LISTEN,
+        dns_socket=daemon_settings.folders.dns_socket,
         find_firewall=find_firewall,
     )
-    former = leftovers.check(place.folders.data, is_joining=False) if leftovers else None
-    findings = (*await check_local(local, asks), *((former,) if former else ()))
-    say_findings(findings)
-    _, version = await ask_docker(asks)
+    former = leftovers.check(daemon_settings.folders.data, is_joining=False) if leftovers else None
+    findings = (*await check_local(local, fetch_version), *((former,) if former else ()))
+    print_findings(findings)
+    _, version = await ask_docker(fetch_version)
     if version is None or not all(finding.ok for finding in findings):
         raise CliError("this host cannot run a node yet; nothing was written", None, "fix the lines with FAIL")
     if leftovers is not None:
@@ -254,7 +266,7 @@ async def check_host(place: DaemonSettings, settings: "ClusterSettings") -> "Hos
 
 
 def facts_of(version: "EngineVersion", mtu: int) -> "HostFacts":
-    """Return what a host says of itself before its daemon knows more."""
+    """Return a host's initial facts, from its Docker engine's version report."""
     from node.model import HostFacts
 
     return HostFacts(
@@ -269,7 +281,7 @@ def facts_of(version: "EngineVersion", mtu: int) -> "HostFacts":
     )
 
 
-def _welcome(place: DaemonSettings, cluster: "NewCluster", *, is_open: bool) -> str:
+def _welcome(daemon_settings: DaemonSettings, cluster: "NewCluster", *, is_open: bool) -> str:
     identity = cluster.identity
     welcome = ClusterWelcome(
         name=identity.name,
@@ -282,4 +294,4 @@ def _welcome(place: DaemonSettings, cluster: "NewCluster", *, is_open: bool) -> 
     )
     colour = is_coloured(sys.stdout, Settings(), os.environ)
     text = render_welcome(welcome, colour=colour)
-    return keep_welcome(place.folders, text, welcome.url, welcome.join_token) if IS_IMAGE else text
+    return save_welcome(daemon_settings.folders, text, welcome.url, welcome.join_token) if IS_IMAGE else text

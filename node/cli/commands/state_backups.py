@@ -12,7 +12,7 @@ import click
 from node.cli.errors import CliError
 from node.cli.hosting import host_options
 from node.cli.lazy import CliGroup
-from node.cli.options import list_options, one_options, reach_options
+from node.cli.options import connection_options, list_options, output_options
 from node.cli.output import Column, clean, render_moment, render_size
 from node.cli.passwords import STDIN_HELP, read_password
 from node.cli.session import CLUSTER, ApiSession, pass_session
@@ -54,7 +54,7 @@ def _write_new(path: Path, content: bytes) -> None:
 
 @command.command("keygen", examples=("node backup keygen backup.key", "node backup keygen backup.key --json"))
 @click.argument("file", type=FILE)
-@one_options()
+@output_options()
 @pass_session
 def keygen(session: ApiSession, file: Path) -> None:
     """Write a new private key to FILE, and print its public key.
@@ -63,9 +63,9 @@ def keygen(session: ApiSession, file: Path) -> None:
     from the cluster; only it opens these backups.
     """
     from node.capabilities.state_backups.file import Recipient, render_key_file
-    from node.model.sealing import draw_key
+    from node.model.sealing import generate_key_pair
 
-    private, public = draw_key(SystemRandom())
+    private, public = generate_key_pair(SystemRandom())
     _write_new(file, render_key_file(private).encode())
     session.printer.one({"file": str(file), "recipient": Recipient(public).text}, Recipient(public).text)
 
@@ -75,8 +75,8 @@ def keygen(session: ApiSession, file: Path) -> None:
 @click.option("--recipient", metavar="KEY", help="Encrypt to this public key, instead of with a passphrase.")
 @stdin_option
 @click.option("--allow-incomplete", is_flag=True, help="Also if no host that holds one of the keys answers.")
-@one_options()
-@reach_options()
+@output_options()
+@connection_options()
 @pass_session
 def create(
     session: ApiSession, file: Path | None, recipient: str | None, from_stdin: bool, allow_incomplete: bool
@@ -92,38 +92,38 @@ def create(
             passphrase = read_password("Passphrase", from_stdin=from_stdin, is_new=True)
             recipient = recipient_of_passphrase(passphrase, SystemRandom()).text
         body = json.dumps({"recipient": recipient, "allowIncomplete": allow_incomplete}).encode()
-        answer = session.client.send("POST", f"{CLUSTER}?action=backup", body, timeout=MAKE_TIMEOUT)
-        if answer.status_code != 200:
-            failure = failure_of(answer.request.method, answer.status_code, answer.json(), session.target)
-            is_incomplete = answer.json().get("fieldName") == "allowIncomplete"
+        response = session.client.send("POST", f"{CLUSTER}?action=backup", body, timeout=MAKE_TIMEOUT)
+        if response.status_code != 200:
+            failure = failure_of(response.request.method, response.status_code, response.json(), session.target)
+            is_incomplete = response.json().get("fieldName") == "allowIncomplete"
             try_ = "start one of these hosts; or add --allow-incomplete" if is_incomplete else failure.try_
             raise CliError("no backup was made", failure.why, try_)
-        header = read_header(answer.content)
+        header = read_header(response.content)
     except (BackupError, ValueError) as error:
         raise CliError("no backup was made", str(error)) from None
     path = file or Path(file_name(header.cluster, header.created, "manual-incomplete" if header.problem else "manual"))
-    _write_new(path, answer.content)
+    _write_new(path, response.content)
     if header.missing_snapshots:
         session.note("THE BACKUP CANNOT BRING KUBERNETES BACK: see `node kubernetes status`, and make another one.")
-    shown = _shown(path, header, len(answer.content))
+    shown = _backup_row(path, header, len(response.content))
     session.printer.one(
         shown, clean(f"wrote {path}, {render_size(shown['bytes'])}: {header.problem or 'it is complete'}")
     )
 
 
-def _shown(path: Path, header: "BackupHeader", size_bytes: int) -> Json:
+def _backup_row(path: Path, header: "BackupHeader", size_bytes: int) -> Json:
     import msgspec
 
     found = {"id": str(path), "place": str(path), "bytes": size_bytes, "problem": header.problem or None}
     return {**msgspec.to_builtins(header), **found, "createdTS": header.created, "hostName": header.host}
 
 
-def _look_at(path: Path) -> Json:
+def _inspect_file(path: Path) -> Json:
     from node.capabilities.state_backups.file import BackupError, read_header
 
     try:
         data = path.read_bytes()
-        return _shown(path, read_header(data), len(data))
+        return _backup_row(path, read_header(data), len(data))
     except (BackupError, OSError) as error:
         return {"id": str(path), "place": str(path), "problem": str(error)}
 
@@ -135,14 +135,14 @@ def _moment(at_ms: int | None) -> str | None:
 @command.command("ls", examples=("node backup ls", "node backup ls /mnt/backups"))
 @click.argument("folder", type=click.Path(file_okay=False, exists=True, path_type=Path), required=False)
 @list_options()
-@reach_options()
+@connection_options()
 @pass_session
 def ls(session: ApiSession, folder: Path | None) -> None:
     """List the latest backups that the cluster has made; or check those in FOLDER, which needs no cluster."""
     if folder is None:
         rows = [{"id": each["created"], **each} for each in _cluster(session)["backups"]]
     else:
-        rows = [_look_at(path) for path in sorted(folder.glob("*.backup"))]
+        rows = [_inspect_file(path) for path in sorted(folder.glob("*.backup"))]
     columns = [
         Column("MADE", lambda row: _moment(row.get("createdTS"))),
         Column("HOST", lambda row: row.get("hostName")),
@@ -180,11 +180,11 @@ def _open(file: Path, key_file: Path | None, *, from_stdin: bool) -> "OpenedBack
 @key_option
 @click.option("--open", "opens", is_flag=True, help="Ask for the passphrase.")
 @stdin_option
-@one_options()
+@output_options()
 @pass_session
 def inspect(session: ApiSession, file: Path, key_file: Path | None, opens: bool, from_stdin: bool) -> None:
     """Check a backup against its checksum.  With its key or passphrase, check all of it and show what is in it."""
-    shown = _look_at(file)
+    shown = _inspect_file(file)
     if "cluster" not in shown:
         raise CliError(f"{file} cannot be used", shown["problem"])
     named = {
@@ -212,7 +212,7 @@ def inspect(session: ApiSession, file: Path, key_file: Path | None, opens: bool,
 @click.option("--dry-run", is_flag=True, help="Show what would happen, and change nothing.")
 @click.option("--yes", "-y", is_flag=True, help="Do not ask. Needed without a terminal.")
 @host_options()
-@one_options()
+@output_options()
 @pass_session
 def restore(session: ApiSession, /, file: Path, key_file: Path | None, from_stdin: bool, **flags: Any) -> None:
     """Found the cluster of a backup again on this machine, and start its node.
@@ -228,8 +228,8 @@ def restore(session: ApiSession, /, file: Path, key_file: Path | None, from_stdi
 @command.command("resume", examples=("node backup resume --dry-run", "node backup resume"))
 @click.option("--dry-run", is_flag=True, help="Show what would happen, and change nothing.")
 @click.option("--yes", "-y", is_flag=True, help="Do not ask. Needed without a terminal.")
-@one_options()
-@reach_options()
+@output_options()
+@connection_options()
 @pass_session
 def resume(session: ApiSession, dry_run: bool, yes: bool) -> None:
     """End the pause after a restore: hosts make their containers match the restored state."""

@@ -1,4 +1,4 @@
-"""`stats`: what containers or hosts use: CPU, memory, network and disks, updated each second or shown once."""
+"""`stats`: show the CPU, memory, network and disk usage of containers or hosts, each second or once."""
 
 import contextlib
 import json
@@ -18,7 +18,7 @@ from node.cli.errors import CliError, Interrupted
 from node.cli.finding import all_containers, find_named, replaced_among
 from node.cli.lazy import CliCommand
 from node.cli.names import NamedRow
-from node.cli.options import reach_options
+from node.cli.options import connection_options
 from node.cli.output import UNKNOWN, Column, render_sizes, render_table
 from node.cli.session import ApiSession, pass_session
 
@@ -27,11 +27,11 @@ if TYPE_CHECKING:
 
 Json = dict[str, Any]
 
-DRAW_EVERY = 1.0
-ONCE_WITHIN = 10.0
-"""Seconds for the two looks that a share of a processor needs."""
-SILENT_AFTER = 5.0
-"""Seconds after which what says nothing does not run any more."""
+REDRAW_INTERVAL = 1.0
+NO_STREAM_TIMEOUT = 10.0
+"""Seconds that --no-stream waits for the two samples that a CPU percentage needs."""
+STALE_AFTER = 5.0
+"""Seconds without a sample after which a container or host counts as stopped."""
 
 
 @click.command(
@@ -42,7 +42,7 @@ SILENT_AFTER = 5.0
 @click.argument("names", nargs=-1, required=True, shell_complete=complete_names("container", "service"))
 @click.option("--no-stream", "is_once", is_flag=True, help="Print once and exit.")
 @click.option("--json", "as_json", is_flag=True, help="Print each measurement as one line of JSON.")
-@reach_options()
+@connection_options()
 @pass_session
 def command(session: ApiSession, names: tuple[str, ...], is_once: bool, as_json: bool) -> None:
     """Show what containers use, until Ctrl-C; NAMES are containers and services.
@@ -66,15 +66,17 @@ def command(session: ApiSession, names: tuple[str, ...], is_once: bool, as_json:
 
 @dataclass(slots=True, eq=False)
 class StatsWatch:
-    """The containers or hosts that are watched, and the last two looks at each."""
+    """Streams and prints the stats of containers or hosts, keeping the last two samples of each."""
 
     session: ApiSession
     noun: str
+    """The resource type: "container" or "host"."""
     names: dict[str, str]
+    """The name of each watched resource, by id."""
     sockets: "dict[ClientSocket, str]" = field(default_factory=dict)
     latest: dict[str, Json] = field(default_factory=dict)
     before: dict[str, Json] = field(default_factory=dict)
-    heard_at: dict[str, float] = field(default_factory=dict)
+    sampled_at: dict[str, float] = field(default_factory=dict)
 
     def run(self, sources: Sequence[NamedRow], *, is_once: bool, as_json: bool, link: str = "stats") -> None:
         """Print the stats behind the links of `sources`, once or until Ctrl-C."""
@@ -97,16 +99,16 @@ class StatsWatch:
             raise CliError("there is nothing more to show", "all of them are gone", f"see `node {self.noun} ls`")
 
     def rows(self) -> list[Json]:
-        """Return a row of stats for each that uses anything, or was there at the beginning and never said a word."""
+        """Return a table row for each resource, except those whose last sample is stale."""
         now = time.monotonic()
         return [
-            stats_of(name, self.latest.get(key), self.before.get(key))
+            render_stats_row(name, self.latest.get(key), self.before.get(key))
             for key, name in self.names.items()
-            if now - self.heard_at.get(key, now) < SILENT_AFTER
+            if now - self.sampled_at.get(key, now) < STALE_AFTER
         ]
 
     def _collect(self, timeout: float) -> list[Json]:
-        """Return what comes within a time, noting it."""
+        """Wait up to `timeout` seconds for samples, record them and return them."""
         from node.cli.sockets import SocketEnded
 
         fresh: list[Json] = []
@@ -124,44 +126,44 @@ class StatsWatch:
                 self.names[key] = self._name_of(key)
             if key in self.latest:
                 self.before[key] = self.latest[key]
-            self.latest[key], self.heard_at[key] = row, time.monotonic()
+            self.latest[key], self.sampled_at[key] = row, time.monotonic()
         return fresh
 
     def _name_of(self, key: str) -> str:
-        """Return the name of one that came later."""
+        """Look up the name of a resource that appeared after the watch began."""
         from node.cli.client import ApiFailure
 
         try:
             return str(self.session.client.get(self.session.path(self.noun, key)).get("name") or key)
         except ApiFailure:
-            return key  # It has gone again.
+            return key  # It has been removed already.
 
     def _print_json(self, *, is_once: bool) -> None:
-        give_up_at = time.monotonic() + ONCE_WITHIN
-        expected, told = set(self.names), set[str]()
-        while self.sockets and not (is_once and (told >= expected or time.monotonic() > give_up_at)):
-            for row in self._collect(DRAW_EVERY):
-                if not is_once or row["id"] not in told:
+        give_up_at = time.monotonic() + NO_STREAM_TIMEOUT
+        expected, printed = set(self.names), set[str]()
+        while self.sockets and not (is_once and (printed >= expected or time.monotonic() > give_up_at)):
+            for row in self._collect(REDRAW_INTERVAL):
+                if not is_once or row["id"] not in printed:
                     click.echo(json.dumps({"name": self.names.get(row["id"]), **row}))
-                told.add(row["id"])
+                printed.add(row["id"])
 
     def _draw(self, *, is_once: bool) -> None:
-        titles = stats_of("", None, None)
+        titles = render_stats_row("", None, None)
         columns = [
             Column(title, operator.itemgetter(title), is_wide="%" in title or "DISK" in title) for title in titles
         ]
         width = self.session.printer.width
         is_redrawn = not is_once and sys.stdout.isatty() and self.session.variables.get("TERM") != "dumb"
-        give_up_at = time.monotonic() + ONCE_WITHIN
+        give_up_at = time.monotonic() + NO_STREAM_TIMEOUT
         while self.sockets:
-            draw_at = time.monotonic() + DRAW_EVERY
+            draw_at = time.monotonic() + REDRAW_INTERVAL
             while self.sockets and (left := draw_at - time.monotonic()) > 0:
                 self._collect(left)
             is_whole = self.before.keys() >= self.names.keys()
             if is_once and not is_whole and time.monotonic() < give_up_at:
                 continue
             table = render_table(columns, self.rows(), width=width)
-            # On a terminal each picture takes the place of the one before.
+            # On a terminal each table replaces the previous one.
             click.echo(f"\x1b[H\x1b[J{table}" if is_redrawn else table, nl=not table.endswith("\n"))
             if is_once:
                 return
@@ -172,8 +174,8 @@ def _base_of(row: Mapping[str, Any]) -> str:
     return str(row["links"]["self"]).partition("/v1/")[0]
 
 
-def stats_of(name: str, now: Json | None, before: Json | None) -> dict[str, str]:
-    """Return what people read of the latest look at a container and the one before it."""
+def render_stats_row(name: str, now: Json | None, before: Json | None) -> dict[str, str]:
+    """Return a table row, keyed by column title, from the latest sample `now` and the sample `before` it."""
     row = now or {}
     memory, network = row.get("memory") or {}, row.get("network") or {}
     used, limit = memory.get("usage"), row.get("memLimit")
@@ -181,7 +183,7 @@ def stats_of(name: str, now: Json | None, before: Json | None) -> dict[str, str]
     known = now is not None
     return {
         "NAME": name,
-        "CPU": _share(now, before),
+        "CPU": _cpu_percent(now, before),
         "MEMORY": render_sizes(used, limit) if known else UNKNOWN,
         "MEMORY %": f"{100 * used / limit:.1f}%" if used is not None and limit else UNKNOWN,
         "NET IN / OUT": render_sizes(network.get("rx_bytes"), network.get("tx_bytes")) if known else UNKNOWN,
@@ -193,8 +195,8 @@ def _sum(disks: list[Json], key: str) -> int:
     return sum(int(each.get(key) or 0) for each in disks)
 
 
-def _share(now: Json | None, before: Json | None) -> str:
-    """Return the share of one processor between two looks."""
+def _cpu_percent(now: Json | None, before: Json | None) -> str:
+    """Return the CPU usage between two samples, as a percentage of one core."""
     if now is None or before is None:
         return UNKNOWN
     seconds = (datetime.fromisoformat(now["timestamp"]) - datetime.fromisoformat(before["timestamp"])).total_seconds()

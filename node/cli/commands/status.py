@@ -7,13 +7,13 @@ from typing import Any
 import click
 
 from node.cli.commands.authority import follow_ca
-from node.cli.commands.clusters import describe_spare
+from node.cli.commands.clusters import describe_failure_tolerance
 from node.cli.commands.problems import list_problems, render_problems
 from node.cli.errors import CliError, NoNode
 from node.cli.lazy import CliCommand
-from node.cli.options import one_options, reach_options
+from node.cli.options import connection_options, output_options
 from node.cli.output import Column, clean, paint, pluck, render_moment, render_table
-from node.cli.session import CLUSTER, ApiSession, open_alarms, own_member, pass_session
+from node.cli.session import CLUSTER, ApiSession, open_access_alarms, own_member, pass_session
 from node.config import DATA_DIR, sends_keys_in_clear
 
 Json = dict[str, Any]
@@ -22,13 +22,13 @@ MAX_SHOWN = 10
 
 @click.command("status", cls=CliCommand, examples=("node status", "node status --url http://h2:8080 --json"))
 @click.option("--data-dir", type=click.Path(path_type=Path), default=DATA_DIR, help="Folder of this host's node.")
-@one_options()
-@reach_options()
+@output_options()
+@connection_options()
 @pass_session
 def command(session: ApiSession, data_dir: Path) -> None:
     """Show this node, its cluster and the cluster's members."""
     try:
-        session.client.tells_stale = False  # Said below.
+        session.client.warns_if_stale = False  # The output below already reports staleness.
         cluster = session.client.get(CLUSTER)
     except NoNode:
         raise _not_running(data_dir, str(session.target.socket)) from None
@@ -108,9 +108,9 @@ def _releases(hosts: list[Json]) -> str:
 
 
 def _render_problems(cluster: Json, *, colour: bool) -> list[str]:
-    """Return the first problems, and what is none but has to be known."""
+    """Render the first problems, followed by alarms and advice that are not on the problem list."""
     problems = cluster["problems"]
-    notes = [*open_alarms(cluster), *((cluster.get("authority") or {}).get("advice") or ())]
+    notes = [*open_access_alarms(cluster), *((cluster.get("authority") or {}).get("advice") or ())]
     lines = [f"{'Problems':<12} {len(problems) or 'none'}"]
     lines += render_problems(problems[:MAX_SHOWN], colour=colour)
     lines += ["   `node problems` lists the others"] if len(problems) > MAX_SHOWN else []
@@ -120,13 +120,13 @@ def _render_problems(cluster: Json, *, colour: bool) -> list[str]:
 def _may_fail(cluster: Json) -> str:
     if len(cluster.get("voters") or ()) == 1:
         return "not the leader: changes would wait for it; from three hosts on, any one may fail"
-    return describe_spare(cluster)
+    return describe_failure_tolerance(cluster)
 
 
 def render_status(
     cluster: Json, own: Json, host: Json, environment: Json, *, colour: bool, width: int | None = None
 ) -> str:
-    """Return the status as lines for a person."""
+    """Render the node's status as a summary, the problems and a table of members."""
     members = cluster.get("members") or []
     leader = next((each.get("hostName") for each in members if each["nodeId"] == cluster.get("leader")), None)
     overlay = cluster.get("overlay") or {}
@@ -146,7 +146,8 @@ def render_status(
         "May fail": _may_fail(cluster),
         **({} if cluster.get("backups") is None else {"Backup": _last_backup(cluster["backups"])}),
     }
-    hidden = () if members else ("Environment", "This node", "Address", "Engine")  # From most members.
+    # The API hides these from most environment members.
+    hidden = () if members else ("Environment", "This node", "Address", "Engine")
     lines = [f"{name:<12} {clean(value)}" for name, value in named.items() if name not in hidden]
     lines += _render_problems(cluster, colour=colour)
     columns = [

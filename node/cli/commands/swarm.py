@@ -1,4 +1,4 @@
-"""`swarm`: the Swarm of an environment that has chosen it."""
+"""`swarm`: the command group for environments whose orchestrator is Docker Swarm."""
 
 import click
 

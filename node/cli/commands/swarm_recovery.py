@@ -1,4 +1,4 @@
-"""`swarm recover`: go on with the manager that is left, after showing what is lost by that."""
+"""`swarm recover`: recover a Swarm that has lost quorum from a surviving manager, after showing what will be lost."""
 
 import sys
 from typing import Any
@@ -8,8 +8,8 @@ import click
 from node.cli.client import ApiFailure
 from node.cli.errors import CliError
 from node.cli.lazy import CliCommand
-from node.cli.options import one_options, reach_options
-from node.cli.orchestration import require_choice
+from node.cli.options import connection_options, output_options
+from node.cli.orchestration import require_orchestrator
 from node.cli.output import clean
 from node.cli.session import ApiSession, pass_session
 
@@ -20,15 +20,15 @@ TIMEOUT = 60.0
 @click.option("--yes", "-y", is_flag=True, help="Do not ask.")
 @click.option("--empty", is_flag=True, help="If no manager survives, found a new swarm without any services.")
 @click.option("--dry-run", is_flag=True, help="Only show what would happen.")
-@one_options()
-@reach_options()
+@output_options()
+@connection_options()
 @pass_session
 def recover(session: ApiSession, yes: bool, empty: bool, dry_run: bool) -> None:
     """Give up a majority of the managers that is lost for good, and go on with the best one that is left.
 
     If Corral has lost its own majority, too, run `node recover` first.
     """
-    require_choice(session, "swarm")
+    require_orchestrator(session, "swarm")
     plan = _post(session, "planswarmrecovery", {})
     if dry_run:
         session.printer.one(plan, _describe(plan))

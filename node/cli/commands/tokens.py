@@ -6,7 +6,7 @@ from typing import Any
 import click
 
 from node.cli.lazy import CliGroup
-from node.cli.options import list_options, one_options, reach_options, wait_options
+from node.cli.options import connection_options, list_options, output_options, wait_options
 from node.cli.output import Column, age_column, parse_span
 from node.cli.session import ApiSession, pass_session
 from node.cli.welcome import render_join_line
@@ -50,9 +50,9 @@ def _show(session: ApiSession, made: Json) -> None:
 )
 @_expires
 @_uses
-@one_options()
+@output_options()
 @click.option("--quiet", "-q", is_flag=True, help="Print the token only.")
-@reach_options()
+@connection_options()
 @pass_session
 def create(session: ApiSession, expires: str, uses: int | None, quiet: bool) -> None:
     """Create a join token, and print the command for the new host."""
@@ -67,7 +67,7 @@ def create(session: ApiSession, expires: str, uses: int | None, quiet: bool) -> 
     "ls", examples=("node token ls", "node token ls --env test --filter state=active --format '{{.command}}'")
 )
 @list_options()
-@reach_options()
+@connection_options()
 @pass_session
 def ls(session: ApiSession) -> None:
     """List join tokens.  `--json` has the commands of active ones."""
@@ -85,7 +85,7 @@ def ls(session: ApiSession) -> None:
 @_expires
 @_uses
 @wait_options()
-@reach_options()
+@connection_options()
 @pass_session
 def rotate(session: ApiSession, expires: str, uses: int | None) -> None:
     """Create a new join token, and disable all older ones of the environment."""

@@ -12,29 +12,30 @@ from typing import TYPE_CHECKING
 
 import click
 
-from node.cli.commands.leave import is_stopped
+from node.cli.commands.leave import is_daemon_stopped
 from node.cli.detaching import systemctl
 from node.cli.errors import CliError, say
 from node.cli.hosting import clear_leftovers
 from node.cli.lazy import CliCommand
-from node.cli.options import reach_options
+from node.cli.options import connection_options
 from node.cli.session import ApiSession, pass_session
 from node.config import Folders
 from node.installation import unit
-from node.installation.layout import BIN, find_place, installed_by
+from node.installation.layout import BIN, find_install_dir, installed_by
 
 if TYPE_CHECKING:
     from node.cli.joining.leftovers import Leftovers
 
-OTHERWISE = {
+OTHER_INSTALL_METHODS = {
     "deb": ("a Debian package", "`apt-get purge corral`"),
     "image": ("an image", "`docker rm -f` with its container, and `docker rmi` with the image"),
 }
+"""For installations that this command cannot remove: a description, and how to remove them instead."""
 
 
 @click.command("uninstall", cls=CliCommand, examples=("node uninstall", "node uninstall --yes"))
 @click.option("--yes", "-y", is_flag=True, help="Do not ask.")
-@reach_options()
+@connection_options()
 @pass_session
 def command(session: ApiSession, yes: bool) -> None:
     """Remove Corral from this host, after `node leave`: its service, folders, releases and commands.
@@ -45,7 +46,7 @@ def command(session: ApiSession, yes: bool) -> None:
 
     from node.cli.leaving import remove_orchestrator
 
-    if (way := OTHERWISE.get(installed_by())) is not None:
+    if (way := OTHER_INSTALL_METHODS.get(installed_by())) is not None:
         raise CliError(f"Corral came to this host as {way[0]}", None, f"`node leave`, then {way[1]}")
     if os.geteuid() != 0:
         raise CliError("only root can uninstall Corral", f"started by user {os.geteuid()}", "`sudo node uninstall`")
@@ -63,7 +64,11 @@ def command(session: ApiSession, yes: bool) -> None:
     if is_managed:
         systemctl("disable", "--now", unit.NAME)
         subprocess.run(["systemctl", "reset-failed", unit.NAME], capture_output=True, check=False)
-    rest = "" if find_place() else f"; its program stays: remove {sys.prefix} with what has installed it, such as pipx"
+    rest = (
+        ""
+        if find_install_dir()
+        else f"; its program stays: remove {sys.prefix} with what has installed it, such as pipx"
+    )
     for path in paths:
         _remove(path)
     if is_managed:
@@ -85,16 +90,16 @@ def _refuse_member(folders: Folders, leftovers: "Leftovers | None") -> None:
     identities = [each / "identity" for each in (folders.data, *(leftovers.engine.data_dirs if leftovers else ()))]
     identities += filter(None, [unit.identity_of(unit.UNIT.read_text())] if unit.UNIT.exists() else [])
     why = next((f"its data is in {each.parent}" for each in identities if each.exists()), None)
-    if why is None and not is_stopped(str(folders.api_socket)):
+    if why is None and not is_daemon_stopped(str(folders.api_socket)):
         why = "its node runs"
     if why is not None:
         raise CliError("this host is a member of a cluster; nothing was removed", why, "`node leave` first")
 
 
 def _own_paths(folders: Folders) -> list[Path]:
-    """Return what exists of Corral, its program last."""
+    """Return the existing files and folders of Corral, with the program itself last."""
     paths = [unit.UNIT, Path(f"{unit.UNIT}.d"), folders.data, folders.run]
-    if (place := find_place()) is not None:
+    if (place := find_install_dir()) is not None:
         places = {BIN, *map(Path, os.get_exec_path()), Path(sys.argv[0]).absolute().parent}
         links = {each.resolve() / name for each in places for name in ("corral", "node")}
         paths += [*sorted(each for each in links if place.has(each) and place.path not in each.parents), place.path]
@@ -102,7 +107,7 @@ def _own_paths(folders: Folders) -> list[Path]:
 
 
 def _remove(path: Path) -> None:
-    """A folder that is a mount point stays, empty."""
+    """Delete a file or folder. A mount point is only emptied."""
     if path.is_symlink() or not path.is_dir():
         path.unlink()
         return

@@ -8,17 +8,17 @@ from typing import Any, TypeVar
 import click
 
 from node.cli.commands.launch_history import history, pick_version, versions_of
-from node.cli.commands.pulls import DONE, has_other_build, watch
+from node.cli.commands.pulls import DONE, has_other_build, wait_for_pull
 from node.cli.completing import complete_names
-from node.cli.confirming import abandon_option, confirm, name_left_data, yes_option
+from node.cli.confirming import abandon_option, confirm, warn_of_anonymous_volumes, yes_option
 from node.cli.errors import CliError
 from node.cli.inputs import launch_config, launch_options
 from node.cli.lazy import CliCommand
 from node.cli.names import NamedRow
-from node.cli.options import reach_options, wait_options
+from node.cli.options import connection_options, wait_options
 from node.cli.output import clean, message_of, parse_span, short_digest
 from node.cli.session import ApiSession, pass_session
-from node.cli.waiting import Goal, is_taken_back, outcome, wait_for
+from node.cli.waiting import Goal, is_rolled_back, outcome_verb, wait_for
 
 Json = dict[str, Any]
 F = TypeVar("F", bound=Callable[..., Any])
@@ -29,8 +29,8 @@ _MERGED = ("environment", "labels")
 """Fields in which an upgrade changes the named entries and keeps the others."""
 
 
-def pace_options(func: F) -> F:
-    """How fast containers are replaced or restarted."""
+def batch_options(func: F) -> F:
+    """Add --batch-size and --interval, which set how fast containers are replaced or restarted."""
     size = click.option(
         "--batch-size", type=click.IntRange(min=1), default=1, show_default=True, help="Containers at a time."
     )
@@ -46,15 +46,17 @@ _IN_WORDS = {
     "cancelupgrade": "cancel the upgrade of",
     "continueupgrade": "continue the upgrade of",
 }
-_UNFINISHED = {
+_UNFINISHED_HINTS = {
     "upgrading": "`node {1} rollback {0}` takes that upgrade back, `node {1} cancel {0}` stops it half way",
     "upgraded": "`node {1} finish {0}` removes the old containers, `node {1} rollback {0}` brings them back",
     "canceled-upgrade": "`node {1} continue {0}`, `node {1} rollback {0}` or `node {1} finish {0}`",
 }
-"""What is possible while a service has containers of two kinds."""
+"""The commands to suggest in each state of an unfinished upgrade."""
 
 
-def act(session: ApiSession, found: NamedRow, action: str, body: Json | None = None, noun: str = "service") -> None:
+def call_action(
+    session: ApiSession, found: NamedRow, action: str, body: Json | None = None, noun: str = "service"
+) -> None:
     """Call an action of a service or a stack; if its state does not allow it, say what is possible instead."""
     from node.cli.client import ApiFailure
 
@@ -64,7 +66,10 @@ def act(session: ApiSession, found: NamedRow, action: str, body: Json | None = N
         if failure.status != CONFLICT or action in (found.row.get("actions") or {}):
             raise
         name, state = found.names[0], found.row["state"]
-        why, try_ = f"it is {state}", _UNFINISHED.get(state, "see `node service ls`, and try again when it is active")
+        why, try_ = (
+            f"it is {state}",
+            _UNFINISHED_HINTS.get(state, "see `node service ls`, and try again when it is active"),
+        )
         if state == "active":
             service = name if noun == "service" else f"{name}/SERVICE"
             why = "it is active, and no upgrade is under way"
@@ -79,7 +84,7 @@ def changed_launch(old: Json, changes: Json) -> Json:
 
 
 class _UpgradeCommand(CliCommand):
-    """IMAGE is optional, so click would take the first word after `--` for it."""
+    """A command that keeps click from taking the first word after `--` as the optional IMAGE."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         end = args.index("--") if "--" in args else len(args)
@@ -102,7 +107,7 @@ class _UpgradeCommand(CliCommand):
 )
 @click.argument("service", shell_complete=complete_names("service"))
 @click.argument("image", required=False)
-@pace_options
+@batch_options
 @click.option(
     "--start-first",
     is_flag=True,
@@ -125,7 +130,7 @@ class _UpgradeCommand(CliCommand):
 @abandon_option
 @launch_options(starts=False)
 @wait_options()
-@reach_options(env=False)
+@connection_options(env=False)
 @pass_session
 def upgrade(
     session: ApiSession,
@@ -160,36 +165,38 @@ def upgrade(
         "startFirst": start_first,
         "abandonData": abandon_data,
     }
-    # Sidekicks keep theirs in any case.
+    # Sidekicks keep their digests in any case.
     strategy |= {} if image else {"digestsOfVersion": found.row.get("launchVersion")}
     if rollback_after is not None:
         strategy["rollbackAfterMillis"] = round(rollback_after * 1000)
     if monitor:
         strategy["monitorMillis"] = round(monitor * 1000)
     name = found.names[0]
-    act(session, found, "upgrade", {"inServiceStrategy": strategy})
+    call_action(session, found, "upgrade", {"inServiceStrategy": strategy})
     if start_first:
         _tell_if_old_stops_first(session, found)
-    wait_for(session, [replace_fields(_goal(found), undoes_itself=rollback_after is not None)])
+    wait_for(session, [replace_fields(_goal(found), auto_rollback=rollback_after is not None)])
     if session.settings.wait:
         fail_if_rolled_back(session, found)
     if finish and session.settings.wait:
-        act(session, found, "finishupgrade")
+        call_action(session, found, "finishupgrade")
         wait_for(session, [_goal(found)])
     else:
-        _name_next_steps(session, name)
-    session.printer.one(found.row, f"{outcome(session, 'upgraded')} {name}")
+        _print_next_steps(session, name)
+    session.printer.one(found.row, f"{outcome_verb(session, 'upgraded')} {name}")
 
 
 def _require_new_build(session: ApiSession, service: Json, image: str | None) -> None:
-    """Raise UsageError unless the service's image stands for another build by now."""
+    """Raise UsageError unless the service's image tag now resolves to a different digest."""
     from node.cli.client import ApiFailure
 
     runs = (service.get("imageDigests") or {}).get(image)
     if runs is None:
         raise click.UsageError("nothing to change: give an image, or an option such as --env")
     try:
-        task = watch(session, session.client.post(f"{session.scope}/pulltasks", {"image": image, "mode": "cached"}))
+        task = wait_for_pull(
+            session, session.client.post(f"{session.scope}/pulltasks", {"image": image, "mode": "cached"})
+        )
     except ApiFailure as failure:
         if failure.status == FORBIDDEN:  # A privileged service has the same image; the upgrade finds the build itself.
             return
@@ -208,13 +215,13 @@ def _tell_if_old_stops_first(session: ApiSession, found: NamedRow) -> None:
 
 def fail_if_rolled_back(session: ApiSession, found: NamedRow) -> None:
     row = session.client.get(session.path("service", found.id))
-    if is_taken_back(row):
+    if is_rolled_back(row):
         name = found.names[0]
-        try_ = f"`node service history {name}` shows what was tried; mend it and upgrade again"
+        try_ = f"`node service history {name}` shows what was tried; fix it and upgrade again"
         raise CliError(f"{name} runs its old containers again", message_of(row) or "the upgrade was rolled back", try_)
 
 
-def _name_next_steps(session: ApiSession, name: str) -> None:
+def _print_next_steps(session: ApiSession, name: str) -> None:
     if session.settings.wait:
         session.note(f"next: `node service finish {name}` removes the old containers")
         session.note(f"  or: `node service rollback {name}` brings them back")
@@ -237,9 +244,9 @@ def _name_next_steps(session: ApiSession, name: str) -> None:
 )
 @abandon_option
 @click.option("--cleanup", is_flag=True, help="Remove OLD when NEW has taken over.")
-@pace_options
+@batch_options
 @wait_options()
-@reach_options()
+@connection_options()
 @pass_session
 def replace(
     session: ApiSession,
@@ -260,7 +267,7 @@ def replace(
     if cleanup and not session.settings.wait:
         raise click.UsageError("--cleanup has to wait until NEW has taken over: leave out --no-wait")
     found, successor = session.find("service", old), session.find("service", new)
-    name_left_data(session, [found.row])
+    warn_of_anonymous_volumes(session, [found.row])
     if found.row.get("anonymousVolumes") and not abandon_data:
         try_ = f"`node service upgrade {found.names[0]}` hands the data on; or add --abandon-data"
         raise CliError(f"{successor.names[0]} would start without the data of {found.names[0]}", None, try_)
@@ -271,7 +278,7 @@ def replace(
         "batchSize": batch_size,
         "intervalMillis": round(interval * 1000),
     }
-    act(session, found, "upgrade", {"toServiceStrategy": strategy})
+    call_action(session, found, "upgrade", {"toServiceStrategy": strategy})
     wait_for(session, [_goal(found), _goal(successor)])
     if cleanup:
         _remove_replaced(session, found)
@@ -279,7 +286,7 @@ def replace(
         name = found.names[0]
         session.note(f"next: `node service finish {name}`, then `node service rm {name}` removes the old service")
         session.note(f"  or: `node service rollback {name}` goes back to it")
-    session.printer.one(found.row, f"{successor.names[0]} {outcome(session, 'has replaced')} {found.names[0]}")
+    session.printer.one(found.row, f"{successor.names[0]} {outcome_verb(session, 'has replaced')} {found.names[0]}")
 
 
 def _remove_replaced(session: ApiSession, found: NamedRow) -> None:
@@ -300,19 +307,19 @@ def _remove_replaced(session: ApiSession, found: NamedRow) -> None:
     examples=("node service restart web/nginx", "node service restart web/nginx --batch-size 5 --interval 10"),
 )
 @click.argument("services", nargs=-1, required=True, shell_complete=complete_names("service"))
-@pace_options
+@batch_options
 @wait_options()
-@reach_options()
+@connection_options()
 @pass_session
 def restart(session: ApiSession, services: Sequence[str], batch_size: int, interval: float) -> None:
     """Restart the containers of services, batch by batch."""
     found = [session.find("service", each) for each in services]
     strategy = {"batchSize": batch_size, "intervalMillis": round(interval * 1000)}
     for each in found:
-        act(session, each, "restart", {"rollingRestartStrategy": strategy})
+        call_action(session, each, "restart", {"rollingRestartStrategy": strategy})
     wait_for(session, [_goal(each) for each in found])
     for each in found:
-        session.printer.one(each.row, f"{outcome(session, 'restarted')} {each.names[0]}")
+        session.printer.one(each.row, f"{outcome_verb(session, 'restarted')} {each.names[0]}")
 
 
 def _goal(found: NamedRow) -> Goal:
@@ -333,20 +340,20 @@ _STEPS = {
     "cancel": ("cancelupgrade", "canceled the upgrade of", "Cancel running upgrades{}: replace no more containers."),
     "continue": ("continueupgrade", "upgraded", "Continue canceled upgrades{}."),
 }
-"""Command → the API's action, what is said in the end, and the help."""
+"""For each command: the API action, the success message and the help text."""
 
 
-def take_step(session: ApiSession, noun: str, name: str, names: Sequence[str], *, yes: bool) -> None:
-    """Take the next step of upgrades, and wait for it."""
+def run_upgrade_step(session: ApiSession, noun: str, name: str, names: Sequence[str], *, yes: bool) -> None:
+    """Run the step `name` (finish, rollback, cancel or continue) on the services or stacks `names`, and wait."""
     action, done, _ = _STEPS[name]
     found = session.find_all(noun, names, **({} if noun == "service" else {"include": "services"}))
     confirm(session, "changes the upgrade of", noun, found, names, yes=yes, only_short=True)
     for each in found:
-        act(session, each, action, noun=noun)
+        call_action(session, each, action, noun=noun)
     goals = (goal for each in found for goal in _goals_of(noun, each))
     wait_for(session, [replace_fields(goal, may_be_unhealthy=True) for goal in goals])
     for each in found:
-        session.printer.one(each.row, f"{outcome(session, done)} {each.names[0]}")
+        session.printer.one(each.row, f"{outcome_verb(session, done)} {each.names[0]}")
 
 
 def _step(noun: str, name: str) -> click.Command:
@@ -360,10 +367,10 @@ def _step(noun: str, name: str) -> click.Command:
     @click.argument("names", metavar=f"{noun.upper()}...", nargs=-1, required=True, shell_complete=complete_names(noun))
     @yes_option()
     @wait_options()
-    @reach_options()
+    @connection_options()
     @pass_session
     def command(session: ApiSession, names: Sequence[str], yes: bool) -> None:
-        take_step(session, noun, name, names, yes=yes)
+        run_upgrade_step(session, noun, name, names, yes=yes)
 
     return command
 
@@ -385,7 +392,7 @@ def _step(noun: str, name: str) -> click.Command:
 @abandon_option
 @yes_option()
 @wait_options()
-@reach_options()
+@connection_options()
 @pass_session
 def rollback(
     session: ApiSession,
@@ -403,7 +410,7 @@ def rollback(
     if number is None:
         if batch_size is not None or interval is not None:
             raise click.UsageError("--batch-size and --interval need --to: the upgrade that is rolled back has its own")
-        take_step(session, "service", "rollback", services, yes=yes)
+        run_upgrade_step(session, "service", "rollback", services, yes=yes)
         return
     if len(services) > 1:
         raise click.UsageError("--to takes one service: each has its own versions")
@@ -417,7 +424,7 @@ def rollback(
     has_same_builds = undone.get("previousImageDigests") == version.get("imageDigests")
     previous = {key: value for key, value in (undone.get("previousLaunchConfig") or {}).items() if key != "version"}
     if previous == launch and has_same_builds:
-        take_step(session, "service", "rollback", services, yes=True)  # Its containers are still there.
+        run_upgrade_step(session, "service", "rollback", services, yes=True)  # Its containers are still there.
         return
     strategy = {
         "launchConfig": launch,
@@ -427,10 +434,10 @@ def rollback(
         "batchSize": batch_size or 1,
         "intervalMillis": round((interval or 2.0) * 1000),
     }
-    act(session, found, "upgrade", {"inServiceStrategy": strategy})
+    call_action(session, found, "upgrade", {"inServiceStrategy": strategy})
     wait_for(session, [_goal(found)])
-    _name_next_steps(session, name)
-    session.printer.one(found.row, f"{outcome(session, 'upgraded')} {name} to version {number}")
+    _print_next_steps(session, name)
+    session.printer.one(found.row, f"{outcome_verb(session, 'upgraded')} {name} to version {number}")
 
 
 COMMANDS = (
@@ -443,4 +450,4 @@ COMMANDS = (
     _step("service", "continue"),
     history,
 )
-FOR_STACKS = tuple(_step("stack", name) for name in _STEPS)
+STACK_COMMANDS = tuple(_step("stack", name) for name in _STEPS)

@@ -7,7 +7,7 @@ import click
 
 from node.cli.errors import CliError
 from node.cli.lazy import CliCommand
-from node.cli.options import one_options, reach_options
+from node.cli.options import connection_options, output_options
 from node.cli.output import Column, render_table
 from node.cli.session import CLUSTER, ApiSession, pass_session
 from node.config import VERSION
@@ -16,9 +16,9 @@ Json = dict[str, Any]
 
 
 @click.command("version", cls=CliCommand, examples=("node version", "node version --json"))
-@click.option("--client", "only_client", is_flag=True, help="Of this program only.")
-@one_options()
-@reach_options()
+@click.option("--client", "only_client", is_flag=True, help="Show only this program's version.")
+@output_options()
+@connection_options()
 @pass_session
 def command(session: ApiSession, only_client: bool) -> None:
     """Show the version of this program and of every node."""

@@ -1,4 +1,7 @@
-"""`volume backup`, `snapshots`, `restore`, `rescue` and `tasks`.  Hosts do the work, so these may end at any time."""
+"""`volume backup`, `snapshots`, `restore`, `rescue` and `tasks`: back up and restore volumes with restic.
+
+Hosts run the tasks, so these commands can be interrupted at any time.
+"""
 
 import math
 import time
@@ -11,7 +14,7 @@ from node.cli.commands.volume_repository import find_repository, snapshots_in
 from node.cli.errors import CliError
 from node.cli.following import PollResult, follow
 from node.cli.lazy import CliCommand
-from node.cli.options import follow_options, list_options, one_options, reach_options
+from node.cli.options import connection_options, follow_options, list_options, output_options
 from node.cli.output import Column, age_column, clean, message_of, render_moment
 from node.cli.session import ApiSession, pass_session
 
@@ -20,7 +23,7 @@ _yes = click.option("--yes", "-y", is_flag=True, help="Do not ask.")
 _dry_run = click.option("--dry-run", is_flag=True, help="Only show what would be done.")
 
 
-def _known(session: ApiSession, repository: Json) -> list[Json]:
+def _list_volumes(session: ApiSession, repository: Json) -> list[Json]:
     return list(session.act("repository", repository["id"], "volumes")["volumes"])
 
 
@@ -30,31 +33,36 @@ def _matching(known: Sequence[Json], text: str) -> list[Json]:
     return named or [each for each in known if text in each["users"]]
 
 
-def _none_such(text: str, known: Sequence[Json]) -> CliError:
+def _not_found_error(text: str, known: Sequence[Json]) -> CliError:
     some = ", ".join(sorted({each["volume"] for each in known})[:10]) or "none"
     return CliError(
         f"no volume, folder or service with data is called {clean(text[:100])!r}", f"there are: {clean(some)}"
     )
 
 
-def _taken(snapshot: Json) -> str:
+def _describe_snapshot(snapshot: Json) -> str:
     return f"snapshot {snapshot['id'][:8]} of {render_moment(snapshot['time'] / 1000, time.time())}"
 
 
 def _latest(snapshots: Sequence[Json], known: Sequence[Json], volume: Json, environment: str) -> Json | None:
-    """Prefer those of this environment.  Where several hosts have a volume of this name, each has its own."""
+    """Return a volume's latest snapshot, preferring those of this environment.
+
+    If several hosts have a volume of this name, only snapshots from the same host count.
+    """
     title, host = volume["volume"], volume["host"]
     is_per_host = sum(each["volume"] == title for each in known) > 1
     own = [each for each in snapshots if each["volume"] == title and (each["host"] == host or not is_per_host)]
     return max(own, key=lambda each: (each["environment"] == environment, each["time"]), default=None)
 
 
-def rescued_from(snapshots: Sequence[Json], known: Sequence[Json], volume: Json, environment: str) -> Json | None:
-    """Return the last backup of a volume.  One of that name in another environment is other data."""
+def pick_rescue_snapshot(
+    snapshots: Sequence[Json], known: Sequence[Json], volume: Json, environment: str
+) -> Json | None:
+    """Return a volume's latest snapshot in this environment; the same name in another environment is other data."""
     return _latest([each for each in snapshots if each["environment"] == environment], known, volume, environment)
 
 
-def _carry_out(session: ApiSession, bodies: Sequence[Json]) -> None:
+def _run_tasks(session: ApiSession, bodies: Sequence[Json]) -> None:
     """Create the tasks, and follow them to their end."""
     rows = [session.client.post(session.path("task"), body) for body in bodies]
 
@@ -65,10 +73,10 @@ def _carry_out(session: ApiSession, bodies: Sequence[Json]) -> None:
 
     advice = f"see `node volume tasks`; `node volume cancel {' '.join(row['id'] for row in rows)}` ends it"
     follow(session, poll, f"the {bodies[0]['operation']}", advice, default_timeout=math.inf)
-    said = [clean(line) for row in rows for line in (message_of(row) or f"{row['id']} has begun").split("; ")]
+    messages = [clean(line) for row in rows for line in (message_of(row) or f"{row['id']} has begun").split("; ")]
     if failed := [row for row in rows if row["state"] == "error"]:
-        raise CliError(f"the {failed[0]['operation']} has failed", "; ".join(said), "see `node volume tasks`")
-    session.printer.one({"tasks": rows}, "\n".join(said))
+        raise CliError(f"the {failed[0]['operation']} has failed", "; ".join(messages), "see `node volume tasks`")
+    session.printer.one({"tasks": rows}, "\n".join(messages))
 
 
 @click.command(
@@ -80,31 +88,31 @@ def _carry_out(session: ApiSession, bodies: Sequence[Json]) -> None:
     ),
 )
 @click.argument("volumes", nargs=-1, required=True)
-@click.option("--mode", type=click.Choice(["live", "paused", "stopped"]), help="Of its containers meanwhile.")
+@click.option("--mode", type=click.Choice(["live", "paused", "stopped"]), help="Container state meanwhile.")
 @click.option("--command", help="Runs first, with `sh -c` in a container that has the volume.")
 @follow_options(math.inf)
-@one_options()
-@reach_options()
+@output_options()
+@connection_options()
 @pass_session
 def backup(session: ApiSession, volumes: tuple[str, ...], mode: str | None, command: str | None) -> None:
     """Back up volumes or folders of hosts, or all the data of a service (STACK/NAME) or a container.
 
     Without the options the labels corral.backup.mode and corral.backup.command count; without those it is live.
     """
-    known, by_host = _known(session, find_repository(session)), dict[str, list[str]]()
+    known, by_host = _list_volumes(session, find_repository(session)), dict[str, list[str]]()
     for text in volumes:
         if not (found := _matching(known, text)):
-            raise _none_such(text, known)
+            raise _not_found_error(text, known)
         for each in found:
             by_host.setdefault(each["hostId"], []).append(each["volume"])
     how = {"operation": "backup", "mode": mode, "command": command}
-    _carry_out(session, [{**how, "hostId": key, "volumes": own} for key, own in by_host.items()])
+    _run_tasks(session, [{**how, "hostId": key, "volumes": own} for key, own in by_host.items()])
 
 
 @click.command("snapshots", cls=CliCommand, examples=("node volume snapshots", "node volume snapshots shop_db"))
 @click.argument("volume", required=False)
 @list_options()
-@reach_options()
+@connection_options()
 @pass_session
 def snapshots(session: ApiSession, volume: str | None) -> None:
     """List the backups in the repository, the newest first; also those of other clusters."""
@@ -128,7 +136,7 @@ def _target(session: ApiSession, known: Sequence[Json], text: str, host: str | N
     if found:
         return found[0]
     if row is None:
-        error = _none_such(text, known)
+        error = _not_found_error(text, known)
         error.try_ = "to make a new one, add --host"
         raise error
     return {"volume": text, "hostId": row["id"], "host": row.get("name") or row["hostname"], "users": []}
@@ -145,8 +153,8 @@ def _target(session: ApiSession, known: Sequence[Json], text: str, host: str | N
 @_dry_run
 @_yes
 @follow_options(math.inf)
-@one_options()
-@reach_options()
+@output_options()
+@connection_options()
 @pass_session
 def restore(session: ApiSession, volume: str, snapshot: str | None, host: str | None, dry_run: bool, yes: bool) -> None:
     """Replace the files of a volume or a folder by those of a backup. What it has now is kept under another name.
@@ -154,7 +162,7 @@ def restore(session: ApiSession, volume: str, snapshot: str | None, host: str | 
     Its containers run while the files are fetched, and restart with them.  After a failure they have the old ones.
     """
     repository = find_repository(session)
-    known = _known(session, repository)
+    known = _list_volumes(session, repository)
     target = _target(session, known, volume, host)
     title, listed = target["volume"], snapshots_in(session, repository, None if snapshot else target["volume"])
     if snapshot:
@@ -165,17 +173,18 @@ def restore(session: ApiSession, volume: str, snapshot: str | None, host: str | 
     if chosen is None:
         raise CliError(f"there is no such backup of {clean(title)}", None, "see `node volume snapshots`")
     lines = [
-        f"{title} on {target['host']} gets the files of {chosen['volume']} from {chosen['host']}, {_taken(chosen)}"
+        f"{title} on {target['host']} gets the files of {chosen['volume']} from {chosen['host']}, "
+        f"{_describe_snapshot(chosen)}"
     ]
     lines += ["That is of ANOTHER environment"] if chosen["environment"] != session.environment["uuid"] else []
     lines += [f"What it has now is kept as {target.get('name', title)}.before-…"]
     lines += [f"These restart: {', '.join(target['users'])}"] if target["users"] else []
     body = {"operation": "restore", "hostId": target["hostId"], "volumes": [title], "snapshots": {title: chosen["id"]}}
-    if _is_agreed(session, lines, body, dry_run=dry_run, yes=yes):
-        _carry_out(session, [body])
+    if _confirm_plan(session, lines, body, dry_run=dry_run, yes=yes):
+        _run_tasks(session, [body])
 
 
-def _is_agreed(session: ApiSession, lines: Sequence[str], body: Json, *, dry_run: bool, yes: bool) -> bool:
+def _confirm_plan(session: ApiSession, lines: Sequence[str], body: Json, *, dry_run: bool, yes: bool) -> bool:
     text = "\n".join(map(clean, lines))
     if dry_run:
         session.printer.one(body, text)
@@ -194,39 +203,41 @@ def _is_agreed(session: ApiSession, lines: Sequence[str], body: Json, *, dry_run
 @_dry_run
 @_yes
 @follow_options(math.inf)
-@one_options()
-@reach_options()
+@output_options()
+@connection_options()
 @pass_session
 def rescue(session: ApiSession, host: str, to: str, lose_data: bool, dry_run: bool, yes: bool) -> None:
     """HOST is dead for good: restore its data on another host from the last backups, and remove it.
 
     Its services then start there.  What they wrote after these backups is lost.  Should HOST come back, it is refused.
     """
-    repository, dead, heir = find_repository(session), session.find("host", host), session.find("host", to)
-    known, listed = _known(session, repository), snapshots_in(session, repository)
-    taken = {each["volume"] for each in known if each["hostId"] == heir.id}
+    repository, dead, target = find_repository(session), session.find("host", host), session.find("host", to)
+    known, listed = _list_volumes(session, repository), snapshots_in(session, repository)
+    taken = {each["volume"] for each in known if each["hostId"] == target.id}
     chosen, lines, lost = {}, [], []
     for each in (each for each in known if each["hostId"] == dead.id and not each["isShared"]):
         title = each["volume"]
-        if title not in taken and (latest := rescued_from(listed, known, each, session.environment["uuid"])):
+        if title not in taken and (latest := pick_rescue_snapshot(listed, known, each, session.environment["uuid"])):
             chosen[title] = latest["id"]
-            lines.append(f"{title} comes to {heir.names[0]} from {_taken(latest)}; what was written since is lost")
+            lines.append(
+                f"{title} comes to {target.names[0]} from {_describe_snapshot(latest)}; what was written since is lost"
+            )
         else:
-            lost.append(f"{title} ({f'{heir.names[0]} has its own' if title in taken else 'no backup'})")
+            lost.append(f"{title} ({f'{target.names[0]} has its own' if title in taken else 'no backup'})")
     if not chosen or (lost and not lose_data):
         way = "add --lose-data to give that up" if chosen else "`node host rm --lose-data` gives its data up"
         raise CliError(f"not all data of {clean(dead.names[0])} can be restored", clean(", ".join(lost)) or None, way)
     lines += [f"This is given up, and its services start empty: {', '.join(lost)}"] if lost else []
     lines += [f"Then {dead.names[0]} is removed from the cluster, with its stand-alone containers"]
-    body = {"operation": "restore", "hostId": heir.id, "deadHostId": dead.id, "loseData": lose_data}
+    body = {"operation": "restore", "hostId": target.id, "deadHostId": dead.id, "loseData": lose_data}
     body |= {"volumes": list(chosen), "snapshots": chosen}
-    if _is_agreed(session, lines, body, dry_run=dry_run, yes=yes):
-        _carry_out(session, [body])
+    if _confirm_plan(session, lines, body, dry_run=dry_run, yes=yes):
+        _run_tasks(session, [body])
 
 
 @click.command("tasks", cls=CliCommand, examples=("node volume tasks", "node volume tasks --filter state=error"))
 @list_options()
-@reach_options()
+@connection_options()
 @pass_session
 def tasks(session: ApiSession) -> None:
     """List the backups and restores that are under way, and the last ones of each volume."""
@@ -245,8 +256,8 @@ def tasks(session: ApiSession) -> None:
 
 @click.command("cancel", cls=CliCommand, examples=("node volume cancel 1vt7", "node volume cancel 1vt7 1vt8"))
 @click.argument("ids", nargs=-1, required=True)
-@one_options()
-@reach_options()
+@output_options()
+@connection_options()
 @pass_session
 def cancel(session: ApiSession, ids: tuple[str, ...]) -> None:
     """End backups or restores, by their ids in `node volume tasks`. The data stays as it is."""

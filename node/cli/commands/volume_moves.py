@@ -1,4 +1,7 @@
-"""`volume move`, `volume moves` and the data of `host drain`: show the plan, ask, and follow what the hosts do."""
+"""`volume move` and `volume moves`: plan, confirm and follow the migration of volumes between hosts.
+
+`host drain --with-data` uses the same functions.
+"""
 
 import math
 from collections.abc import Mapping, Sequence
@@ -9,11 +12,11 @@ import click
 from node.cli.errors import CliError
 from node.cli.following import PollResult, follow
 from node.cli.lazy import CliCommand
-from node.cli.options import list_options, reach_options, wait_options
+from node.cli.options import connection_options, list_options, wait_options
 from node.cli.output import Column, clean, render_size
 from node.cli.progress import Transfer
 from node.cli.session import ApiSession, pass_session
-from node.cli.volume_names import find_current
+from node.cli.volume_names import find_movable_volume
 
 Json = dict[str, Any]
 STEPS = {
@@ -25,8 +28,8 @@ STEPS = {
 DOWNTIME = "They stop for a few seconds, and for as long as it takes to read the files that change during the copy."
 
 
-def _named(move: Json) -> str:
-    """An anonymous volume has 64 digits."""
+def _volume_names(move: Json) -> str:
+    """Return the names of a move's volumes, shortening the 64-digit names of anonymous ones."""
     return clean(", ".join(name[:12] if len(name) == 64 else name for name in move["volumes"]))
 
 
@@ -39,7 +42,7 @@ def _all_moves(session: ApiSession) -> list[Json]:
     return [{"id": each["uuid"], "hostId": row["id"], **each} for row in hosts for each in row["volumeMoves"]]
 
 
-def _is_open(move: Json) -> bool:
+def _is_in_progress(move: Json) -> bool:
     return move["step"] not in ("done", "failed")
 
 
@@ -47,15 +50,17 @@ def _describe(move: Json) -> str:
     return f"failed: {clean(move['error'])}" if move["step"] == "failed" else STEPS[move["step"]]
 
 
-def plan_moves(session: ApiSession, host_id: str, asked: Mapping[str, Any]) -> list[Json]:
-    """Return the moves from a host, each with its size and with what the target has of the same names.
+def plan_moves(session: ApiSession, host_id: str, request: Mapping[str, Any]) -> list[Json]:
+    """Fetch the planned moves from a host, each with its size and the volumes it would overwrite on the target.
 
-    One that is under way has its `uuid`.
+    Only a move that is already in progress has a `uuid`.
     """
     disks = {(row["hostId"], row["externalId"]): row for row in session.list("volume")}
-    begun = {(*each["volumes"],): each for each in _all_moves(session) if each["hostId"] == host_id and _is_open(each)}
+    begun = {
+        (*each["volumes"],): each for each in _all_moves(session) if each["hostId"] == host_id and _is_in_progress(each)
+    }
     found = []
-    for move in session.act("host", host_id, "planvolumemoves", asked)["moves"]:
+    for move in session.act("host", host_id, "planvolumemoves", request)["moves"]:
         sizes: list[Any] = [disks.get((host_id, name), {}).get("sizeBytes") for name in move["volumes"]]
         taken = [name for name in move["volumes"] if (move["toHostId"], name) in disks]
         more = {"hostId": host_id, "sizeBytes": None if None in sizes else sum(sizes), "overwrites": taken}
@@ -70,10 +75,10 @@ def show_plan(session: ApiSession, moves: Sequence[Json]) -> None:
     names = _host_names(session)
     for move in moves:
         if move["why"]:
-            session.note(f"{_named(move)} stays on {names[move['hostId']]}: {clean(move['why'])}")
+            session.note(f"{_volume_names(move)} stays on {names[move['hostId']]}: {clean(move['why'])}")
             continue
         size, target = render_size(move["sizeBytes"]) or "size unknown", names[move["toHostId"]]
-        session.note(f"{_named(move)} ({size}) moves from {names[move['hostId']]} to {target}")
+        session.note(f"{_volume_names(move)} ({size}) moves from {names[move['hostId']]} to {target}")
         if move["containers"]:
             session.note(f"  with {clean(', '.join(move['containers']))}")
         for name in move["overwrites"]:
@@ -83,20 +88,20 @@ def show_plan(session: ApiSession, moves: Sequence[Json]) -> None:
 
 
 def confirm_moves(session: ApiSession, moves: Sequence[Json], *, overwrite: bool, yes: bool) -> None:
-    """Ask, unless all of them are under way."""
+    """Ask for confirmation unless all moves have already started. Raise CliError if one needs --overwrite."""
     if not overwrite and any(move["overwrites"] for move in moves):
         raise CliError("nothing was done", "the target has a volume of the same name", "--overwrite deletes that")
     if any("uuid" not in move for move in moves):
         session.confirm(f"Move the data{session.where}?", yes=yes)
 
 
-def make_moves(session: ApiSession, moves: Sequence[Json], *, overwrite: bool) -> list[Json]:
-    """Begin the moves, and return them when they are over."""
+def run_moves(session: ApiSession, moves: Sequence[Json], *, overwrite: bool) -> list[Json]:
+    """Start the moves that have not started yet, wait for all of them, and return their final rows."""
     uuids = []
     for move in moves:
         if "uuid" not in move:
-            asked = {"volumes": move["volumes"], "hostId": move["toHostId"], "overwrite": overwrite}
-            begun = session.act("host", move["hostId"], "movevolumes", asked)["volumeMoves"]
+            request = {"volumes": move["volumes"], "hostId": move["toHostId"], "overwrite": overwrite}
+            begun = session.act("host", move["hostId"], "movevolumes", request)["volumeMoves"]
             move = [each for each in begun if each["volumes"] == move["volumes"]][-1]
         uuids.append(move["uuid"])
     return _follow(session, {uuid: move["sizeBytes"] for uuid, move in zip(uuids, moves, strict=True)})
@@ -107,26 +112,28 @@ def _follow(session: ApiSession, sizes: Mapping[str, int | None]) -> list[Json]:
 
     def poll() -> PollResult[list[Json]]:
         rows = [each for each in _all_moves(session) if each["uuid"] in sizes]
-        lines = [Transfer(f"{_named(row)}: {_describe(row)}", row["sentBytes"], sizes[row["uuid"]]) for row in rows]
-        return PollResult(rows, not any(map(_is_open, rows)), lines)
+        lines = [
+            Transfer(f"{_volume_names(row)}: {_describe(row)}", row["sentBytes"], sizes[row["uuid"]]) for row in rows
+        ]
+        return PollResult(rows, not any(map(_is_in_progress, rows)), lines)
 
     advice = "`node volume moves` shows how far it is; `node volume move VOLUME --cancel` calls it off"
     rows = follow(session, poll, "the move", advice, default_timeout=math.inf)
     if failed := next((each for each in rows if each["step"] == "failed"), None):
         try_ = "the containers run where they were: remove the cause, and run this again"
-        raise CliError(f"{_named(failed)} has not moved", clean(failed["error"]), try_)
+        raise CliError(f"{_volume_names(failed)} has not moved", clean(failed["error"]), try_)
     if len(rows) < len(sizes):
         raise CliError("the host of the volumes was removed during the move", None, "see `node volume ls`")
     return rows
 
 
-PLAN_COLUMNS = (Column("VOLUMES", _named), Column("SIZE", lambda row: render_size(row["sizeBytes"])))
+PLAN_COLUMNS = (Column("VOLUMES", _volume_names), Column("SIZE", lambda row: render_size(row["sizeBytes"])))
 
 
 def _columns(session: ApiSession) -> list[Column]:
     names = _host_names(session)
     return [
-        Column("VOLUMES", _named),
+        Column("VOLUMES", _volume_names),
         Column("FROM", lambda row: names.get(row["hostId"], row["hostId"])),
         Column("TO", lambda row: names.get(row["toHostId"], row["toHostId"])),
         Column("SENT", lambda row: render_size(row.get("sentBytes"))),
@@ -136,7 +143,7 @@ def _columns(session: ApiSession) -> list[Column]:
 
 @click.command("moves", cls=CliCommand, examples=("node volume moves", "node volume moves --json"))
 @list_options()
-@reach_options()
+@connection_options()
 @pass_session
 def moves(session: ApiSession) -> None:
     """List the moves of volumes that are under way, and the latest ones that are over."""
@@ -162,7 +169,7 @@ overwrite_option = click.option("--overwrite", is_flag=True, help="Delete volume
 @click.option("--dry-run", is_flag=True, help="Only show the plan.")
 @click.option("--yes", "-y", is_flag=True, help="Do not ask.")
 @wait_options(math.inf)
-@reach_options()
+@connection_options()
 @pass_session
 def move(
     session: ApiSession, volume: str, host: str | None, overwrite: bool, cancel: bool, dry_run: bool, yes: bool
@@ -174,7 +181,7 @@ def move(
     """
     if cancel == (host is not None) or (cancel and dry_run):
         raise click.UsageError("name a HOST, or use --cancel alone")
-    row = find_current(session, volume)
+    row = find_movable_volume(session, volume)
     if host is None:
         _cancel(session, row)
         return
@@ -191,14 +198,14 @@ def move(
     show_plan(session, planned)
     if not dry_run:
         confirm_moves(session, planned, overwrite=overwrite, yes=yes)
-        planned = make_moves(session, planned, overwrite=overwrite)
-        if not _is_open(planned[0]):
+        planned = run_moves(session, planned, overwrite=overwrite)
+        if not _is_in_progress(planned[0]):
             session.note("next: once the service works there, `node volume ls` shows the outdated copy to remove")
     session.printer.rows(_columns(session), planned)
 
 
 def _cancel(session: ApiSession, row: Json) -> None:
-    found = [each for each in _all_moves(session) if each["hostId"] == row["hostId"] and _is_open(each)]
+    found = [each for each in _all_moves(session) if each["hostId"] == row["hostId"] and _is_in_progress(each)]
     found = [each for each in found if row["externalId"] in each["volumes"]]
     if not found:
         raise CliError("it is not being moved", None, "see `node volume moves`")

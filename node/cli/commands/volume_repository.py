@@ -1,4 +1,4 @@
-"""`volume repository`: where an environment has its backups."""
+"""`volume repository`: configure the restic repository that stores an environment's volume backups."""
 
 import secrets
 from typing import Any, TextIO
@@ -7,7 +7,7 @@ import click
 
 from node.cli.errors import CliError
 from node.cli.lazy import CliGroup
-from node.cli.options import one_options, reach_options, wait_options
+from node.cli.options import connection_options, output_options, wait_options
 from node.cli.output import clean
 from node.cli.session import ApiSession, pass_session
 
@@ -51,7 +51,7 @@ def snapshots_in(session: ApiSession, row: Json, volume: str | None = None) -> l
 @click.option("--known-hosts", type=_FILE, help="For SFTP: the server's keys, as ssh-keyscan prints them.")
 @click.option("--yes", "-y", is_flag=True, help="Do not ask.")
 @wait_options()
-@reach_options()
+@connection_options()
 @pass_session
 def set_(
     session: ApiSession,
@@ -89,20 +89,20 @@ def set_(
 
 @repository.command("show", examples=("node volume repository show", "node volume repository show --check"))
 @click.option("--check", is_flag=True, help="Have a host open it.")
-@one_options()
-@reach_options()
+@output_options()
+@connection_options()
 @pass_session
 def show(session: ApiSession, check: bool) -> None:
     """Show where the backups go; the password is never shown."""
     row = find_repository(session)
-    said = f"can be opened; snapshots: {len(snapshots_in(session, row))}" if check else row["transitioningMessage"]
-    session.printer.one(row, clean(": ".join(filter(None, (row["location"], said)))))
+    status = f"can be opened; snapshots: {len(snapshots_in(session, row))}" if check else row["transitioningMessage"]
+    session.printer.one(row, clean(": ".join(filter(None, (row["location"], status)))))
 
 
 @repository.command("rm", examples=("node volume repository rm", "node volume repository rm --yes"))
 @click.option("--yes", "-y", is_flag=True, help="Do not ask.")
 @wait_options()
-@reach_options()
+@connection_options()
 @pass_session
 def rm(session: ApiSession, yes: bool) -> None:
     """Forget the repository and its password. Its backups stay, and no new ones are made."""

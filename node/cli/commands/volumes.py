@@ -1,4 +1,4 @@
-"""`volume`: the data that containers keep on hosts."""
+"""`volume`: list, inspect, remove and prune the volumes and bind-mounted folders on all hosts."""
 
 from collections.abc import Sequence
 from typing import Any
@@ -11,7 +11,7 @@ from node.cli.commands.volume_repository import repository
 from node.cli.errors import FAILED, CliError
 from node.cli.lazy import CliGroup
 from node.cli.names import NamedRow, pick
-from node.cli.options import list_options, one_options, reach_options, wait_options
+from node.cli.options import connection_options, list_options, output_options, wait_options
 from node.cli.output import Column, clean, render_size
 from node.cli.session import ApiSession, pass_session
 from node.cli.volume_names import list_volumes
@@ -51,7 +51,7 @@ _COLUMNS = (
 
 @command.command("ls", examples=("node volume ls", "node volume ls --filter host=h2"))
 @list_options()
-@reach_options()
+@connection_options()
 @pass_session
 def ls(session: ApiSession) -> None:
     """List the volumes and the folders of hosts that containers have or had, with host, size and users."""
@@ -60,8 +60,8 @@ def ls(session: ApiSession) -> None:
 
 @command.command("inspect", examples=("node volume inspect shop_db", "node volume inspect h2:cache"))
 @click.argument("volume")
-@one_options()
-@reach_options()
+@output_options()
+@connection_options()
 @pass_session
 def inspect(session: ApiSession, volume: str) -> None:
     """Print all fields of a volume, as JSON; write HOST:NAME if several hosts have one of its name."""
@@ -75,7 +75,7 @@ _yes = click.option("--yes", "-y", is_flag=True, help="Do not ask.")
 @click.argument("volumes", nargs=-1, required=True)
 @_yes
 @wait_options()
-@reach_options()
+@connection_options()
 @pass_session
 def rm(session: ApiSession, volumes: tuple[str, ...], yes: bool) -> None:
     """Delete volumes that nothing uses, with their data; write HOST:NAME if several hosts have one of that name.
@@ -101,7 +101,7 @@ def rm(session: ApiSession, volumes: tuple[str, ...], yes: bool) -> None:
 @click.option("--dry-run", is_flag=True, help="Only list them.")
 @_yes
 @wait_options()
-@reach_options()
+@connection_options()
 @pass_session
 def prune(session: ApiSession, host: str | None, dry_run: bool, yes: bool) -> None:
     """Delete all volumes that Corral has made and that nothing uses, with their data.
@@ -118,7 +118,7 @@ def prune(session: ApiSession, host: str | None, dry_run: bool, yes: bool) -> No
 
 
 def _remove(session: ApiSession, found: Sequence[NamedRow], *, yes: bool) -> None:
-    """Name the data, ask, and remove as much as possible."""
+    """List the volumes, ask for confirmation and remove them, continuing after failures."""
     for each in found:
         what = "is forgotten; its files stay" if each.row["isHostPath"] else "is deleted with its data"
         size = "" if each.row["sizeBytes"] is None else f" ({render_size(each.row['sizeBytes'])})"

@@ -9,7 +9,7 @@ from node.cli.errors import CliError
 from node.cli.following import SLOW_POLL_SECONDS, PollResult, follow
 from node.cli.lazy import CliCommand, CliGroup
 from node.cli.names import NamedRow, candidates_of
-from node.cli.options import list_options, one_options, reach_options, wait_options
+from node.cli.options import connection_options, list_options, output_options, wait_options
 from node.cli.output import Column, age_column, clean
 from node.cli.session import ApiSession, pass_session
 
@@ -21,7 +21,7 @@ _stack = click.argument("stack", shell_complete=complete_names("stack"))
 @click.command("redeploy", cls=CliCommand, examples=("node stack redeploy shop", "node stack redeploy shop --no-wait"))
 @_stack
 @wait_options()
-@reach_options()
+@connection_options()
 @pass_session
 def redeploy(session: ApiSession, stack: str) -> None:
     """Resolve the tags of a stack again, and upgrade the running services whose image has changed.
@@ -33,7 +33,7 @@ def redeploy(session: ApiSession, stack: str) -> None:
     if session.settings.wait:
         result = _watch(session, found, result["number"])
     if failed := [_line(each) for each in result["services"] if each["state"] == "failed"]:
-        raise CliError(f"the redeploy of {found.names[0]} has failed", "; ".join(failed), "mend that and try again")
+        raise CliError(f"the redeploy of {found.names[0]} has failed", "; ".join(failed), "fix that and try again")
     lines = "\n".join(map(_line, result["services"])) or f"the redeploy of {found.names[0]} is {result['state']}"
     session.printer.one({"id": found.id, **result}, lines)
 
@@ -43,7 +43,7 @@ def _line(step: Json) -> str:
 
 
 def _watch(session: ApiSession, stack: NamedRow, number: int) -> Json:
-    """Return this redeploy, or a later one, once it has ended; the timeout counts while nothing moves."""
+    """Wait until redeploy `number` or a later one has finished, and return it. Progress resets the timeout."""
 
     def poll() -> PollResult[Json]:
         row = session.client.get(session.path("stack", stack.id), include="services")
@@ -67,8 +67,8 @@ def webhook() -> None:
 @webhook.command("create", examples=("node stack webhook create shop", "node stack webhook create shop --name ci"))
 @_stack
 @click.option("--name", help="What the audit log calls it.")
-@one_options()
-@reach_options()
+@output_options()
+@connection_options()
 @pass_session
 def create(session: ApiSession, stack: str, name: str | None) -> None:
     """Print a new URL, once; a POST to it is `stack redeploy`, and with ?wait=true it answers with the outcome."""
@@ -85,7 +85,7 @@ def _list(session: ApiSession, stack: str) -> list[Json]:
 @webhook.command("ls", examples=("node stack webhook ls shop", "node stack webhook ls shop --json"))
 @_stack
 @list_options()
-@reach_options()
+@connection_options()
 @pass_session
 def ls(session: ApiSession, stack: str) -> None:
     """List the webhooks of a stack, without their URLs."""
@@ -96,8 +96,8 @@ def ls(session: ApiSession, stack: str) -> None:
 @webhook.command("rm", examples=("node stack webhook rm shop ci", "node stack webhook rm shop 1e5-0406c45f"))
 @_stack
 @click.argument("name", metavar="WEBHOOK")
-@one_options()
-@reach_options()
+@output_options()
+@connection_options()
 @pass_session
 def rm(session: ApiSession, stack: str, name: str) -> None:
     """Revoke a webhook, by its name or id."""

@@ -1,1 +1,1 @@
-"""What `node compose` does with a project: it reads its stack, and carries plans out through the API."""
+"""The implementation of `node compose`: loads a project, compares it with its stack, and applies plans via the API."""

@@ -1,4 +1,4 @@
-"""Builds the images of a project on a host, and puts their names into its services."""
+"""Builds the images of a compose project on a host, and points its services at the resulting local images."""
 
 import re
 import shlex
@@ -21,38 +21,44 @@ from node.model import LaunchConfig
 from node.model.local_images import PREFIX, local_reference
 from node.state.units import launches_of
 
-Building = Literal["nothing", "missing", "all"]
+BuildPolicy = Literal["nothing", "missing", "all"]
 _BUILDKIT_FLAGS = {"mount", "network", "security", "link", "chmod", "parents", "exclude", "checksum", "keep-git-dir"}
 _OWN_PLATFORMS = ("$BUILD", "${BUILD", "$TARGET", "${TARGET")
 _HEREDOC = re.compile(r"""<<-?["']?[A-Za-z_]""")
 
 
-def use_images(
-    work: Deployment, named: Sequence[str], building: Building, *, no_deps: bool = False, flags: Collection[str] = ()
+def resolve_built_images(
+    deployment: Deployment,
+    named: Sequence[str],
+    policy: BuildPolicy,
+    *,
+    no_deps: bool = False,
+    flags: Collection[str] = (),
 ) -> dict[str, str]:
-    """Give the services the newest build of their images, and return the new builds by name.
+    """Build images as needed, and point the deployment's services at the newest build of each.
 
-    `building` says what to build for the named services; `flags` are options to turn on for each build.
+    `policy` says what to build for the named services; `flags` are build options to turn on. Returns the references of
+    the newly built images, by name.
     """
-    project, built = work.project, {}
+    project, built = deployment.project, {}
     if not project.builds:
         return {}
     names = set(choose_services(project, named))
     names |= {other for name in names for other in (() if no_deps else needed_by(project, name))}
     configs = (each.config for name, each in project.services.items() if name in names)
     wanted = {launch.image for each in configs for launch in launches_of(each.launch, each.sidekicks)}
-    inventory, references = ImageInventory.ask(work.stack.session), {}
-    running = sorted(image for row in work.stack.services.values() for image in images_of(row))
+    inventory, references = ImageInventory.ask(deployment.stack.session), {}
+    running = sorted(image for row in deployment.stack.services.values() for image in images_of(row))
     for image, build in project.builds.items():
         in_use = next((each for each in running if each.startswith(f"{PREFIX}{build.name}:")), None)
         known = (inventory.newest(build.name) or {}).get("image")
         if in_use and len(inventory.architectures) < len(inventory.hosts) and not _is_listed(inventory, in_use):
-            known = in_use  # Its hosts are away, and what the others have may be older.
-        if image in wanted and building != "nothing" and (building == "all" or build.is_always or not known):
+            known = in_use  # The hosts that have it are unreachable, and the others' builds may be older.
+        if image in wanted and policy != "nothing" and (policy == "all" or build.is_always or not known):
             options = msgspec.structs.replace(build.options, **dict.fromkeys(flags, True))
-            known = built[build.name] = _build(work, inventory, replace(build, options=options))
+            known = built[build.name] = _build(deployment, inventory, replace(build, options=options))
         references[image] = known or local_reference(build.name)
-    work.project = with_launches(project, lambda config, launch: _with_image(launch, references))
+    deployment.project = with_launches(project, lambda config, launch: _with_image(launch, references))
     return built
 
 
@@ -60,7 +66,7 @@ def _is_listed(inventory: ImageInventory, reference: str) -> bool:
     return any(each["image"] == reference for each in inventory.images)
 
 
-def _build(work: Deployment, inventory: ImageInventory, build: ComposeBuild) -> str:
+def _build(deployment: Deployment, inventory: ImageInventory, build: ComposeBuild) -> str:
     from node.engine.build_context import DOCKERFILE, pack_context
 
     body = {key: value for key, value in msgspec.to_builtins(build.options).items() if value} | {"name": build.name}
@@ -76,19 +82,19 @@ def _build(work: Deployment, inventory: ImageInventory, build: ComposeBuild) -> 
             dockerfile, body["dockerfile"] = _read_dockerfile(build), DOCKERFILE
             body["needsBuildkit"] = _needs_buildkit(dockerfile)
             body["args"] = _platform_arguments(dockerfile, inventory.architectures[host_id]) | build.options.args
-        work.report.info(f"Building {build.name} on {inventory.host_name(host_id)}")
-        reference = add_image(work.stack.session, host_id, "buildimage", body, pack)
+        deployment.report.info(f"Building {build.name} on {inventory.host_name(host_id)}")
+        reference = add_image(deployment.stack.session, host_id, "buildimage", body, pack)
     except OSError as error:
         why = clean(f"{error.filename}: {error.strerror}")
         try_ = "check `build` in the file; with `pull_policy: missing`, `image` comes from its registry instead"
         raise CliError(f"cannot build {build.name}", why, try_) from None
     except CliError as error:
         if "BuildKit" in (error.why or ""):
-            error.try_ = _by_hand(build, inventory.architectures[host_id])
+            error.try_ = _manual_build_hint(build, inventory.architectures[host_id])
         elif body.get("needsBuildkit") and "parse error" in (error.why or ""):
             error.try_ = "if the host's Docker is older than 23, begin the file with `# syntax=docker/dockerfile:1`"
         raise
-    work.report.info(f"Built {reference}")
+    deployment.report.info(f"Built {reference}")
     return reference
 
 
@@ -98,7 +104,7 @@ def _read_dockerfile(build: ComposeBuild) -> bytes:
 
 
 def _needs_buildkit(dockerfile: bytes) -> bool:
-    """Whether it has instructions that the classic builder refuses or, worse, misreads."""
+    """Return whether a Dockerfile has instructions that the classic builder rejects or, worse, misreads."""
     lines = dockerfile.decode(errors="replace").replace("\\\n", " ").splitlines()
     for instruction, *words in filter(None, map(str.split, lines)):
         flags = dict(word[2:].partition("=")[::2] for word in takewhile(lambda word: word.startswith("--"), words))
@@ -111,13 +117,13 @@ def _needs_buildkit(dockerfile: bytes) -> bool:
 
 
 def _platform_arguments(dockerfile: bytes, architecture: str) -> dict[str, str]:
-    """Return those that BuildKit would set and the Dockerfile names."""
+    """Return the platform build arguments that BuildKit would set and that the Dockerfile mentions."""
     values = {"PLATFORM": f"linux/{architecture}", "OS": "linux", "ARCH": architecture}
     named = {side + key: value for side in ("BUILD", "TARGET") for key, value in values.items()}
     return {name: value for name, value in named.items() if name.encode() in dockerfile}
 
 
-def _by_hand(build: ComposeBuild, architecture: str) -> str:
+def _manual_build_hint(build: ComposeBuild, architecture: str) -> str:
     options = build.options
     words = ["docker", "build", "--platform", f"linux/{architecture}", "-t", build.name]
     words += ["-f", str(Path(build.folder, options.dockerfile))] if options.dockerfile != "Dockerfile" else []

@@ -6,17 +6,24 @@ from typing import Any
 
 import msgspec
 
-from node.cli.commands.pulls import check_pulled, has_other_build, watch
-from node.cli.compose.jobs import Job, about, run_jobs
+from node.cli.commands.pulls import check_pulled, has_other_build, wait_for_pull
+from node.cli.compose.jobs import Job, errors_about, run_jobs
 from node.cli.compose.report import Report
-from node.cli.compose.stack import RemoteStack, has_containers, launch_bodies, pace_body, service_body, way_out
+from node.cli.compose.stack import (
+    RemoteStack,
+    busy_service_advice,
+    has_containers,
+    launch_bodies,
+    service_body,
+    upgrade_strategy_body,
+)
 from node.cli.crashes import is_completed
 from node.cli.errors import CliError, Interrupted, NotConverged
-from node.cli.names import GONE, is_sidekick
+from node.cli.names import REMOVED_STATES, is_sidekick
 from node.cli.output import clean, message_of
-from node.cli.waiting import is_global, is_taken_back
+from node.cli.waiting import is_global, is_rolled_back
 from node.compose.document import suggest
-from node.compose.plan import STOPPED, PlanError, Planned, PlanOptions, needed_by, plan_project
+from node.compose.plan import STOPPED, PlanEntry, PlanError, PlanOptions, needed_by, plan_project
 from node.compose.project import ComposeService, Project
 from node.model.local_images import is_local
 from node.state.jobs import runs_once
@@ -43,14 +50,14 @@ def choose_services(project: Project, texts: Sequence[str]) -> list[str]:
 
 @dataclass(slots=True)
 class Deployment:
-    """A project and its stack."""
+    """Applies a compose project to its stack in the cluster: up, stop, restart, scale, pull and remove."""
 
     project: Project
     stack: RemoteStack
     report: Report
     _done: int = 0
 
-    def plan(self, texts: Sequence[str], options: PlanOptions) -> list[Planned]:
+    def plan(self, texts: Sequence[str], options: PlanOptions) -> list[PlanEntry]:
         """Return the plan for the services that the user has named, or for all.  Raises CliError if it cannot work."""
         options = replace(options, services=choose_services(self.project, texts))
         for name in () if options.no_deps or options.command == "start" else options.services:
@@ -62,8 +69,8 @@ class Deployment:
         except PlanError as error:
             raise self.stack.explain(error) from None
 
-    def up(self, plan: Sequence[Planned], *, starts: bool = True, no_deps: bool = False) -> None:
-        """Carry out a plan; `starts` is false for that of `create`."""
+    def up(self, plan: Sequence[PlanEntry], *, starts: bool = True, no_deps: bool = False) -> None:
+        """Apply a plan. With `starts` false, as for `compose create`, services are created but not started."""
         services = [each for each in plan if each.kind == "service" and "remove" not in each.steps]
         for each in plan:
             if each.warning:
@@ -76,9 +83,9 @@ class Deployment:
             return
         self.report.info(f"Project [{self.stack.name}]: Starting project")
         # Before the others start: a service that was renamed still has its ports.
-        self._run([self._removal(each.name) for each in plan if "remove" in each.steps])
+        self._run([self._removal_job(each.name) for each in plan if "remove" in each.steps])
         chosen = {each.name for each in services} if no_deps else None
-        jobs = [self._starting(each, chosen) for each in services]
+        jobs = [self._start_job(each, chosen) for each in services]
         try:
             self._run(jobs)
         except NotConverged as error:
@@ -89,46 +96,51 @@ class Deployment:
             self._warn_of_reruns(each)
         self.report.info(f"Project [{self.stack.name}]: Project started")
 
-    def _release_domains(self, plan: Sequence[Planned]) -> None:
-        """Take the domains that move to another service from the one that has them: no two may have the same."""
+    def _release_domains(self, plan: Sequence[PlanEntry]) -> None:
+        """Remove domains from their current service if the plan moves them to another: a domain has one owner."""
         routed = (each.wanted.config for each in plan if each.wanted and each.steps.keys() & {"create", "route"})
         takers = {(one.name, one.path): config.name for config in routed for one in config.domains}
         for name in (each.name for each in plan if each.steps.keys() & {"route", "remove"}):
             held = {text: parse_domain(text) for text in self.stack.require(name).get("domains") or ()}
             kept = [text for text, one in held.items() if takers.get((one.name, one.path), name) == name]
             if len(kept) < len(held):
-                with about("service", name):
+                with errors_about("service", name):
                     self.stack.update(name, {"domains": kept})
 
-    def _skipped(self, name: str, chosen: Collection[str] | None) -> Json:
-        """Return the field that has a service wait for no others than the `chosen` ones, if it needs that."""
+    def _skip_dependencies_field(self, name: str, chosen: Collection[str] | None) -> Json:
+        """Return the `skipDependencies` field for a service's dependencies outside `chosen`, if it has any."""
         needs = self.stack.require(name).get("dependsOn") or {}
         others = [each for each in needs if chosen is not None and self.project.names.get(each) not in chosen]
         return {"skipDependencies": others} if others else {}
 
-    def _end_waiting(self, name: str, chosen: Collection[str] | None) -> None:
-        """Let a start or an upgrade that is on its way go on without the services that are not `chosen`."""
-        if self.stack.require(name)["state"] in ("activating", "upgrading") and (body := self._skipped(name, chosen)):
+    def _skip_dependencies(self, name: str, chosen: Collection[str] | None) -> None:
+        """Let a start or upgrade in progress continue without waiting for services outside `chosen`."""
+        if self.stack.require(name)["state"] in ("activating", "upgrading") and (
+            body := self._skip_dependencies_field(name, chosen)
+        ):
             self.stack.update(name, body)
 
-    def _warn_of_reruns(self, planned: Planned) -> None:
-        """Docker Compose leaves a service without `restart` ended, so its author may have meant a job."""
+    def _warn_of_reruns(self, planned: PlanEntry) -> None:
+        """Warn if a service without `restart` exited with 0 and is restarted.
+
+        Docker Compose would leave it stopped, so its author may have meant a job.
+        """
         wanted = planned.wanted
-        if wanted is None or wanted.says_restart or runs_once(wanted.config.launch):
+        if wanted is None or wanted.sets_restart or runs_once(wanted.config.launch):
             return
         rows = (row for row in (self.stack.find(planned.name) or {}).get("instances") or () if not is_sidekick(row))
-        if any(row["state"] not in GONE and (row.get("completions") or is_completed(row)) for row in rows):
+        if any(row["state"] not in REMOVED_STATES and (row.get("completions") or is_completed(row)) for row in rows):
             self.report.warn(
                 f'{planned.name} has ended with 0 and is started again: say `restart: "no"` if it is a job, '
                 "or `restart: always` if that is meant"
             )
 
-    def _create(self, plan: Sequence[Planned], say: Callable[[str], None]) -> None:
+    def _create(self, plan: Sequence[PlanEntry], say: Callable[[str], None]) -> None:
         """Make the secrets and services that are missing, and then all links and rules: those may form a cycle."""
         say(f"Project [{self.stack.name}]: Creating project")
         try:
             for each in plan:
-                with about(each.kind, each.name):
+                with errors_about(each.kind, each.name):
                     if each.kind == "secret" and each.steps:
                         self.stack.put_secret(each.name, self.project.secrets[each.name] or b"")
                     elif each.kind == "service" and "remove" not in each.steps:
@@ -144,21 +156,21 @@ class Deployment:
         say(f"Project [{self.stack.name}]: Project created")
 
     def _connect(self, name: str, wanted: ComposeService) -> None:
-        with about("service", name):
+        with errors_about("service", name):
             if wanted.links:
                 self.stack.set_links(name, wanted)
             if wanted.routes.rules:
                 self.stack.route(name, wanted)
 
-    def _starting(self, planned: Planned, chosen: Collection[str] | None) -> Job:
+    def _start_job(self, planned: PlanEntry, chosen: Collection[str] | None) -> Job:
         name, wanted = planned.name, planned.wanted
         undoes_itself = "upgrade" in planned.steps and wanted is not None and bool(wanted.strategy.roll_back_after_ms)
-        steps = self._announced(name, "Starting", "Started", self._up_steps(planned, chosen))
+        steps = self._logged_steps(name, "Starting", "Started", self._up_steps(planned, chosen))
         return Job(
-            name, steps, planned.after, undoes_itself=undoes_itself, may_be_unhealthy="rollback" in planned.steps
+            name, steps, planned.after, auto_rollback=undoes_itself, may_be_unhealthy="rollback" in planned.steps
         )
 
-    def _ask_for_changes(self, planned: Planned, chosen: Collection[str] | None) -> None:
+    def _request_changes(self, planned: PlanEntry, chosen: Collection[str] | None) -> None:
         name, steps, wanted, stack = planned.name, planned.steps, planned.wanted, self.stack
         if wanted and "link" in steps:
             stack.set_links(name, wanted)
@@ -170,29 +182,29 @@ class Deployment:
             stack.update(name, service_body(wanted.config))
         if wanted and "upgrade" in steps:
             self.report.info(f"Upgrading {name}")
-            said = {"abandonData": planned.abandons_data, **self._skipped(name, chosen)}
-            stack.act(name, "upgrade", {"inServiceStrategy": _strategy(wanted) | said})
+            overrides = {"abandonData": planned.abandons_data, **self._skip_dependencies_field(name, chosen)}
+            stack.act(name, "upgrade", {"inServiceStrategy": _strategy(wanted) | overrides})
         else:
-            self._end_waiting(name, chosen)
+            self._skip_dependencies(name, chosen)
         if "rollback" in steps:
             stack.act(name, "rollback")
         if wanted and "scale" in steps:
             self._set_scale(name, wanted.config.scale)
 
-    def _up_steps(self, planned: Planned, chosen: Collection[str] | None) -> Iterator[None]:
-        """With `chosen`, the service waits for no others than these."""
+    def _up_steps(self, planned: PlanEntry, chosen: Collection[str] | None) -> Iterator[None]:
+        """Bring one service up, yielding wherever it must settle. If `chosen` is set, skip all other dependencies."""
         name, steps, stack = planned.name, planned.steps, self.stack
-        self._ask_for_changes(planned, chosen)
+        self._request_changes(planned, chosen)
         row = stack.require(name)
         if row["transitioning"] == "yes" or "scale" in steps or row.get("healthState") in _NOT_HEALTHY:
             yield
-        if "upgrade" in steps and is_taken_back(stack.require(name)):
+        if "upgrade" in steps and is_rolled_back(stack.require(name)):
             raise CliError("the upgrade was rolled back", clean(message_of(stack.require(name))))
         if "confirm" in steps:
-            yield from self._acting(name, "finishupgrade")
+            yield from self._action_steps(name, "finishupgrade")
         if "start" in steps:
             stack.act(name, "activate")
-            self._end_waiting(name, chosen)
+            self._skip_dependencies(name, chosen)
             yield
 
     def _is_stopped(self, name: str) -> bool:
@@ -203,30 +215,32 @@ class Deployment:
         jobs, needed = [], {name: needed_by(self.project, name) for name in names}
         for name in self.existing(names):
             steps = (
-                self._settling()
+                self._settle_steps()
                 if self._is_stopped(name)
-                else self._acting(self._able(name, "deactivate"), "deactivate")
+                else self._action_steps(self._require_action(name, "deactivate"), "deactivate")
             )
             users = [other for other in names if name in needed[other]]
-            jobs.append(Job(name, self._announced(name, "Stopping", "Stopped", steps), users, may_end=True))
+            jobs.append(Job(name, self._logged_steps(name, "Stopping", "Stopped", steps), users, may_exit=True))
         self._run_project("Stopping", "stopped", jobs)
 
     def restart(self, names: Sequence[str], batch_size: int, interval_ms: int) -> None:
         """Restart services in batches, each after those that it needs."""
-        body = {"rollingRestartStrategy": {"batchSize": batch_size, "intervalMillis": interval(interval_ms)}}
+        body = {"rollingRestartStrategy": {"batchSize": batch_size, "intervalMillis": clamp_interval(interval_ms)}}
         jobs = []
         for name in (name for name in names if has_containers(self.stack.require(name))):
             action = "activate" if self._is_stopped(name) else "restart"
-            steps = self._acting(self._able(name, action), action, body)
+            steps = self._action_steps(self._require_action(name, action), action, body)
             first = needed_by(self.project, name)
-            jobs.append(Job(name, self._announced(name, "Restarting", "Restarted", steps), first))
+            jobs.append(Job(name, self._logged_steps(name, "Restarting", "Restarted", steps), first))
         self._run_project("Restarting", "restarted", jobs)
 
-    def _able(self, name: str, action: str) -> str:
-        """Return the name if the state of the service allows the action."""
+    def _require_action(self, name: str, action: str) -> str:
+        """Return `name`; raise CliError if the service's state does not allow the action."""
         row = self.stack.require(name)
         if "update" in row["actions"] and action not in row["actions"]:
-            raise CliError(f"Action [{action}] not available", f"service {name} is {row['state']}", way_out(row))
+            raise CliError(
+                f"Action [{action}] not available", f"service {name} is {row['state']}", busy_service_advice(row)
+            )
         return name
 
     def existing(self, names: Sequence[str]) -> list[str]:
@@ -237,24 +251,24 @@ class Deployment:
 
     def remove(self, names: Sequence[str]) -> None:
         """Remove services that exist; their stack, volumes and secrets stay."""
-        self._run_project("Deleting", "deleted", [self._removal(name) for name in names])
+        self._run_project("Deleting", "deleted", [self._removal_job(name) for name in names])
 
-    def _removal(self, name: str) -> Job:
+    def _removal_job(self, name: str) -> Job:
         def steps() -> Iterator[None]:
             if self.stack.find(name) is not None:
                 self.stack.remove(name)
                 yield
 
-        return Job(name, self._announced(name, "Deleting", "Deleted", steps()), is_removal=True)
+        return Job(name, self._logged_steps(name, "Deleting", "Deleted", steps()), is_removal=True)
 
     def scale(self, scales: Mapping[str, int]) -> None:
         """Set the number of containers of services."""
         for name in scales:
             self._check_scalable(name)
         for name, scale in scales.items():
-            with about("service", name):
+            with errors_about("service", name):
                 self._set_scale(name, scale)
-        self._run([Job(name, self._settling()) for name in scales])
+        self._run([Job(name, self._settle_steps()) for name in scales])
 
     def _check_scalable(self, name: str) -> None:
         row = self.stack.require(name)
@@ -267,7 +281,7 @@ class Deployment:
         self.stack.update(name, {"scale": scale})
 
     def pull(self, names: Sequence[str], *, cached: bool) -> set[str]:
-        """Pull the images of services on the hosts where they may run; return those that run another build."""
+        """Pull the services' images on their eligible hosts; return the services that run an outdated digest."""
         session, outdated = self.stack.session, set[str]()
         configs = [self.project.services[name].config for name in names if name in self.project.services]
         pulls = {
@@ -280,7 +294,7 @@ class Deployment:
         for image, labels in pulls:
             self.report.info(f"Pulling {image}")
             body = {"image": image, "mode": "cached" if cached else "all", "labels": dict(labels)}
-            task = watch(session, session.client.post(f"{session.scope}/pulltasks", body))
+            task = wait_for_pull(session, session.client.post(f"{session.scope}/pulltasks", body))
             check_pulled(task)
             if message_of(task):
                 self.report.warn(message_of(task))
@@ -290,7 +304,7 @@ class Deployment:
 
     def begin_replacing(self, old: str, new: str, strategy: Json) -> None:
         """Have `new`, which is made without containers if it is missing, take over from `old`."""
-        self._check_scalable(self._able(old, "upgrade"))
+        self._check_scalable(self._require_action(old, "upgrade"))
         scale = strategy["finalScale"] or self.stack.require(old)["scale"]
         if not scale:
             raise CliError(f"service {old} has the scale 0", try_=f"say with --scale how many containers {new} gets")
@@ -301,25 +315,25 @@ class Deployment:
             self._create(self.plan([new], PlanOptions(no_deps=True)), self.report.debug)
         self._check_scalable(new)
         if self._is_stopped(new):
-            self._run([Job(new, self._acting(new, "activate"))])
+            self._run([Job(new, self._action_steps(new, "activate"))])
         self.report.info(f"Upgrading {old} to {new}, scale={scale}")
         strategy = {**strategy, "finalScale": scale, "toServiceId": self.stack.require(new)["id"]}
         self.stack.act(old, "upgrade", {"toServiceStrategy": strategy})
 
     def finish_replacing(self, old: str, new: str, *, cleanup: bool) -> None:
         """Wait until `new` has taken over, and remove `old` if asked."""
-        self._run([Job(old, self._settling(), may_end=True), Job(new, self._settling())])
+        self._run([Job(old, self._settle_steps(), may_exit=True), Job(new, self._settle_steps())])
         if cleanup and self.stack.require(old)["scale"] == 0:
-            self._run([self._removal(old)])
+            self._run([self._removal_job(old)])
 
-    def _acting(self, name: str, action: str, body: Json | None = None) -> Iterator[None]:
+    def _action_steps(self, name: str, action: str, body: Json | None = None) -> Iterator[None]:
         self.stack.act(name, action, body)
         yield
 
-    def _settling(self) -> Iterator[None]:
+    def _settle_steps(self) -> Iterator[None]:
         yield
 
-    def _announced(self, name: str, doing: str, done: str, steps: Iterator[None]) -> Iterator[None]:
+    def _logged_steps(self, name: str, doing: str, done: str, steps: Iterator[None]) -> Iterator[None]:
         self.report.debug(f"Launching action for {name}")
         self.report.info(self._event(name, doing))
         yield from steps
@@ -327,7 +341,7 @@ class Deployment:
         self.report.info(self._event(name, done))
 
     def _event(self, name: str, what: str) -> str:
-        """The numbers are the services that have started, and all."""
+        """Format a log line, prefixed with the number of started services and the total."""
         return f"[{self._done}/{len(self.project.services) + len(self.project.placeholders)}] [{name}]: {what}"
 
     def _run_project(self, doing: str, done: str, jobs: Sequence[Job]) -> None:
@@ -341,9 +355,13 @@ class Deployment:
 
 
 def _strategy(wanted: ComposeService) -> Json:
-    return pace_body(wanted) | {"intervalMillis": interval(wanted.strategy.interval_ms)} | launch_bodies(wanted.config)
+    return (
+        upgrade_strategy_body(wanted)
+        | {"intervalMillis": clamp_interval(wanted.strategy.interval_ms)}
+        | launch_bodies(wanted.config)
+    )
 
 
-def interval(milliseconds: int) -> int:
-    """Return a pause between batches that the API takes."""
+def clamp_interval(milliseconds: int) -> int:
+    """Raise an interval between batches to the API's minimum of 100 ms."""
     return max(milliseconds, 100)

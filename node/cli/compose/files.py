@@ -1,4 +1,4 @@
-"""Finds and reads the files of a project on this machine."""
+"""Finds and reads the compose files and env files of a project on the client machine."""
 
 import os
 import shlex
@@ -15,12 +15,12 @@ from node.compose.project import DOCKER_FILE, RANCHER_FILE, Project, privileged_
 from node.compose.read import ComposeFile, ComposeInput, read_project
 from node.compose.variables import VariableError, parse_env_file
 
-USUAL_FILES = ("compose.yaml", "compose.yml", DOCKER_FILE, "docker-compose.yaml", f"{DOCKER_FILE}.tpl")
+DEFAULT_FILES = ("compose.yaml", "compose.yml", DOCKER_FILE, "docker-compose.yaml", f"{DOCKER_FILE}.tpl")
 
 
 @dataclass(frozen=True, slots=True)
 class FileOptions:
-    """The options that come before the command."""
+    """The options of `node compose` that precede the subcommand and select the files and the stack."""
 
     files: Sequence[str]
     rancher_file: str | None
@@ -97,7 +97,7 @@ def check_stack_variables(options: FileOptions, project: Project) -> None:
 
 
 def _choose_files(options: FileOptions, report: Report) -> tuple[Sequence[str], Sequence[str]]:
-    """Return the compose files and the env files.  A `.env` that names the former counts wherever they are."""
+    """Return the compose files and the env files. A `.env` that sets COMPOSE_FILE applies wherever those files are."""
     if options.files:
         return options.files, options.env_files
     env_files = options.env_files or ([".env"] if os.path.isfile(".env") else [])
@@ -108,15 +108,15 @@ def _choose_files(options: FileOptions, report: Report) -> tuple[Sequence[str], 
             variables |= parse_env_file(decode(read_file(path), path), variables | os.environ, lambda name: None)
     variables |= os.environ
     named = variables.get("COMPOSE_FILE", "").split(variables.get("COMPOSE_PATH_SEPARATOR") or ":")
-    paths = [each for each in named if each] or _usual(report)
+    paths = [each for each in named if each] or _find_default_files(report)
     return paths, options.env_files if "COMPOSE_FILE" in os.environ else env_files
 
 
-def _usual(report: Report) -> list[str]:
+def _find_default_files(report: Report) -> list[str]:
     """Return the compose file of this folder, and its override file if it has one."""
-    found = [name for name in USUAL_FILES if os.path.exists(name)]
+    found = [name for name in DEFAULT_FILES if os.path.exists(name)]
     if not found:
-        why = f"{os.getcwd()} has none of {', '.join(USUAL_FILES)}"
+        why = f"{os.getcwd()} has none of {', '.join(DEFAULT_FILES)}"
         raise CliError("there is no compose file", why, "name one with -f, or write one with `node stack export STACK`")
     if len(found) > 1:
         report.warn(f"Using {found[0]}, not {' or '.join(found[1:])}: name another with -f")

@@ -1,4 +1,8 @@
-"""Fits a project that was written for one machine to the cluster: its host, and the files beside it."""
+"""Adapts a compose project written for one machine to the cluster: host pinning and relative bind mounts.
+
+A path in the project's folder is mounted in place, uploaded as a read-only *copy*, or becomes data on a host, whose
+initial contents are uploaded as a *seed*. Copies and seeds are stored as secrets.
+"""
 
 import time
 from collections.abc import Iterator, Mapping, Sequence
@@ -6,27 +10,27 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import NamedTuple
 
-from node.cli.compose.packing import look_at
+from node.cli.compose.packing import read_local_path
 from node.cli.compose.report import Report
 from node.cli.compose.stack import RemoteStack
 from node.cli.errors import CliError
-from node.cli.names import GONE
+from node.cli.names import REMOVED_STATES
 from node.cli.output import clean
 from node.cli.session import CLUSTER, ApiSession, own_member
-from node.compose.beside import SECRET_NAME, BesideError, Mounted, Surroundings, carry
-from node.compose.pinning import ON_LABEL, host_of, pinned, signs_of_one_machine
+from node.compose.beside import SECRET_NAME, MountContext, RelativeMount, RelativeMountError, plan_relative_mounts
+from node.compose.pinning import ON_LABEL, find_host_dependencies, host_of, pin_project
 from node.compose.project import Project
 from node.model import LaunchConfig, RefusedError, ServiceConfig
-from node.state.resources.volumes import is_folder, is_of_system, local_data, may_lose_data
+from node.state.resources.volumes import is_folder, is_system_path, local_data, may_lose_data
 from node.state.tables.secret_files import check_mounts
 from node.state.units import launches_of
 
 ORPHANED_AFTER = 3600
-"""Seconds after which the copies of a stack that does not exist are not those of a first `up` on its way."""
+"""Age in seconds after which a copy without a stack is orphaned; a newer one may belong to a first `up` in progress."""
 
 
-class Where(NamedTuple):
-    """The options of `up` about the stack's host."""
+class HostPinning(NamedTuple):
+    """The options of `up` that pin the stack to a host (--on, --here) or unpin it (--anywhere)."""
 
     on: str | None = None
     here: bool = False
@@ -38,36 +42,36 @@ class Where(NamedTuple):
         return ["--on", self.on] if self.on else ["--here"] if self.here else ["--anywhere"] if self.anywhere else []
 
 
-AS_IT_IS = Where()
+KEEP_PINNING = HostPinning()
 
 
-def localize(project: Project, stack: RemoteStack, report: Report, where: Where) -> Project:
-    """Return the project as it is to run, and say what becomes of its paths.  Raises CliError."""
+def adapt_to_cluster(project: Project, stack: RemoteStack, report: Report, where: HostPinning) -> Project:
+    """Return the project with its host pinned and its local mounts resolved, and report each mount. Raises CliError."""
     session = stack.session
     if host := _choose_host(project, stack, where):
-        project = pinned(project, host, {} if project.host else {ON_LABEL: host})
+        project = pin_project(project, host, {} if project.host else {ON_LABEL: host})
         report.info(f"Stack {project.name} is kept on host {host}")
-    elif (signs := list(signs_of_one_machine(project))) and len(_hosts(session)) > 1:
+    elif (signs := list(find_host_dependencies(project))) and len(_hosts(session)) > 1:
         report.warn(f"{', '.join(signs[:3])} of whichever host it gets: `up --on HOST` keeps the stack on one host")
     _check_data_stays(project, stack)
-    if not project.beside:
+    if not project.relative_mounts:
         return project
     named = {host_of(each.config) for each in project.services.values() if each.config.launch.image}
-    around = Surroundings(
-        look=lambda path: look_at(path, report.warn),
+    around = MountContext(
+        look=lambda path: read_local_path(path, report.warn),
         running=_launches(stack.configs()),
         left_on_hosts=lambda: {row["name"] for row in session.list("volume", removed_null="")},
         is_here=bool(host) and named == {host} and host == _own_host(session),
     )
     try:
-        project, found = carry(project, around)
+        project, found = plan_relative_mounts(project, around)
         for launch in _launches([each.config for each in project.services.values()]):
             check_mounts(launch)
-    except BesideError as error:
+    except RelativeMountError as error:
         raise CliError(clean(error.args[0]), try_=clean(error.args[1])) from None
     except RefusedError as error:
         raise CliError("the files beside the compose file cannot travel", clean(error.refused.message)) from None
-    _tell(found, stack, report, host)
+    _report_mounts(found, stack, report, host)
     # A seed is used once, and a new value would restart containers for nothing.
     planted = {each.secret: None for each in found if each.has_seed and each.is_running}
     return replace(project, secrets={**project.secrets, **planted})
@@ -87,7 +91,7 @@ def _own_host(session: ApiSession) -> str:
     return _hosts(session).get(identity, "") if identity else ""
 
 
-def _choose_host(project: Project, stack: RemoteStack, where: Where) -> str:
+def _choose_host(project: Project, stack: RemoteStack, where: HostPinning) -> str:
     session = stack.session
     if where.here and not (host := _own_host(session)):
         raise CliError("--here works only on a host of the environment, without --url", try_="name one with --on HOST")
@@ -111,16 +115,18 @@ def _check_data_stays(project: Project, stack: RemoteStack) -> None:
         if data and (others := _hosts_of(stack).get(config.name, set()) - {host}):
             way = f"`up -d -u -c --anywhere`, `node volume move VOLUME {host}`, and then this again"
             if folder := next(filter(is_folder, data), ""):
-                forget = "" if is_of_system(folder) else f" `node volume rm {min(others)}:{folder}`,"
+                forget = "" if is_system_path(folder) else f" `node volume rm {min(others)}:{folder}`,"
                 way = f"`node compose stop`, copy the data to {host}, `node compose rm`,{forget} and this again"
             why = f"it has {', '.join(data[:5])} on {', '.join(sorted(others))}"
             raise CliError(f"service {config.name} cannot go to host {host} without its data", clean(why), way)
 
 
 def _data_of(launch: LaunchConfig, project: Project) -> list[str]:
-    """What a container writes into the project's folder is data, even where the cluster follows none, as below /run."""
+    """Return a container's data mounts. Writable project paths count even where the cluster tracks none, as in /run."""
     mounts = (each.split(":") for each in launch.data_volumes if not may_lose_data(launch))
-    own = (path for path, *rest in mounts if path in project.beside and "ro" not in ",".join(rest[1:]).split(","))
+    own = (
+        path for path, *rest in mounts if path in project.relative_mounts and "ro" not in ",".join(rest[1:]).split(",")
+    )
     return list(dict.fromkeys((*local_data(launch), *own)))
 
 
@@ -129,12 +135,12 @@ def _hosts_of(stack: RemoteStack) -> dict[str, set[str]]:
     stack.refresh(with_containers=True)
     names, found = _hosts(stack.session), dict[str, set[str]]()
     for row in stack.services.values():
-        present = (each.get("hostId") for each in row.get("instances") or () if each["state"] not in GONE)
+        present = (each.get("hostId") for each in row.get("instances") or () if each["state"] not in REMOVED_STATES)
         found[row["name"]] = {names[each] for each in present if each in names}
     return found
 
 
-def _homes(stack: RemoteStack) -> Mapping[str, str]:
+def _hosts_by_path(stack: RemoteStack) -> Mapping[str, str]:
     """Return the hosts on which containers of the stack have each path."""
     hosts, found = _hosts_of(stack), dict[str, set[str]]()
     for config in stack.configs():
@@ -143,23 +149,23 @@ def _homes(stack: RemoteStack) -> Mapping[str, str]:
     return {path: ", ".join(sorted(names)) for path, names in found.items()}
 
 
-def _tell(found: Sequence[Mounted], stack: RemoteStack, report: Report, host: str) -> None:
-    """Say what becomes of each path, and warn of those that may surprise."""
-    homes, own, names = _homes(stack), _own_host(stack.session), [*_hosts(stack.session).values()]
+def _report_mounts(found: Sequence[RelativeMount], stack: RemoteStack, report: Report, host: str) -> None:
+    """Report how each path is mounted, and warn of surprising cases."""
+    homes, own, names = _hosts_by_path(stack), _own_host(stack.session), [*_hosts(stack.session).values()]
     host = names[0] if len(names) == 1 else host
     for each in found:
         home = homes.get(each.path) or host
-        # On this machine the containers have the project's folder itself: what changes here is their own work.
+        # On this machine the containers mount the project's folder itself, so local changes are their own writes.
         is_in_place = each.way == "data" and own and home == own
         report.info(_describe(replace(each, way="in place") if is_in_place else each, home))
         for warning in () if is_in_place else _warnings(each, stack):
             report.warn(warning)
-        if each.way == "data" and each.is_written and not host and is_of_system(each.path):
+        if each.way == "data" and each.is_written and not host and is_system_path(each.path):
             why = f"{each.path} is among each host's own files, so containers may move and start without it"
             report.warn(f"{why}: put the project below /srv or /home, or use `up --on HOST`")
 
 
-def _describe(each: Mounted, host: str) -> str:
+def _describe(each: RelativeMount, host: str) -> str:
     if each.way == "copy":
         hint = f"; if containers write to it, say `x-corral: {{data: [{each.shown}]}}`" if each.is_written else ""
         return f"{each.shown} travels as a read-only copy{hint}"
@@ -170,7 +176,7 @@ def _describe(each: Mounted, host: str) -> str:
     return f"{each.shown} is data: {place}" + (", filled from here unless the host has it" if is_filled else "")
 
 
-def _warnings(each: Mounted, stack: RemoteStack) -> Iterator[str]:
+def _warnings(each: RelativeMount, stack: RemoteStack) -> Iterator[str]:
     if each.way != "data":
         return
     bring = f"`node cp {each.shown}{'/.' if each.local.kind == 'folder' else ''} CONTAINER:PATH` brings it there"
@@ -187,11 +193,11 @@ def _warnings(each: Mounted, stack: RemoteStack) -> Iterator[str]:
         yield f"{each.shown} has changed here, but it is data, which only travels once: {follow}"
 
 
-def name_homes(project: Project, stack: RemoteStack, report: Report) -> None:
-    """Say on which hosts the data of the project's folder is."""
+def report_data_hosts(project: Project, stack: RemoteStack, report: Report) -> None:
+    """Print which hosts hold the data of each path that is mounted from the project's folder."""
     launches = _launches([each.config for each in project.services.values()])
-    paths = sorted({path for launch in launches for path in local_data(launch) if path in project.beside})
-    homes = _homes(stack) if paths else {}
+    paths = sorted({path for launch in launches for path in local_data(launch) if path in project.relative_mounts})
+    homes = _hosts_by_path(stack) if paths else {}
     for path in filter(homes.get, paths):
         report.info(f"The data of {path} is on {homes[path]}")
 

@@ -1,6 +1,6 @@
-"""Changes many services at the same time, each in steps, and waits for them with one request for each look.
+"""Runs the changes of many services concurrently, in dependency order, with one API request per poll.
 
-A job is a generator that sends a request and yields; it goes on when its service has settled.
+A job is a generator that sends a request and yields; it is resumed when its service has settled.
 """
 
 import time
@@ -11,49 +11,50 @@ from typing import Any
 
 from node.cli.compose.report import Report
 from node.cli.compose.stack import RemoteStack
-from node.cli.crashes import CrashWatch, describe_crash, describe_end, is_completed, last_lines, runs_once
+from node.cli.crashes import CrashWatch, describe_crash, describe_exit, is_completed, last_lines, runs_once
 from node.cli.errors import CliError, Interrupted, NotConverged
 from node.cli.following import PollResult, follow
-from node.cli.names import LEAVING
+from node.cli.names import REMOVAL_STATES
 from node.cli.output import clean, message_of
 from node.cli.waiting import Goal, GoalStatus, lacks_health, progress_of
 
 Json = dict[str, Any]
 
-STEADY = 1.0
+STEADY_SECONDS = 1.0
 """Seconds that started containers must keep running."""
 ERROR_TIMEOUT = 8.0
-"""Seconds that a container may be in error: its host tries again, and a registry may have been away."""
-LOOKING_SHARE = 0.15
-"""Of the time, at most so much is spent on asking."""
+"""Seconds that a container may stay in the error state: its host retries, and a registry outage may pass."""
+MAX_POLL_DUTY_CYCLE = 0.15
+"""Largest fraction of the time that is spent in polling requests."""
 
 
 @dataclass(slots=True, eq=False)
 class Job:
-    """The steps for one service."""
+    """The steps that change one service, and their progress."""
 
     name: str
     steps: Iterator[None]
     after: Collection[str] = ()
-    """Services whose jobs end first, or wait only for health: that may take this service."""
+    """Services whose jobs must first finish, or lack only health: their health may depend on this service."""
     is_removal: bool = False
-    may_end: bool = False
-    """Whether ended containers are no failure."""
-    undoes_itself: bool = False
+    may_exit: bool = False
+    """Whether containers may exit without failing the job."""
+    auto_rollback: bool = False
     may_be_unhealthy: bool = False
     is_begun: bool = False
     is_done: bool = False
     seen: GoalStatus = field(default_factory=lambda: GoalStatus(False, "asked"))
+    """The service's status at the last poll."""
     watch: CrashWatch = field(default_factory=CrashWatch)
     errors_since: dict[str, float] = field(default_factory=dict)
-    """By the ids of containers."""
+    """When each container was first seen in the error state, by container id."""
     health_reason: str = ""
-    """What the service last said while it lacked only health: it says nothing while a container is replaced."""
+    """The last reported reason for being unhealthy; saved because none is reported while a container is replaced."""
 
 
 @contextmanager
-def about(noun: str, name: str) -> Iterator[None]:
-    """Name the subject in the errors of requests."""
+def errors_about(noun: str, name: str) -> Iterator[None]:
+    """Prefix any CliError raised in the block with the resource's type and name."""
     try:
         yield
     except CliError as error:
@@ -68,12 +69,12 @@ def run_jobs(
     clock: Callable[[], float] = time.monotonic,
     sleep: Callable[[float], None] = time.sleep,
 ) -> None:
-    """Return when all jobs are done, and what they started keeps running.
+    """Run the jobs until all are done and the containers that they started keep running.
 
-    Raises CliError if a service fails, NotConverged if nothing has moved for --wait-timeout, Interrupted at Ctrl-C.
+    Raises CliError if a service fails, NotConverged after --wait-timeout without progress, and Interrupted on Ctrl-C.
     """
     settings = stack.session.settings
-    steady = STEADY if settings.steady is None else settings.steady
+    steady = STEADY_SECONDS if settings.steady is None else settings.steady
     waiting, marks = list(jobs), set[object]()
 
     def poll() -> PollResult[None]:
@@ -81,30 +82,30 @@ def run_jobs(
         stack.refresh(with_containers=True)
         now = clock()
         for job in jobs:
-            _look(stack, job, now)
+            _update_status(stack, job, now)
         _raise_failure(stack, jobs, now)
         _advance(jobs)
         waiting[:] = [job for job in jobs if not job.is_done or not job.watch.is_steady(now, steady)]
         report.progress({job.name: _status(job) for job in waiting if job.is_begun and not job.is_done})
-        marks.update(_marks(jobs))
+        marks.update(_progress_markers(jobs))
         monitored = max((job.seen.monitored for job in waiting), default=0.0)
-        pause = (now - asked_at) / LOOKING_SHARE
+        pause = (now - asked_at) / MAX_POLL_DUTY_CYCLE
         return PollResult(None, not waiting, milestone=len(marks), extra_timeout=monitored, min_pause=pause)
 
     advice = f"watch with `node service ls --stack {stack.name}`, or run this again"
     try:
         follow(stack.session, poll, "what was begun", advice, clock=clock, sleep=sleep, must_finish=True)
     except NotConverged as timeout:
-        raise _stuck(stack, timeout, jobs, waiting) from None
+        raise _timeout_error(stack, timeout, jobs, waiting) from None
     except Interrupted as interrupt:
         raise Interrupted(interrupt.message + _not_begun(jobs), try_=advice) from None
     finally:
         report.progress({})
 
 
-def _look(stack: RemoteStack, job: Job, now: float) -> None:
-    goal = Goal("service", job.name, "", job.is_removal, may_end=job.may_end, may_be_unhealthy=job.may_be_unhealthy)
-    job.seen = progress_of(replace(goal, undoes_itself=job.undoes_itself), stack.find(job.name))
+def _update_status(stack: RemoteStack, job: Job, now: float) -> None:
+    goal = Goal("service", job.name, "", job.is_removal, may_exit=job.may_exit, may_be_unhealthy=job.may_be_unhealthy)
+    job.seen = progress_of(replace(goal, auto_rollback=job.auto_rollback), stack.find(job.name))
     job.watch.note(job.seen.containers, now)
     if job.seen.lacks_only_health and job.seen.reason:
         job.health_reason = job.seen.reason
@@ -113,12 +114,12 @@ def _look(stack: RemoteStack, job: Job, now: float) -> None:
 
 
 def _advance(jobs: Sequence[Job]) -> None:
-    """Take the next step of each job that may; if only jobs are left that wait for each other, one of them begins."""
+    """Run the next step of each job that is ready. If the remaining jobs only wait for each other, start them all."""
     due = [job for job in jobs if job.is_begun and not job.is_done and job.seen.is_done and job.watch.crashed is None]
     while True:
         for job in due:
             job.is_begun, job.seen = True, replace(job.seen, lacks_only_health=False)
-            with about("service", job.name):
+            with errors_about("service", job.name):
                 job.is_done = next(job.steps, True) is True
         open_ = {job.name for job in jobs if not job.is_done and not (job.is_begun and job.seen.lacks_only_health)}
         new = [job for job in jobs if not job.is_begun]
@@ -127,13 +128,13 @@ def _advance(jobs: Sequence[Job]) -> None:
             return
 
 
-def _marks(jobs: Sequence[Job]) -> Iterator[object]:
-    """Yield what shows progress when it is new.  A container that is replaced again and again shows none."""
+def _progress_markers(jobs: Sequence[Job]) -> Iterator[object]:
+    """Yield values that count as progress when first seen. A container in a replacement loop yields no new ones."""
     for job in jobs:
-        rows = [row for row in job.seen.containers if row["state"] not in LEAVING]
+        rows = [row for row in job.seen.containers if row["state"] not in REMOVAL_STATES]
         yield job.name, job.is_begun, job.seen.text, len(rows)
         yield from ((row["name"], row["state"], row.get("healthState")) for row in rows)
-        # What a check that fails prints may be new each time.
+        # The output of a failing health check may differ each time.
         if not any(row.get("healthState") == "unhealthy" for row in job.seen.containers):
             yield job.name, job.seen.reason
             yield from ((row["name"], message_of(row)) for row in rows)
@@ -152,7 +153,10 @@ def _culprit(job: Job, now: float) -> Json | None:
 
 
 def _raise_failure(stack: RemoteStack, jobs: Sequence[Job], now: float) -> None:
-    """A container may crash while others start: many end until their database answers."""
+    """Raise CliError if a job has failed.
+
+    Crashes are tolerated while other services still start: many programs exit until their database is up.
+    """
     begun = [job for job in jobs if job.is_begun]
     for job in begun:
         if job.seen.error is not None and not job.is_done:
@@ -164,7 +168,7 @@ def _raise_failure(stack: RemoteStack, jobs: Sequence[Job], now: float) -> None:
         if (row := _culprit(job, now)) is not None:
             is_error = row["state"] == "error"
             what = f"service {job.name} {'cannot start' if is_error else describe_crash(row)}"
-            why = clean(f"{row['name']}: {message_of(row)}") if is_error else describe_end(row)
+            why = clean(f"{row['name']}: {message_of(row)}") if is_error else describe_exit(row)
             hint = '; a job that may end needs `restart: "no"`' if is_completed(row) else ""
             if runs_once(row) and not is_error:
                 hint = f"; `up -d --force-upgrade {job.name}` runs it again as it is"
@@ -179,7 +183,7 @@ def _waits_for_others(stack: RemoteStack, job: Job) -> bool:
 
 def _advice(stack: RemoteStack, job: Job, jobs: Sequence[Job]) -> str:
     is_upgrade = "rollback" in (stack.find(job.name) or {}).get("actions", ())
-    way = "mend the file and run `up -d --upgrade`" + (", or go back with `up -d --rollback`" if is_upgrade else "")
+    way = "fix the file and run `up -d --upgrade`" + (", or go back with `up -d --rollback`" if is_upgrade else "")
     return f"see `node history {stack.name}/{job.name}`; {way}{_not_begun(jobs)}"
 
 
@@ -188,10 +192,12 @@ def _not_begun(jobs: Sequence[Job]) -> str:
     return f" (not begun: {', '.join(names)})" if names else ""
 
 
-def _stuck(stack: RemoteStack, timeout: NotConverged, jobs: Sequence[Job], waiting: Sequence[Job]) -> NotConverged:
+def _timeout_error(
+    stack: RemoteStack, timeout: NotConverged, jobs: Sequence[Job], waiting: Sequence[Job]
+) -> NotConverged:
     late = [job for job in waiting if job.is_begun]
-    ill = (row for job in jobs for row in job.seen.containers if lacks_health(row))
-    culprit = next((job.watch.crashed for job in late if job.watch.crashed is not None), next(ill, None))
+    unhealthy = (row for job in jobs for row in job.seen.containers if lacks_health(row))
+    culprit = next((job.watch.crashed for job in late if job.watch.crashed is not None), next(unhealthy, None))
     return NotConverged(
         timeout.message,
         "; ".join(f"service {job.name} is {job.seen.text}{job.seen.reason or job.health_reason}" for job in late),

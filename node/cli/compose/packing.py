@@ -1,4 +1,4 @@
-"""Reads a file or a small folder of this machine, so that it can travel to hosts."""
+"""Reads a local file or small folder into archive entries, for upload to the hosts that mount it."""
 
 import os
 import stat
@@ -9,14 +9,14 @@ from node.compose.beside import LocalPath
 from node.model.folder_archives import MAX_ENTRIES, ArchiveEntry, read_archive, write_archive
 from node.state.secrets import MAX_VALUE_BYTES
 
-LEFT_OUT = frozenset({
+EXCLUDED_NAMES = frozenset({
     ".git", ".hg", ".svn", ".bzr", ".jj", ".gitignore", ".gitkeep", ".keep", ".DS_Store", "__pycache__",
 })  # fmt: skip
-"""Names that do not travel with their folder."""
+"""File and folder names that are not uploaded with their parent folder."""
 
 
-def look_at(path: str, warn: Callable[[str], None]) -> LocalPath:
-    """Return what is at a path; it reads no more than can travel."""
+def read_local_path(path: str, warn: Callable[[str], None]) -> LocalPath:
+    """Return a path's kind and its contents, or why it cannot be uploaded. Reading stops at the size limits."""
     if not os.path.exists(path):
         return LocalPath("missing")
     if not os.path.isfile(path) and not os.path.isdir(path):
@@ -56,5 +56,5 @@ def _walk(root: Path, path: Path, skipped: list[str]) -> Iterator[ArchiveEntry]:
             content = file.read(MAX_VALUE_BYTES + 1)
     yield ArchiveEntry(name, stat.S_IMODE(found.st_mode) & 0o777, found.st_uid, found.st_gid, content)
     for child in () if is_own_file else sorted(path.iterdir()):
-        if child.name not in LEFT_OUT:
+        if child.name not in EXCLUDED_NAMES:
             yield from _walk(root, child, skipped)

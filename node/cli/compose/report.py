@@ -11,43 +11,43 @@ from typing import Any
 
 import click
 
-from node.cli.errors import typed
+from node.cli.errors import with_program_name
 from node.cli.output import clean
 from node.cli.progress import NoDisplay, TerminalDisplay, display_for
 from node.cli.session import ApiSession, is_coloured
 
 STUCK_AFTER = 10.0
-"""Seconds."""
+"""Seconds that a service's status must stay unchanged before it is printed without a terminal."""
 MAX_PROGRESS_LINES = 10
-"""More might not fit the terminal, and could not be redrawn."""
+"""Maximum number of services in the progress display; more might not fit the terminal and could not be redrawn."""
 _COLOURS = {"DEBU": "white", "INFO": "blue", "WARN": "yellow"}
 
 
 class Report:
-    """Prints what happens, with the seconds since the start."""
+    """The logger of `node compose`: prints lines with a level and the elapsed seconds, and a progress display."""
 
     def __init__(self, session: ApiSession, *, verbose: bool, clock: Callable[[], float] = time.monotonic) -> None:
         self._verbose, self._clock, self._started = verbose, clock, clock()
         self._colour = is_coloured(sys.stderr, session.settings, session.variables)
         self._display = display_for(session)
         self._since: dict[str, tuple[str, float | None]] = {}
-        """The progress of each service, and since when; None: it was printed."""
+        """Each service's status text and when it first appeared; the time is None once the text was printed."""
 
     def debug(self, text: str) -> None:
-        """Say what --verbose asks for."""
+        """Print a debug line, with --verbose only."""
         if self._verbose:
             self._line("DEBU", text)
 
     def info(self, text: str) -> None:
-        """Say what is being done."""
+        """Print an informational line."""
         self._line("INFO", text)
 
     def warn(self, text: str) -> None:
-        """Say what is not as the user may expect."""
+        """Print a warning."""
         self._line("WARN", text)
 
     def progress(self, texts: Mapping[str, str]) -> None:
-        """Show how far the services are that are waited for."""
+        """Show the status of each pending service; `texts` is keyed by service name."""
         if isinstance(self._display, TerminalDisplay):
             lines = [f"  {name}: {text}" for name, text in texts.items()]
             more = len(lines) - MAX_PROGRESS_LINES
@@ -67,9 +67,11 @@ class Report:
     def _line(self, level: str, text: str) -> None:
         self.progress({})
         head = click.style(level, fg=_COLOURS[level]) if self._colour else level
-        click.echo(f"{head}[{int(self._clock() - self._started):04d}] {clean(typed(text))}", err=True, color=True)
+        click.echo(
+            f"{head}[{int(self._clock() - self._started):04d}] {clean(with_program_name(text))}", err=True, color=True
+        )
 
 
 def render_planned(value: Any) -> str:
-    """Return a value that a plan changes, as it is before or after."""
+    """Render the old or new value of a field that a plan changes."""
     return "(not set)" if value is None else json.dumps(value, ensure_ascii=False)

@@ -1,4 +1,8 @@
-"""The fields of a service that node.compose.project.ROUTING stands for, to the API's format and back."""
+"""Converts a service's routing fields to and from the API's JSON.
+
+These are domains, selectors, the stable address, and the settings of load balancers and external services
+(node.compose.project.ROUTING).
+"""
 
 from collections.abc import Callable, Mapping
 from typing import Any
@@ -21,7 +25,10 @@ _RULE_FIELDS = {
 
 
 def routing_body(service: ComposeService, certificates: Mapping[str, str]) -> Json:
-    """Return all but the port rules, whose services may not exist yet; `certificates` has the ids by name."""
+    """Return a service's routing fields for an API request; `certificates` maps names to ids.
+
+    Port rules are left out, because their target services may not exist yet.
+    """
     config, routes = service.config, service.routes
     body: Json = {
         "assignServiceIpAddress": config.has_vip,
@@ -37,7 +44,8 @@ def routing_body(service: ComposeService, certificates: Mapping[str, str]) -> Js
         body["defaultCertificateId"] = certificates.get(routes.default_certificate)
         body["loadBalancerConfig"] = {
             "haproxyConfig": {"global": balancer.custom_global, "defaults": balancer.custom_defaults},
-            "lbCookieStickinessPolicy": balancer.stickiness and record(msgspec.structs.asdict(balancer.stickiness)),
+            "lbCookieStickinessPolicy": balancer.stickiness
+            and strip_type_and_nulls(msgspec.structs.asdict(balancer.stickiness)),
         }
     return body
 
@@ -52,7 +60,7 @@ def rules_body(service: ComposeService, id_of: Callable[[str], str]) -> Json:
 
 
 def routing_fields(row: Json) -> dict[str, Any]:
-    """Return the fields of ServiceConfig for a service of the API."""
+    """Parse the routing fields of an API service row into keyword arguments for ServiceConfig."""
     return {
         "has_vip": bool(row.get("assignServiceIpAddress")),
         "domains": tuple(map(parse_domain, row.get("domains") or ())),
@@ -67,15 +75,17 @@ def _external(row: Json) -> ExternalTarget:
     return ExternalTarget(
         addresses=tuple(row.get("externalIpAddresses") or ()),
         hostname=row.get("hostname") or "",
-        health_check=msgspec.convert(record(row["healthCheck"]), HealthCheck) if row.get("healthCheck") else None,
+        health_check=msgspec.convert(strip_type_and_nulls(row["healthCheck"]), HealthCheck)
+        if row.get("healthCheck")
+        else None,
     )
 
 
 def _balancer(row: Json) -> BalancerConfig:
-    config = record(row.get("loadBalancerConfig") or {})
+    config = strip_type_and_nulls(row.get("loadBalancerConfig") or {})
     custom, policy = config.get("haproxyConfig", {}), config.get("lbCookieStickinessPolicy")
     return BalancerConfig(
-        port_rules=tuple(_rule(record(each)) for each in row.get("portRules") or ()),
+        port_rules=tuple(_rule(strip_type_and_nulls(each)) for each in row.get("portRules") or ()),
         certificate_ids=tuple(filter(None, map(parse_id, row.get("certificateIds") or ()))),
         default_certificate_id=parse_id(row.get("defaultCertificateId") or ""),
         stickiness=None if policy is None else Stickiness(**policy),
@@ -89,7 +99,7 @@ def _rule(body: Json) -> PortRule:
     return PortRule(service_id=parse_id(body.get("serviceId", "")), **fields)
 
 
-def record(body: Mapping[str, Any]) -> Json:
+def strip_type_and_nulls(body: Mapping[str, Any]) -> Json:
     """Return an object of the API without its `type` and its nulls, at any depth."""
     kept = {name: value for name, value in body.items() if name != "type" and value is not None}
-    return {name: record(value) if isinstance(value, dict) else value for name, value in kept.items()}
+    return {name: strip_type_and_nulls(value) if isinstance(value, dict) else value for name, value in kept.items()}

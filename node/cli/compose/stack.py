@@ -1,4 +1,4 @@
-"""A project's stack in the cluster: its services in the API's format and in that of node.compose, and requests."""
+"""API client for the stack of a compose project; converts services between the API's JSON and node.compose's types."""
 
 import base64
 from collections.abc import Mapping, Sequence
@@ -9,10 +9,10 @@ import msgspec
 
 from node.api.calls.ids import parse_id
 from node.cli.compose.report import Report
-from node.cli.compose.routing import record, routing_body, routing_fields, rules_body
+from node.cli.compose.routing import routing_body, routing_fields, rules_body, strip_type_and_nulls
 from node.cli.errors import CliError
 from node.cli.inputs import read_restart
-from node.cli.names import LEAVING
+from node.cli.names import REMOVAL_STATES
 from node.cli.session import ApiSession
 from node.compose.plan import PlanError, PlanOptions, RunningService, RunningStack, secrets_of
 from node.compose.project import ComposeService, Project, named_volumes, with_names
@@ -32,7 +32,10 @@ _MISSING = {
 
 
 class RemoteStack:
-    """One stack, which need not exist.  Names of services count without case."""
+    """A cached view of one stack in the cluster, with methods that change it.
+
+    The stack need not exist yet. Service names are case-insensitive.
+    """
 
     def __init__(self, session: ApiSession, report: Report, name: str) -> None:
         self.session, self.name, self._report = session, name, report
@@ -64,13 +67,15 @@ class RemoteStack:
         """Return the stack for the planner; secrets and other stacks are read only if the files have them."""
         rows = self.services.items()
         services = {
-            key: RunningService(self._described(row), row["state"], row["actions"], row.get("anonymousVolumes") or ())
+            key: RunningService(
+                self._to_compose_service(row), row["state"], row["actions"], row.get("anonymousVolumes") or ()
+            )
             for key, row in rows
         }
         found = (name for name in secrets_of(project, options) if name in self.secrets)
         secrets = {name: self.has_value(name, project.secrets.get(name)) for name in found}
         leads_out = any("/" in target for each in project.services.values() for target in each.targets)
-        targets = {name.lower() for name in self._everywhere.values()} if leads_out else ()
+        targets = {name.lower() for name in self._qualified_names.values()} if leads_out else ()
         has_certificates = any(each.routes.all_certificates for each in project.services.values())
         return RunningStack(services, secrets, targets, self._certificates if has_certificates else ())
 
@@ -83,7 +88,7 @@ class RemoteStack:
         return named_volumes(self.configs())
 
     def explain(self, error: PlanError) -> CliError:
-        """Return a refusal with what to try."""
+        """Convert a PlanError into a CliError with advice."""
         name = error.name
         match error.reason:
             case "no service":
@@ -106,7 +111,7 @@ class RemoteStack:
             case "busy":
                 row = self.require(name)
                 what = f"Service {name} must be state=active or inactive to upgrade, currently: state={row['state']}"
-                return CliError(what, try_=way_out(row))
+                return CliError(what, try_=busy_service_advice(row))
             case "data":
                 why = f"the files no longer give it {error.why}"
                 try_ = "see `diff`, and check the folder, variables and -f of this command; --abandon-data goes on"
@@ -118,12 +123,12 @@ class RemoteStack:
                 try_ = f"give it a new name in the file and run `upgrade {name} NEW`; or `rm {name}`, then `up`"
                 return CliError(f"service {name} cannot be upgraded in place", error.why, try_)
 
-    def _described(self, row: Json) -> ComposeService:
+    def _to_compose_service(self, row: Json) -> ComposeService:
         return with_names(_config(row), self._links.get(row["id"], ()), self._target_name, self._certificate_name)
 
     def _target_name(self, number: int) -> str | None:
         identity = f"1s{number}"
-        return self._names.get(identity) or self._everywhere.get(identity)
+        return self._names.get(identity) or self._qualified_names.get(identity)
 
     def _certificate_name(self, number: int) -> str | None:
         return next((name for name, identity in self._certificates.items() if parse_id(identity) == number), None)
@@ -134,7 +139,7 @@ class RemoteStack:
 
     @cached_property
     def _certificates(self) -> dict[str, str]:
-        """The ids of those of the environment, by name."""
+        """The ids of the environment's certificates, by name."""
         return {row["name"]: row["id"] for row in self.session.list("certificate", removed_null="")}
 
     @cached_property
@@ -149,16 +154,16 @@ class RemoteStack:
         return found
 
     @cached_property
-    def _everywhere(self) -> dict[str, str]:
+    def _qualified_names(self) -> dict[str, str]:
         """`STACK/SERVICE` by id, for the whole environment."""
         services = self.session.candidates("service")
-        return {each.id: each.names[0] for each in services if each.row["state"] not in LEAVING}
+        return {each.id: each.names[0] for each in services if each.row["state"] not in REMOVAL_STATES}
 
     def link_target(self, target: str) -> str:
         """Return the id of the service that a link leads to."""
         if "/" not in target and (row := self.find(target)) is not None:
             return str(row["id"])
-        for identity, name in self._everywhere.items():
+        for identity, name in self._qualified_names.items():
             if name.lower() == target.lower():
                 return identity
         raise self.explain(PlanError("no link target", target))
@@ -174,25 +179,25 @@ class RemoteStack:
         body |= {name: value for name, value in self._routing(service).items() if value}
         if KINDS[config.kind].has_containers:
             body |= {"scale": config.scale, "retainIp": config.retain_ip}
-            body |= {"upgradePace": pace_body(service)} if service.strategy.as_usual else {}
+            body |= {"upgradePace": upgrade_strategy_body(service)} if service.strategy.default_pace else {}
         if config.launch != NO_LAUNCH:
             body |= launch_bodies(config)
-        self._note(self.session.client.post(f"{self.session.scope}/{config.kind.lower()}s", body))
+        self._cache_row(self.session.client.post(f"{self.session.scope}/{config.kind.lower()}s", body))
 
     def _routing(self, service: ComposeService) -> Json:
         return routing_body(service, self._certificates if service.routes.all_certificates else {})
 
     def route(self, name: str, service: ComposeService) -> None:
-        """Set how traffic reaches a service and where it goes on; the targets of its rules must exist."""
+        """Update a service's routing fields and port rules; the rules' target services must exist."""
         self.update(name, self._routing(service) | rules_body(service, self.link_target))
 
     def update(self, name: str, body: Json) -> None:
         """Change fields of a service."""
-        self._note(self.session.client.put(self.session.path("service", self.require(name)["id"]), body))
+        self._cache_row(self.session.client.put(self.session.path("service", self.require(name)["id"]), body))
 
     def act(self, name: str, action: str, body: Json | None = None) -> None:
         """Call an action of a service."""
-        self._note(self.session.act("service", self.require(name)["id"], action, body))
+        self._cache_row(self.session.act("service", self.require(name)["id"], action, body))
 
     def set_links(self, name: str, service: ComposeService) -> None:
         """Replace the links of a service."""
@@ -205,14 +210,14 @@ class RemoteStack:
 
     def remove(self, name: str) -> None:
         """Begin to remove a service."""
-        self._note(self.session.client.delete(self.session.path("service", self.require(name)["id"])))
+        self._cache_row(self.session.client.delete(self.session.path("service", self.require(name)["id"])))
 
-    def _note(self, row: Json) -> None:
+    def _cache_row(self, row: Json) -> None:
         self.services[row["name"].lower()] = row
 
     @cached_property
     def secrets(self) -> dict[str, Json]:
-        """Those of the environment, by name."""
+        """The environment's secrets, by name."""
         return {row["name"]: row for row in self.session.list("secret")}
 
     def has_value(self, secret: str, value: bytes | None) -> bool:
@@ -230,7 +235,7 @@ class RemoteStack:
             self.session.client.post(self.session.path("secret"), {"name": name, **_value(value)})
 
     def rows(self, names: Sequence[str]) -> list[Json]:
-        """Return those of the services that exist."""
+        """Return the API rows of the named services that exist."""
         return [row for name in names if (row := self.find(name)) is not None]
 
 
@@ -245,7 +250,7 @@ def images_of(row: Json) -> list[str]:
     return [each.image for each in launches_of(config.launch, config.sidekicks)]
 
 
-def way_out(row: Json) -> str:
+def busy_service_advice(row: Json) -> str:
     """Return what to do about a service whose state allows no change."""
     ways = [f"`up -d {option}`" for action, option in _ENDINGS.items() if action in row["actions"]]
     if not ways:
@@ -263,7 +268,7 @@ def service_body(config: ServiceConfig) -> Json:
     return {"metadata": config.metadata, "dependsOn": config.depends_on, **described}
 
 
-def pace_body(service: ComposeService) -> Json:
+def upgrade_strategy_body(service: ComposeService) -> Json:
     """Return the fields that say how fast a service is upgraded."""
     return {
         "batchSize": service.strategy.batch_size,
@@ -306,12 +311,12 @@ def _config(row: Json) -> ServiceConfig:
 
 
 def _launch(body: Mapping[str, Any]) -> LaunchConfig:
-    said = {name: value for name, value in body.items() if name in _LAUNCH_FIELDS and value is not None}
+    fields = {name: value for name, value in body.items() if name in _LAUNCH_FIELDS and value is not None}
     log, restart = body.get("logConfig") or {}, body.get("restartPolicy") or {}
-    said |= {"logDriver": log.get("driver"), "logOptions": log.get("config") or {}}
+    fields |= {"logDriver": log.get("driver"), "logOptions": log.get("config") or {}}
     parts = (restart.get("name"), restart.get("maximumRetryCount"))
-    said["restartPolicy"] = ":".join(str(each) for each in parts if each is not None) or None
-    said |= {name: parse_id(said[name]) for name in _REFERENCES if name in said}
-    if "healthCheck" in said:
-        said["healthCheck"] = record(said["healthCheck"])
-    return msgspec.convert({"imageUuid": "", **said}, LaunchConfig)
+    fields["restartPolicy"] = ":".join(str(each) for each in parts if each is not None) or None
+    fields |= {name: parse_id(fields[name]) for name in _REFERENCES if name in fields}
+    if "healthCheck" in fields:
+        fields["healthCheck"] = strip_type_and_nulls(fields["healthCheck"])
+    return msgspec.convert({"imageUuid": "", **fields}, LaunchConfig)

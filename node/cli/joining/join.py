@@ -18,9 +18,16 @@ import trio
 
 from node.cli.joining import nat
 from node.cli.joining.host_io import THIS_HOST, JoinHostIO
-from node.config import FEATURE_LEVEL, OVERLAY_PORTS, USUAL_API_TLS, VERSION, ApiTls, Folders
-from node.membership.conversation import Conversation
-from node.membership.preflight import ORCHESTRATION, Local, PairReport, ProbeTarget, ask_docker, merge_ways
+from node.config import DEFAULT_API_TLS, FEATURE_LEVEL, OVERLAY_PORTS, VERSION, ApiTls, Folders
+from node.membership.conversation import AnonymousConnection
+from node.membership.preflight import (
+    ORCHESTRATION,
+    LocalRequirements,
+    PairReport,
+    ProbeTarget,
+    ask_docker,
+    merge_directions,
+)
 from node.peers.outbox import NETWORK_ERRORS
 from node.plan.host import firewall_advice
 from node.plan.host.firewall_advice import advise_ports
@@ -78,25 +85,25 @@ class JoinRefusedError(Exception):
 
 
 @dataclass(frozen=True, slots=True)
-class Joining:
+class JoinSettings:
     """The settings of the joining host, and facts about it."""
 
     name: str
     address: str
-    """Empty: the one that the cluster sees this host come from."""
+    """The address to advertise; empty to use the source address that the cluster observes."""
     underlay_mtu: int
     addresses: tuple[str, ...]
     api_port: int
     peer_port: int
     overlay_port: int | None
-    """None: the mode's usual port."""
+    """The overlay's UDP port; None for the default of the overlay mode."""
     labels: dict[str, str]
     kernel: KernelFeatures
     range_in_use: Callable[[str], tuple[str, ...]]
     """Returns what on this host overlaps a network, as text."""
     bind: str = "0.0.0.0"
     """The address that the daemon will listen on."""
-    api_tls: ApiTls = USUAL_API_TLS
+    api_tls: ApiTls = DEFAULT_API_TLS
     dns_listen: tuple[str, ...] = ()
     """Where the DNS server will listen."""
     has_overlay: bool = True
@@ -107,7 +114,7 @@ class Joining:
     """Returns the MTU for an address that the cluster sees; None if the user has named the address."""
 
 
-def probe_address(joining: Joining) -> str:
+def probe_address(joining: JoinSettings) -> str:
     """Return the address on which to answer probes until the daemon listens.
 
     The prober ignores answers from other addresses than the one it asked.  A socket bound to all addresses answers from
@@ -118,19 +125,19 @@ def probe_address(joining: Joining) -> str:
     return joining.bind
 
 
-class Joined(msgspec.Struct, frozen=True):
+class JoinResult(msgspec.Struct, frozen=True):
     """The result of a join."""
 
     identity: Identity
     environment: str
     """The environment's name."""
     host_id: str
-    """As the API writes it: `1h2`."""
+    """The new host's API id, such as `1h2`."""
 
 
 async def join_cluster(
     folders: Folders,
-    joining: Joining,
+    joining: JoinSettings,
     *,
     url: str,
     token_text: str,
@@ -139,7 +146,7 @@ async def join_cluster(
     say: Callable[[Sequence[Finding]], None],
     now: Callable[[], float],
     host_io: JoinHostIO = THIS_HOST,
-) -> Joined:
+) -> JoinResult:
     """Check, join, and write this host's identity into the data folder, whose lock the caller holds.
 
     After a JoinRefusedError everything is as it was.
@@ -158,17 +165,17 @@ async def join_cluster(
     _stop_if_refused(refusal_of(own), own)
     attempt = _Attempt(joining, node, facts, own=own, now=now, host_io=host_io)
     # Trust only the certificate that the digest covers: a man in the middle could have appended a CA of its own.
-    talk = partial(_conversation, host_io, info, certificate_to_pem(ca).decode(), own)
-    found = await attempt.settle_address(talk, proof_of(token), info)
+    connect = partial(_conversation, host_io, info, certificate_to_pem(ca).decode(), own)
+    found = await attempt.settle_address(connect, proof_of(token), info)
     choice = next((each.detail for each in found if each.check == ORCHESTRATION), None)
     if choice is not None and joining.has_overlay:
-        found += await host_io.look_for_orchestrator(choice, info.overlay_network)
+        found += await host_io.check_orchestrator(choice, info.overlay_network)
     say(found)
     _stop_if_refused(refusal_of(found), found)
     if joining.leftovers is not None and (cleared := await _clear(joining.leftovers)) is not None:
         say((cleared,))
-    # Members do not wait for the end of that on one connection.
-    async with talk() as conversation:
+    # Use a new connection: members do not keep one open for as long as the cleanup takes.
+    async with connect() as conversation:
         joined = await attempt.join(conversation, proof_of(token), ca_digest(ca))
     try:
         await host_io.write(DataFolder(folders.data), joined.identity)
@@ -182,7 +189,7 @@ async def join_cluster(
 @asynccontextmanager
 async def _conversation(
     host_io: JoinHostIO, info: JoinInfo, ca_pem: str, own: tuple[Finding, ...]
-) -> AsyncIterator[Conversation]:
+) -> AsyncIterator[AnonymousConnection]:
     """Connect to a member; errors in between become a JoinRefusedError."""
     try:
         conversation = await host_io.connect(info.peers, ca_pem)
@@ -216,7 +223,7 @@ async def _clear(leftovers: "Leftovers") -> Finding | None:
 class _Attempt:
     """One attempt to join."""
 
-    joining: Joining
+    joining: JoinSettings
     node: NodeId
     facts: JoinFacts
     own: tuple[Finding, ...]
@@ -225,31 +232,34 @@ class _Attempt:
     host_io: JoinHostIO
 
     def _facts_now(self) -> JoinFacts:
-        """Return the facts with the present time: the member takes the age of a reading for a wrong clock."""
+        """Return the facts with the current time; the member would mistake an old reading for clock skew."""
         return msgspec.structs.replace(self.facts, clock=self.now())
 
     async def settle_address(
-        self, talk: Callable[[], AbstractAsyncContextManager[Conversation]], proof: TokenProof, info: JoinInfo
+        self, connect: Callable[[], AbstractAsyncContextManager[AnonymousConnection]], proof: TokenProof, info: JoinInfo
     ) -> tuple[Finding, ...]:
-        """Run the pre-flight at this host's address; if it has none or is not reached, at the one that is seen."""
+        """Choose the address to advertise, and return the preflight findings for it.
+
+        If this host has no address or is unreachable at it, try the source address that the member observes.
+        """
         own, mtu_at = self.joining.address, self.joining.mtu_at
-        async with talk() as conversation:
-            seen = await nat.ask_address(conversation) if mtu_at is not None else None
+        async with connect() as conversation:
+            observed = await nat.fetch_observed_address(conversation) if mtu_at is not None else None
             found = await self.preflight(conversation, proof) if own else ()
-        if seen is None or mtu_at is None:
+        if observed is None or mtu_at is None:
             why = "the cluster did not tell this host its address"
             return found if own else (Finding("address", "fail", why, "give --advertise ADDRESS"),)
-        if own and seen in (own, *self.joining.addresses):
+        if own and observed in (own, *self.joining.addresses):
             return found
         if own and not nat.is_unreachable(self.facts, found):
-            return (*found, nat.warn_of_private(own, seen))
-        self.joining = replace(self.joining, address=seen, underlay_mtu=mtu_at(seen))
-        self.facts = msgspec.structs.replace(self.facts, advertise=seen, underlay_mtu=self.joining.underlay_mtu)
-        async with talk() as conversation:
+            return (*found, nat.private_address_warning(own, observed))
+        self.joining = replace(self.joining, address=observed, underlay_mtu=mtu_at(observed))
+        self.facts = msgspec.structs.replace(self.facts, advertise=observed, underlay_mtu=self.joining.underlay_mtu)
+        async with connect() as conversation:
             found = await self.preflight(conversation, proof)
-        return (*nat.judge_seen(self.facts, found), await nat.check_members(info.peers))
+        return (*nat.assess_observed_address(self.facts, found), await nat.check_members(info.peers))
 
-    async def preflight(self, conversation: Conversation, proof: TokenProof) -> tuple[Finding, ...]:
+    async def preflight(self, conversation: AnonymousConnection, proof: TokenProof) -> tuple[Finding, ...]:
         """Answer the member's probes while it checks this host, then probe the member."""
         nonce = secrets.token_bytes(NONCE_BYTES)
         key = derive_probe_key(proof.secret.encode(), nonce)
@@ -268,16 +278,16 @@ class _Attempt:
             nursery.cancel_scope.cancel()
         if failure is not None:
             raise failure
-        said = {(finding.check, finding.level) for finding in self.own}
+        shown = {(finding.check, finding.level) for finding in self.own}
         # "Free on this host" and "reachable from the member" have the same title; the second is news.
-        said -= {(finding.check, "ok") for finding in report.findings}
-        news = [finding for finding in reply.findings if (finding.check, finding.level) not in said or not finding.ok]
+        shown -= {(finding.check, "ok") for finding in report.findings}
+        news = [finding for finding in reply.findings if (finding.check, finding.level) not in shown or not finding.ok]
         news = [finding for finding in news if finding.check != firewall_advice.CHECK]
         here = advise_ports(news, self.own, self.joining.name)
-        return merge_ways(here, advise_ports(report.findings, reply.findings, reply.name))
+        return merge_directions(here, advise_ports(report.findings, reply.findings, reply.name))
 
     async def _exchange(
-        self, conversation: Conversation, request: PreflightRequest, key: bytes
+        self, conversation: AnonymousConnection, request: PreflightRequest, key: bytes
     ) -> tuple[PreflightReply, PairReport]:
         reply = await conversation.ask(Kind.PREFLIGHT, request)
         if isinstance(reply, JoinRefused):
@@ -293,7 +303,7 @@ class _Attempt:
         )
         return reply, await self.host_io.probe(self.joining.name, target, key)
 
-    async def join(self, conversation: Conversation, proof: TokenProof, digest: bytes) -> Joined:
+    async def join(self, conversation: AnonymousConnection, proof: TokenProof, digest: bytes) -> JoinResult:
         """Ask to be admitted, and verify the certificates in the reply."""
         key = new_key()
         overlay_private = new_private_key(secrets.token_bytes(32))
@@ -337,12 +347,12 @@ class _Attempt:
             api_tls=self.joining.api_tls,
             seeds=tuple((member.address, member.port) for member in reply.members),
         )
-        return Joined(identity, reply.environment_name, reply.host_id)
+        return JoinResult(identity, reply.environment_name, reply.host_id)
 
 
 async def _check_this_host(
     folders: Folders,
-    joining: Joining,
+    joining: JoinSettings,
     node: NodeId,
     info: JoinInfo,
     ask_version: Callable[[], Awaitable[EngineVersion]],
@@ -353,7 +363,7 @@ async def _check_this_host(
     """Return this host's facts, and the findings of the checks that need no other host."""
     overlay_port = joining.overlay_port or OVERLAY_PORTS[info.overlay_mode]
     in_use = joining.range_in_use(info.overlay_network) if joining.has_overlay else ()
-    local = Local(
+    local = LocalRequirements(
         data_dir=folders.data,
         api_port=joining.api_port,
         peer_port=joining.peer_port,
@@ -363,7 +373,7 @@ async def _check_this_host(
         overlay_network=info.overlay_network,
         range_in_use=in_use,
         tunnel_port=joining.leftovers.overlay.port if joining.leftovers else None,
-        # The engine in memory asks nothing of the kernel, nor of a user.
+        # The in-memory engine needs neither kernel features nor root.
         euid=os.geteuid() if joining.has_overlay else 0,
         address=joining.bind,
         dns_listen=joining.dns_listen,

@@ -9,12 +9,12 @@ from pathlib import Path
 import msgspec
 import trio
 
-from dns.control import ControlError, end_server, lock_of, remove_lock
+from dns.control import ControlError, lock_path_of, remove_lock, terminate_server
 from node.config import KUBELET_MARK
 from node.engine.leftovers import EngineLeftovers, find_in_engine, remove_from_engine
 from node.installation.container import on_host
 from node.network.overlay.overlay import FAILURES, Overlay
-from node.plan.host.overlay import Traces
+from node.plan.host.overlay import OverlayLeftovers
 from node.plan.host.spec import CLUSTER_LABEL
 from node.ports import EngineError, OrchestratorError
 from protocol.join import Finding
@@ -22,7 +22,7 @@ from protocol.join import Finding
 CHECK = "former membership"
 MAX_NAMES = 5
 UNREACHABLE = "*"
-"""How /proc/net/route shows the route behind the overlay's, which leads nowhere."""
+"""The interface name that /proc/net/route shows for the overlay's fallback `unreachable` route."""
 
 
 class LeftoversError(Exception):
@@ -30,21 +30,24 @@ class LeftoversError(Exception):
 
 
 class Leftovers(msgspec.Struct, frozen=True):
-    """What was found on this host."""
+    """The containers, networks and processes that a former cluster membership left on this host."""
 
     engine: EngineLeftovers
-    overlay: Traces
+    overlay: OverlayLeftovers
     dns_socket: Path | None
     """The control socket of a DNS server that still runs."""
     has_kubelet: bool = False
 
     @property
     def links(self) -> tuple[str, ...]:
-        """The links whose routes will be gone."""
+        """The network interfaces whose routes disappear with the leftovers."""
         return (*self.engine.bridges, *((UNREACHABLE,) if self.overlay.is_any else ()))
 
     def check(self, data_dir: Path, *, is_joining: bool) -> Finding | None:
-        """Return what will be removed as a warning, or why it must not be; None on a clean host."""
+        """Return a preflight finding: a warning of what will be removed, or a failure if it must stay.
+
+        None if clean.
+        """
         for folder in self.engine.data_dirs:
             if folder != data_dir and on_host(folder / "identity").exists():
                 why = f"the containers here are those of a node that is stopped; its data is in {folder}"
@@ -69,7 +72,7 @@ class Leftovers(msgspec.Struct, frozen=True):
 
                 await trio.to_thread.run_sync(remove_worker)
             if self.dns_socket is not None:
-                await end_server(self.dns_socket)
+                await terminate_server(self.dns_socket)
                 remove_lock(self.dns_socket)
         except (EngineError, ControlError, OrchestratorError, *FAILURES) as error:
             raise LeftoversError(str(error)) from error
@@ -78,7 +81,7 @@ class Leftovers(msgspec.Struct, frozen=True):
         return Finding(CHECK, "ok", f"is cleared away: {words}; volumes stay")
 
     def describe(self) -> str:
-        """Return all of it in one line; empty on a clean host."""
+        """Describe the leftovers in one line; empty on a clean host."""
         names = sorted(self.engine.containers.values())
         more = f" and {len(names) - MAX_NAMES} more" if len(names) > MAX_NAMES else ""
         parts = [f"containers ({', '.join(names[:MAX_NAMES])}{more})"] if names else []
@@ -90,10 +93,13 @@ class Leftovers(msgspec.Struct, frozen=True):
 
 
 async def find_leftovers(dns_socket: Path) -> Leftovers:
-    """Look at this host, on which no node runs, and change nothing; LeftoversError if that is impossible."""
+    """Scan this host, on which no node runs, for leftovers.
+
+    Changes nothing; raises LeftoversError if the scan fails.
+    """
     try:
         engine = await trio.to_thread.run_sync(find_in_engine)
         overlay = await Overlay().find_traces()
     except (EngineError, *FAILURES) as error:
         raise LeftoversError(str(error)) from error
-    return Leftovers(engine, overlay, dns_socket if lock_of(dns_socket).exists() else None, KUBELET_MARK.exists())
+    return Leftovers(engine, overlay, dns_socket if lock_path_of(dns_socket).exists() else None, KUBELET_MARK.exists())

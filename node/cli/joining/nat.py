@@ -1,6 +1,6 @@
-"""The checks of a joining host that learns its address from the cluster, as one behind one-to-one NAT must.
+"""NAT detection for a joining host that learns its address from the cluster, as one behind one-to-one NAT must.
 
-A member tells where the host's connection comes from.  That address counts only once the member's probes of it arrive.
+A member reports the source address that it observes. That address is accepted only once the member's probes reach it.
 """
 
 from collections.abc import Sequence
@@ -8,7 +8,7 @@ from ipaddress import IPv6Address, ip_address
 
 import trio
 
-from node.membership.conversation import Conversation
+from node.membership.conversation import AnonymousConnection
 from node.membership.probes import probe_tcp
 from protocol.errors import DecodeError
 from protocol.join import Endpoint, Finding, JoinFacts
@@ -18,27 +18,30 @@ MEMBER_TIMEOUT = 5.0
 MAX_NAMED = 5
 
 
-async def ask_address(conversation: Conversation) -> str | None:
+async def fetch_observed_address(conversation: AnonymousConnection) -> str | None:
     """Return the address that the member sees this host come from; None if it cannot tell."""
     try:
-        seen = ip_address((await conversation.exchange(Kind.SEEN_FROM, b"")).decode())
+        observed = ip_address((await conversation.exchange(Kind.SEEN_FROM, b"")).decode())
     except (DecodeError, ValueError):
         return None
-    return str(seen.ipv4_mapped or seen if isinstance(seen, IPv6Address) else seen)
+    return str(observed.ipv4_mapped or observed if isinstance(observed, IPv6Address) else observed)
 
 
 def is_unreachable(facts: JoinFacts, found: Sequence[Finding]) -> bool:
-    """Whether the member could not connect to this host; the other way works, or there were no findings."""
+    """Return whether the findings show that the member could not connect to this host's peer port.
+
+    The other direction works, or there would be no findings.
+    """
     return any(each.check == f"peer port TCP {facts.peer_port}" and not each.ok for each in found)
 
 
-def warn_of_private(own: str, seen: str) -> Finding:
+def private_address_warning(own: str, observed: str) -> Finding:
     """Return the warning for a host that the member reaches at its own address, but sees come from another."""
     advice = "leaving, and joining with `--advertise auto`, if hosts outside this network are to join"
-    return Finding("address", "warn", f"{own} is advertised, but the cluster sees this host at {seen}", advice)
+    return Finding("address", "warn", f"{own} is advertised, but the cluster sees this host at {observed}", advice)
 
 
-def judge_seen(facts: JoinFacts, found: Sequence[Finding]) -> tuple[Finding, ...]:
+def assess_observed_address(facts: JoinFacts, found: Sequence[Finding]) -> tuple[Finding, ...]:
     """Return the findings of a pre-flight at the address that the cluster sees, with the verdict on it first."""
     rest = [each for each in found if each.check != "address" or not each.ok]
     if facts.advertise in facts.addresses:
@@ -54,20 +57,20 @@ def judge_seen(facts: JoinFacts, found: Sequence[Finding]) -> tuple[Finding, ...
 
 
 async def check_members(peers: Sequence[Endpoint]) -> Finding:
-    """Fail unless this host reaches every member: the one that it asked may be the only one that it can."""
-    silent: list[str] = []
+    """Check that this host can reach every member, not only the one that it contacted."""
+    unreachable: list[str] = []
 
     async def try_member(peer: Endpoint) -> None:
         if not (await probe_tcp(peer.address, peer.port, None, timeout=MEMBER_TIMEOUT)).ok:
-            silent.append(f"{peer.address}:{peer.port}")
+            unreachable.append(f"{peer.address}:{peer.port}")
 
     async with trio.open_nursery() as nursery:
         for peer in peers:
             nursery.start_soon(try_member, peer)
-    if not silent:
+    if not unreachable:
         return Finding("members", "ok", f"{len(peers)} of {len(peers)} reached")
     advice = (
         "see that they are up, and advertise addresses that this host can reach; hosts behind the same NAT need a "
         "router that lets them reach each other's public addresses (hairpin NAT)"
     )
-    return Finding("members", "fail", f"this host cannot reach {', '.join(sorted(silent)[:MAX_NAMED])}", advice)
+    return Finding("members", "fail", f"this host cannot reach {', '.join(sorted(unreachable)[:MAX_NAMED])}", advice)

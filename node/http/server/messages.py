@@ -22,19 +22,19 @@ class HttpLimits:
     head_bytes: int = 32 * KIB
     body_bytes: int = 1024 * KIB
     buffered_bytes: int = 32 * 1024 * KIB
-    """For each listener, of all request bodies at one time: they are read before the client is authenticated."""
+    """Total size of buffered request bodies per listener.  Bodies are read before the client is authenticated."""
     answered_bytes: int = 256 * 1024 * KIB
-    """For each listener, of all unread answers; beyond that, large answers are refused."""
+    """Total size of unread responses per listener.  Above it, large responses are refused."""
     connections: int = 1024
-    """For each listener.  At the limit, a waiting connection is closed for a new one: node.http.server.places."""
+    """Connections per listener.  At the limit, a waiting one is evicted for a new one; see node.http.server.places."""
     connections_per_client: int = 128
-    """For one TCP address."""
+    """Connections per client IP address."""
     connections_per_network: int = 512
-    """For neighbouring addresses, which may belong to one attacker: a /24 of IPv4, a /64 of IPv6."""
+    """Connections per IPv4 /24 or IPv6 /64, since one attacker may own all of its addresses."""
     requests_at_a_time: int = 8
     """Requests, or parts of them, that are processed in one round of the event loop."""
     chunks: int = 1024
-    """In one body; one more is allowed for each 64 bytes."""
+    """Chunks per request body; one more is allowed for each 64 bytes."""
     handshakes: int = 256
     """TLS handshakes at the same time; each costs 40 KB, and the client is not authenticated yet."""
     handshake_timeout: float = 5.0
@@ -42,12 +42,12 @@ class HttpLimits:
     """From the first byte of a request, or from the start of the connection, to the end of the head."""
     body_timeout: float = 30.0
     idle_timeout: float = 75.0
-    """Between two requests on one connection."""
+    """Seconds allowed between two requests on one connection."""
     write_timeout: float = 30.0
     sockets: int = 4096
     """Websockets for each listener.  They no longer count as connections, since their clients are authenticated."""
     sockets_per_client: int = 2048
-    """For one TCP address, which may be a proxy."""
+    """Websockets per client IP address, which may be that of a proxy."""
     stop_timeout: float = 3.0
     """The time for unfinished requests when the server stops."""
 
@@ -68,7 +68,7 @@ class Request:
     """Whether it came over the unix socket, which only root can open."""
     scheme: str = "http"
     certificate: bytes | None = field(default=None, repr=False)
-    """The client's, as DER; TLS has proven only that it has the private key."""
+    """The client certificate in DER format.  TLS has proven only that the client has its private key."""
 
     @property
     def loggable_path(self) -> str:
@@ -93,16 +93,16 @@ class Response(msgspec.Struct, frozen=True):
 
 @dataclass(frozen=True, slots=True)
 class Tunnel:
-    """Takes over the connection instead of a response, with the input that followed the request."""
+    """A handler result that takes over the connection.  `serve` gets the stream and the input after the request."""
 
     serve: Callable[[trio.abc.Stream, bytes], Awaitable[None]] = field(repr=False)
 
 
 Tunneller = Callable[[Request], Response | Tunnel | None]
-"""Takes requests that bypass the handler; returns None for all others."""
+"""A hook that sees each request before the handler, and returns None to pass it on."""
 Relay = Callable[[Request], Awaitable[Response | Tunnel]]
-"""Takes a request before its body is read: the body is the first input of the tunnel."""
-Relays = Callable[[Request], Relay | None]
+"""A handler that is called before the request body is read; the body becomes the first input of its tunnel."""
+RelayLookup = Callable[[Request], Relay | None]
 Handler = Callable[[Request], Awaitable[Response]]
 Gate = Callable[[Request], Response | None]
-"""Checks a request's head; returns a refusal or None."""
+"""A hook that checks a request before its body is read, and returns an error response or None."""

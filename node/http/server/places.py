@@ -1,7 +1,7 @@
-"""Limits the connections of a listener, and chooses which one to close when there are too many.
+"""Connection limiter: caps the connections of a listener, and chooses which one to evict when there are too many.
 
-Connections that have not sent a complete request head are closed first, then idle ones, then those that delay a body.
-No single address or network can take most places.
+Connections that have not sent a complete request head are evicted first, then idle ones, then those that delay a body.
+No single address or network can occupy most of the capacity.
 """
 
 from collections import Counter
@@ -14,7 +14,7 @@ from typing import Protocol
 from node.http.server.messages import HttpLimits
 
 
-class Wait(Enum):
+class WaitingFor(Enum):
     """What a connection is waiting for."""
 
     HEAD = auto()
@@ -24,52 +24,57 @@ class Wait(Enum):
     BODY = auto()
 
 
-class PlaceHolder(Protocol):
+class EvictableConnection(Protocol):
     """The part of a connection that this module needs."""
 
     @property
     def client(self) -> str:
         """The client's address, or ""."""
 
-    def give_way(self, wait: Wait) -> bool:
+    def evict_if_waiting(self, wait: WaitingFor) -> bool:
         """Close the connection if it is waiting for `wait`; return whether it was."""
 
 
-class Places:
-    """The connections of a listener, the most recently answered last."""
+class ConnectionLimiter:
+    """Counts a listener's connections, and evicts the least recently served ones when a limit is reached."""
 
     def __init__(self, limits: HttpLimits) -> None:
         self._limits = limits
-        self._taken: dict[PlaceHolder, str] = {}
+        self._connections: dict[EvictableConnection, str] = {}
         """Each connection, with its client's network."""
         self._clients: Counter[str] = Counter()
         self._networks: Counter[str] = Counter()
 
-    def __iter__(self) -> Iterator[PlaceHolder]:
-        return iter(tuple(self._taken))
+    def __iter__(self) -> Iterator[EvictableConnection]:
+        return iter(tuple(self._connections))
 
     def has_room(self, client: str) -> bool:
         """Whether a new connection may be accepted, perhaps by closing another one."""
         # An address at its limit has to close one of its own connections.
         if client and self._clients[client] >= self._limits.connections_per_client:
-            return self._make_room(lambda one, _: one.client == client, Wait.HEAD, Wait.REQUEST)
+            return self._make_room(lambda one, _: one.client == client, WaitingFor.HEAD, WaitingFor.REQUEST)
         network = network_of(client)
         if client and self._networks[network] >= self._limits.connections_per_network:
-            return self._make_room(lambda _, its: its == network, *Wait)
-        return len(self._taken) < self._limits.connections or self._make_room(lambda *_: True, *Wait)
+            return self._make_room(lambda _, its: its == network, *WaitingFor)
+        return len(self._connections) < self._limits.connections or self._make_room(lambda *_: True, *WaitingFor)
 
-    def _make_room(self, may_end: Callable[[PlaceHolder, str], bool], *waits: Wait) -> bool:
-        return any(one.give_way(wait) for wait in waits for one, its in self._taken.items() if may_end(one, its))
+    def _make_room(self, may_evict: Callable[[EvictableConnection, str], bool], *waits: WaitingFor) -> bool:
+        return any(
+            one.evict_if_waiting(wait)
+            for wait in waits
+            for one, its in self._connections.items()
+            if may_evict(one, its)
+        )
 
-    def touch(self, connection: PlaceHolder) -> None:
+    def touch(self, connection: EvictableConnection) -> None:
         """Record that a connection was answered now."""
-        if (network := self._taken.pop(connection, None)) is not None:
-            self._taken[connection] = network
+        if (network := self._connections.pop(connection, None)) is not None:
+            self._connections[connection] = network
 
     @contextmanager
-    def member(self, connection: PlaceHolder) -> Iterator[None]:
+    def member(self, connection: EvictableConnection) -> Iterator[None]:
         """Count a connection inside the block."""
-        network = self._taken[connection] = network_of(connection.client)
+        network = self._connections[connection] = network_of(connection.client)
         self._clients[connection.client] += 1
         self._networks[network] += 1
         try:
@@ -77,9 +82,9 @@ class Places:
         finally:
             self.leave(connection)
 
-    def leave(self, connection: PlaceHolder) -> None:
+    def leave(self, connection: EvictableConnection) -> None:
         """Stop counting a connection; harmless if it is not counted."""
-        if (network := self._taken.pop(connection, None)) is not None:
+        if (network := self._connections.pop(connection, None)) is not None:
             count_down(self._clients, connection.client)
             count_down(self._networks, network)
 
@@ -92,7 +97,7 @@ def count_down(counts: Counter[str], name: str) -> None:
 
 
 def network_of(client: str) -> str:
-    """Return the network that probably belongs to the same client."""
+    """Return a key for the client's IPv4 /24 or IPv6 /64."""
     if "." in client and ":" not in client:
         return client.rpartition(".")[0]
     if ":" not in client:

@@ -27,7 +27,7 @@ class PathRoute:
     tunnel: Tunneller | None = None
     """Takes over whole connections, websockets included."""
     relay: Relay | None = None
-    """Likewise, and reads the body itself."""
+    """Takes over the connection before the request body is read."""
 
 
 class Routes:
@@ -58,5 +58,5 @@ class Routes:
         return None if tunnel is None else tunnel(request)
 
     def relay(self, request: Request) -> Relay | None:
-        """Return what takes a request before its body is read, or None."""
+        """Return the relay handler of the request's route, or None."""
         return self.find(request.path).relay

@@ -20,9 +20,19 @@ import trio
 from node.http.parser import InvalidMessage, RequestHead, RequestParser
 from node.http.rendering import render_head
 from node.http.server.errors import ApiError, http_error
-from node.http.server.messages import Gate, Handler, HttpLimits, Relay, Relays, Request, Response, Tunnel, Tunneller
-from node.http.server.places import Places, Wait, count_down
-from node.http.server.tls import ClientIssuer, Contexts, TlsStream, begins_tls
+from node.http.server.messages import (
+    Gate,
+    Handler,
+    HttpLimits,
+    Relay,
+    RelayLookup,
+    Request,
+    Response,
+    Tunnel,
+    Tunneller,
+)
+from node.http.server.places import ConnectionLimiter, WaitingFor, count_down
+from node.http.server.tls import ClientIssuer, TlsContextProvider, TlsStream, begins_tls
 from node.http.server.websocket import (
     Socket,
     SocketServer,
@@ -32,23 +42,23 @@ from node.http.server.websocket import (
     run_socket,
     wants_websocket,
 )
-from node.runtime.turns import Turns
+from node.runtime.turns import BurstLimiter
 
 log = logging.getLogger(__name__)
 
 RECEIVE_BYTES = 16 * 1024
 FIRST_BYTES = 4 * 1024
 """The size of TLS's first read; a larger buffer would be kept for the life of the connection."""
-SMALL_ANSWER = 64 * 1024
-"""Answers up to this size are always sent, however many others are unread."""
-SENT_AT_ONCE = 1024 * 1024
+SMALL_RESPONSE_BYTES = 64 * 1024
+"""Responses up to this size are always sent, however many others are unread."""
+SEND_CHUNK_BYTES = 1024 * 1024
 KEEPALIVE = 30
 LINGER = 1.0
 """Seconds to keep reading after an early refusal, so that the client sees the answer instead of a reset."""
 
 _SEE_LOG = "see this node's log"
 _BUSY = http_error(503, "too many connections; try again in a moment", retry_after=1)
-_ANSWERS_BUSY = ApiError(
+_RESPONSES_BUSY = ApiError(
     "Service Unavailable",
     "too many large answers are being read; try again in a moment",
     retry_after=1,
@@ -66,9 +76,9 @@ async def serve(
     *,
     upgrader: Upgrader | None = None,
     tunneller: Tunneller | None = None,
-    relays: Relays | None = None,
+    relays: RelayLookup | None = None,
     limits: HttpLimits | None = None,
-    contexts: Contexts | None = None,
+    contexts: TlsContextProvider | None = None,
     client_issuer: ClientIssuer = lambda: None,
     gate: Gate | None = None,
     stop: trio.Event | None = None,
@@ -135,8 +145,8 @@ class ConnectionPool:
         upgrader: Upgrader | None = None,
         tunneller: Tunneller | None = None,
         *,
-        relays: Relays | None = None,
-        contexts: Contexts | None = None,
+        relays: RelayLookup | None = None,
+        contexts: TlsContextProvider | None = None,
         client_issuer: ClientIssuer = lambda: None,
         gate: Gate | None = None,
     ) -> None:
@@ -151,9 +161,9 @@ class ConnectionPool:
         self.stopping = False
         self.buffered = 0
         self.answering = 0
-        """The size of all answers that clients have not read yet."""
-        self.places = Places(limits)
-        self.turns = Turns(limits.requests_at_a_time)
+        """The total size of the responses that clients have not read yet."""
+        self.places = ConnectionLimiter(limits)
+        self.turns = BurstLimiter(limits.requests_at_a_time)
         self._sockets: dict[_Connection, trio.CancelScope] = {}
         self._socket_counts: Counter[str] = Counter()
         self._handshakes: dict[_Connection, None] = {}
@@ -175,7 +185,7 @@ class ConnectionPool:
             await self._close(stream)
 
     async def _close(self, stream: trio.abc.Stream) -> None:
-        """Close a connection in its turn: a thousand may end at the same time."""
+        """Close a connection, throttled by `turns`: a thousand may close at the same time."""
         try:
             await self.turns.take()
         finally:
@@ -185,7 +195,7 @@ class ConnectionPool:
         """Accept no more requests: close idle connections now, the others after their response."""
         self.stopping = True
         for connection in self.places:
-            _ = connection.give_way(Wait.REQUEST) or connection.give_way(Wait.HEAD)
+            _ = connection.evict_if_waiting(WaitingFor.REQUEST) or connection.evict_if_waiting(WaitingFor.HEAD)
         for going_away in self._sockets.values():
             going_away.cancel()
 
@@ -193,7 +203,7 @@ class ConnectionPool:
     def handshake(self, connection: "_Connection") -> Iterator[None]:
         """Count a connection during its TLS handshake; if there are too many, close the oldest."""
         if len(self._handshakes) >= self.limits.handshakes:
-            any(one.give_way(Wait.HEAD) for one in self._handshakes)
+            any(one.evict_if_waiting(WaitingFor.HEAD) for one in self._handshakes)
         self._handshakes[connection] = None
         try:
             yield
@@ -206,7 +216,7 @@ class ConnectionPool:
         return not is_full and len(self._sockets) < self.limits.sockets and not self.stopping
 
     @contextmanager
-    def socket_member(self, connection: "_Connection") -> Iterator[trio.CancelScope]:
+    def track_websocket(self, connection: "_Connection") -> Iterator[trio.CancelScope]:
         """Count a connection as a websocket; the returned scope is cancelled when the server stops."""
         self.places.leave(connection)
         self._socket_counts[connection.client] += 1
@@ -227,18 +237,18 @@ class _Connection:
         self._limits = pool.limits
         self._reset_parser()
         self.client, self._is_local = _peer(stream)
-        self._waits: tuple[Wait, trio.CancelScope] | None = None
+        self._waits: tuple[WaitingFor, trio.CancelScope] | None = None
         self._first = True
         self._head: RequestHead | None = None
         """The head of the current request."""
         self._relay: Relay | None = None
-        """What takes the current request, whose body is then unread."""
+        """The relay handler of the current request, if any.  The server then leaves the body unread."""
         self._held = 0
 
     def _reset_parser(self, received: bytes = b"") -> None:
         self._parser = RequestParser(self._limits.head_bytes, self._limits.chunks, received)
 
-    def give_way(self, wait: Wait) -> bool:
+    def evict_if_waiting(self, wait: WaitingFor) -> bool:
         """Close the connection if it is waiting for `wait`; return whether it was."""
         if self._waits is None or self._waits[0] is not wait or self._waits[1].cancel_called:
             return False
@@ -269,21 +279,21 @@ class _Connection:
             return await self._reject(refused.response)
         if request is None:
             return False
-        answer = await self._answer(request)
-        if isinstance(answer, Response):
-            return await self._respond(answer, close=self._pool.stopping or self._relay is not None)
-        if isinstance(answer, Tunnel):
-            await self._become_tunnel(request, answer)
+        result = await self._dispatch(request)
+        if isinstance(result, Response):
+            return await self._respond(result, close=self._pool.stopping or self._relay is not None)
+        if isinstance(result, Tunnel):
+            await self._become_tunnel(request, result)
         else:
-            await self._become_socket(request, answer)
+            await self._become_socket(request, result)
         return False
 
     async def _reject(self, response: Response) -> bool:
-        """Answer an incomplete request in its turn: many may be late, or cut off, at the same time."""
+        """Reject an incomplete request, throttled by `turns`: many may time out or be cut off at once."""
         await self._pool.turns.take()
         return await self._respond(response, close=True)
 
-    async def _answer(self, request: Request) -> Response | Tunnel | SocketServer:
+    async def _dispatch(self, request: Request) -> Response | Tunnel | SocketServer:
         try:
             if self._relay is not None:
                 return await self._relay(request)
@@ -302,7 +312,7 @@ class _Connection:
         if not self._pool.has_room_for_socket(self.client):
             await self._respond(_SOCKETS_BUSY, close=True)
             return
-        with self._pool.socket_member(self) as going_away:
+        with self._pool.track_websocket(self) as going_away:
             await self._send(render_head(101, handshake_headers(request)))
             socket = Socket(self._stream, trailing=self._parser.buffered, turns=self._pool.turns)
             try:
@@ -317,7 +327,7 @@ class _Connection:
             return
         if self.client and isinstance(self._plain, trio.SocketStream):
             _keep_alive(self._plain)
-        with self._pool.socket_member(self) as going_away, going_away:
+        with self._pool.track_websocket(self) as going_away, going_away:
             try:
                 await tunnel.serve(self._stream, self._parser.buffered)
             except* (trio.BrokenResourceError, trio.ClosedResourceError):
@@ -332,7 +342,7 @@ class _Connection:
         self._head = self._parser.take_head() or await self._read_head()
         if self._head is None:
             return None
-        request = self._judge(self._head)
+        request = self._check_head(self._head)
         self._relay = None if self._pool.relays is None else self._pool.relays(request)
         if self._head.length == 0 or self._relay is not None:
             return request
@@ -340,13 +350,13 @@ class _Connection:
 
     async def _read_head(self) -> RequestHead | None:
         """Read the rest of a head; return None if the client is gone."""
-        with self._waiting(Wait.HEAD, self._limits.head_timeout, _Refused(_HEAD_LATE)):
+        with self._waiting(WaitingFor.HEAD, self._limits.head_timeout, _Refused(_HEAD_LATE)):
             while await self._receive_more():
                 if (head := self._parser.take_head()) is not None:
                     return head
         return None
 
-    def _judge(self, head: RequestHead) -> Request:
+    def _check_head(self, head: RequestHead) -> Request:
         """Return the request without its body, or raise the gate's refusal."""
         path, _, query = head.target.partition("?")
         request = Request(
@@ -371,24 +381,24 @@ class _Connection:
         if self._pool.stopping:
             return False
         if not self._first:
-            return await self._receive_first(Wait.REQUEST, self._limits.idle_timeout)
+            return await self._receive_first(WaitingFor.REQUEST, self._limits.idle_timeout)
         self._first = False
-        if not await self._receive_first(Wait.HEAD, self._limits.head_timeout, FIRST_BYTES):
+        if not await self._receive_first(WaitingFor.HEAD, self._limits.head_timeout, FIRST_BYTES):
             return False
         if begins_tls(self._parser.buffered[:1]) and self._speaks_tls:
-            await self._secure(self._parser.buffered)
+            await self._start_tls(self._parser.buffered)
             self._reset_parser()
-            return await self._receive_first(Wait.HEAD, self._limits.head_timeout)
+            return await self._receive_first(WaitingFor.HEAD, self._limits.head_timeout)
         return True
 
-    async def _receive_first(self, wait: Wait, timeout: float, most: int = RECEIVE_BYTES) -> bool:
+    async def _receive_first(self, wait: WaitingFor, timeout: float, max_bytes: int = RECEIVE_BYTES) -> bool:
         """Wait for the first bytes of a request; the connection ends if none come in time."""
         with self._waiting(wait, timeout, trio.BrokenResourceError("the client says nothing")):
-            return await self._receive_more(most)
+            return await self._receive_more(max_bytes)
 
     @contextmanager
-    def _waiting(self, wait: Wait, timeout: float, late: Exception) -> Iterator[None]:
-        """Wait for the client up to `timeout`, else raise `late`; the connection may be closed to make room."""
+    def _waiting(self, wait: WaitingFor, timeout: float, timeout_error: Exception) -> Iterator[None]:
+        """Wait for the client up to `timeout`, else raise `timeout_error`; the connection may be evicted meanwhile."""
         with trio.move_on_after(timeout) as scope:
             self._waits = wait, scope
             try:
@@ -397,26 +407,26 @@ class _Connection:
                 self._waits = None
         if scope.cancelled_caught:
             made_room = trio.current_time() < scope.deadline
-            raise trio.BrokenResourceError("the connection made room for another") if made_room else late
+            raise trio.BrokenResourceError("the connection made room for another") if made_room else timeout_error
 
-    async def _receive_more(self, most: int = RECEIVE_BYTES) -> bool:
+    async def _receive_more(self, max_bytes: int = RECEIVE_BYTES) -> bool:
         """Read more input; return False if the client is gone."""
-        chunk = bytes(await self._stream.receive_some(most))
+        chunk = bytes(await self._stream.receive_some(max_bytes))
         self._parser.feed(chunk)
         return bool(chunk)
 
     @property
     def _speaks_tls(self) -> bool:
-        """Whether the client uses TLS here; without TLS, its hello is invalid HTTP."""
+        """Whether this connection may use TLS.  If not, a ClientHello is rejected as invalid HTTP."""
         return self._pool.contexts is not None and isinstance(self._stream, trio.SocketStream) and not self._is_local
 
-    async def _secure(self, begun: bytes) -> None:
+    async def _start_tls(self, begun: bytes) -> None:
         """Continue with TLS."""
         assert self._pool.contexts is not None
         assert isinstance(self._stream, trio.SocketStream)
         await self._pool.turns.take()
-        late = trio.BrokenResourceError("the handshake took too long")
-        with self._pool.handshake(self), self._waiting(Wait.HEAD, self._limits.handshake_timeout, late):
+        timeout_error = trio.BrokenResourceError("the handshake took too long")
+        with self._pool.handshake(self), self._waiting(WaitingFor.HEAD, self._limits.handshake_timeout, timeout_error):
             context, issuer = await self._pool.contexts(), self._pool.client_issuer()
             self._stream = await TlsStream.accept(self._stream, begun, context, self._pool.turns, issuer)
 
@@ -427,11 +437,11 @@ class _Connection:
         if head.waits_for_continue and not self._parser.buffered:
             await self._send(render_head(100))
         body = bytearray()
-        with self._waiting(Wait.BODY, self._limits.body_timeout, _Refused(_BODY_LATE)):
+        with self._waiting(WaitingFor.BODY, self._limits.body_timeout, _Refused(_BODY_LATE)):
             while True:
                 piece = self._parser.take_body()
                 body += piece
-                self._hold(len(piece))
+                self._reserve_buffer(len(piece))
                 if len(body) > limit:
                     raise _too_large(limit)
                 if self._parser.is_complete:
@@ -440,8 +450,8 @@ class _Connection:
                     raise InvalidMessage("the connection ended before the request's body did")
                 await self._pool.turns.take()
 
-    def _hold(self, size: int) -> None:
-        """Count the bytes of a body until its answer was sent."""
+    def _reserve_buffer(self, size: int) -> None:
+        """Count body bytes against the listener's buffer limit, until the response is sent."""
         self._held += size
         self._pool.buffered += size
         if self._pool.buffered > self._limits.buffered_bytes:
@@ -454,8 +464,8 @@ class _Connection:
     async def _respond(self, response: Response, *, close: bool) -> bool:
         """Write a response; return whether another request may follow."""
         is_last = close or self._head is None or not self._head.keeps_alive
-        if len(response.body) > SMALL_ANSWER and self._pool.answering > self._limits.answered_bytes:
-            response = _ANSWERS_BUSY
+        if len(response.body) > SMALL_RESPONSE_BYTES and self._pool.answering > self._limits.answered_bytes:
+            response = _RESPONSES_BUSY
         try:
             wire = _render(response, is_last=is_last)
         except ValueError:
@@ -466,12 +476,14 @@ class _Connection:
         size = len(response.body)
         self._pool.answering += size
         try:
-            if is_head or size <= SMALL_ANSWER:
+            if is_head or size <= SMALL_RESPONSE_BYTES:
                 await self._send(wire if is_head else wire + response.body)
             else:
                 # Copying or encrypting all of it at once would be a long step.
                 body = memoryview(response.body)
-                await self._send(wire, *(body[start : start + SENT_AT_ONCE] for start in range(0, size, SENT_AT_ONCE)))
+                await self._send(
+                    wire, *(body[start : start + SEND_CHUNK_BYTES] for start in range(0, size, SEND_CHUNK_BYTES))
+                )
         finally:
             self._pool.answering -= size
         if is_last:

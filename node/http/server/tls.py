@@ -10,13 +10,13 @@ from contextlib import contextmanager
 import trio
 
 from node.peers.channel import Channel
-from node.runtime.turns import Turns
+from node.runtime.turns import BurstLimiter
 
 HANDSHAKE = 0x16
 READ_BYTES = 16 * 1024
 """One TLS record; there may be many connections, and each has a buffer of this size."""
 
-Contexts = Callable[[], Awaitable[ssl.SSLContext]]
+TlsContextProvider = Callable[[], Awaitable[ssl.SSLContext]]
 """Returns the context for a new connection, as soon as there is a certificate."""
 ClientIssuer = Callable[[], str | None]
 """Returns the issuer of the certificates that clients may show, as PEM; None if no client is to be asked for one."""
@@ -27,15 +27,17 @@ def begins_tls(data: bytes | bytearray) -> bool:
     return data[:1] == bytes([HANDSHAKE])
 
 
-async def _read_hello(tcp: trio.SocketStream, begun: bytes) -> bytes:
+async def _read_hello(tcp: trio.SocketStream, received: bytes) -> bytes:
     """Return at least the first record."""
-    while len(begun) < 5 + min(int.from_bytes(begun[3:5]), READ_BYTES) and (more := await tcp.receive_some(READ_BYTES)):
-        begun += more
-    return begun
+    while len(received) < 5 + min(int.from_bytes(received[3:5]), READ_BYTES) and (
+        more := await tcp.receive_some(READ_BYTES)
+    ):
+        received += more
+    return received
 
 
 @contextmanager
-def _asking(context: ssl.SSLContext, issuer: str | None) -> Iterator[None]:
+def _requesting_client_certificate(context: ssl.SSLContext, issuer: str | None) -> Iterator[None]:
     """Have the connections that are made in the block ask for a certificate; each copies the mode when it is made."""
     before = context.verify_mode
     if issuer is not None:
@@ -57,12 +59,17 @@ class TlsStream(trio.abc.HalfCloseableStream):
 
     @classmethod
     async def accept(
-        cls, tcp: trio.SocketStream, begun: bytes, context: ssl.SSLContext, turns: Turns, issuer: str | None = None
+        cls,
+        tcp: trio.SocketStream,
+        begun: bytes,
+        context: ssl.SSLContext,
+        turns: BurstLimiter,
+        issuer: str | None = None,
     ) -> "TlsStream":
         """Do the handshake with a client that has sent `begun`; BrokenResourceError if it fails."""
         begun = begun if issuer is None else await _read_hello(tcp, begun)
         # A browser would ask its user to choose a certificate.  Browsers use ALPN; Docker's client does not.
-        with _asking(context, None if b"http/1.1" in begun else issuer):
+        with _requesting_client_certificate(context, None if b"http/1.1" in begun else issuer):
             channel = Channel(tcp, context, server_side=True, begun=begun, read_bytes=READ_BYTES)
         try:
             await channel.do_handshake(turns)
@@ -88,7 +95,7 @@ class TlsStream(trio.abc.HalfCloseableStream):
         return await self._channel.receive() if max_bytes is None else await self._channel.receive(max_bytes)
 
     async def send_eof(self) -> None:
-        await self._channel.say_goodbye()
+        await self._channel.send_close_notify()
         await self._tcp.send_eof()
 
     async def aclose(self) -> None:

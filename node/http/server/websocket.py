@@ -1,7 +1,7 @@
-"""Websockets: the handshake, and a socket with limits and keepalives.
+"""Server side of websockets: the handshake, and a connection with limits and keepalives.
 
-Incoming messages have a largest size, outgoing ones must be read in time, silent clients are pinged, and an invalid
-frame closes the socket with its code.  Rules: RFC 6455, implemented by wsproto; no extensions.
+Incoming messages have a size limit, outgoing ones have a timeout, idle clients are pinged, and an invalid frame closes
+the socket with the matching code.  Follows RFC 6455, implemented by wsproto; no extensions.
 """
 
 import base64
@@ -13,7 +13,7 @@ import trio
 
 from node.http.server.errors import ApiError, http_error
 from node.http.server.messages import KIB, Request, Response
-from node.runtime.turns import Turns
+from node.runtime.turns import BurstLimiter
 
 RECEIVE_BYTES = 8 * KIB
 """The most that is parsed at once: some 1,400 of the smallest frames."""
@@ -29,16 +29,16 @@ class SocketLimits(msgspec.Struct, frozen=True):
     """The limits of a websocket."""
 
     message_bytes: int = 256 * KIB
-    """For an incoming message, with all its fragments."""
+    """Maximum size of an incoming message, with all its fragments."""
     fragments: int = 8192
-    """In one message; one more is allowed for each 64 bytes.  Without a limit, empty fragments could go on for ever."""
+    """Fragments per message, plus one for each 64 bytes.  Without a limit, empty fragments could go on for ever."""
     write_timeout: float = 10.0
-    """For one outgoing message; slower clients are disconnected."""
+    """Seconds allowed for sending one message; slower clients are disconnected."""
     ping_interval: float = 30.0
     ping_timeout: float = 20.0
-    """From a ping to any answer."""
+    """Seconds to wait for any input after a ping."""
     close_timeout: float = 1.0
-    """For the client's part of the closing handshake."""
+    """Seconds to wait for the client's close frame."""
 
 
 class SocketClosed(Exception):
@@ -47,7 +47,7 @@ class SocketClosed(Exception):
 
 def wants_websocket(request: Request) -> bool:
     """Whether the request asks for a websocket."""
-    return "websocket" in _words(request, "upgrade") and "upgrade" in _words(request, "connection")
+    return "websocket" in _header_tokens(request, "upgrade") and "upgrade" in _header_tokens(request, "connection")
 
 
 def check_handshake(request: Request) -> Response | None:
@@ -75,7 +75,7 @@ def handshake_headers(request: Request) -> list[tuple[str, str]]:
     return [("Upgrade", "websocket"), ("Connection", "Upgrade"), ("Sec-WebSocket-Accept", token.decode())]
 
 
-def _words(request: Request, name: str) -> set[str]:
+def _header_tokens(request: Request, name: str) -> set[str]:
     values = (value for key, value in request.headers if key == name)
     return {word.strip().lower() for value in values for word in value.split(",")}
 
@@ -88,25 +88,25 @@ class Socket:
         stream: trio.abc.Stream,
         limits: SocketLimits | None = None,
         trailing: bytes = b"",
-        turns: Turns | None = None,
+        turns: BurstLimiter | None = None,
     ) -> None:
         """Take over a stream; `trailing` is input that followed the handshake, other sockets share `turns`."""
         from wsproto.connection import SERVER, Connection
 
         self._stream = stream
         self._limits = limits or SocketLimits()
-        self._turns = turns or Turns(1)
+        self._turns = turns or BurstLimiter(1)
         self._ws = Connection(SERVER, trailing_data=trailing)
         self._writing = trio.Lock()
-        self._is_cut = False
+        self._is_broken = False
         """Whether the client is gone, or a frame was sent incompletely: then nothing more can be sent."""
         self._is_closing = False
-        self._is_over = False
+        self._input_ended = False
         """Whether the client has closed the websocket or sent something invalid."""
-        self._is_breached = False
+        self._has_protocol_error = False
         """Whether further input cannot be parsed."""
         self._is_reading = False
-        self._heard_at = trio.current_time()
+        self._last_received_at = trio.current_time()
         self._parts: list[str | bytes] = []
         self._size = 0
         self._fragments = 0
@@ -128,11 +128,11 @@ class Socket:
         """Return the next message, or None at the end; answers pings."""
         self._is_reading = True
         try:
-            while not self._is_over:
+            while not self._input_ended:
                 message = await self._next_message()
                 if message is not None:
                     return message
-                if not self._is_over:
+                if not self._input_ended:
                     await self._receive_more()
             return None
         finally:
@@ -161,22 +161,22 @@ class Socket:
         """Close, and wait a moment for the client's close frame: if the stream ended at once, ours could get lost."""
         await self.close(code, reason)
         with trio.move_on_after(self._limits.close_timeout):
-            while not self._is_over:
+            while not self._input_ended:
                 await self.receive()
-            while not self._is_cut and self._is_breached:
-                self._is_cut = not await self._receive_some()
+            while not self._is_broken and self._has_protocol_error:
+                self._is_broken = not await self._receive_some()
 
     async def keep_alive(self) -> None:
         """Ping a silent client; return when it does not answer."""
         from wsproto.events import Ping
 
         interval, timeout = self._limits.ping_interval, self._limits.ping_timeout
-        while not self._is_over:
-            await trio.sleep_until(self._heard_at + interval)
-            if self._heard_at + interval > trio.current_time():
+        while not self._input_ended:
+            await trio.sleep_until(self._last_received_at + interval)
+            if self._last_received_at + interval > trio.current_time():
                 continue
             await self._turns.take()  # Sockets that were opened together are due together.
-            asked_at = trio.current_time()
+            pinged_at = trio.current_time()
             try:
                 await self._send(Ping())
             except SocketClosed:
@@ -184,9 +184,9 @@ class Socket:
             await trio.sleep(timeout)
             if not self._is_reading:
                 # The task that serves the socket is busy, so there may be unread input.
-                self._heard_at = trio.current_time()
-            elif self._heard_at < asked_at:
-                self._is_cut = True
+                self._last_received_at = trio.current_time()
+            elif self._last_received_at < pinged_at:
+                self._is_broken = True
                 await self._turns.take()
                 return
 
@@ -206,18 +206,18 @@ class Socket:
                     self._size += len(piece)
                     self._fragments += 1
                     if (why := self._why_too_big()) is not None:
-                        self._is_breached = True
-                        await self._break_off(TOO_BIG, why)
+                        self._has_protocol_error = True
+                        await self._end_input_and_close(TOO_BIG, why)
                         return None
                     if is_whole:
                         return self._take_message()
                     if len(self._parts) > EVENTS_AT_A_TIME:
                         self._parts = [self._joined()]
                 case Ping():
-                    await self._answer(event.response())
+                    await self._send_pong(event.response())
                 case CloseConnection(code=code, reason=reason):
-                    self._is_breached = self._ws.state is ConnectionState.OPEN
-                    await self._break_off(code, reason or "")
+                    self._has_protocol_error = self._ws.state is ConnectionState.OPEN
+                    await self._end_input_and_close(code, reason or "")
                     return None
         return None
 
@@ -239,22 +239,22 @@ class Socket:
             return "".join(part for part in self._parts if isinstance(part, str))
         return b"".join(part for part in self._parts if isinstance(part, bytes))
 
-    async def _break_off(self, code: int, reason: str) -> None:
-        self._is_over = True
+    async def _end_input_and_close(self, code: int, reason: str) -> None:
+        self._input_ended = True
         await self.close(code, reason)
 
-    async def _answer(self, event: object) -> None:
+    async def _send_pong(self, event: object) -> None:
         try:
             await self._send(event)
         except SocketClosed:
-            self._is_over = self._is_cut
+            self._input_ended = self._is_broken
 
     async def _receive_more(self) -> None:
         if chunk := await self._receive_some():
-            self._heard_at = trio.current_time()
+            self._last_received_at = trio.current_time()
             self._ws.receive_data(chunk)
         else:
-            self._is_over = self._is_cut = True
+            self._input_ended = self._is_broken = True
         await self._turns.take()  # Also at the end: behind a proxy, all sockets end at the same time.
 
     async def _receive_some(self) -> bytes:
@@ -275,21 +275,21 @@ class Socket:
         assert isinstance(event, Event)
         with trio.move_on_after(self._limits.write_timeout):
             async with self._writing:
-                if self._is_cut:
+                if self._is_broken:
                     raise SocketClosed("the peer is gone")
                 try:
                     wire = bytes(self._ws.send(event))
                 except LocalProtocolError:
                     raise SocketClosed("the socket is closed") from None
                 # Until all of it is sent, the stream cannot be used, even if this task is cancelled.
-                self._is_cut = True
+                self._is_broken = True
                 try:
                     await self._stream.send_all(wire)
                 except (trio.BrokenResourceError, trio.ClosedResourceError):
                     raise SocketClosed("the peer is gone") from None
-                self._is_cut = False
+                self._is_broken = False
                 return
-        self._is_cut = True
+        self._is_broken = True
         raise SocketClosed("the peer does not read")
 
 
@@ -319,5 +319,6 @@ async def _keep_alive(socket: Socket, scope: trio.CancelScope) -> None:
 
 
 SocketServer = Callable[[Socket], Awaitable[None]]
+"""A function that serves one open websocket."""
 Upgrader = Callable[[Request], Awaitable["Response | SocketServer"]]
 """Checks a valid handshake: returns a refusal, or the function that serves the websocket."""

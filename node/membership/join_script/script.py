@@ -1,9 +1,9 @@
-"""`GET scripts/TOKEN`: the shell script with which a host joins; it needs a valid join token.
+"""Renders the join script (`GET scripts/TOKEN`), and the one-line join command that downloads and runs it.
 
-The script is POSIX sh, and changes nothing before it knows that the host can join.  It never passes the token as an
-argument, which other users could see in the process list.  The pasted line has the digest of the script, and the script
-that of the package, so plain HTTP is enough.  The digest of the dependencies differs between nodes, so the line passes
-it as an argument.  See docs/api.md, "Adding hosts with a script".
+The script is POSIX sh, needs a valid join token, and changes nothing before it knows that the host can join.  It never
+passes the token as an argument, which would show in the process list.  The command contains the script's digest, and
+the script the package's, so plain HTTP is enough.  The digest of the dependencies differs between nodes, so the command
+passes it as an argument.  See docs/api.md, "Adding hosts with a script".
 """
 
 import hashlib
@@ -13,26 +13,26 @@ import shlex
 from node.config import VERSION
 from node.installation import wheels
 from node.model import State
-from node.plan.tokens import refuse_token
+from node.plan.tokens import why_token_refused
 from protocol.admission import proof_of
 from protocol.errors import DecodeError
 from protocol.tokens import parse_token
 
 PINNED = "join.sh"
-"""The script that the pasted line fetches: the same bytes for every client, from every node of a release."""
+"""Name of the script that the join command fetches.  Its bytes are the same for all clients and nodes of a release."""
 _SAFE = re.compile(r"[A-Za-z0-9_.:/\[\]-]*\Z")
 
 
-def is_welcome(state: State, text: str, now: int) -> bool:
+def is_valid_join_token(state: State, text: str, now: int) -> bool:
     """Whether the token in a path is valid; never logs it, or repeats it in an answer."""
     try:
         token = parse_token(text)
     except DecodeError:
         return False
-    return refuse_token(state, proof_of(token), now / 1000) is None
+    return why_token_refused(state, proof_of(token), now / 1000) is None
 
 
-def pasted_line(url: str, token: str, package: str, dependencies: str, *, shell: str = "sudo sh") -> str:
+def render_join_command(url: str, token: str, package: str, dependencies: str, *, shell: str = "sudo sh") -> str:
     """Return the command that adds a host; it runs nothing but the script for the files with these digests."""
     digest = hashlib.sha256(render_pinned(token, package).rstrip("\n").encode()).hexdigest()  # `$(…)` strips them.
     fetch = f"s=$(curl -fsSL {shlex.quote(f'{url}/v1/scripts/{token}/{PINNED}')}) || exit"
@@ -42,7 +42,7 @@ def pasted_line(url: str, token: str, package: str, dependencies: str, *, shell:
 
 
 def render_pinned(token: str, package: str) -> str:
-    """Return the script for the pasted line, which gives it the node's URL as its argument."""
+    """Return the node-independent script, to which the join command passes the node's URL as an argument."""
     return render_script("", token, "", package)
 
 

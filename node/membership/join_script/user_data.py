@@ -9,7 +9,7 @@ import ssl
 import textwrap
 from collections.abc import Mapping
 
-from node.membership.join_script.script import pasted_line
+from node.membership.join_script.script import render_join_command
 
 PATH = "/var/lib/corral-join.sh"
 _CONFIG = f"""#cloud-config
@@ -57,5 +57,5 @@ def render_user_data(
     script = _START + "".join(f"export {key}={shlex.quote(value)}\n" for key, value in variables.items() if value)
     if url.startswith("https:"):
         script += _TRUST.format(ca=ssl.DER_cert_to_PEM_cert(ca))
-    script += _JOIN.format(line=pasted_line(url, token, *digests, shell="sh"))
+    script += _JOIN.format(line=render_join_command(url, token, *digests, shell="sh"))
     return _CONFIG + textwrap.indent(script, " " * 6)

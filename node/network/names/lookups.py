@@ -1,6 +1,6 @@
-"""Sends DNS questions as a container sends them: from its network, to the servers of its own resolv.conf.
+"""Diagnostic DNS lookups as a container makes them: from its network namespace, to the servers in its resolv.conf.
 
-A question for a container on another host goes there over the peer link.  Changes nothing, and runs nothing inside the
+A query for a container on another host is forwarded over the peer link.  Changes nothing, and runs nothing inside the
 container.
 """
 
@@ -24,9 +24,9 @@ from node.parts import Part
 from node.peers.rpc import PeerCaller, PeerClient, Rpc, RpcError, msgpack_codec
 from node.plan.host.lookup import (
     Lookup,
+    LookupAttempt,
     LookupFailed,
     LookupQuestion,
-    Try,
 )
 from node.ports import ContainerNetwork, EngineError, HasState
 from node.runtime.logs import describe_error
@@ -46,7 +46,7 @@ LOOKUP = Rpc(
 )
 
 
-class FindsNetworks(Protocol):
+class ContainerNetworkFinder(Protocol):
     """The part of the engine that this module needs."""
 
     async def find_network(self, external_id: str) -> ContainerNetwork: ...
@@ -54,16 +54,16 @@ class FindsNetworks(Protocol):
 
 @dataclass(slots=True, eq=False)
 class Lookups:
-    """Asks for this node's API, and for other hosts."""
+    """Runs DNS lookups on behalf of containers, for this node's API and for other hosts."""
 
     me: NodeId
     replica: HasState
-    engine: FindsNetworks
+    engine: ContainerNetworkFinder
     link: PeerClient
     forwards_to: Callable[[], tuple[str, ...]] = tuple
     """Returns the resolvers of this host."""
     stand_in: str | None = None
-    """Where the DNS server listens if containers are only in memory, and have no network with its address."""
+    """The DNS server's actual address with `--engine memory`, where no interface has its usual address."""
     dial: Dial = dial_loopback
 
     @property
@@ -89,10 +89,10 @@ class Lookups:
             network = await self.engine.find_network(row.seen.external_id)
         except EngineError as error:
             raise LookupFailed(str(error)) from None
-        tries: list[Try] = []
+        tries: list[LookupAttempt] = []
         for server in parse_resolv_conf(network.resolv_conf).servers[:MAX_SERVERS]:
             where = self.stand_in if self.stand_in and server == NAMESERVER_ADDRESS else server
-            tries.append(await _try(network.pid, server, where, question.query, self.dial))
+            tries.append(await _query_server(network.pid, server, where, question.query, self.dial))
             if tries[-1].answer:
                 break
         return Lookup(network.resolv_conf, tuple(tries), self._forwards_to(row))
@@ -102,20 +102,20 @@ class Lookups:
         return row.launch.dns if row.launch.dns and row.launch.network_mode != "host" else self.forwards_to()
 
 
-async def _try(pid: int, server: str, where: str, query: bytes, dial: Dial) -> Try:
+async def _query_server(pid: int, server: str, where: str, query: bytes, dial: Dial) -> LookupAttempt:
     began = trio.current_time()
     answer, error = b"", f"no answer within {TRY_TIMEOUT:.0f} s"
     with trio.move_on_after(TRY_TIMEOUT):
         try:
             address = parse_server(where)
             sock = await trio.to_thread.run_sync(open_socket_in, pid, address, dial)
-            answer, error = await _ask(trio.socket.from_stdlib_socket(sock), query), ""
+            answer, error = await _exchange(trio.socket.from_stdlib_socket(sock), query), ""
         except (OSError, ValueError) as failed:
             error = describe_error(failed)
-    return Try(server, trio.current_time() - began, answer, error)
+    return LookupAttempt(server, trio.current_time() - began, answer, error)
 
 
-async def _ask(sock: trio.socket.SocketType, query: bytes) -> bytes:
+async def _exchange(sock: trio.socket.SocketType, query: bytes) -> bytes:
     with sock:
         await sock.send(query)
         while True:

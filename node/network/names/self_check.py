@@ -1,7 +1,7 @@
-"""Asks this host's DNS server for its own name, and judges who answered.
+"""DNS self-check: queries this host's DNS server for its own name, and verifies that the response is Corral's.
 
-Finds what the server's status cannot show: a server that hangs, and another program or a firewall rule that answers in
-its place.
+This finds what the server's status cannot show: a server that hangs, and another program or a firewall rule that
+responds in its place.
 """
 
 from collections.abc import Awaitable, Callable, Sequence
@@ -23,24 +23,26 @@ ANSWER_TIMEOUT = 2.0
 MAX_ANSWER = 4096
 SEE_HOLDER = "see who has the port with `ss -lntup 'sport = :53'` and stop that, or have it listen on other addresses"
 
-Ask = Callable[[tuple[str, int], bytes], Awaitable[bytes]]
+DnsExchange = Callable[[tuple[str, int], bytes], Awaitable[bytes]]
 
 
-async def ask_names(listen: Sequence[str], *, timeout: float = ANSWER_TIMEOUT, ask: Ask | None = None) -> Finding:
-    """Ask each address on which the DNS server should listen; return the first failure, or how fast it was.
+async def check_dns_server(
+    listen: Sequence[str], *, timeout: float = ANSWER_TIMEOUT, ask: DnsExchange | None = None
+) -> Finding:
+    """Query each address on which the DNS server should listen; return the first failure, or the slowest latency.
 
-    Without `ask`, the question comes from the host itself.
+    `ask` sends the query; by default it is sent from the host itself.
     """
     slowest = 0.0
     for text in listen:
         began = trio.current_time()
-        if (failed := await _ask(text, timeout, ask or ask_by_datagram)) is not None:
+        if (failed := await _check_address(text, timeout, ask or query_over_udp)) is not None:
             return failed
         slowest = max(slowest, trio.current_time() - began)
     return Finding("names", "ok", f"{', '.join(listen)} answers in {slowest * 1000:.1f} ms")
 
 
-async def _ask(text: str, timeout: float, ask: Ask) -> Finding | None:
+async def _check_address(text: str, timeout: float, ask: DnsExchange) -> Finding | None:
     server = parse_server(text)
     sent = bytes(DNSRecord(DNSHeader(SystemRandom().getrandbits(16), RD), [DNSQuestion(Zone().nameserver, A)]).pack())
     try:
@@ -51,10 +53,10 @@ async def _ask(text: str, timeout: float, ask: Ask) -> Finding | None:
         return Finding("names", "fail", f"{text} does not answer within {timeout:.0f} s", advice)
     except OSError as error:
         return Finding("names", "fail", f"{text} cannot be asked: {describe_error(error)}", "see the daemon's log")
-    return None if _is_ours(received) else _judge_other(text, received)
+    return None if _is_ours(received) else _foreign_response_finding(text, received)
 
 
-async def ask_by_datagram(server: tuple[str, int], sent: bytes, dial: Dial = dial_loopback) -> bytes:
+async def query_over_udp(server: tuple[str, int], sent: bytes, dial: Dial = dial_loopback) -> bytes:
     """Send a DNS query from the host itself, and return the answer."""
     with trio.socket.from_stdlib_socket(dial(server, trio.socket.SOCK_DGRAM)) as sock:
         await sock.send(sent)
@@ -71,7 +73,7 @@ def _is_ours(received: bytes) -> bool:
     return received.endswith(ip_address(NAMESERVER_ADDRESS).packed)
 
 
-def _judge_other(text: str, received: bytes) -> Finding:
+def _foreign_response_finding(text: str, received: bytes) -> Finding:
     if rcode_of(received) == SERVFAIL:
         return Finding("names", "fail", f"{text} has no names yet, or another program answers there", SEE_HOLDER)
     return Finding("names", "fail", f"another program answers on {text}, not Corral's DNS server", SEE_HOLDER)

@@ -13,7 +13,7 @@ from typing import Literal, Protocol
 
 import trio
 
-from dns.control import ControlError, ServerOptions, end_server, ensure_server
+from dns.control import ControlError, ServerOptions, ensure_server, terminate_server
 from dns.messages import StatusReply
 from dns.zone import NAMESERVER_ADDRESS, Zone, is_prefix
 from node.consensus.driver import Consensus
@@ -28,23 +28,23 @@ from node.state.tables.service_links import MAX_ENVIRONMENT_LINKS
 from node.state.traffic.vips import VIP_NETWORK
 from protocol.ids import NodeId
 
-SETTLE = 0.02
-APART = 0.05
+DEBOUNCE_DELAY = 0.02
+MIN_ROUND_INTERVAL = 0.05
 """The shortest time between two rounds."""
-AT_LEAST_EVERY = 10.0
+MAX_ROUND_INTERVAL = 10.0
 RETRY_AFTER = 1.0
 MAX_RETRY_AFTER = 15.0
 """The longest time between two attempts; it doubles after each failure."""
 ALARM_AFTER = 5.0
 """Failures that last longer are an alarm; replacing the server takes a moment."""
-MAX_TOLD = 5
+MAX_LOGGED_NAMES = 5
 """Omitted names that one log line lists."""
-MAX_WHY = 500
-ASK_EVERY = 1.0
+MAX_REASON_LENGTH = 500
+STATUS_POLL_INTERVAL = 1.0
 """How often to check that the server still runs."""
 UNHEARD_AFTER = 5.0
 """Seconds from the start after which a host that gossip has never heard of counts as dead."""
-REACHABILITY_EVERY = 1.0
+REACHABILITY_POLL_INTERVAL = 1.0
 """How often to check hosts whose daemon is silent."""
 
 log = logging.getLogger("corral.names")
@@ -69,8 +69,8 @@ class Forwarder(Protocol):
 
 
 @dataclass(slots=True, eq=False)
-class NameProblems:
-    """Problems with this host's names, and the time until the next attempt."""
+class DnsProblems:
+    """Tracks this host's DNS problems, and computes retry delays and alarms from them."""
 
     why: str = ""
     """Why the server does not have the newest names."""
@@ -85,11 +85,14 @@ class NameProblems:
     forwarding_since: float = inf
 
     def note_forwarding(self, why: str, now: float) -> None:
-        self.forwarding, self.forwarding_since = why[:MAX_WHY], min(self.forwarding_since, now) if why else inf
+        self.forwarding, self.forwarding_since = (
+            why[:MAX_REASON_LENGTH],
+            min(self.forwarding_since, now) if why else inf,
+        )
 
     def note_failed(self, why: str, now: float) -> float:
         """Count a failure; return how long to wait."""
-        self.why, self.since = why[:MAX_WHY], min(self.since, now)
+        self.why, self.since = why[:MAX_REASON_LENGTH], min(self.since, now)
         self.failures += 1
         return backoff(self.failures, RETRY_AFTER, MAX_RETRY_AFTER)
 
@@ -119,7 +122,7 @@ class NameProblems:
 
 
 @dataclass(slots=True, eq=False)
-class Names:
+class ZoneFeeder:
     """Keeps the DNS server's zone up to date with the state and gossip."""
 
     me: NodeId
@@ -148,14 +151,14 @@ class Names:
     _unheard: frozenset[NodeId] | None = None
     """The hosts that were in the state at the start, and of which gossip has not heard since."""
     _unheard_at: float = inf
-    _doubtful: bool = False
+    _needs_polling: bool = False
     """Whether a host is reachable without its daemon: it may go away at any time, and only polling would show that."""
     _client: ZoneServer | None = None
-    _asked_at: float = -inf
+    _status_polled_at: float = -inf
     """When the server's status was last requested."""
     _zone: Zone | None = None
     _renderer: NameRenderer | None = None
-    _problem: NameProblems = field(default_factory=NameProblems)
+    _problem: DnsProblems = field(default_factory=DnsProblems)
     _loop: trio.CancelScope = field(default_factory=trio.CancelScope)
     _is_ending: bool = False
     _ended: trio.Event = field(default_factory=trio.Event)
@@ -178,7 +181,7 @@ class Names:
 
     @property
     def is_served(self) -> bool:
-        """Whether the DNS server has taken the names of this run, and listens."""
+        """Whether the DNS server is listening, and has accepted a zone since the daemon started."""
         return self._zone is not None and not self._problem.failures and not self._problem.server
 
     @property
@@ -193,13 +196,13 @@ class Names:
         try:
             with self._loop:
                 if not self._is_ending:
-                    await self._follow()
+                    await self._run_rounds()
         finally:
             with trio.CancelScope(shield=True, deadline=trio.current_time() + 1):
                 await self._close()
             self._ended.set()
 
-    async def _follow(self) -> None:
+    async def _run_rounds(self) -> None:
         while True:
             try:
                 await self._publish()
@@ -208,9 +211,9 @@ class Names:
                 await self._fail(str(error))
                 continue
             self._problem.note_mended()
-            at_most = REACHABILITY_EVERY if self._doubtful else AT_LEAST_EVERY
+            at_most = REACHABILITY_POLL_INTERVAL if self._needs_polling else MAX_ROUND_INTERVAL
             at_most = RETRY_AFTER if self._problem.forwarding else at_most
-            await self.wakeup.wait(at_most=at_most, settle=SETTLE, apart=APART)
+            await self.wakeup.wait(at_most=at_most, settle=DEBOUNCE_DELAY, apart=MIN_ROUND_INTERVAL)
 
     async def _fail(self, why: str) -> None:
         """Close the connection to the server, and wait until the next attempt."""
@@ -226,7 +229,7 @@ class Names:
         await self._ended.wait()
         await self._forward({})
         try:
-            await end_server(self.options.control)
+            await terminate_server(self.options.control)
         except ControlError as error:
             log.error("%s", error)
 
@@ -243,13 +246,13 @@ class Names:
         if zone is not None and is_current and (is_new or zone is not self._zone):
             await self._client.publish(zone)
             self._zone = zone
-        if trio.current_time() >= self._asked_at + ASK_EVERY:
+        if trio.current_time() >= self._status_polled_at + STATUS_POLL_INTERVAL:
             # Check that the server still runs and listens.
             status = await self._client.status()
-            said, self.counts = status.problem, status.counts
-            if said and said != self._problem.server:
-                log.warning("the DNS server does not listen everywhere: %s", said)
-            self._problem.server, self._asked_at = said, trio.current_time()
+            problem, self.counts = status.problem, status.counts
+            if problem and problem != self._problem.server:
+                log.warning("the DNS server does not listen everywhere: %s", problem)
+            self._problem.server, self._status_polled_at = problem, trio.current_time()
 
     async def _forward(self, forwards: Mapping[str, Forward], *, is_current: bool = True) -> None:
         if self.forwarder is not None:
@@ -265,11 +268,14 @@ class Names:
         changed, self.lost = lost ^ self.lost, lost
         if changed:
             self.on_lost(changed)
-        self._doubtful = lost != dead or (is_early and bool(unheard))
+        self._needs_polling = lost != dead or (is_early and bool(unheard))
         return lost
 
     def _find_unheard(self) -> frozenset[NodeId]:
-        """Gossip forgets all with the daemon, and calls no one dead who was gone before that."""
+        """Return the hosts that gossip has not seen since startup.
+
+        Gossip loses its state on a restart, so it never declares a host dead that was already down.
+        """
         if self.heard is None:
             return frozenset()
         hosts = self.consensus.state.hosts.values()
@@ -318,7 +324,7 @@ class Names:
 
 def _log_left_out(renderer: NameRenderer) -> None:
     if renderer.left_out:
-        some = ", ".join(f"{each!r:.80}" for each in renderer.left_out[:MAX_TOLD])
+        some = ", ".join(f"{each!r:.80}" for each in renderer.left_out[:MAX_LOGGED_NAMES])
         log.info("%d names are not valid in DNS and are left out: %s", len(renderer.left_out), some)
         renderer.left_out.clear()
 

@@ -1,7 +1,7 @@
-"""Binds the address of each container to its port of the bridge, so that no other can use it with the metadata server.
+"""Anti-spoofing for the metadata server: firewall rules that bind each container's IP address to its bridge port.
 
-It begins when a container first asks for metadata or is to get an API key; until then a host has no such rules.  It
-follows the engine and not the reports in the state, so it works without a leader.
+The rules are loaded only once a container requests metadata or needs an API key.  They follow the engine's list of
+containers and not the reports in the state, so this works without a leader.
 """
 
 import logging
@@ -16,17 +16,17 @@ from node.model import Container, host_of_node
 from node.parts import Part
 from node.ports import EngineContainer, EngineError, Replica, StreamingEngine
 from node.runtime.wakeup import Wakeup
-from node.state.rules.privileges import asks_for_key
+from node.state.rules.privileges import requests_api_key
 from protocol.ids import NodeId
 
-AT_LEAST_EVERY = 60.0
+MAX_ROUND_INTERVAL = 60.0
 RETRY_AFTER = 2.0
-APART = 0.05
+MIN_ROUND_INTERVAL = 0.05
 COVER_TIMEOUT = 10.0
 
 log = logging.getLogger("corral.metadata")
 
-Run = tuple[str, int | None]
+ContainerRun = tuple[str, int | None]
 """The engine's id of a container, and when it has started: each start gives it a new port."""
 
 
@@ -48,7 +48,7 @@ class MetadataNetwork(Protocol):
 
 @dataclass(slots=True, eq=False)
 class AddressGuard:
-    """The loop that keeps the bridge's rules."""
+    """The loop that keeps the bridge's anti-spoofing rules up to date."""
 
     me: NodeId
     replica: Replica
@@ -58,9 +58,9 @@ class AddressGuard:
     problem: str | None = None
     _is_needed: bool = False
     _guarded: frozenset[str] = frozenset()
-    _running: Mapping[str, Run] | None = None
+    _running: Mapping[str, ContainerRun] | None = None
     """By uuid; None until the engine has listed its containers."""
-    _pids: dict[Run, int] = field(default_factory=dict)
+    _pids: dict[ContainerRun, int] = field(default_factory=dict)
     _loaded: trio.Event = field(default_factory=trio.Event)
 
     @property
@@ -72,7 +72,7 @@ class AddressGuard:
         return (f"containers get no metadata and no API here: {self.problem}; {advice}",) if self.problem else ()
 
     def note(self, containers: Iterable[EngineContainer]) -> None:
-        """Take the engine's latest list."""
+        """Record the engine's latest container list, and wake the loop if the running containers have changed."""
         running = {one.uuid: (one.external_id, one.started) for one in containers if one.status == "running"}
         if running != self._running:
             self._running = running
@@ -94,13 +94,13 @@ class AddressGuard:
         task_status.started()
         # Rules of an earlier daemon would keep restarted containers from asking.
         self._is_needed = await self.network.has_rules() or self._is_needed
-        while not (self._is_needed or any(asks_for_key(row.launch.labels) for row in self._own_rows())):
-            await self.wakeup.wait(at_most=AT_LEAST_EVERY, apart=APART)
+        while not (self._is_needed or any(requests_api_key(row.launch.labels) for row in self._own_rows())):
+            await self.wakeup.wait(at_most=MAX_ROUND_INTERVAL, apart=MIN_ROUND_INTERVAL)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self.network.watch, self.wakeup.set)
             while True:
-                wait = AT_LEAST_EVERY if await self._attempt() else RETRY_AFTER
-                await self.wakeup.wait(at_most=wait, apart=APART)
+                wait = MAX_ROUND_INTERVAL if await self._attempt() else RETRY_AFTER
+                await self.wakeup.wait(at_most=wait, apart=MIN_ROUND_INTERVAL)
 
     def _own_rows(self) -> list[Container]:
         state = self.replica.state

@@ -1,8 +1,8 @@
-"""A stand-in for a container, with which `node doctor` takes the path that containers take.
+"""A simulated container on the bridge, with which `node doctor` tests the network path of real containers.
 
-What a host sends itself passes none of the firewall's rules for the bridge, and is not forwarded.  So this plugs a TAP
-device into the bridge and speaks ARP and UDP on it from a free address.  It echoes datagrams to ECHO_PORT, for the
-doctors of other hosts.  The device disappears with its file, also when the daemon is killed.
+The host's own packets bypass the bridge's firewall rules, and are not forwarded.  So this attaches a TAP device to the
+bridge and speaks ARP and UDP on it from a free address.  It echoes datagrams to ECHO_PORT for the probes of other
+hosts.  The device disappears when its file descriptor closes, even if the daemon is killed.
 """
 
 import fcntl
@@ -18,24 +18,24 @@ from pyroute2 import IPRoute, NetlinkError
 
 from node.installation.container import on_host
 from node.network.overlay import netlink
-from node.plan.host.bridge_frames import UdpPacket, answer_arp, parse_datagram, parse_refusal, render_datagram
+from node.plan.host.bridge_frames import UdpPacket, answer_arp, parse_datagram, parse_port_unreachable, render_datagram
 
 TUN = on_host("/dev/net/tun")
 LINK = "vethcorral"
 """Named like the link of a container, which network managers and the overlay ignore."""
 LINK_MAC = "fe:ff:ff:ff:ff:ff"
-"""A bridge may take the lowest address of its ports."""
+"""A very high MAC address, because a bridge may adopt the lowest address among its ports."""
 TUNSETIFF = 0x400454CA
 IFF_TAP_NO_PI = 0x1002
 ECHO_PORT = 7
 LINGER = 20.0
 """Seconds for which the device stays after `plug`."""
-ASK_EVERY = 0.5
+RESEND_INTERVAL = 0.5
 MAX_FRAME = 2048
 
 
 @dataclass(slots=True, eq=False)
-class _Plugged:
+class _TapDevice:
     fd: int
     address: str
     bridge_mac: bytes
@@ -44,12 +44,12 @@ class _Plugged:
 
 @dataclass(slots=True, eq=False)
 class BridgeProbe:
-    """The device, which all checks that run at the same time share."""
+    """Sends and receives UDP through one TAP device on the bridge, which concurrent checks share."""
 
     bridge: str
-    _plugged: _Plugged | None = None
+    _plugged: _TapDevice | None = None
     _nursery: trio.Nursery | None = None
-    _turn: trio.Lock = field(default_factory=trio.Lock)
+    _lock: trio.Lock = field(default_factory=trio.Lock)
     _waiting: dict[int, Callable[[bytes], None]] = field(default_factory=dict)
     """Who gets the datagrams to each port."""
 
@@ -63,14 +63,14 @@ class BridgeProbe:
             self._nursery = None
 
     async def plug(self, address: str) -> None:
-        """Be on the bridge for the next LINGER seconds, with `address` unless already there; OSError says why not."""
-        async with self._turn:
+        """Attach the device with `address` unless it is attached, and keep it for LINGER seconds.  Raises OSError."""
+        async with self._lock:
             if self._plugged is None:
                 fd, mac = await trio.to_thread.run_sync(_open, self.bridge)
                 if self._nursery is None:
                     os.close(fd)
                     raise OSError("the daemon is starting or stopping")
-                self._plugged = _Plugged(fd, address, mac, trio.CancelScope())
+                self._plugged = _TapDevice(fd, address, mac, trio.CancelScope())
                 self._nursery.start_soon(self._serve, self._plugged)
             self._plugged.scope.deadline = trio.current_time() + LINGER
 
@@ -89,7 +89,7 @@ class BridgeProbe:
                 while True:
                     if self._plugged is not None:
                         self._send(self._plugged, UdpPacket((self._plugged.address, port), server, sent))
-                    await trio.sleep(ASK_EVERY)
+                    await trio.sleep(RESEND_INTERVAL)
             finally:
                 self._waiting.pop(port, None)
         return answers[0]
@@ -98,23 +98,23 @@ class BridgeProbe:
         """Return when another host's stand-in has answered, or a container has refused; the caller limits the time."""
         await self.ask((address, ECHO_PORT), b"corral doctor")
 
-    async def _serve(self, plugged: _Plugged) -> None:
+    async def _serve(self, plugged: _TapDevice) -> None:
         try:
             with plugged.scope, suppress(OSError):
                 while True:
                     await trio.lowlevel.wait_readable(plugged.fd)
                     with suppress(BlockingIOError):
-                        self._take(plugged, os.read(plugged.fd, MAX_FRAME))
+                        self._handle_frame(plugged, os.read(plugged.fd, MAX_FRAME))
         finally:
             self._plugged = None
             with trio.CancelScope(shield=True):
-                async with self._turn:
+                async with self._lock:
                     await trio.to_thread.run_sync(_close, plugged, self.bridge)
 
-    def _take(self, plugged: _Plugged, frame: bytes) -> None:
+    def _handle_frame(self, plugged: _TapDevice, frame: bytes) -> None:
         if reply := answer_arp(frame, plugged.address):
             os.write(plugged.fd, reply)
-        elif (refused := parse_refusal(frame)) and refused.target[1] == ECHO_PORT:
+        elif (refused := parse_port_unreachable(frame)) and refused.target[1] == ECHO_PORT:
             if take := self._waiting.get(refused.source[1]):
                 take(b"")
         elif (got := parse_datagram(frame)) is None or got.target[0] != plugged.address:
@@ -124,7 +124,7 @@ class BridgeProbe:
         elif take := self._waiting.get(got.target[1]):
             take(got.payload)
 
-    def _send(self, plugged: _Plugged, datagram: UdpPacket) -> None:
+    def _send(self, plugged: _TapDevice, datagram: UdpPacket) -> None:
         with suppress(OSError):  # Like a packet that is lost.
             os.write(plugged.fd, render_datagram(datagram, plugged.bridge_mac))
 
@@ -144,7 +144,7 @@ def _open(bridge: str) -> tuple[int, bytes]:
         raise OSError(str(error)) from error
 
 
-def _close(plugged: _Plugged, bridge: str) -> None:
+def _close(plugged: _TapDevice, bridge: str) -> None:
     """Remove the device, and have the host forget its address: a container may get it next."""
     os.close(plugged.fd)
     with suppress(OSError, LookupError, NetlinkError), IPRoute() as route:

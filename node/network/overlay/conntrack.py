@@ -18,7 +18,7 @@ ADDRESSES = 1
 SOURCE, DESTINATION = 1, 2
 TCP_INFO, TCP_STATE = 1, 1
 TIME_WAIT, CLOSED = 7, 8
-AT_ONCE = 256
+DELETE_BATCH_SIZE = 256
 TIMEOUT = 10.0
 
 _HEADER = struct.Struct("=IHH8x")
@@ -48,8 +48,8 @@ def delete_flows(is_stale: Callable[[str, str], bool]) -> None:
                 key = _ATTRIBUTE.pack(_ATTRIBUTE.size + len(flow[REPLY]), REPLY | NESTED) + flow[REPLY]
                 requests.append(_message(DELETE, REQUEST, key))
         # The kernel has done them when `send` returns.  It answers only for flows that have just timed out.
-        for start in range(0, len(requests), AT_ONCE):
-            link.send(b"".join(requests[start : start + AT_ONCE]))
+        for start in range(0, len(requests), DELETE_BATCH_SIZE):
+            link.send(b"".join(requests[start : start + DELETE_BATCH_SIZE]))
 
 
 def _is_open_connection(flow: dict[int, bytes]) -> bool:

@@ -49,12 +49,12 @@ def read_settings(root: Path) -> dict[str, Any] | None:
         return None
     given = read_options(words)
     try:
-        said = json.loads(on_host(str(given.get("config-file", CONFIG_FILE)), root).read_text())
+        from_file = json.loads(on_host(str(given.get("config-file", CONFIG_FILE)), root).read_text())
     except FileNotFoundError:
-        said = {}
+        from_file = {}
     except (OSError, ValueError):
         return None
-    return {**said, **given} if isinstance(said, dict) else None
+    return {**from_file, **given} if isinstance(from_file, dict) else None
 
 
 def read_options(words: Sequence[str]) -> dict[str, str]:

@@ -31,8 +31,8 @@ def read_table() -> str | None:
     listing = _listing()
     if listing is None:
         return None
-    script, look = _SCRIPT.search(listing), _LISTING.search(listing)
-    if script is None or look is None or look[1] != _digest_of_listing(listing):
+    script, listing_digest = _SCRIPT.search(listing), _LISTING.search(listing)
+    if script is None or listing_digest is None or listing_digest[1] != _digest_of_listing(listing):
         return ""
     return script[1]
 
@@ -122,7 +122,10 @@ def read_firewalld() -> tuple[str, ...] | None:
 
 
 def set_trusted(link: str, is_trusted: bool) -> None:
-    """Have firewalld change its running rules, and those that a reload brings back; it may lock its table."""
+    """Add an interface to firewalld's trusted zone or remove it, both at runtime and permanently.
+
+    This goes through `firewall-cmd` because firewalld may lock its table.
+    """
     change = [f"--zone={TRUSTED_ZONE}", f"--{'add' if is_trusted else 'remove'}-interface={link}"]
     _run(["firewall-cmd", *change])
     _run(["firewall-cmd", "--permanent", *change])

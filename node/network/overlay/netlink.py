@@ -12,7 +12,7 @@ from typing import Any
 
 from pyroute2 import IPRoute, NetlinkError
 
-from node.plan.host.overlay_model import MARK, Forwarding, Interface, InterfaceAddress, Neighbour, Route, Vxlan
+from node.plan.host.overlay_model import MARK, FdbEntry, Interface, InterfaceAddress, Neighbour, Route, Vxlan
 from node.plan.host.overlay_steps import CreateTunnel, PutRoute
 
 IFF_UP = 0x1
@@ -93,12 +93,12 @@ def read_neighbours(netlink: IPRoute, index: int) -> Iterator[Neighbour]:
             yield Neighbour(message.get_attr("NDA_DST"), message.get_attr("NDA_LLADDR"))
 
 
-def read_forwarding(netlink: IPRoute, index: int, port: int) -> Iterator[Forwarding]:
+def read_forwarding(netlink: IPRoute, index: int, port: int) -> Iterator[FdbEntry]:
     """Return the forwarding entries of a VXLAN link; `port` is the link's own."""
     for message in netlink.fdb("dump", ifindex=index):
         mac, endpoint = message.get_attr("NDA_LLADDR"), message.get_attr("NDA_DST")
         if message["ifindex"] == index and mac and mac != NO_MAC and endpoint:
-            yield Forwarding(mac, endpoint, message.get_attr("NDA_PORT") or port)
+            yield FdbEntry(mac, endpoint, message.get_attr("NDA_PORT") or port)
 
 
 def index_of(netlink: IPRoute, name: str) -> int:
@@ -191,17 +191,17 @@ def remove_neighbour(netlink: IPRoute, link: str, neighbour: Neighbour) -> None:
     netlink.neigh("del", ifindex=index_of(netlink, link), dst=neighbour.address)
 
 
-def put_forwarding(netlink: IPRoute, link: str, way: Forwarding, own_port: int) -> None:
+def put_forwarding(netlink: IPRoute, link: str, way: FdbEntry, own_port: int) -> None:
     """Add or change a forwarding entry of a VXLAN link."""
     netlink.fdb("replace", **_forwarding_fields(netlink, link, way, own_port))
 
 
-def remove_forwarding(netlink: IPRoute, link: str, way: Forwarding, own_port: int) -> None:
+def remove_forwarding(netlink: IPRoute, link: str, way: FdbEntry, own_port: int) -> None:
     """Remove a forwarding entry."""
     netlink.fdb("del", **_forwarding_fields(netlink, link, way, own_port))
 
 
-def _forwarding_fields(netlink: IPRoute, link: str, way: Forwarding, own_port: int) -> Any:
+def _forwarding_fields(netlink: IPRoute, link: str, way: FdbEntry, own_port: int) -> Any:
     port = {"port": way.port} if way.port != own_port else {}
     state = NUD_PERMANENT | NUD_NOARP
     index = index_of(netlink, link)

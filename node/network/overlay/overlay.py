@@ -1,7 +1,7 @@
-"""The overlay of this host: reads the facts, plans, carries out the steps, and reads the facts again.
+"""Applies the overlay network's configuration to this host's kernel: tunnel, routes and firewall rules.
 
-Each read and each round of steps is one call in a worker thread, since a netlink socket belongs to the thread that
-opened it.  Only one round runs at a time.
+Each round reads the kernel's state (the facts), plans, executes the steps, and reads the facts again.  A round is one
+call in a worker thread, since a netlink socket belongs to the thread that opened it.  Only one round runs at a time.
 """
 
 import logging
@@ -20,15 +20,22 @@ from pyroute2 import IPRoute, NetlinkError
 from node.installation.container import on_host
 from node.network.overlay import firewall, netlink, wireguard
 from node.network.overlay.probe import probe_host
-from node.plan.host.overlay import OverlayPlan, Traces, find_traces, kind_in_use, plan_overlay, report_overlay
+from node.plan.host.overlay import (
+    OverlayLeftovers,
+    OverlayPlan,
+    find_overlay_leftovers,
+    kind_in_use,
+    plan_overlay,
+    report_overlay,
+)
 from node.plan.host.overlay_model import (
     MARK,
     TUNNELS,
-    Facts,
-    Findings,
     Interface,
+    NetworkFacts,
     OverlayConfig,
     OverlayReport,
+    OverlaySupport,
     Vxlan,
     WireGuard,
 )
@@ -90,9 +97,9 @@ class Overlay:
     def __init__(self, *, wireguard_go: str = "wireguard-go", clock: Callable[[], float] = time.time) -> None:
         self._wireguard_go = wireguard_go
         self._clock = clock
-        self._turn = trio.Lock()
+        self._lock = trio.Lock()
         self._config: OverlayConfig | None = None
-        self._told: dict[bytes, tuple[str, int]] = {}
+        self._applied_endpoints: dict[bytes, tuple[str, int]] = {}
         self._warned = ""
 
     async def apply(self, config: OverlayConfig | None) -> OverlayReport:
@@ -100,26 +107,26 @@ class Overlay:
 
         Reports failures instead of raising them: the other steps are done, and the next call continues.
         """
-        async with self._turn:
+        async with self._lock:
             return await trio.to_thread.run_sync(self._apply, config)
 
     async def while_applied(self, work: Callable[[], None]) -> None:
         """Do blocking work that must not outlast the overlay; OSError if there is none."""
-        async with self._turn:
+        async with self._lock:
             if self._config is None:
                 raise OSError("the overlay is not complete")
             await trio.to_thread.run_sync(work)
 
     async def inspect(self) -> OverlayReport:
         """Report the state of the overlay, and change nothing."""
-        async with self._turn:
+        async with self._lock:
             try:
                 facts = await trio.to_thread.run_sync(read_facts, self._config)
             except FAILURES as error:
-                return _blind(error)
-            plan = plan_overlay(self._config, facts, self._told, self._clock())
+                return _read_failure_report(error)
+            plan = plan_overlay(self._config, facts, self._applied_endpoints, self._clock())
             report = report_overlay(self._config, facts, self._clock())
-            owed = tuple(_owed(plan)) if self._config else ()
+            owed = tuple(_pending_steps(plan)) if self._config else ()
             return replace(report, failures=owed, warnings=plan.warnings)
 
     async def watch(
@@ -141,13 +148,13 @@ class Overlay:
                 await nursery.start(_watch_family, family, groups, wake, quiet)
             task_status.started()
 
-    async def find_traces(self) -> Traces:
+    async def find_traces(self) -> OverlayLeftovers:
         """Return what an earlier node left of its overlay on this host; change nothing."""
-        async with self._turn:
+        async with self._lock:
             facts = await trio.to_thread.run_sync(read_facts, None)
-            return find_traces(facts)
+            return find_overlay_leftovers(facts)
 
-    async def probe(self, network: str, port: int, ours: tuple[str, ...] = ()) -> Findings:
+    async def probe(self, network: str, port: int, ours: tuple[str, ...] = ()) -> OverlaySupport:
         """Return what this host supports; links named in `ours`, and those of the overlay, are no conflict."""
         program = self._wireguard_go
         return await trio.to_thread.run_sync(partial(probe_host, network, port, ours, program))
@@ -155,37 +162,39 @@ class Overlay:
     def _apply(self, config: OverlayConfig | None) -> OverlayReport:
         try:
             facts = read_facts(config)
-            plan = plan_overlay(config, facts, self._told, self._clock())
-            done, failures = self._carry_out(plan, config)
+            plan = plan_overlay(config, facts, self._applied_endpoints, self._clock())
+            done, failures = self._execute_plan(plan, config)
             if not failures:
-                self._note_told(config)
+                self._record_applied(config)
             warnings = plan.warnings
             if plan.actions:
                 facts = read_facts(config)
-                left = plan_overlay(config, facts, self._told, self._clock())
-                failures += _owed(left) if not failures else []
+                left = plan_overlay(config, facts, self._applied_endpoints, self._clock())
+                failures += _pending_steps(left) if not failures else []
                 warnings = left.warnings
         except FAILURES as error:
-            return _blind(error)
+            return _read_failure_report(error)
         report = report_overlay(config, facts, self._clock())
         return replace(report, done=tuple(done), failures=tuple(failures), warnings=warnings)
 
-    def _note_told(self, config: OverlayConfig | None) -> None:
+    def _record_applied(self, config: OverlayConfig | None) -> None:
         before, self._config = self._config, config
-        self._told = {peer.public_key: (peer.endpoint, peer.port) for peer in config.peers} if config else {}
+        self._applied_endpoints = (
+            {peer.public_key: (peer.endpoint, peer.port) for peer in config.peers} if config else {}
+        )
         if config and config.mode == "wireguard" and _is_new_to_peers(before, config):
-            _greet_peers(config)
+            _announce_endpoint(config)
 
-    def _carry_out(self, plan: OverlayPlan, config: OverlayConfig | None) -> tuple[list[str], list[str]]:
+    def _execute_plan(self, plan: OverlayPlan, config: OverlayConfig | None) -> tuple[list[str], list[str]]:
         done: list[str] = []
         failures: list[str] = []
         if not plan.actions:
             return done, failures
         with IPRoute() as route:
-            hands = _Hands(route, self._wireguard_go, config.listen_port if config else 0)
+            executor = _ActionExecutor(route, self._wireguard_go, config.listen_port if config else 0)
             for action in plan.actions:
                 try:
-                    hands.carry_out(action)
+                    executor.carry_out(action)
                 except FAILURES as error:
                     if isinstance(action, SetTrusted):
                         self._warn(f"{action.why}: {error}")
@@ -233,7 +242,7 @@ def drain(watched: socket.socket) -> bool:
     is_reason = False
     for _ in range(DRAIN_LIMIT):
         try:
-            is_reason |= not _is_of_a_container(watched.recv(65536))
+            is_reason |= not _is_veth_message(watched.recv(65536))
         except BlockingIOError:
             break
         except OSError:
@@ -241,7 +250,7 @@ def drain(watched: socket.socket) -> bool:
     return is_reason
 
 
-def _is_of_a_container(message: bytes) -> bool:
+def _is_veth_message(message: bytes) -> bool:
     """Whether an rtnetlink(7) message is about a container's end of a bridge; each start causes dozens of them."""
     if len(message) < LINK_ATTRIBUTES_AT or int.from_bytes(message[4:6], sys.byteorder) not in LINK_MESSAGES:
         return False
@@ -254,7 +263,7 @@ def _is_of_a_container(message: bytes) -> bool:
     return False
 
 
-def read_facts(config: OverlayConfig | None) -> Facts:
+def read_facts(config: OverlayConfig | None) -> NetworkFacts:
     """Read the facts of this host; without a configuration, those of everything that the overlay ever created."""
     with IPRoute() as route:
         links = netlink.read_links(route)
@@ -266,7 +275,7 @@ def read_facts(config: OverlayConfig | None) -> Facts:
         neighbours = tuple(netlink.read_neighbours(route, index)) if is_vxlan else ()
         port = tunnel.vxlan.port if tunnel is not None and tunnel.vxlan is not None else 0
         forwarding = tuple(netlink.read_forwarding(route, index, port)) if is_vxlan else ()
-    return Facts(
+    return NetworkFacts(
         links=tuple(links.values()),
         addresses=addresses,
         routes=routes,
@@ -281,11 +290,11 @@ def read_facts(config: OverlayConfig | None) -> Facts:
     )
 
 
-def _owed(plan: OverlayPlan) -> list[str]:
+def _pending_steps(plan: OverlayPlan) -> list[str]:
     return [f"owed: {action.why}" for action in plan.actions if not isinstance(action, SetTrusted)]
 
 
-def _blind(error: Exception) -> OverlayReport:
+def _read_failure_report(error: Exception) -> OverlayReport:
     return OverlayReport(None, None, failures=(f"cannot look at this host: {error}",))
 
 
@@ -293,7 +302,7 @@ def _is_new_to_peers(before: OverlayConfig | None, config: OverlayConfig) -> boo
     return before is None or (before.underlay_address, before.peers) != (config.underlay_address, config.peers)
 
 
-def _greet_peers(config: OverlayConfig) -> None:
+def _announce_endpoint(config: OverlayConfig) -> None:
     """Make this host's current endpoint known to its peers at once."""
     device = wireguard.read_process(config.tunnel)
     if device is not None:
@@ -318,7 +327,7 @@ def _read_wireguard(tunnel: Interface | None) -> WireGuard | None:
     return None
 
 
-class _Hands:
+class _ActionExecutor:
     """Carries out single steps in the thread that opened the netlink socket."""
 
     def __init__(self, route: IPRoute, wireguard_go: str, own_port: int) -> None:

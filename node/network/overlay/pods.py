@@ -18,7 +18,7 @@ ROUTE_PROTOCOL = 97
 """Not the overlay's, which would remove the route as one that it does not want."""
 
 
-def find_users(services: str) -> list[Conflict]:
+def find_service_network_conflicts(services: str) -> list[Conflict]:
     """Return the addresses and routes of others that overlap the network of Kubernetes' services."""
     with IPRoute() as route:
         links = netlink.read_links(route)
@@ -26,7 +26,7 @@ def find_users(services: str) -> list[Conflict]:
     return list(find_conflicts(services, addresses, routes, {BRIDGE}))
 
 
-def open_ways(services: str, overlay: str, gateway: str) -> None:
+def set_up_pod_routing(services: str, overlay: str, gateway: str) -> None:
     """Let the host reach services without a default route, and let ports of the host lead to pods."""
     with IPRoute() as route:
         bridge = netlink.index_of(route, BRIDGE)
@@ -37,19 +37,19 @@ def open_ways(services: str, overlay: str, gateway: str) -> None:
 
 
 def read_target() -> str:
-    """Return where `lead_to` has led, or ""."""
+    """Return the current target of `redirect_api_address`, or "" if there is none."""
     return firewall.read_comment(TABLE, "api") or ""
 
 
-def lead_to(address: str, target: str, port: int) -> None:
+def redirect_api_address(address: str, target: str, port: int) -> None:
     """Send this host's own connections to port 443 of `address` to a target, before kube-proxy's rules see them."""
     rule = f'ip daddr {address} tcp dport 443 dnat to {target}:{port} comment "{target}"'
     chain = f"chain api {{ type nat hook output priority -110; {rule}; }}"
     firewall.run_script(f"table {TABLE}\ndelete table {TABLE}\ntable {TABLE} {{\n{chain}\n}}\n")
 
 
-def close_ways(services: str) -> None:
-    """Take away all that this module makes."""
+def tear_down_pod_routing(services: str) -> None:
+    """Remove the route, the iptables rule and the nft table that this module creates."""
     with suppress(firewall.FirewallError):  # Without nft there is no table.
         firewall.drop_table(TABLE)
     for rule in firewall.read_own_rules("DOCKER-USER", COMMENT) or ():

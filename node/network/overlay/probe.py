@@ -18,9 +18,9 @@ from node.plan.host.overlay_model import (
     MARK,
     ROUTE_PROTOCOL,
     Conflict,
-    Findings,
     Interface,
     InterfaceAddress,
+    OverlaySupport,
     Route,
     Underlay,
     overlaps,
@@ -31,7 +31,7 @@ PROBE_VNI = 16777214
 PROBE_PORT = 65530
 
 
-def probe_host(network: str, port: int, ours: tuple[str, ...], wireguard_go: str) -> Findings:
+def probe_host(network: str, port: int, ours: tuple[str, ...], wireguard_go: str) -> OverlaySupport:
     """Run all checks, in one thread."""
     with IPRoute() as route:
         has_wireguard = _can_make(route, kind="wireguard")
@@ -40,7 +40,7 @@ def probe_host(network: str, port: int, ours: tuple[str, ...], wireguard_go: str
         addresses = list(netlink.read_addresses(route, links))
         routes = list(netlink.read_routes(route, links))
     own = {link.name for link in links.values() if link.mark == MARK} | set(ours)
-    return Findings(
+    return OverlaySupport(
         has_wireguard=has_wireguard,
         has_tun=on_host("/dev/net/tun").exists(),
         wireguard_go=shutil.which(wireguard_go),

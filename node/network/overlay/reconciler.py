@@ -1,6 +1,6 @@
-"""Keeps this host's bridge network and overlay as the state says, and reports them.
+"""Overlay reconciler: makes this host's Docker bridge network and overlay match the state, and reports their status.
 
-Level-triggered: changes of hosts, netlink events and time wake it; then it reads, compares and repairs.  The overlay
+Level-triggered: changes of hosts, netlink events and a timer wake it; then it reads, compares and repairs.  The overlay
 keeps working while the daemon is down.
 """
 
@@ -23,7 +23,7 @@ from protocol.ids import NodeId
 if TYPE_CHECKING:
     from node.network.overlay.overlay import Overlay
 
-AT_LEAST_EVERY = 60.0
+MAX_ROUND_INTERVAL = 60.0
 RETRY_AFTER = 2.0
 REMOVE_ROUNDS = 5
 ATTEMPT_TIMEOUT = 30.0
@@ -35,7 +35,7 @@ log = logging.getLogger("corral.overlay")
 
 
 class IncompleteOverlayError(RuntimeError):
-    """Some steps have failed.  The log has the text only of Corral's own errors."""
+    """Some overlay steps have failed.  This is a class of its own because the log quotes only Corral's own errors."""
 
 
 @dataclass(slots=True, eq=False)
@@ -78,7 +78,7 @@ class OverlayLoop:
                     nursery.start_soon(self._watch)
                     task_status.started()
                     while not self._is_ending:
-                        wait = AT_LEAST_EVERY if await self._attempt(self._apply) else RETRY_AFTER
+                        wait = MAX_ROUND_INTERVAL if await self._attempt(self._apply) else RETRY_AFTER
                         await self.wakeup.wait(at_most=wait, settle=0.05)
                     nursery.cancel_scope.cancel()
         finally:
@@ -90,15 +90,15 @@ class OverlayLoop:
         After some attempts, EngineError says what remains.
         """
         await self._end()
-        left = 0
+        failures = 0
         # The engine detaches a container from the network a moment after its removal.
         while not await self._attempt(lambda: self.engine.remove_network(NETWORK_NAME)):
-            left += 1
-            if left == REMOVE_ROUNDS:
+            failures += 1
+            if failures == REMOVE_ROUNDS:
                 break
             await trio.sleep(RETRY_AFTER)
         await self.overlay.apply(None)
-        if left == REMOVE_ROUNDS:
+        if failures == REMOVE_ROUNDS:
             what = f"the Docker network {NETWORK_NAME} is still here: {self.problem}"
             raise EngineError("failed", f"{what}; `docker network rm {NETWORK_NAME}`")
 
@@ -125,7 +125,7 @@ class OverlayLoop:
             try:
                 await self.overlay.watch(self.wakeup.set)
             except* Exception:
-                # Without events, the overlay is still checked every AT_LEAST_EVERY seconds, so the daemon goes on.
+                # Without events the overlay is still checked periodically, so the daemon can continue.
                 log.exception("watching the overlay failed")
             await trio.sleep(RETRY_AFTER)
 

@@ -1,7 +1,7 @@
-"""Tries whether this host's tunnel reaches other hosts, and tells the cluster when it reaches none.
+"""Tunnel health monitor: probes other hosts through the overlay, and reports to the cluster when none is reachable.
 
-It connects to the peer port at another host's overlay address.  That needs both directions, and works with WireGuard
-and VXLAN alike.  node.plan.tunnel_health has the rules.
+A probe connects to the peer port at another host's overlay address.  That tests both directions, and works with
+WireGuard and VXLAN alike.  node.plan.tunnel_health has the rules.
 """
 
 import logging
@@ -16,14 +16,14 @@ from node.consensus.driver import Consensus
 from node.model import Host, RefusedError, host_of_node
 from node.parts import Part
 from node.plan.host.overlay_model import gateway_of
-from node.plan.tunnel_health import pick_probed
+from node.plan.tunnel_health import pick_probe_targets
 from node.ports import Unavailable
 from protocol.ids import NodeId
 
-PROBE_EVERY = 10.0
-PROBE_AGAIN = 4.0
+PROBE_INTERVAL = 10.0
+PROBE_RETRY_INTERVAL = 4.0
 """Seconds between probes after one has failed."""
-DOWN_AFTER = 3
+FAILURE_THRESHOLD = 3
 """Failed probes in a row; they take longer than gossip needs to find that the other hosts are dead."""
 
 log = logging.getLogger("corral.overlay")
@@ -31,7 +31,7 @@ log = logging.getLogger("corral.overlay")
 
 @dataclass(slots=True, eq=False)
 class TunnelHealth:
-    """Keeps `is_tunnel_down` in this host's row true."""
+    """The loop that keeps `Host.is_tunnel_down` up to date."""
 
     me: NodeId
     consensus: Consensus
@@ -48,17 +48,17 @@ class TunnelHealth:
         task_status.started()
         failures = 0
         while True:
-            await trio.sleep(PROBE_AGAIN if failures else PROBE_EVERY)
+            await trio.sleep(PROBE_RETRY_INTERVAL if failures else PROBE_INTERVAL)
             if (host := host_of_node(self.consensus.state, self.me)) is None:
                 continue
             failures = failures + 1 if await self._fails(host) else 0
-            if not 0 < failures < DOWN_AFTER and host.is_tunnel_down != bool(failures):
+            if not 0 < failures < FAILURE_THRESHOLD and host.is_tunnel_down != bool(failures):
                 await self._report(is_down=bool(failures))
 
     async def _fails(self, host: Host) -> bool:
         """Whether there are other hosts, and none of them answers through the tunnel."""
         alive = {node for node, member in self.consensus.members.items() if member.status == "alive"}
-        others = pick_probed(self.consensus.state, host, alive, self.rng)
+        others = pick_probe_targets(self.consensus.state, host, alive, self.rng)
         for other in others:
             if await self.answers(gateway_of(other.subnet), other.peer_port):
                 return False

@@ -34,19 +34,19 @@ def _render_peer(change: PeerChange) -> list[str]:
     return lines
 
 
-def parse_errno(answer: str) -> int:
+def parse_errno(response: str) -> int:
     """Return the error number at the end of an answer; 0 is success."""
-    for line in answer.splitlines():
+    for line in response.splitlines():
         if line.startswith("errno="):
             return int(line.removeprefix("errno="))
-    raise ValueError(f"expected errno= at the end of WireGuard's answer, got {answer[-40:]!r}")
+    raise ValueError(f"expected errno= at the end of WireGuard's answer, got {response[-40:]!r}")
 
 
-def parse_device(answer: str) -> WireGuard:
+def parse_device(response: str) -> WireGuard:
     """Return the device in the answer to a `get`; skip unknown keys."""
     device: dict[str, str] = {}
     peers: list[tuple[dict[str, str], set[str]]] = []
-    for line in answer.splitlines():
+    for line in response.splitlines():
         key, _, value = line.partition("=")
         if key == "public_key":
             peers.append(({key: value}, set()))

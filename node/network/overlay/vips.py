@@ -1,4 +1,4 @@
-"""Has this host's kernel forward stable addresses: the nft table, the route of their range, and hairpin ports.
+"""Forwards services' stable addresses (virtual IPs) in the kernel: an nft table, a route, and hairpin bridge ports.
 
 All of it stays while the daemon is down.  A host whose environment has no stable address has none of it.
 """
@@ -21,8 +21,8 @@ from node.plan.host.overlay_steps import PutRoute
 from node.plan.host.vip_rules import STAMP, Targets, has_stale_flows, render_change, render_table, stamp_of
 from node.state.traffic.vips import VIP_NETWORK
 
-CHECK_EVERY = 5.0
-"""The shortest time between two looks at what other programs may have removed."""
+DRIFT_CHECK_INTERVAL = 5.0
+"""Minimum seconds between checks for rules or routes that other programs have removed."""
 ROUTE_PROTOCOL = 98
 """Not the overlay's, which would remove the route as one that it does not want."""
 
@@ -30,7 +30,10 @@ log = logging.getLogger("corral.vips")
 
 
 class VipForwarder:
-    """The only writer of the table; one call at a time."""
+    """Programs the kernel's forwarding of stable addresses.
+
+    The only writer of its nft table; calls must not overlap.
+    """
 
     def __init__(self, bridge: str) -> None:
         self.problem = ""
@@ -43,13 +46,13 @@ class VipForwarder:
         self._seen_links: set[int] = set()
 
     async def apply(self, forwards: Mapping[str, Forward], tunnel: str, *, is_current: bool = True) -> None:
-        """Make the kernel forward these; a failure is left in `problem`, and the next call repairs it.
+        """Load `forwards` into the kernel.  A failure is stored in `problem`, and the next call retries.
 
-        Unless they are current, they replace no table of an earlier run: it may be newer.
+        Unless `is_current`, a table from an earlier run of the daemon is kept, because it may be newer.
         """
         if not forwards and self._loaded == {}:
             return
-        is_check = self._loaded is None or trio.current_time() >= self._checked_at + CHECK_EVERY
+        is_check = self._loaded is None or trio.current_time() >= self._checked_at + DRIFT_CHECK_INTERVAL
         if is_check:
             self._checked_at = trio.current_time()
         try:
@@ -99,7 +102,7 @@ class VipForwarder:
 
 
 def _open_hairpin(route: IPRoute, index: int, bridge: int) -> bool:
-    """Return whether the link is done with: a new one is on no bridge yet, and any may vanish."""
+    """Enable hairpin mode if the link is on our bridge.  Return False if it is on no bridge yet, or has vanished."""
     with suppress(NetlinkError):
         master = next(iter(route.get_links(index))).get_attr("IFLA_MASTER")
         if master == bridge:
@@ -109,7 +112,10 @@ def _open_hairpin(route: IPRoute, index: int, bridge: int) -> bool:
 
 
 def _set_route(tunnel: str, *, is_wanted: bool) -> None:
-    """With the route, the host's own connections come from its address in the overlay, and strays stay inside."""
+    """Add or remove the route for the VIP range.
+
+    With it, the host's own connections come from its overlay address, and stray packets stay inside the overlay.
+    """
     way = Route(VIP_NETWORK, link=tunnel, proto=ROUTE_PROTOCOL)
     with IPRoute() as route:
         if is_wanted:

@@ -122,14 +122,14 @@ def _joined(first: WireGuardPeer, rest: WireGuardPeer) -> WireGuardPeer:
 def read_process(link: str) -> WireGuard | None:
     """Return wireguard-go's device, or None if it does not answer."""
     try:
-        return parse_device(_ask(link, GET))
+        return parse_device(_uapi_request(link, GET))
     except (OSError, ValueError):
         return None
 
 
 def configure_process(step: ConfigureWireGuard) -> None:
     """Change wireguard-go's device."""
-    if code := parse_errno(_ask(step.link, render_set(step))):
+    if code := parse_errno(_uapi_request(step.link, render_set(step))):
         raise WireGuardError(f"wireguard-go refused the change of {step.link}: {os.strerror(abs(code))}")
 
 
@@ -160,7 +160,7 @@ def start_process(link: str, program: str) -> None:
             f"{program} {link} exited with {code}: is /dev/net/tun there? `LOG_LEVEL=debug {program} -f {link}` tells"
         )
     # The background process sets the link's MTU once more before it answers, so wait for that.
-    _ask(link, GET)
+    _uapi_request(link, GET)
 
 
 def nudge(addresses: Iterable[str]) -> None:
@@ -189,10 +189,10 @@ def end_process(link: str) -> None:
 def list_sockets(links: Collection[str]) -> tuple[str, ...]:
     """Return the overlay's devices that have or have left a socket; `links` are those of this network namespace."""
     names = sorted(path.name.removesuffix(".sock") for path in SOCKETS.glob("corral*.sock"))
-    return tuple(name for name in names if name in links or not _is_elsewhere(name))
+    return tuple(name for name in names if name in links or not _is_in_other_namespace(name))
 
 
-def _is_elsewhere(link: str) -> bool:
+def _is_in_other_namespace(link: str) -> bool:
     return read_process(link) is not None and not list(_find_processes(link))
 
 
@@ -211,15 +211,15 @@ def _find_processes(link: str) -> Iterator[int]:
             continue  # It has ended meanwhile.
 
 
-def _ask(link: str, request: bytes) -> str:
+def _uapi_request(link: str, request: bytes) -> str:
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as connection:
         connection.settimeout(ANSWER_TIMEOUT)
         connection.connect(str(SOCKETS / f"{link}.sock"))
         connection.sendall(request)
-        answer = b""
-        while not answer.endswith(b"\n\n"):
+        response = b""
+        while not response.endswith(b"\n\n"):
             part = connection.recv(65536)
             if not part:
                 break
-            answer += part
-    return answer.decode()
+            response += part
+    return response.decode()

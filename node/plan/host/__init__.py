@@ -1,1 +1,1 @@
-"""What each host decides for itself, from the state and what it sees."""
+"""Planners that each host runs for itself, from the state and its local observations."""

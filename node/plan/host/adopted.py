@@ -1,26 +1,32 @@
-"""Which containers the running services of one environment adopt by `selector_container`, row by row.  Pure."""
+"""An incremental index of the containers that an environment's running services adopt by `selector_container`.
+
+Pure.
+"""
 
 from collections.abc import Iterable, Iterator
 
 from node.model import Container, Service
 from node.plan.host.aliases import Groups
-from node.state.service_states import STAGES
+from node.state.service_states import STATE_TRAITS
 from node.state.traffic.selectors import adopts
 
 MATCHED_AT_ONCE = 100
 
 
-class Adopted:
-    """A changed container is matched against all selectors, a changed selector against all containers."""
+class AdoptionIndex:
+    """Maps each service to the containers that its selector matches.
+
+    A changed container is matched against all selectors, a changed selector against all containers.
+    """
 
     def __init__(self) -> None:
         self.by_service: Groups[int] = Groups()
         self.selecting: dict[int, Service] = {}
 
     def note_service(self, service_id: int, row: Service | None, containers: Iterable[Container]) -> Iterator[None]:
-        """Update a service, with pauses; `containers` are those noted so far."""
+        """Re-index a service against all `containers` noted so far, yielding periodically to let other tasks run."""
         old = self.selecting.pop(service_id, None)
-        if row is None or not row.selector_container or not STAGES[row.state].runs:
+        if row is None or not row.selector_container or not STATE_TRAITS[row.state].runs:
             self.by_service.pop(service_id, None)
             return
         self.selecting[service_id] = row

@@ -1,7 +1,8 @@
-"""What a host's agent does next: the steps that make its engine match the state, and what to report.
+"""The agent's planner: computes the steps that make a host's Docker engine match the state, and what to report.
 
-Level-triggered: the plan depends on the state, the engine's list, the memory and `now`, never on the event that caused
-it.  One step per container at a time; the next one follows when the engine's list shows the first.
+Level-triggered: the plan depends on the state, the engine's list, the agent's memory and `now`, never on the event that
+caused it.  One step per container at a time; the next follows when the engine's list shows the first.  A leftover is a
+container that the cluster gave up while this host or its Docker was down.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
@@ -15,7 +16,7 @@ from node.commands import Observation
 from node.model import UNRESOLVED, Change, Container, ContainerStatus, Host, ImageBuild, State
 from node.model.local_images import is_local
 from node.plan.host.agent_steps import (
-    LEAVE_TIME,
+    DNS_DRAIN_DELAY,
     AgentMemory,
     AnyAction,
     Attempt,
@@ -28,11 +29,11 @@ from node.plan.host.agent_steps import (
     Start,
     Stop,
     backoff_ms,
+    counts_toward_limit,
     must_wait,
-    takes_place,
-    time_to_stop,
+    stop_timeout_of,
 )
-from node.plan.host.logins import pull_login, warn_of_login
+from node.plan.host.logins import login_warning, pull_login
 from node.plan.host.names import is_preferred, resolv_conf_of
 from node.plan.host.secret_files import HostSecrets
 from node.plan.host.shared_namespaces import (
@@ -44,22 +45,22 @@ from node.plan.host.shared_namespaces import (
 from node.plan.host.spec import DOCKER_NAME_PREFIX, render_spec, runs_haproxy
 from node.plan.leader.builder import Failure, Steps, finish
 from node.ports import NO_PROGRAM, ContainerSpec, EngineContainer
-from node.state.jobs import awaits_attach, has_ended, is_job, starts_again
-from node.state.resources.holds import keeps
-from node.state.resources.slot_volumes import bounded
+from node.state.jobs import awaits_attach, has_ended, is_job, should_restart
+from node.state.resources.holds import hold_applies
+from node.state.resources.slot_volumes import limit_anonymous_volumes
 from node.state.rules.privileges import PULL_LABEL
-from node.state.tables.drains import as_its_host_runs_it
-from node.state.units import uses_of
+from node.state.tables.drains import with_effective_desired
+from node.state.units import unit_dependencies
 
 STEADY_MS = 30_000
 """After a run of this length, earlier quick exits no longer count."""
-TOLD_BACKOFF_MS = 4_000
-"""A shorter wait is over before people have read of it."""
-LEFT_MS = 5_000
-"""This long after it was to end, clients have forgotten a container: its host was away.  Clocks may differ by less."""
-MAX_UNDER_WAY = 64
+MIN_REPORTED_BACKOFF_MS = 4_000
+"""Shorter restart delays are not reported, because they end before a user could read the message."""
+STOP_OVERDUE_MS = 5_000
+"""A stop that is overdue by this long is not delayed: clients have forgotten the address.  Exceeds the clock skew."""
+MAX_PENDING_STEPS = 64
 """Steps that are running or waiting: the engine does a few at a time, and each takes memory."""
-REMOVALS = 3
+MAX_REMOVAL_ATTEMPTS = 3
 """After so many attempts, a container that ended and cannot be removed no longer blocks its slot and its service."""
 LEFTOVER_MS = 60_000
 """The longest time for which one leftover keeps its host from starting containers: its stop may hang, or take hours."""
@@ -85,10 +86,10 @@ class HostPlan(msgspec.Struct, frozen=True):
     """When to plan again if nothing happens."""
 
     failures: tuple[Failure, ...] = ()
-    """Containers that cost the others nothing."""
+    """Errors raised while planning single containers; the other containers are planned regardless."""
 
     leftovers: Mapping[str, int] = msgspec.field(default_factory=dict)
-    """Until when each keeps the host from starting containers; for `note_leftovers`."""
+    """For each leftover, the time until which it blocks container starts; for `note_leftovers`."""
 
     at_rest: frozenset[str] = frozenset()
     """The owners of holds whose containers neither run nor are being started."""
@@ -126,7 +127,7 @@ def plan_host(
     may_run: bool = True,
     host_search: tuple[str, ...] = (),
 ) -> HostPlan:
-    """Plan in one go; see `host_steps`."""
+    """Run `host_steps` to completion without yielding, and return its plan."""
     how: dict[str, Any] = {"state_is_current": state_is_current, "may_run": may_run, "host_search": host_search}
     return finish(host_steps(state, host_id, have, memory, now, **how))
 
@@ -154,14 +155,14 @@ def host_steps(
     host = state.hosts.get(host_id)
     if host is None or host.removed is not None:
         return HostPlan()
-    rows = {row.uuid: as_its_host_runs_it(host, row) for row in state.containers.values() if row.host_id == host_id}
+    rows = {row.uuid: with_effective_desired(host, row) for row in state.containers.values() if row.host_id == host_id}
     yield
-    known, strays = _sort(rows, _besides_kept(state, host, rows, pick_own(state, have)))
+    known, strays = _match_to_rows(rows, _without_preserved(state, host, rows, pick_own(state, have)))
     running = [row for uuid, row in rows.items() if _may_be_running(known.get(uuid), memory.attempt(uuid))]
     slots, sharing = _Slots(state, running), shared_namespaces_of(rows, known)
     yield
-    actions, answering, secrets = _Actions(memory, now, may_run=may_run), _Answering(state), HostSecrets(state, host)
-    actions.put_first(_leftovers(rows, known, strays if state_is_current else ()))
+    actions, stop_delays, secrets = _Actions(memory, now, may_run=may_run), _StopDelays(state), HostSecrets(state, host)
+    actions.wait_for_leftovers(_leftovers(rows, known, strays if state_is_current else ()))
     actions.note_resolving(rows.values())
     observations: list[Observation] = []
     failures: list[Failure] = []
@@ -178,7 +179,7 @@ def host_steps(
                 if isinstance(step, Create):
                     spec = msgspec.structs.replace(step.spec, replaces=predecessor_of(row, rows.values(), known))
                     step = replace(step, spec=_with_details(spec, row, state, shared, host_search))
-                slots.note(row, actions.take(answering.delay(step, row, now)))
+                slots.note(row, actions.take(stop_delays.delay(step, row, now)))
             warning = _problem_of(there, problems or {}) or _warning(state, row, host, attempt)
             seen = _deleted_job(state, row, there) or observe(row, there, attempt, warning)
             seen = _with_build(_with_backoff(seen, row, there, attempt), row, there, attempt)
@@ -188,7 +189,7 @@ def host_steps(
         if row.removed is None and seen != row.seen and memory.reported.get(row.id) != seen:
             observations.append(Observation(container_id=row.id, seen=seen))
     for stray in strays if state_is_current else ():
-        actions.take(_away(stray.external_id, stray, "the cluster does not know it"))
+        actions.take(_stop_or_remove(stray.external_id, stray, "the cluster does not know it"))
         yield
     return _unless_paused(state, actions.plan(observations, failures, _at_rest(host, running)))
 
@@ -197,17 +198,19 @@ def _unless_paused(state: State, plan: HostPlan) -> HostPlan:
     return HostPlan(observations=plan.observations, failures=plan.failures) if state.cluster.is_paused else plan
 
 
-def _besides_kept(
+def _without_preserved(
     state: State, host: Host, known: Collection[str], have: Sequence[EngineContainer]
 ) -> Sequence[EngineContainer]:
-    """A host that a restore has taken back only stops what the state does not know: it may be newer than the backup."""
+    """Omit unknown exited containers on a host that predates a restore: they may be newer than the backup, so they
+    stay.
+    """
     if state.cluster.restore is None or host.created >= state.cluster.restore.at:
         return have
     return [one for one in have if one.uuid in known or one.status != "exited"]
 
 
 def _at_rest(host: Host, running: Collection[Container]) -> frozenset[str]:
-    return frozenset(hold.owner for hold in host.holds if not any(keeps(hold, row) for row in running))
+    return frozenset(hold.owner for hold in host.holds if not any(hold_applies(hold, row) for row in running))
 
 
 def without_holds(state: State, host_id: int, owners: Collection[str]) -> State:
@@ -240,14 +243,14 @@ def plan_ended(state: State, host_id: int, ended: Collection[str], memory: Agent
     return tuple(found)
 
 
-def cut_report(observations: Sequence[Observation]) -> Iterator[tuple[Observation, ...]]:
+def split_report(observations: Sequence[Observation]) -> Iterator[tuple[Observation, ...]]:
     """Split the report into pieces that replicas can apply in one step each."""
     for start in range(0, len(observations), MAX_OBSERVATIONS):
         yield tuple(observations[start : start + MAX_OBSERVATIONS])
 
 
-class _Answering:
-    """Finds out only when it is asked, since this looks at all containers."""
+class _StopDelays:
+    """Delays stops in services that keep other containers running.  Lazy, because it scans all containers."""
 
     def __init__(self, state: State) -> None:
         self._state = state
@@ -259,10 +262,10 @@ class _Answering:
         return frozenset(row.service_id for row in rows if row.service_id is not None and is_preferred(row))
 
     def delay(self, step: AnyAction | _Wait | None, row: Container, now: int) -> AnyAction | _Wait | None:
-        """Have a container that others stand in for end only after clients have forgotten its address."""
-        left_long_ago = row.since is not None and now - row.since > LEFT_MS
+        """Delay a stop or restart until clients have forgotten the address, if the service has other containers."""
+        left_long_ago = row.since is not None and now - row.since > STOP_OVERDUE_MS
         if isinstance(step, Stop | Restart) and not left_long_ago and row.service_id in self.services:
-            return replace(step, after=LEAVE_TIME)
+            return replace(step, after=DNS_DRAIN_DELAY)
         return step
 
 
@@ -285,12 +288,14 @@ class _Actions:
         wake_at = min(self.waits, default=None)
         return HostPlan(tuple(self.chosen), tuple(observations), wake_at, tuple(failures), self.leftovers, at_rest)
 
-    def put_first(self, leftovers: Iterable[str]) -> None:
+    def wait_for_leftovers(self, leftovers: Iterable[str]) -> None:
         """Start nothing until these containers are gone, except those that Docker refuses or takes too long for."""
         for key in leftovers:
             attempt = self._memory.attempt(key)
             until = attempt.holds_until or self._now + LEFTOVER_MS
-            is_refused = attempt.has_failed(Stop, REMOVALS) or attempt.has_failed(Remove, REMOVALS)
+            is_refused = attempt.has_failed(Stop, MAX_REMOVAL_ATTEMPTS) or attempt.has_failed(
+                Remove, MAX_REMOVAL_ATTEMPTS
+            )
             # If the clock was set back, the wait must still not be longer.
             if not is_refused and self._now < until <= self._now + LEFTOVER_MS:
                 self._may_run = False
@@ -306,10 +311,10 @@ class _Actions:
 
     def has_room_for(self, key: str) -> bool:
         """Whether there is room for a step for this container; if not, it is planned when another step has ended."""
-        return self._under_way < MAX_UNDER_WAY and self._memory.attempt(key).busy is None
+        return self._under_way < MAX_PENDING_STEPS and self._memory.attempt(key).busy is None
 
     def kills(self, row: Container, there: EngineContainer | None) -> bool:
-        """Kill a container if that is wanted, beside its stop and whatever else runs; return whether that goes on."""
+        """Plan a requested kill, regardless of other running steps.  Return whether the kill is due or in progress."""
         if there is None or row.killed_start is None:
             return False
         attempt = self._memory.attempt(there.external_id)
@@ -345,7 +350,7 @@ class _Actions:
             self._pulling.add(step.image)
         self._under_way += 1
         self.chosen.append(step)
-        if self._under_way == MAX_UNDER_WAY and not all(map(takes_place, self.chosen)):
+        if self._under_way == MAX_PENDING_STEPS and not all(map(counts_toward_limit, self.chosen)):
             self.waits.append(self._now)  # Their places are free as soon as they have begun.
         return step
 
@@ -360,7 +365,7 @@ def pick_own(state: State, have: Sequence[EngineContainer]) -> tuple[EngineConta
     return tuple(one for one in have if one.external_id not in others)
 
 
-def _sort(
+def _match_to_rows(
     rows: dict[str, Container], have: Iterable[EngineContainer]
 ) -> tuple[dict[str, EngineContainer], list[EngineContainer]]:
     """Split into the container of each row (a running one if there are two) and containers without a row."""
@@ -424,25 +429,25 @@ def _next_step(
     shared: SharedNamespaces | None = None,
 ) -> AnyAction | _Wait | None:
     if row.desired == "removed" or row.removed is not None:
-        return None if there is None else _away(row.uuid, there, f"{row.title} is removed")
+        return None if there is None else _stop_or_remove(row.uuid, there, f"{row.title} is removed")
     if row.desired == "stopped":
         if there is None and awaits_attach(row):
-            return _make(state, row, attempt, starts=False)
+            return _plan_creation(state, row, attempt, starts=False)
         if there is None or there.status != "running":
             return None
         return Stop(
             key=row.uuid,
             external_id=there.external_id,
-            timeout=time_to_stop(there),
+            timeout=stop_timeout_of(there),
             why=f"{row.title} is to be stopped",
         )
     may_start = not is_held and (shared is None or shared.may_start)
     if there is None:
-        return _make(state, row, attempt, starts=may_start) if shared is None or shared.is_complete else None
+        return _plan_creation(state, row, attempt, starts=may_start) if shared is None or shared.is_complete else None
     if shared is not None and not shared.fits(there):
-        return _away(row.uuid, there, f"{row.title} was made for a container that is gone")
+        return _stop_or_remove(row.uuid, there, f"{row.title} was made for a container that is gone")
     if there.status != "running" and attempt.is_spoiled and row.service_id is not None:
-        return _away(row.uuid, there, f"Docker cannot start {row.title} again")
+        return _stop_or_remove(row.uuid, there, f"Docker cannot start {row.title} again")
     if there.status != "running":
         return _keep_running(row, there, attempt, now) if may_start else None
     if shared is not None and shared.has_lost_network(there):
@@ -452,16 +457,16 @@ def _next_step(
 
 
 def _restart(row: Container, there: EngineContainer, why: str) -> Restart:
-    return Restart(key=row.uuid, external_id=there.external_id, timeout=time_to_stop(there), why=why)
+    return Restart(key=row.uuid, external_id=there.external_id, timeout=stop_timeout_of(there), why=why)
 
 
-def _away(key: str, there: EngineContainer, why: str) -> AnyAction:
+def _stop_or_remove(key: str, there: EngineContainer, why: str) -> AnyAction:
     if there.status == "running":
-        return Stop(key=key, external_id=there.external_id, timeout=time_to_stop(there), why=why)
+        return Stop(key=key, external_id=there.external_id, timeout=stop_timeout_of(there), why=why)
     return Remove(key=key, external_id=there.external_id, why=why)
 
 
-def _make(state: State, row: Container, attempt: Attempt, *, starts: bool) -> AnyAction | None:
+def _plan_creation(state: State, row: Container, attempt: Attempt, *, starts: bool) -> AnyAction | None:
     if _deleted_job(state, row, None):
         return None
     image = _image_of(row)
@@ -521,7 +526,7 @@ def _deleted_job(state: State, row: Container, there: EngineContainer | None) ->
     seen = msgspec.structs.replace(row.seen, external_id=None)
     if seen.status == "running":
         seen = ContainerStatus(status="exited", message=VANISHED, started=seen.started, starts=seen.starts)
-    is_needed = any(uses_of(each.launch) for each in state.services[row.service_id or 0].sidekicks)
+    is_needed = any(unit_dependencies(each.launch) for each in state.services[row.service_id or 0].sidekicks)
     return seen if has_ended(msgspec.structs.replace(row, seen=seen)) and not is_needed else None
 
 
@@ -594,14 +599,14 @@ def _keep_running(row: Container, there: EngineContainer, attempt: Attempt, now:
 
 def _start_again(row: Container, there: EngineContainer, attempt: Attempt, now: int) -> AnyAction | _Wait | None:
     """Start a service's container again after it ended; wait longer each time if it ended soon."""
-    if not starts_again(row, there.exit_code, count_starts(row, there)):
+    if not should_restart(row, there.exit_code, count_starts(row, there)):
         return None
     quick_exits = _quick_exits(there, attempt)
     start_at = (there.finished or 0) + backoff_ms(quick_exits)
     # If the clock was set back, the container must still not wait longer than the back-off.
     if now < start_at <= now + backoff_ms(quick_exits):
         return _Wait(start_at)
-    why = f"{row.title} {_ending(there)}"
+    why = f"{row.title} {_exit_message(there)}"
     return Start(key=row.uuid, external_id=there.external_id, quick_exits=quick_exits + 1, why=why)
 
 
@@ -613,12 +618,12 @@ def _quick_exits(there: EngineContainer, attempt: Attempt) -> int:
 def _with_backoff(
     seen: ContainerStatus, row: Container, there: EngineContainer | None, attempt: Attempt
 ) -> ContainerStatus:
-    """Say how long a container that keeps ending has to wait."""
+    """Add the restart delay to the status message of a crashing container."""
     has_exited = seen.has_only_exited and row.desired == "running"
-    if there is None or not has_exited or not starts_again(row, seen.exit_code, seen.starts):
+    if there is None or not has_exited or not should_restart(row, seen.exit_code, seen.starts):
         return seen
     wait = backoff_ms(_quick_exits(there, attempt))
-    if wait < TOLD_BACKOFF_MS or row.restarts_wanted >= seen.starts:
+    if wait < MIN_REPORTED_BACKOFF_MS or row.restarts_wanted >= seen.starts:
         return seen
     return msgspec.structs.replace(seen, message=f"{seen.message}; it is crashing, so it waits {wait // 1000} s")
 
@@ -644,7 +649,7 @@ def _warning(state: State, row: Container, host: Host, attempt: Attempt) -> str 
         return attempt.build_warning
     if attempt.refused_login is None or pull_login(state, row, host) != attempt.refused_login:
         return None
-    return warn_of_login(attempt.refused_login)
+    return login_warning(attempt.refused_login)
 
 
 def observe(
@@ -654,11 +659,11 @@ def observe(
     if there is None:
         return _observe_absent(row, attempt)
     message = attempt.error
-    if row.desired == "removed" and there.status != "running" and attempt.has_failed(Remove, REMOVALS):
+    if row.desired == "removed" and there.status != "running" and attempt.has_failed(Remove, MAX_REMOVAL_ATTEMPTS):
         # It holds neither an address nor ports.  The host goes on trying.
         return ContainerStatus(status="gone", message=message, started=there.started, starts=count_starts(row, there))
     if message is None and there.status == "exited" and row.desired == "running":
-        message = _ending(there)
+        message = _exit_message(there)
     if message is None and there.health == "unhealthy":
         check = "its healthCmd" if row.launch.health_cmd else "the HEALTHCHECK of its image"
         output = "" if row.launch.secret_references else there.health_output  # It may quote a password.
@@ -678,7 +683,7 @@ def observe(
         out_of_memory=there.out_of_memory,
         secrets_version=there.secrets_version,
         step_failed=attempt.error is not None,
-        anonymous_volumes=bounded(there.anonymous_volumes),
+        anonymous_volumes=limit_anonymous_volumes(there.anonymous_volumes),
         host_volume=there.host_volume,
     )
 
@@ -701,6 +706,6 @@ def _observe_absent(row: Container, attempt: Attempt) -> ContainerStatus:
     return before
 
 
-def _ending(there: EngineContainer) -> str:
+def _exit_message(there: EngineContainer) -> str:
     how = "exited" if there.exit_code is None else f"exited with code {there.exit_code}"
     return f"{how}: out of memory" if there.out_of_memory else how

@@ -1,7 +1,7 @@
-"""The actions of an agent, and its memory of earlier attempts, both as values.
+"""The container actions of a host's agent (pull, create, start, ...), and its retry state, as immutable values.
 
-The driver carries out actions, at most one per `key` at a time, and records the result with the `note_` functions.
-`plan_host` alone decides.  Times are milliseconds since the epoch.
+`plan_host` decides on the actions. The agent executes at most one per `key` at a time, and records the results with the
+`note_` functions, which return an updated `AgentMemory`. Times are milliseconds since the epoch.
 """
 
 from collections.abc import Collection, Mapping
@@ -15,8 +15,8 @@ from node.plan.host.secret_files import SealedFiles
 from node.plan.leader.builder import MAX_MESSAGE
 from node.ports import ContainerSpec, EngineContainer, EngineErrorCode
 
-LEAVE_TIME = 1.25
-"""Seconds from the moment when the names lead to others to the stop: clients may keep an answer for its TTL of 1 s."""
+DNS_DRAIN_DELAY = 1.25
+"""Seconds between a container's removal from DNS and its stop: clients may cache an answer for its TTL of 1 s."""
 STOP_TIMEOUT = 10.0
 """Seconds that a container has to stop by itself, unless its launch config has a `stop_timeout`."""
 FIRST_RETRY_MS = 1_000
@@ -25,7 +25,10 @@ LAST_RETRY_MS = 60_000
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AgentStep:
-    """One step; `key` is the container's uuid, or its engine id if it has no unique uuid or is killed."""
+    """An action on one container.
+
+    `key` is the container's uuid, or its engine id if it has no unique uuid or is being killed.
+    """
 
     key: str
     why: str
@@ -37,12 +40,12 @@ class Pull(AgentStep):
     platform: str | None = None
     login: SealedLogin | None = None
     build: ImageBuild | None = None
-    """That of the container's version; without a digest, other hosts may have it."""
+    """The build that the container's version is pinned to; if it has no digest, other hosts may have it."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Resolve(AgentStep):
-    """Find the build that an image stands for now."""
+    """Resolve an image tag to its current build."""
 
     image: str
     platform: str | None = None
@@ -82,7 +85,7 @@ class Create(Launch):
 class Start(Launch):
     external_id: str
     quick_exits: int = 0
-    """What the memory records once it has started."""
+    """The value of `Attempt.quick_exits` to record once the container has started."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -125,13 +128,13 @@ StepResult = Resolution | str | None
 
 @dataclass(frozen=True, slots=True)
 class Attempt:
-    """What was tried for one container."""
+    """The running action and the retry state of one container."""
 
     busy: type[AgentStep] | None = None
     """The kind of action that is running."""
 
     is_waiting: bool = False
-    """Whether that action takes no place: see `takes_place`."""
+    """Whether the running action is exempt from the concurrency limits: see `counts_toward_limit`."""
 
     failed: type[AgentStep] | None = None
     """The kind of action that failed last; only this kind waits for `retry_at`."""
@@ -161,9 +164,9 @@ class Attempt:
     pulled: bool = False
     name_taken: bool = False
     is_spoiled: bool = False
-    """The engine can't start this container again, only another one in its place."""
+    """Whether the engine cannot start this container again, so that it must be recreated."""
     quick_exits: int = 0
-    """How many times in a row the container ended soon after its start."""
+    """How many times in a row the container exited soon after its start."""
     holds_until: int = 0
     """For a leftover: until when the host starts nothing because of it."""
 
@@ -188,7 +191,7 @@ _NEVER = Attempt()
 
 
 def must_wait(attempt: Attempt, action: AnyAction, now: int) -> bool:
-    """Whether the same action has failed just before."""
+    """Whether the action is still backing off after a failure."""
     return _is_same(attempt, action) and now < attempt.retry_at
 
 
@@ -198,12 +201,12 @@ def _is_same(attempt: Attempt, action: AnyAction) -> bool:
     return attempt.failed is type(action) and (not isinstance(action, Pull) or action.login == attempt.login)
 
 
-def time_to_stop(there: EngineContainer, usual: float = STOP_TIMEOUT) -> float:
+def stop_timeout_of(container: EngineContainer, usual: float = STOP_TIMEOUT) -> float:
     """Return the seconds that a container has between the stop signal and SIGKILL."""
-    return usual if there.stop_timeout is None else there.stop_timeout
+    return usual if container.stop_timeout is None else container.stop_timeout
 
 
-def takes_place(action: AnyAction) -> bool:
+def counts_toward_limit(action: AnyAction) -> bool:
     """Whether an action counts for the limits on parallel steps.
 
     A long stop only waits, for up to a day, and must not keep others from their turn.  A kill waits for no turn.
@@ -212,14 +215,14 @@ def takes_place(action: AnyAction) -> bool:
 
 
 def backoff_ms(failures: int) -> int:
-    """0 without failures, then 1 s, doubled each time up to a minute."""
+    """Return the retry delay: 0 without failures, then 1 s, doubled each time up to a minute."""
     return backoff(failures, FIRST_RETRY_MS, LAST_RETRY_MS)
 
 
 def note_begun(memory: AgentMemory, action: AnyAction) -> AgentMemory:
-    """The action has started: plan nothing else for its container until it ends."""
-    begun = replace(memory.attempt(action.key), busy=type(action), is_waiting=not takes_place(action))
-    return _with(memory, action.key, begun)
+    """Record that an action has started; nothing else is planned for its container until it finishes."""
+    begun = replace(memory.attempt(action.key), busy=type(action), is_waiting=not counts_toward_limit(action))
+    return _with_attempt(memory, action.key, begun)
 
 
 def note_leftovers(memory: AgentMemory, leftovers: Mapping[str, int]) -> AgentMemory:
@@ -229,14 +232,16 @@ def note_leftovers(memory: AgentMemory, leftovers: Mapping[str, int]) -> AgentMe
 
 
 def note_done(memory: AgentMemory, action: AnyAction, result: StepResult = None) -> AgentMemory:
-    """The action succeeded."""
+    """Record that an action succeeded."""
     before = memory.attempt(action.key)
     after = replace(before, busy=None, failed=None, failures=0, retry_at=0, error=None)
     match action:
         case Pull(image=image, login=login):
             refused = login if result else None
-            pulled = _with(memory, action.key, replace(after, pulled=True, refused_login=refused))
-            return replace(pulled, attempts={key: _has(one, image, refused) for key, one in pulled.attempts.items()})
+            pulled = _with_attempt(memory, action.key, replace(after, pulled=True, refused_login=refused))
+            return replace(
+                pulled, attempts={key: _with_image_present(one, image, refused) for key, one in pulled.attempts.items()}
+            )
         case Resolve():
             build, warning = (result.build, result.warning) if isinstance(result, Resolution) else (None, None)
             after = replace(after, resolved=build, build_warning=warning, pulled=False)
@@ -248,7 +253,7 @@ def note_done(memory: AgentMemory, action: AnyAction, result: StepResult = None)
             return replace(memory, attempts={key: one for key, one in memory.attempts.items() if key != action.key})
         case Stop() | Restart():
             pass
-    return _with(memory, action.key, after)
+    return _with_attempt(memory, action.key, after)
 
 
 def awaited_images(memory: AgentMemory) -> tuple[str, ...]:
@@ -257,13 +262,13 @@ def awaited_images(memory: AgentMemory) -> tuple[str, ...]:
     return tuple(sorted({one.missing_image for one in waiting if one.missing_image is not None}))
 
 
-def note_arrived(memory: AgentMemory, image: str) -> AgentMemory:
-    """An awaited image is there without a pull, for example after `docker load`."""
-    return replace(memory, attempts={key: _has(one, image) for key, one in memory.attempts.items()})
+def note_image_arrived(memory: AgentMemory, image: str) -> AgentMemory:
+    """Record that an awaited image has appeared without a pull, for example by `docker load`."""
+    return replace(memory, attempts={key: _with_image_present(one, image) for key, one in memory.attempts.items()})
 
 
-def has_other_way(memory: AgentMemory, action: AnyAction, code: EngineErrorCode) -> bool:
-    """Whether an error is no problem: the image is pulled next, or the container gets its other name."""
+def has_fallback(memory: AgentMemory, action: AnyAction, code: EngineErrorCode) -> bool:
+    """Whether an error has a fallback: pulling the image, or naming the container by its uuid."""
     before = memory.attempt(action.key)
     is_new = {
         "image-missing": not before.pulled,
@@ -275,12 +280,12 @@ def has_other_way(memory: AgentMemory, action: AnyAction, code: EngineErrorCode)
 
 
 def note_failed(memory: AgentMemory, action: AnyAction, code: EngineErrorCode, message: str, now: int) -> AgentMemory:
-    """The action failed; a missing image or a used name leads to another action, everything else to a retry."""
+    """Record a failure: a missing image or a name conflict leads to a fallback, anything else to a retry."""
     before = replace(memory.attempt(action.key), busy=None)
-    if isinstance(action, Create | Resolve) and has_other_way(memory, action, code):
+    if isinstance(action, Create | Resolve) and has_fallback(memory, action, code):
         other = {"name_taken": True} if code == "name-taken" else {"missing_image": action.image}
         has_other_build = code in ("other-platform", "outdated")
-        return _with(memory, action.key, replace(before, has_other_build=has_other_build, **other))
+        return _with_attempt(memory, action.key, replace(before, has_other_build=has_other_build, **other))
     failures = before.failures + 1 if _is_same(before, action) else 1
     after = replace(
         before,
@@ -298,16 +303,16 @@ def note_failed(memory: AgentMemory, action: AnyAction, code: EngineErrorCode, m
     if isinstance(action, Pull) and ("@" in action.image or before.has_other_build):
         # Look again before the next pull: the build may have been loaded, or the registry has gone down.
         after = replace(after, missing_image=None)
-    return _with(memory, action.key, after)
+    return _with_attempt(memory, action.key, after)
 
 
 def note_reported(memory: AgentMemory, observations: Collection[Observation]) -> AgentMemory:
-    """The report has been sent."""
+    """Record that these container statuses have been reported."""
     return replace(memory, reported={**memory.reported, **{one.container_id: one.seen for one in observations}})
 
 
 def note_report_lost(memory: AgentMemory) -> AgentMemory:
-    """The last report may be lost: report everything again that the state does not have."""
+    """Record that the last report may be lost, so that every status that the state lacks is reported again."""
     return replace(memory, reported={})
 
 
@@ -319,12 +324,12 @@ def pruned(memory: AgentMemory, keys: Collection[str], container_ids: Collection
     )
 
 
-def _has(attempt: Attempt, image: str, refused: SealedLogin | None = None) -> Attempt:
+def _with_image_present(attempt: Attempt, image: str, refused: SealedLogin | None = None) -> Attempt:
     if attempt.missing_image != image:
         return attempt
     has = replace(attempt, missing_image=None, pulled=True, refused_login=refused)
     return replace(has, failed=None, failures=0, retry_at=0, error=None) if attempt.failed is Pull else has
 
 
-def _with(memory: AgentMemory, key: str, attempt: Attempt) -> AgentMemory:
+def _with_attempt(memory: AgentMemory, key: str, attempt: Attempt) -> AgentMemory:
     return replace(memory, attempts={**memory.attempts, key: attempt})

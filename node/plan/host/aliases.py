@@ -1,7 +1,7 @@
-"""The names of an environment's services, and the aliases that links between services create.
+"""The DNS names of an environment's services, and the DNS aliases that service links create.
 
-An alias is a name below that of the service with the link; it points to the linked service.  Services are updated one
-by one, and the aliases that a change affects are rendered afterwards.  Pure.
+A link creates `alias.service.stack`, which points to the linked service. An alias service (`dnsService`) resolves to
+the services that it links to. Services are updated one by one; the affected aliases are rendered afterwards. Pure.
 """
 
 from collections import deque
@@ -14,11 +14,11 @@ from dns.zone import DEFAULT_DOMAIN, MAX_TARGETS, Aname, Record, is_name
 from node.model import ServiceLink
 from node.state.tables.service_links import MAX_ENVIRONMENT_LINKS, MAX_LINKS, lookup_name
 
-PIECE = 1000
-"""Rows read, or addresses and aliases rendered, between two pauses: a few milliseconds."""
+WORK_PER_STEP = 1000
+"""Rows read, or addresses and aliases rendered, between two yields: a few milliseconds of work."""
 
 MAX_FOLLOWED = MAX_LINKS
-"""Links that are followed from an alias, those of aliases behind it included."""
+"""Maximum number of links followed to resolve an alias service, including those of nested aliases."""
 
 K = TypeVar("K")
 
@@ -56,15 +56,15 @@ class ServiceNames:
         self._given: dict[str, tuple[str, ...]] = {}
         """Name of a service → the aliases below it that are in the zone."""
 
-        self._due: dict[str, None] = {}
+        self._dirty: dict[str, None] = {}
         """Names of services whose aliases must be rendered."""
 
         self._first_unserved = inf
         self._alias_services: dict[int, None] = {}
-        """Services whose own name stands for others."""
+        """Services whose own name resolves to the services that they link to."""
 
-        self._moved: dict[int, None] = {}
-        """Services that have another name, and aliases that stand for others than before."""
+        self._changed: dict[int, None] = {}
+        """Renamed services, and alias services whose links changed."""
 
     def note(
         self, service_id: int, name: str | None, links: tuple[ServiceLink, ...], *, is_alias: bool = False
@@ -81,9 +81,9 @@ class ServiceNames:
         links = links[:MAX_LINKS] if name is not None else ()
         if links != self._links.get(service_id, ()):
             self._replace_links(service_id, links)
-            self._due |= dict.fromkeys(each for each in (before, name) if each is not None)
+            self._dirty |= dict.fromkeys(each for each in (before, name) if each is not None)
             if is_alias:
-                self._moved[service_id] = None
+                self._changed[service_id] = None
         if name == before:
             return False
         if before is not None:
@@ -92,14 +92,14 @@ class ServiceNames:
         if name is not None:
             self.with_name.add(name, service_id)
             self.by_id[service_id] = name
-        self._due |= dict.fromkeys(each for each in (before, name) if each is not None)
-        self._moved[service_id] = None
+        self._dirty |= dict.fromkeys(each for each in (before, name) if each is not None)
+        self._changed[service_id] = None
         return True
 
     def note_overwritten(self, name: str) -> None:
         """Render the record of an alias once more, after its name was rendered like that of other services."""
         if any(each in self._alias_services for each in self.with_name.get(name, ())):
-            self._due[name] = None
+            self._dirty[name] = None
 
     def has_link(self, name: str) -> bool:
         """Whether a name without the domain is the alias of a link."""
@@ -108,16 +108,16 @@ class ServiceNames:
     def render(self, names: Mutation[Record], left_out: list[str], on_drop: Callable[[str], None]) -> Iterator[None]:
         """Render the aliases that may have changed, in pieces; `left_out` gets those that no DNS message can carry."""
         yield from self._find_consumers()
-        if self._due:
+        if self._dirty:
             self._count_links()
         known: dict[tuple[str, ...], Aname] = {}
         work = 0
-        for name in self._due:
+        for name in self._dirty:
             wanted = self._aliases_below(name)
             given = tuple(alias for alias in wanted if is_name(alias))
             left_out += [alias for alias in wanted if alias not in given] if len(given) < len(wanted) else ()
             if name in self.with_name and all(each in self._alias_services for each in self.with_name[name]):
-                own = dict.fromkeys(target for each in self.with_name[name] for target in self._stands_for(each))
+                own = dict.fromkeys(target for each in self.with_name[name] for target in self._resolve(each))
                 names.set(f"{name}.{DEFAULT_DOMAIN}", Aname(tuple(own)[:MAX_TARGETS]) if own else ())
             for alias in given:
                 targets = tuple(wanted[alias])[:MAX_TARGETS]
@@ -130,27 +130,27 @@ class ServiceNames:
             # A link counts even if it leads nowhere: all links of an alias behind it were followed.
             work += 1 + sum(map(len, wanted.values()))
             work += sum(len(self._links.get(each, ())) for each in self.with_name.get(name, ()))
-            if work >= PIECE:
+            if work >= WORK_PER_STEP:
                 work = 0
                 yield
-        self._due = {}
+        self._dirty = {}
 
     def _find_consumers(self) -> Iterator[None]:
-        """Mark the names below which a moved service is found under an alias, through other aliases too."""
-        seen, self._moved = self._moved, {}
+        """Mark as dirty the services that link to a changed service, directly or through alias services."""
+        seen, self._changed = self._changed, {}
         left, work = list(seen), 0
         while left:
             for each in self._consumers.get(left.pop(), ()):
                 if (name := self.by_id.get(each)) is not None:
-                    self._due[name] = None
+                    self._dirty[name] = None
                 if each in self._alias_services and each not in seen:
                     seen[each] = None
                     left.append(each)
                 work += 1
-                if work % PIECE == 0:
+                if work % WORK_PER_STEP == 0:
                     yield
 
-    def _stands_for(self, service_id: int) -> dict[str, None]:
+    def _resolve(self, service_id: int) -> dict[str, None]:
         """Return the names with addresses behind a service: its own, or those that an alias leads to in the end.
 
         MAX_FOLLOWED links at most are followed, the same ones on every host.
@@ -189,7 +189,7 @@ class ServiceNames:
                 target = self.by_id.get(link.service_id)
                 if target is not None:
                     alias = lookup_name(link.name.lower()) or target.partition(".")[0]
-                    found.setdefault(f"{alias}.{name}.{DEFAULT_DOMAIN}", {}).update(self._stands_for(link.service_id))
+                    found.setdefault(f"{alias}.{name}.{DEFAULT_DOMAIN}", {}).update(self._resolve(link.service_id))
         return found
 
     def _count_links(self) -> None:
@@ -204,4 +204,4 @@ class ServiceNames:
                     self.unserved_links += len(self._links[service_id])
         if before != self._first_unserved:
             first, last = sorted((before, self._first_unserved))
-            self._due |= {self.by_id[each]: None for each in self._links if first <= each < last}
+            self._dirty |= {self.by_id[each]: None for each in self._links if first <= each < last}

@@ -1,6 +1,6 @@
-"""The address and the Ethernet frames of the doctor's stand-in for a container: ARP (RFC 826) and UDP over IPv4.  Pure.
+"""Builds and parses the Ethernet frames with which `node doctor` imitates a container on the bridge.
 
-Frames come from containers, so anything unexpected is ignored.
+Covers ARP (RFC 826) and UDP over IPv4. Frames come from containers, so anything unexpected is ignored. Pure.
 """
 
 import struct
@@ -18,7 +18,7 @@ ICMP, UDP = 1, 17
 PORT_UNREACHABLE = bytes((3, 3))
 """Type and code of the ICMP message (RFC 792)."""
 HEADERS_BYTES = 42
-"""Ethernet, IP and UDP; an ARP frame has the same length."""
+"""Length of the Ethernet, IP and UDP headers together; an ARP frame has the same length."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,10 +59,10 @@ def parse_datagram(frame: bytes) -> UdpPacket | None:
     return UdpPacket((str(IPv4Address(source)), source_port), (str(IPv4Address(target)), target_port), payload)
 
 
-def parse_refusal(frame: bytes) -> UdpPacket | None:
-    """Return the datagram that its target refuses in this frame, because the port is closed; else None.
+def parse_port_unreachable(frame: bytes) -> UdpPacket | None:
+    """Return the datagram quoted in an ICMP "port unreachable" from its target; None for any other frame.
 
-    A firewall on the way may reject with the same message, but from an address of its own.
+    A firewall on the path may reject with the same message, but from its own address.
     """
     if frame[12:15] != IP_WITHOUT_OPTIONS or frame[34:36] != PORT_UNREACHABLE or frame[23] != ICMP:
         return None

@@ -1,8 +1,8 @@
-"""The bridge's nft table, which makes the address of a container a proof towards the metadata server.
+"""Anti-spoofing nftables rules for the bridge, so that the metadata server can identify containers by address.
 
-A container can send any packet, and attract those of its neighbours by false ARP answers.  But TCP needs both ways: the
-server's packets leave only by the bridge port of the container that has their address, and packets for the server go to
-no other port.  So no one else opens, reads or answers a connection.  Other traffic is not touched.  Pure.
+A container can forge any packet, and attract its neighbours' packets by ARP spoofing. But TCP needs both directions:
+the server's packets leave only by the bridge port of the container that owns the address, and packets for the server go
+to no other port. So no one else can open, read or answer a connection. Other traffic is not touched. Pure.
 """
 
 from collections.abc import Collection, Mapping

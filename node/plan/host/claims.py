@@ -1,7 +1,8 @@
-"""Who is a host, if two machines have the same data folder: at most one of them takes part in the cluster.
+"""Detects cloned hosts: of two machines with the same data folder, at most one takes part in the cluster.
 
-The state has the last start of each host's node, and the place where that was (`node.state.tables.hosts.may_follow`).
-Here is what a node does with the replies to its claim.  docs/architecture.md, "Copies of a host", has the protocol.
+A starting node sends a *claim* to its identity; this module evaluates the replies. The state records the last start of
+each host's node, and where that was (`node.state.tables.hosts.may_claim_host`). See docs/architecture.md,
+"Copies of a host".
 """
 
 from collections.abc import Iterable
@@ -28,7 +29,7 @@ def judge_replies(
     return "wait" if is_doubtful or (has_moved and has_others) else "run"
 
 
-def remember(known: tuple[str, ...], start: str) -> tuple[str, ...]:
+def remember_start(known: tuple[str, ...], start: str) -> tuple[str, ...]:
     """Return the starts that the cluster may have recorded last, once `start` is claimed as well.
 
     The first one is the last that was granted for certain: it stays.
@@ -37,7 +38,7 @@ def remember(known: tuple[str, ...], start: str) -> tuple[str, ...]:
 
 
 def explain_copy(name: str, why: str) -> str:
-    """Return what the machine that must not run says."""
+    """Return the error message for a machine that was refused as a copy."""
     return (
         f"this data folder is a copy: {name} {why}.  To make this machine a host of its own, delete the folder and run "
         "`node join`"

@@ -1,4 +1,4 @@
-"""When Docker's disk counts as nearly full, and which of the images that Corral has pulled may go.  Pure."""
+"""Image garbage collection policy: when Docker's disk is nearly full, and which pulled images to remove.  Pure."""
 
 from collections.abc import Iterator, Mapping, Sequence
 
@@ -9,24 +9,24 @@ from node.ports import DiskSpace, PulledImage
 from node.state.launch_history import versions_of
 from node.state.units import launches_of
 
-LEAST_FREE_BYTES = 2**30
-LEAST_FREE_SHARE = 0.05
-"""Counts on small disks, where it is less than LEAST_FREE_BYTES."""
-KEPT_FOR = 24 * 3600.0
+MIN_FREE_BYTES = 2**30
+MIN_FREE_FRACTION = 0.05
+"""Fraction of the disk that must be free; applies to small disks, where it is less than MIN_FREE_BYTES."""
+IMAGE_RETENTION = 24 * 3600.0
 """Seconds for which an image stays when nothing needs it: it may have been pulled in advance, or be needed again."""
-KEPT_WHEN_FULL = 300.0
+IMAGE_RETENTION_WHEN_FULL = 300.0
 
 ImageUse = tuple[Container | Service, LaunchConfig, ImageBuild | None]
 
 
-def least_free_bytes(space: DiskSpace) -> float:
+def min_free_bytes(space: DiskSpace) -> float:
     """Return the free space below which a disk counts as nearly full."""
-    return min(LEAST_FREE_BYTES, space.total_bytes * LEAST_FREE_SHARE)
+    return min(MIN_FREE_BYTES, space.total_bytes * MIN_FREE_FRACTION)
 
 
-def is_nearly_full(space: DiskSpace, *, was: bool) -> bool:
-    """Whether the disk is nearly full; if it `was`, it takes half as much space again to end that."""
-    return space.free_bytes < least_free_bytes(space) * (1.5 if was else 1)
+def is_nearly_full(space: DiskSpace, *, was_full: bool) -> bool:
+    """Whether the disk is nearly full, with hysteresis: if it `was_full`, the threshold is 1.5 times as high."""
+    return space.free_bytes < min_free_bytes(space) * (1.5 if was_full else 1)
 
 
 def find_unneeded(state: State, environment_id: int, pulled: Sequence[PulledImage]) -> Steps[list[str]]:
@@ -61,4 +61,8 @@ def _key(name: str) -> str:
 
 def pick_removals(unneeded_since: Mapping[str, float], now: float, *, is_full: bool) -> list[str]:
     """Return the images that have been unneeded for long enough; times are seconds."""
-    return [each for each, since in unneeded_since.items() if now - since >= (KEPT_WHEN_FULL if is_full else KEPT_FOR)]
+    return [
+        each
+        for each, since in unneeded_since.items()
+        if now - since >= (IMAGE_RETENTION_WHEN_FULL if is_full else IMAGE_RETENTION)
+    ]

@@ -1,6 +1,7 @@
-"""What to type for the firewall that a host has: for the ports that other hosts need, and for containers.  Pure.
+"""Suggests the ufw, firewalld or iptables commands that admit traffic from other hosts and containers.
 
-Corral never opens a port to the outside itself.  A host tells others of its firewall by a finding with the commands.
+Corral never opens a port to the outside itself. A host describes its firewall to others in a `Finding` (the result of a
+diagnostic check) that contains the commands. Pure.
 """
 
 import re
@@ -42,7 +43,7 @@ def describe_firewall(
 
 
 def describe_ports(firewall: Firewall | None, ports: Sequence[tuple[int, str]]) -> tuple[Finding, ...]:
-    """The same for any ports."""
+    """Return the finding with the commands that open `ports`; none without a firewall."""
     match firewall:
         case None:
             return ()
@@ -55,9 +56,9 @@ def describe_ports(firewall: Firewall | None, ports: Sequence[tuple[int, str]]) 
     return (Finding(CHECK, "ok", f"{firewall} is active; other hosts need `{commands}`"),)
 
 
-def advise_ports(findings: Iterable[Finding], of_target: Iterable[Finding], target: str) -> tuple[Finding, ...]:
+def advise_ports(findings: Iterable[Finding], target_findings: Iterable[Finding], target: str) -> tuple[Finding, ...]:
     """Return the findings of probes to `target`; failed ones get the commands from that host's own findings."""
-    commands = next((_COMMANDS.search(each.detail) for each in of_target if each.check == CHECK), None)
+    commands = next((_COMMANDS.search(each.detail) for each in target_findings if each.check == CHECK), None)
 
     def advise(finding: Finding) -> Finding:
         if commands is None or finding.ok or not _PORT_CHECK.match(finding.check):
@@ -68,7 +69,7 @@ def advise_ports(findings: Iterable[Finding], of_target: Iterable[Finding], targ
 
 
 def advise_bridge(firewall: Firewall | None, bridge: str, tunnel: str) -> str:
-    """Return what lets containers of this host reach their DNS server and the tunnel."""
+    """Return advice on how to let this host's containers reach their DNS server and the tunnel."""
     match firewall:
         case "firewalld":
             trust = _firewall_cmd(f"--zone={TRUSTED_ZONE} --change-interface={tunnel}")

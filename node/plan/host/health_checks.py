@@ -1,6 +1,7 @@
-"""Which containers this host checks, when, and what it finds: many checks as one schedule.  Pure.
+"""Schedules the health checks that this host runs, and turns their results into verdicts.  Pure.
 
-A container becomes healthy or unhealthy after some equal answers in a row, as in HAProxy, which Rancher used.
+A container becomes healthy or unhealthy after several equal results in a row, as in HAProxy, which Rancher used. An
+*observer* is a host that checks a container.
 """
 
 from collections.abc import Callable, Iterator, Mapping
@@ -15,68 +16,68 @@ from node.commands import HealthVerdict
 from node.model import Container, HealthCheck, State, host_of_node
 from node.model.timing import backoff
 from node.plan.host.names import address_of
-from node.state.tables.health import ObserverRing, decide, health_now, observing_hosts
+from node.state.tables.health import ObserverRing, combine_verdicts, health_now, observing_hosts
 from protocol.ids import NodeId
 
-FIRST_WAIT = 0.25
+INITIAL_INTERVAL = 0.25
 """Seconds between the first checks of a container that starts; they double up to its interval."""
-FLAPS = 4
-CALM_AFTER = 60.0
-"""A container flaps from its fourth verdict on, until one has lasted for so many seconds."""
-PIECE = 200
-"""Containers looked at between two pauses."""
+FLAP_THRESHOLD = 4
+FLAP_WINDOW = 60.0
+"""Seconds that a verdict must last to reset the count of changes; at FLAP_THRESHOLD, a container is flapping."""
+CONTAINERS_PER_STEP = 200
+"""Containers processed between two yields."""
 
 
 @dataclass(frozen=True, slots=True)
-class Run:
-    """The answers of one container to one observer, since its last start."""
+class CheckState:
+    """One observer's check results for one container, since the container's last start."""
 
     verdict: bool | None = None
-    """None: it is still starting."""
+    """Whether the container is healthy; None while it is still starting."""
     streak: int = 0
-    """Equal answers in a row: above 0 good ones, below 0 bad ones."""
-    patient_until: float = -inf
-    """Until then, bad answers of a starting container do not count."""
+    """Number of equal results in a row: positive for successes, negative for failures."""
+    grace_until: float = -inf
+    """End of the grace period, during which failures do not make a starting container unhealthy."""
     why: str = ""
-    """What was wrong the last time."""
+    """The reason for the last failure."""
     changes: int = 0
-    """Verdicts in a row, each soon after the one before."""
+    """Consecutive changes of the verdict, each within FLAP_WINDOW of the one before."""
     changed_at: float = -inf
 
-    def note(self, check: HealthCheck, fault: str | None, now: float) -> "Run":
-        """Return the next state after an answer; `fault` is None if it was good."""
+    def note(self, check: HealthCheck, fault: str | None, now: float) -> "CheckState":
+        """Return the state after a check; `fault` is None if the check passed."""
         if fault is None and self.verdict and self.streak > 0:
             return self  # The usual case: longer streaks of a healthy container change nothing.
         if fault is None:
             streak = max(self.streak, 0) + 1
             return self._next(streak, True if streak >= check.healthy_threshold else self.verdict, self.why, now)
         streak = min(self.streak, 0) - 1
-        is_bad = -streak >= check.unhealthy_threshold and (self.verdict is not None or now >= self.patient_until)
+        is_bad = -streak >= check.unhealthy_threshold and (self.verdict is not None or now >= self.grace_until)
         return self._next(streak, False if is_bad else self.verdict, fault, now)
 
-    def _next(self, streak: int, verdict: bool | None, why: str, now: float) -> "Run":
+    def _next(self, streak: int, verdict: bool | None, why: str, now: float) -> "CheckState":
         if verdict == self.verdict:
             return replace(self, streak=streak, why=why)
-        changes = self.changes + 1 if now - self.changed_at < CALM_AFTER else 1
+        changes = self.changes + 1 if now - self.changed_at < FLAP_WINDOW else 1
         return replace(self, streak=streak, verdict=verdict, why=why, changes=changes, changed_at=now)
 
     def wait(self, check: HealthCheck) -> float:
         """Return the seconds until the next check."""
-        return check.every if self.verdict is not None else backoff(abs(self.streak) + 1, FIRST_WAIT, check.every)
+        return check.every if self.verdict is not None else backoff(abs(self.streak) + 1, INITIAL_INTERVAL, check.every)
 
 
-def begin(row: Container, now: float) -> Run:
+def initial_check_state(row: Container, now: float) -> CheckState:
     """Return the state of a container that this host begins to check.
 
-    Once the cluster has decided about this start of the container, a new observer has no patience.
+    Once the cluster has decided about this start of the container, a new observer grants no grace period.
     """
     check, state = row.launch.health_check, health_now(row).state
     if check is None or state in ("healthy", "unhealthy"):
-        return Run()
+        return CheckState()
     if state == "reinitializing":
-        return Run(patient_until=now + check.returns_within)
+        return CheckState(grace_until=now + check.reinitializing_timeout_seconds)
     patience = check.initializing_timeout
-    return Run(patient_until=inf if patience is None else now + patience / 1000)
+    return CheckState(grace_until=inf if patience is None else now + patience / 1000)
 
 
 class CheckTarget(msgspec.Struct, frozen=True):
@@ -88,8 +89,8 @@ class CheckTarget(msgspec.Struct, frozen=True):
     check: HealthCheck
 
 
-class Schedule:
-    """The checks of one host."""
+class CheckSchedule:
+    """The health checks that one host runs: their targets, due times and results."""
 
     def __init__(self, me: NodeId, spread: Callable[[], float]) -> None:
         self.me = me
@@ -100,13 +101,13 @@ class Schedule:
         self._ring = ObserverRing(())
         self._host_id = 0
         self.targets: dict[int, CheckTarget] = {}
-        self.runs: dict[int, Run] = {}
+        self.runs: dict[int, CheckState] = {}
         self._due: list[tuple[float, int, CheckTarget]] = []
         self._numbers = count()
-        """Of the entries above: targets have no order."""
+        """Tie-breakers for the heap, since targets are not comparable."""
 
     def follow(self, state: State, now: float) -> Iterator[None]:
-        """Update to `state`, with a pause after each piece of work."""
+        """Update the targets to match `state`, yielding after each batch of containers."""
         before = self._containers
         if state.hosts is not self._hosts:
             host = host_of_node(state, self.me)
@@ -122,18 +123,18 @@ class Schedule:
         changed = [row for row_id, row in state.containers.items() if before.get(row_id) is not row]
         self._containers = state.containers
         for number, row in enumerate(changed, 1):
-            self._look_at(row, state, now)
-            if number % PIECE == 0:
+            self._update_target(row, state, now)
+            if number % CONTAINERS_PER_STEP == 0:
                 yield
 
-    def _look_at(self, row: Container, state: State, now: float) -> None:
+    def _update_target(self, row: Container, state: State, now: float) -> None:
         target = self._target_of(row, state)
         if target == self.targets.get(row.id):
             return
         self._drop(row.id)
         if target is not None:
-            self.targets[row.id], self.runs[row.id] = target, begin(row, now)
-            self._plan(target, now + self._spread() * FIRST_WAIT)
+            self.targets[row.id], self.runs[row.id] = target, initial_check_state(row, now)
+            self._plan(target, now + self._spread() * INITIAL_INTERVAL)
 
     def _target_of(self, row: Container, state: State) -> CheckTarget | None:
         check = row.launch.health_check
@@ -165,27 +166,30 @@ class Schedule:
         return found
 
     def note(self, target: CheckTarget, fault: str | None, now: float) -> bool:
-        """Take an answer; return whether there is a new verdict to report at once.
+        """Record a check's result and schedule the next; return whether there is a new verdict to report at once.
 
-        Those of a container that flaps wait for the host's next report, or they would fill the log.
+        Verdicts on a flapping container wait for the host's next report, or they would fill the Raft log.
         """
         if self.targets.get(target.container_id) is not target:
             return False
         run = self.runs[target.container_id]
         after = self.runs[target.container_id] = run.note(target.check, fault, now)
         self._plan(target, now + after.wait(target.check))
-        return after.verdict != run.verdict and after.changes < FLAPS
+        return after.verdict != run.verdict and after.changes < FLAP_THRESHOLD
 
     def news(self, state: State, most: int) -> tuple[HealthVerdict, ...]:
-        """Return verdicts that the state does not have, or from which it has not drawn the conclusion."""
+        """Return the verdicts to report: those that the state lacks, or that its health status does not reflect."""
         found: list[HealthVerdict] = []
         for row_id, run in self.runs.items():
             row = state.containers.get(row_id)
             if run.verdict is None or row is None or row.seen.starts != self.targets[row_id].starts:
                 continue
             known = health_now(row)
-            is_told = known.verdicts.get(str(self._host_id)) == run.verdict
-            if is_told and decide(known.state, known.verdicts, self._ring.observers_of(row)) == known.state:
+            is_reported = known.verdicts.get(str(self._host_id)) == run.verdict
+            if (
+                is_reported
+                and combine_verdicts(known.state, known.verdicts, self._ring.observers_of(row)) == known.state
+            ):
                 continue
             why = "" if run.verdict else run.why
             found.append(HealthVerdict(container_id=row_id, starts=known.starts, is_healthy=run.verdict, why=why))

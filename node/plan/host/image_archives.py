@@ -1,6 +1,6 @@
-"""Takes the tags out of an archive of `docker save` while it passes, so that loading it can replace no other image.
+"""A streaming filter that strips the tags from a `docker save` archive, so that loading it replaces no image.
 
-Pure.  Only the files that such archives have get through, each with a new header: Docker sees what was checked here.
+Pure. Only the files expected in such an archive pass, each with a new header: Docker sees what was checked here.
 """
 
 import json
@@ -8,27 +8,27 @@ import re
 import tarfile
 
 BLOCK = tarfile.BLOCKSIZE
-MAX_LIST_BYTES = 256 * 1024
+MAX_MANIFEST_BYTES = 256 * 1024
 _CONTENT = re.compile(r"blobs/sha256/[0-9a-f]{64}|[0-9a-f]{64}(?:\.json|/layer\.tar|/json|/VERSION)|oci-layout")
 _LAYER_LINK = re.compile(r"\.\./[0-9a-f]{64}/layer\.tar")
 _LONG_SIZE = re.compile(rb"(?m)^[0-9]+ size=([0-9]{1,15})$")
-_LISTS = ("manifest.json", "index.json")
+_MANIFESTS = ("manifest.json", "index.json")
 
 
 class Untagger:
-    """Filters one archive."""
+    """Strips the tags from one archive, which is fed in chunks."""
 
     def __init__(self) -> None:
-        self._held = bytearray()
+        self._buffer = bytearray()
         self._member: tarfile.TarInfo | None = None
-        """The one whose content is being collected; None: a header is."""
+        """The tar member whose content is being buffered; None while a header is read."""
         self._left = 0
-        """Bytes that need no look."""
+        """Bytes still to pass on or skip without inspection."""
         self._passes = False
         self._long_size: int | None = None
 
     def feed(self, data: bytes) -> bytes:
-        """Return what follows in the archive without tags; ValueError if this is no archive of one image."""
+        """Filter the next chunk and return the output; raise ValueError if this is not an archive of one image."""
         parts: list[bytes | memoryview] = []
         rest = memoryview(data)
         while rest:
@@ -37,10 +37,10 @@ class Untagger:
                 self._left -= len(piece)
                 parts += [piece] if self._passes else []
                 continue
-            lacking = (BLOCK if self._member is None else _padded(self._member.size)) - len(self._held)
-            self._held += rest[:lacking]
+            lacking = (BLOCK if self._member is None else _padded(self._member.size)) - len(self._buffer)
+            self._buffer += rest[:lacking]
             if len(rest) >= lacking:
-                whole, self._held = bytes(self._held), bytearray()
+                whole, self._buffer = bytes(self._buffer), bytearray()
                 parts.append(self._begin(whole) if self._member is None else self._rewrite(self._member, whole))
             rest = rest[lacking:]
         return b"".join(parts)
@@ -53,8 +53,8 @@ class Untagger:
         except tarfile.HeaderError:
             raise ValueError("this is no archive of `docker save`") from None
         member.size, self._long_size = self._long_size or member.size, None
-        is_list = member.name in _LISTS or member.type == tarfile.XHDTYPE
-        if member.size < 0 or (is_list and not 0 < member.size <= MAX_LIST_BYTES):
+        is_list = member.name in _MANIFESTS or member.type == tarfile.XHDTYPE
+        if member.size < 0 or (is_list and not 0 < member.size <= MAX_MANIFEST_BYTES):
             raise ValueError(f"{member.name!a} in the archive has {member.size} bytes")
         if is_list:
             self._member = member
@@ -78,12 +78,12 @@ class Untagger:
 
 
 def _without_tags(name: str, content: bytes) -> object:
-    said = json.loads(content)
+    document = json.loads(content)
     if name == "manifest.json":
-        (image,) = said
+        (image,) = document
         return [{"Config": image["Config"], "Layers": image["Layers"]}]
-    kept = [{key: each[key] for key in ("mediaType", "digest", "size")} for each in said["manifests"][:1]]
-    return {"schemaVersion": 2, "manifests": kept}
+    manifests = [{key: each[key] for key in ("mediaType", "digest", "size")} for each in document["manifests"][:1]]
+    return {"schemaVersion": 2, "manifests": manifests}
 
 
 def tar_header(name: str, size: int, link: str = "") -> bytes:

@@ -1,6 +1,6 @@
-"""Which login is used to pull an image, and what to tell users if the pull fails.
+"""Chooses the registry login for an image pull, and explains failed pulls to users.
 
-Pure: passwords stay sealed here; node.model.sealing opens them on the host that pulls.
+Pure: passwords stay sealed (encrypted) here; node.model.sealing decrypts them on the host that pulls.
 """
 
 from shlex import quote
@@ -28,7 +28,7 @@ _RATE_LIMITED = ("toomanyrequests", "too many requests")
 
 
 class SealedLogin(msgspec.Struct, frozen=True):
-    """A login as one host sees it.  Equal logins get the same answer from a registry."""
+    """A registry login with its password still encrypted.  Equal logins get the same response from a registry."""
 
     credential_id: int
     registry: str
@@ -68,7 +68,7 @@ def _for_host(state: State, row: RegistryCredential, address: str, host: Host) -
     return SealedLogin(row.id, address, row.username, row.secret, copy)
 
 
-def is_refusal(reason: str) -> bool:
+def is_auth_failure(reason: str) -> bool:
     """Whether a pull failed because of the login, and not of the network or the engine."""
     return CANNOT_READ in reason or any(word in reason.lower() for word in _REFUSED)
 
@@ -78,7 +78,7 @@ def is_rate_limited(reason: str) -> bool:
     return any(words in reason.lower() for words in _RATE_LIMITED)
 
 
-def warn_of_login(login: SealedLogin) -> str:
+def login_warning(login: SealedLogin) -> str:
     """Return the message of a container whose image came without the login of its registry."""
     who = f"{login.username} (1c{login.credential_id}) at {login.registry}"
     again = how_to_log_in(login.registry, login.username)
@@ -90,7 +90,7 @@ def explain_pull(image: str, login: SealedLogin | None, reason: str) -> str:
     address = registry_of(image)
     if login is None and is_rate_limited(reason):
         return f"{reason}; registries allow more pulls with a login: {how_to_log_in(address, '…')}"
-    if CANNOT_READ in reason or not is_refusal(reason):
+    if CANNOT_READ in reason or not is_auth_failure(reason):
         return reason
     if login is None:
         return f"{reason}; if it is private, give the environment a login: {how_to_log_in(address, '…')}"

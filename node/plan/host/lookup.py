@@ -1,4 +1,4 @@
-"""What came of a DNS question that a host sent for one of its containers, as nodes tell it to each other.  Pure."""
+"""Peer messages for a diagnostic DNS lookup, which a host makes on behalf of one of its containers.  Pure."""
 
 from typing import Annotated
 
@@ -7,8 +7,8 @@ import msgspec
 MAX_QUERY_BYTES = 512
 
 
-class Try(msgspec.Struct, frozen=True, array_like=True):
-    """One server that was asked."""
+class LookupAttempt(msgspec.Struct, frozen=True, array_like=True):
+    """The outcome of querying one DNS server."""
 
     server: str
     seconds: float
@@ -17,23 +17,23 @@ class Try(msgspec.Struct, frozen=True, array_like=True):
 
 
 class Lookup(msgspec.Struct, frozen=True, array_like=True):
-    """What came of a question; the last server has answered it, if any has."""
+    """The result of a lookup; if any server answered, it is the last one in `tries`."""
 
     resolv_conf: str
-    """The container's."""
-    tries: tuple[Try, ...]
+    """The text of the container's resolv.conf."""
+    tries: tuple[LookupAttempt, ...]
     forwards_to: tuple[str, ...] = ()
     """The resolvers to which the host's DNS server passes questions for names that are not ours."""
 
 
 class LookupFailed(Exception):
-    """The question could not be sent; the text is for people."""
+    """The query could not be sent; the message is meant for users."""
 
 
 class LookupQuestion(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
-    """Ask a host to send `query`, a DNS message, as a container does."""
+    """A request that a host send `query`, a DNS message, as the container would."""
 
     container: int
-    """The id of its row."""
+    """The container's id in the state."""
     query: Annotated[bytes, msgspec.Meta(min_length=13, max_length=MAX_QUERY_BYTES)]
     """Longer than a DNS header."""

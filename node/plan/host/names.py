@@ -1,12 +1,10 @@
-"""The DNS names of an environment for the DNS server of one host, and the resolv.conf of its containers.
+"""Renders an environment's DNS records for one host's DNS server, and the resolv.conf of its containers.
 
-A name leads to running containers on hosts that are not dead, and only to healthy ones if there are any.  A name
-without any still exists, with an empty answer.
-The name of a service with a stable address leads to that, and the address to the same containers.
-Containers with the same name share it, as those of a service do.
-A service's name also leads to the containers that it adopts; that of an external service to its addresses or host name.
-A name that no DNS message can carry is left out.  Pure.  Rules: what the DNS of Rancher 1.0 answered, and its search
-lists.
+A name resolves to running containers on hosts that are not dead, and only to healthy ones if there are any; with none,
+the answer is empty. Containers with the same name share it. A service's name includes the containers that it adopts.
+With a stable address (VIP) it resolves to that, which forwards to the same containers. An external service resolves to
+its addresses or host name. Names that no DNS message can carry are left out. Pure. Answers and search lists follow
+Rancher 1.0.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
@@ -29,11 +27,11 @@ from dns.zone import (
     tasks_name,
 )
 from node.model import Container, Host, Service, State
-from node.plan.host.adopted import Adopted
-from node.plan.host.aliases import PIECE, Groups, ServiceNames
+from node.plan.host.adopted import AdoptionIndex
+from node.plan.host.aliases import WORK_PER_STEP, Groups, ServiceNames
 from node.plan.host.net_aliases import NetAliases, bare_alias
-from node.state.rules.engine import uses_names
-from node.state.service_states import STAGES
+from node.state.rules.engine import uses_cluster_dns
+from node.state.service_states import STATE_TRAITS
 from node.state.tables.health import container_health
 from node.state.traffic.external import dns_name
 from protocol.ids import NodeId
@@ -63,7 +61,7 @@ class NameTable(msgspec.Struct, frozen=True):
     """Address of a container on this host → the resolvers of its launch config, for names that are not ours."""
 
     forwards: FrozenMap[Forward] = msgspec.field(default_factory=FrozenMap)
-    """By `service.stack`."""
+    """`service.stack` → its stable address and the container addresses behind it."""
 
 
 def render_names(state: State, environment_id: int, dead: frozenset[NodeId], local_host_id: int) -> NameTable:
@@ -75,7 +73,7 @@ def render_names(state: State, environment_id: int, dead: frozenset[NodeId], loc
 
 
 class NameRenderer:
-    """Updates the names of one environment from one state to the next, at the cost of what changed."""
+    """Renders the DNS records of one environment incrementally: an update costs in proportion to what changed."""
 
     def __init__(self, environment_id: int, local_host_id: int) -> None:
         self.table = NameTable(FrozenMap[Record](), {}, {})
@@ -86,22 +84,22 @@ class NameRenderer:
         self.environment_id = environment_id
         self.local_host_id = local_host_id
         self._state: State | None = None
-        self._lost: frozenset[int] = frozenset()
+        self._lost_hosts: frozenset[int] = frozenset()
         self._by_label: Groups[str] = Groups()
         self._by_service: Groups[int] = Groups()
         self._by_sidekick: Groups[tuple[int, str]] = Groups()
         self._by_host: Groups[int] = Groups()
         """Containers by their own name, by service, by service and sidekick, and by host."""
 
-        self._adopted = Adopted()
+        self._adopted = AdoptionIndex()
         self._aliases = NetAliases()
-        self._due: dict[str, None] = {}
+        self._dirty: dict[str, None] = {}
         """Names of containers and services that must be rendered, without the domain."""
 
     def follow(self, state: State, dead: frozenset[NodeId]) -> Iterator[None]:
-        """Update to `state`, with a pause after each piece of work; `table` has the result after the last one.
+        """Update to `state`, yielding between batches of work; afterwards `table` holds the result.
 
-        If the steps are not run to the end, this renderer must not be used again.
+        If the generator is not exhausted, this renderer must not be used again.
         """
         yield from self._note_services(state)
         yield from self._note_containers(state)
@@ -119,22 +117,22 @@ class NameRenderer:
         moved = [(row.id, row, row) for row in state.services.values() if row.stack_id in renamed] if renamed else ()
         work = 0
         for service_id, old, row in chain(_differences(before, state.services), moved):
-            name = self._name_of(row, state) if row is not None and self._is_inside(row) else None
+            name = self._name_of(row, state) if row is not None and self._is_in_environment(row) else None
             was = self.services.by_id.get(service_id)
             is_alias = row is not None and row.kind == "dnsService"
             # An alias leads somewhere only while it is active.
-            links = row.links if row and not (is_alias and not STAGES[row.state].runs) else ()
+            links = row.links if row and not (is_alias and not STATE_TRAITS[row.state].runs) else ()
             has_other_vip = old is not None and row is not None and old.vip != row.vip
             if self.services.note(service_id, name, links, is_alias=is_alias) or has_other_vip:
                 names = [each for each in (was, name) if each is not None]
-                self._due |= dict.fromkeys(names)
+                self._dirty |= dict.fromkeys(names)
                 for sidekick in known.sidekicks if (known := row or old) else ():
-                    self._due |= dict.fromkeys(f"{sidekick.name.lower()}.{each}" for each in names)
+                    self._dirty |= dict.fromkeys(f"{sidekick.name.lower()}.{each}" for each in names)
                 yield from self._move_aliases(old, name)
             if any(each and (each.external or each.selector_container) for each in (old, row)):
                 yield from self._note_targets(service_id, row if name else None)
             work += 1 + (len(row.links) if row else 0)
-            if work >= PIECE:
+            if work >= WORK_PER_STEP:
                 work = 0
                 yield
 
@@ -142,7 +140,7 @@ class NameRenderer:
         """Note a service that stands for more than its own containers."""
         yield from self._adopted.note_service(service_id, row, self._state.containers.values() if self._state else ())
         if row is not None:
-            self._due[self.services.by_id[service_id]] = None
+            self._dirty[self.services.by_id[service_id]] = None
 
     def _move_aliases(self, service: Service | None, name: str | None) -> Iterator[None]:
         """Note the aliases of the containers that a service had so far under its new name."""
@@ -173,22 +171,22 @@ class NameRenderer:
     def _note_containers(self, state: State) -> Iterator[None]:
         before: Mapping[int, Container] = self._state.containers if self._state else {}
         for count, (_, old, new) in enumerate(_differences(before, state.containers), 1):
-            if (old and _essence(old)) != (new and _essence(new)):
+            if (old and _dns_inputs(old)) != (new and _dns_inputs(new)):
                 self._note_container(old, new)
-            if count % PIECE == 0 or ((row := new or old) and self._takes_long(row)):
+            if count % WORK_PER_STEP == 0 or ((row := new or old) and self._takes_long(row)):
                 yield
 
     def _takes_long(self, row: Container) -> bool:
         return bool(row.launch.net_alias or (row.launch.labels and self._adopted.selecting))
 
     def _note_container(self, old: Container | None, new: Container | None) -> None:
-        if old is not None and self._is_inside(old):
+        if old is not None and self._is_in_environment(old):
             for groups, key in self._groups_of(old):
                 groups.discard(key, old.id)
             self._touch(old)
             self._adopted.forget_container(old.id)
             self._aliases.note(old.id, (), None)
-        if new is not None and self._is_inside(new):
+        if new is not None and self._is_in_environment(new):
             for groups, key in self._groups_of(new):
                 groups.add(key, new.id)
             self._adopted.note_container(new)
@@ -197,7 +195,7 @@ class NameRenderer:
             if new.name and not _is_label(new.name.lower()):
                 self.left_out.append(new.name)
 
-    def _is_inside(self, row: Container | Service) -> bool:
+    def _is_in_environment(self, row: Container | Service) -> bool:
         return row.environment_id == self.environment_id and row.removed is None
 
     def _groups_of(self, row: Container) -> Iterator[tuple[Groups[Any], Any]]:
@@ -216,15 +214,19 @@ class NameRenderer:
         service = self.services.by_id.get(row.service_id) if row.service_id is not None else None
         if service and row.sidekick:
             service = f"{row.sidekick.lower()}.{service}"
-        self._due |= dict.fromkeys(name for name in (row.name.lower(), service) if name)
+        self._dirty |= dict.fromkeys(name for name in (row.name.lower(), service) if name)
         for each in self._adopted.adopters_of(row.id):
-            self._due[self.services.by_id[each]] = None
+            self._dirty[self.services.by_id[each]] = None
 
     def _note_lost(self, state: State, dead: frozenset[NodeId]) -> Iterator[None]:
         lost = frozenset(host.id for host in state.hosts.values() if host.node in dead or host.removed is not None)
-        changed, self._lost = self._lost ^ lost, lost
+        changed, self._lost_hosts = self._lost_hosts ^ lost, lost
         before: Mapping[int, Host] = self._state.hosts if self._state else {}
-        moved = {row_id for row_id, old, new in _differences(before, state.hosts) if old and new and _moved(old, new)}
+        moved = {
+            row_id
+            for row_id, old, new in _differences(before, state.hosts)
+            if old and new and _address_changed(old, new)
+        }
         for host_id in changed | moved:
             for row_id in self._by_host.get(host_id, ()):
                 self._touch(state.containers[row_id])
@@ -232,7 +234,7 @@ class NameRenderer:
 
     def _render(self, names: Mutation[Record], forwards: Mutation[Forward], state: State) -> Iterator[None]:
         work = 0
-        for name in self._due:
+        for name in self._dirty:
             self._aliases.note_other(name)
             self.services.note_overwritten(name)
             rows = self._rows_behind(name, state)
@@ -244,16 +246,16 @@ class NameRenderer:
                 work += len(rows)
             self._render_vip(name, names, forwards, state)
             work += 1
-            if work >= PIECE:
+            if work >= WORK_PER_STEP:
                 work = 0
                 yield
-        self._due = {}
+        self._dirty = {}
         names.set(METADATA_NAME, (NAMESERVER_ADDRESS,))
 
     def _external_record(self, name: str, state: State) -> Record:
         """Return what an active external service of this name stands for; health checks count only in balancers."""
         for row in map(state.services.__getitem__, sorted(self.services.with_name.get(name, ()))):
-            if row.external is not None and STAGES[row.state].runs:
+            if row.external is not None and STATE_TRAITS[row.state].runs:
                 hostname = dns_name(row.external)
                 return Alias(hostname) if hostname else tuple(sorted(row.external.addresses))
         return ()
@@ -319,10 +321,10 @@ class NameRenderer:
         return [row_id for each in having for row_id in self._by_sidekick.get((each, sidekick), ())] if having else None
 
     def _addresses_of(self, rows: Iterable[Container], state: State) -> tuple[str, ...]:
-        found = {address_of(row, state) for row in answering(rows, self._lost)}
+        found = {address_of(row, state) for row in serving_containers(rows, self._lost_hosts)}
         return tuple(sorted(each for each in found if each is not None and is_address(each))[:MAX_ADDRESSES])
 
-    def _asking(self, state: State) -> dict[str, Container]:
+    def _local_clients(self, state: State) -> dict[str, Container]:
         """Return the containers of this host by address: the one that runs, if an upgrade left two with the same."""
         rows = [state.containers[each] for each in self._by_host.get(self.local_host_id, ())]
         rows.sort(key=lambda row: row.seen.status == "running")
@@ -330,12 +332,12 @@ class NameRenderer:
 
     def _scopes(self, state: State) -> dict[str, tuple[str, ...]]:
         return {
-            address: _search(self.services.by_id.get(row.service_id) if row.service_id is not None else None)
-            for address, row in self._asking(state).items()
+            address: _search_list(self.services.by_id.get(row.service_id) if row.service_id is not None else None)
+            for address, row in self._local_clients(state).items()
         }
 
     def _resolvers(self, state: State) -> dict[str, tuple[str, ...]]:
-        return {address: row.launch.dns for address, row in self._asking(state).items() if row.launch.dns}
+        return {address: row.launch.dns for address, row in self._local_clients(state).items() if row.launch.dns}
 
 
 def _differences(before: Mapping[int, Row], after: Mapping[int, Row]) -> Iterator[tuple[int, Row | None, Row | None]]:
@@ -359,9 +361,9 @@ def _differences(before: Mapping[int, Row], after: Mapping[int, Row]) -> Iterato
             yield row_id, row, None
 
 
-def _essence(row: Container) -> tuple[object, ...]:
+def _dns_inputs(row: Container) -> tuple[object, ...]:
     """Return everything of a container that its names depend on."""
-    answers = _answers(row, frozenset()), is_preferred(row)
+    answers = _is_serving(row, frozenset()), is_preferred(row)
     place = row.environment_id, row.service_id, row.host_id, row.address
     return place, row.removed is None, row.name, row.launch.labels, answers
 
@@ -377,7 +379,7 @@ def address_of(row: Container, state: State) -> str | None:
     return state.hosts[row.host_id].address
 
 
-def _moved(old: Host, new: Host) -> bool:
+def _address_changed(old: Host, new: Host) -> bool:
     return old.address != new.address
 
 
@@ -394,13 +396,13 @@ def bridge_clients(
         addresses[row.uuid]: row
         for row in state.containers.values()
         if row.host_id == host_id and row.uuid in addresses and row.launch.network_mode == "bridge"
-        if uses_names(row.launch) and is_address(addresses[row.uuid])
+        if uses_cluster_dns(row.launch) and is_address(addresses[row.uuid])
     }
-    scopes = {address: _search(_base_of(row, state)) for address, row in clients.items()}
+    scopes = {address: _search_list(_service_name_of(row, state)) for address, row in clients.items()}
     return scopes, {address: row.launch.dns for address, row in clients.items() if row.launch.dns}
 
 
-def _base_of(row: Container, state: State) -> str | None:
+def _service_name_of(row: Container, state: State) -> str | None:
     """Return `service.stack` of a container, None for a stand-alone one."""
     service = state.services.get(row.service_id) if row.service_id is not None else None
     stack = state.stacks.get(service.stack_id) if service is not None else None
@@ -412,28 +414,27 @@ def _is_label(text: str) -> bool:
     return len(text) <= MAX_LABEL and "." not in text and is_name(text)
 
 
-def _answers(row: Container, lost: frozenset[int]) -> bool:
+def _is_serving(row: Container, lost: frozenset[int]) -> bool:
     if row.seen.paused:
         return False
     return row.desired == "running" and row.seen.status == "running" and row.host_id not in lost
 
 
-def answering(rows: Iterable[Container], lost: frozenset[int]) -> list[Container]:
-    """Return those containers of one name that it leads to; `lost` are ids of hosts."""
-    running = [row for row in rows if _answers(row, lost)]
-    # If none is left, a wrong health check or a restart of all must not take the name away from all.
+def serving_containers(rows: Iterable[Container], lost: frozenset[int]) -> list[Container]:
+    """Return the containers among `rows` that their shared name resolves to; `lost` holds ids of dead hosts."""
+    running = [row for row in rows if _is_serving(row, lost)]
+    # Fall back to all running ones: a wrong health check or a full restart must not leave the name empty.
     return list(filter(is_preferred, running)) or running
 
 
 def is_preferred(row: Container) -> bool:
-    """Whether names lead to a container although there are others: it is healthy, and about neither to stop nor to
-    restart."""
-    if not _answers(row, frozenset()) or row.seen.starts <= row.restarts_wanted:
+    """Whether DNS prefers this container: it is healthy, and not about to stop or restart."""
+    if not _is_serving(row, frozenset()) or row.seen.starts <= row.restarts_wanted:
         return False
     return container_health(row) in (None, "healthy")
 
 
-def _search(base: str | None) -> tuple[str, ...]:
+def _search_list(base: str | None) -> tuple[str, ...]:
     """The search list of a container; `base` is its `service.stack`, None for a stand-alone container."""
     if base is None:
         return (DOMAIN,)
@@ -447,7 +448,7 @@ def resolv_conf_of(container: Container, state: State, host_search: Iterable[str
     First come the container's own domains, then ours.  Without domains of its own it has the host's, as Docker does it.
     """
     own = container.launch.dns_search
-    search = _join_search((*own, *_search(_base_of(container, state)), *(() if own else host_search)))
+    search = _join_search((*own, *_search_list(_service_name_of(container, state)), *(() if own else host_search)))
     options = "".join(f"options {each}\n" for each in container.launch.dns_opt)
     return f"search {search}\nnameserver {NAMESERVER_ADDRESS}\n{options}"
 

@@ -1,6 +1,7 @@
-"""The names that containers have through `net_alias`: `alias.stack`, for as long as a container has the alias.
+"""An index of the DNS names `alias.stack` that containers get through `net_alias`.
 
-Only an index, which says what to render again; node.plan.host.names renders it after all other names, which win.
+It only tracks which names must be rendered again. node.plan.host.names renders them after all other names, which take
+precedence.
 """
 
 from collections.abc import Collection
@@ -9,7 +10,7 @@ from node.plan.host.aliases import Groups
 
 
 class NetAliases:
-    """Names are in lower case and without the domain."""
+    """Maps network aliases to containers; `due` holds the names to render.  Names are lower-case, without domain."""
 
     def __init__(self) -> None:
         self.containers: Groups[str] = Groups()
@@ -35,7 +36,7 @@ class NetAliases:
         self.touch(row_id)
 
     def touch(self, row_id: int) -> None:
-        """Mark the names of a container."""
+        """Mark a container's aliases for rendering."""
         self.due |= dict.fromkeys(self._names.get(row_id, ()))
 
     def note_other(self, name: str) -> None:

@@ -1,8 +1,8 @@
-"""Plans the overlay of one host: from what it has to what it is to have, in steps that say why.
+"""Reconciles one host's overlay network: compares its actual and desired configuration, and returns the steps.
 
-Level-triggered: the plan depends on the two pictures only; carried out and planned again it is empty, and without a
-configuration it removes every trace.  What others made is never changed: it becomes a warning.  Rules come before
-links and routes, so that no packet passes unguarded.
+Level-triggered: once a plan is executed, the next one is empty; without a configuration, the plan removes everything.
+What other programs created is never changed, only warned about. Firewall rules come before links and routes, so that no
+packet passes unfiltered.
 """
 
 from collections.abc import Mapping
@@ -15,17 +15,17 @@ from node.plan.host.overlay_model import (
     MARK,
     ROUTE_PROTOCOL,
     TUNNELS,
-    Facts,
-    Forwarding,
+    FdbEntry,
     Interface,
     InterfaceAddress,
-    Kind,
     Neighbour,
+    NetworkFacts,
     OverlayConfig,
     OverlayReport,
     Peer,
     PeerReport,
     Route,
+    TunnelKind,
     Vxlan,
     WireGuard,
     WireGuardPeer,
@@ -57,19 +57,19 @@ from node.plan.host.overlay_steps import (
 )
 
 KEEPALIVE = 25
-"""Seconds; keeps ways through NAT open, and has a host that comes back call the others by itself."""
+"""WireGuard's keepalive interval in seconds; keeps NAT mappings open, and makes a returning host contact its peers."""
 
 STALE_AFTER = 180.0
 """Seconds after which WireGuard refuses a session: with no handshake since, a peer's endpoint is doubtful."""
 
 OVERHEAD = {"wireguard": 60, "vxlan": 50}
-"""Bytes around a packet on an IPv4 underlay; WireGuard's would be 80 on IPv6."""
+"""Encapsulation bytes per packet on an IPv4 underlay; WireGuard's would be 80 on IPv6."""
 
 DEFAULT_UNDERLAY_MTU = 1500
 MIN_MTU = 576
 
-Told = Mapping[bytes, tuple[str, int]]
-"""The endpoint last told to the device, by public key."""
+ConfiguredEndpoints = Mapping[bytes, tuple[str, int]]
+"""The endpoint last configured on the WireGuard device, by the peer's public key."""
 
 
 class OverlayPlan(msgspec.Struct, frozen=True):
@@ -79,30 +79,33 @@ class OverlayPlan(msgspec.Struct, frozen=True):
     warnings: tuple[str, ...] = ()
 
 
-class Traces(msgspec.Struct, frozen=True):
+class OverlayLeftovers(msgspec.Struct, frozen=True):
     """What a node has left of its overlay on a host that it no longer runs on."""
 
     port: int | None = None
     """The UDP port that a tunnel still holds."""
     is_any: bool = False
+    """Whether anything is left to remove."""
 
 
-def find_traces(facts: Facts) -> Traces:
-    """Return what the removal of the overlay would have to do."""
+def find_overlay_leftovers(facts: NetworkFacts) -> OverlayLeftovers:
+    """Return what is left of an overlay on the host."""
     vxlan = next((link.vxlan for link in facts.links if link.vxlan and _is_ours(link)), None)
     port = facts.wireguard.listen_port if facts.wireguard else vxlan.port if vxlan else None
-    return Traces(port, any(not isinstance(step, SetTrusted) for step in _plan_removal(facts).actions))
+    return OverlayLeftovers(port, any(not isinstance(step, SetTrusted) for step in _plan_removal(facts).actions))
 
 
-def plan_overlay(config: OverlayConfig | None, facts: Facts, told: Told, now: float) -> OverlayPlan:
-    """Return the steps from `facts` to `config`; None asks for no trace.
+def plan_overlay(
+    config: OverlayConfig | None, facts: NetworkFacts, configured: ConfiguredEndpoints, now: float
+) -> OverlayPlan:
+    """Return the steps from `facts` to `config`; if that is None, the steps that remove the overlay.
 
-    `told` lets a peer's new endpoint through at once, while an endpoint that WireGuard itself has learned from a
-    peer's authenticated packets is left alone as long as its session lives.
+    A peer's endpoint that differs from the one in `configured` is applied at once. An endpoint that WireGuard has
+    learned from a peer's authenticated packets is left alone as long as its session lives.
     """
     if config is None:
         return _plan_removal(facts)
-    doomed = _doomed_tunnels(config, facts)
+    doomed = _tunnels_to_remove(config, facts)
     actions: list[Action] = [*_plan_rules(config, facts)]
     if not facts.ip_forward:
         actions.append(EnableForwarding("containers reach others through this host"))
@@ -113,7 +116,7 @@ def plan_overlay(config: OverlayConfig | None, facts: Facts, told: Told, now: fl
     actions += backstop
     actions += _plan_tunnel(config, left)
     if config.mode == "wireguard":
-        actions += _plan_wireguard(config, left.wireguard, told, now)
+        actions += _plan_wireguard(config, left.wireguard, configured, now)
     actions += _plan_addresses(config, left)
     if config.mode == "vxlan":
         actions += [*_plan_neighbours(config, left), *_plan_forwarding(config, left)]
@@ -122,7 +125,7 @@ def plan_overlay(config: OverlayConfig | None, facts: Facts, told: Told, now: fl
     return OverlayPlan(tuple(actions), (*warnings, *_warnings(config, facts)))
 
 
-def tunnel_mtu(config: OverlayConfig, facts: Facts) -> int:
+def tunnel_mtu(config: OverlayConfig, facts: NetworkFacts) -> int:
     """Return the MTU that tunnel, bridge and containers are to have."""
     if config.mtu is not None:
         return config.mtu
@@ -136,20 +139,20 @@ def tunnel_mtu(config: OverlayConfig, facts: Facts) -> int:
     return tunnel.mtu if tunnel else DEFAULT_UNDERLAY_MTU - OVERHEAD[config.mode]
 
 
-def kind_in_use(link: Interface | None) -> Kind | None:
+def kind_in_use(link: Interface | None) -> TunnelKind | None:
     """Return the data path that a tunnel's link stands for."""
-    kinds: dict[str, Kind] = {"wireguard": "wireguard kernel", "tun": "wireguard-go", "vxlan": "vxlan"}
+    kinds: dict[str, TunnelKind] = {"wireguard": "wireguard kernel", "tun": "wireguard-go", "vxlan": "vxlan"}
     return kinds.get(link.kind) if link else None
 
 
-def report_overlay(config: OverlayConfig | None, facts: Facts, now: float) -> OverlayReport:
-    """Return what the facts say of the overlay; the configuration only lends the peers their names."""
+def report_overlay(config: OverlayConfig | None, facts: NetworkFacts, now: float) -> OverlayReport:
+    """Return the overlay's status according to `facts`; `config` only serves to identify tunnel and peers."""
     name = config.tunnel if config else next((link.name for link in facts.links if _is_ours(link)), "")
     tunnel = facts.link(name)
     by_key = {peer.public_key: peer for peer in config.peers} if config else {}
     peers: list[PeerReport] = []
     if facts.wireguard is not None:
-        peers = [_report_peer(by_key.get(have.public_key), have, now) for have in facts.wireguard.peers]
+        peers = [_report_peer(by_key.get(actual.public_key), actual, now) for actual in facts.wireguard.peers]
     elif config is not None and config.mode == "vxlan":
         ways = {way.mac: way.endpoint for way in facts.forwarding}
         peers = [
@@ -163,11 +166,11 @@ def clamp_key(private_key: bytes) -> bytes:
     return bytes([private_key[0] & 248, *private_key[1:31], private_key[31] & 127 | 64])
 
 
-def _report_peer(peer: Peer | None, have: WireGuardPeer, now: float) -> PeerReport:
-    age = max(0.0, now - have.handshake_at) if have.handshake_at else None
-    endpoint = f"{have.endpoint[0]}:{have.endpoint[1]}" if have.endpoint else None
-    subnet = peer.subnet if peer else ", ".join(sorted(have.allowed))
-    return PeerReport(peer.node if peer else "", subnet, endpoint, age, have.rx_bytes, have.tx_bytes)
+def _report_peer(peer: Peer | None, actual: WireGuardPeer, now: float) -> PeerReport:
+    age = max(0.0, now - actual.handshake_at) if actual.handshake_at else None
+    endpoint = f"{actual.endpoint[0]}:{actual.endpoint[1]}" if actual.endpoint else None
+    subnet = peer.subnet if peer else ", ".join(sorted(actual.allowed))
+    return PeerReport(peer.node if peer else "", subnet, endpoint, age, actual.rx_bytes, actual.tx_bytes)
 
 
 def _is_ours(link: Interface) -> bool:
@@ -175,12 +178,12 @@ def _is_ours(link: Interface) -> bool:
     return link.mark == MARK or link.name in TUNNELS.values()
 
 
-def _doomed_tunnels(config: OverlayConfig | None, facts: Facts) -> dict[str, str]:
+def _tunnels_to_remove(config: OverlayConfig | None, facts: NetworkFacts) -> dict[str, str]:
     """Return the tunnels to remove, with the reason, leftover sockets of wireguard-go among them."""
     doomed = {}
     for link in facts.links:
         if config is not None and link.name == config.tunnel:
-            if why := _misfit(config, link, facts):
+            if why := _tunnel_mismatch(config, link, facts):
                 doomed[link.name] = why
         elif _is_ours(link):
             doomed[link.name] = f"{link.name} is no longer wanted"
@@ -191,7 +194,7 @@ def _doomed_tunnels(config: OverlayConfig | None, facts: Facts) -> dict[str, str
     return doomed
 
 
-def _misfit(config: OverlayConfig, link: Interface, facts: Facts) -> str | None:
+def _tunnel_mismatch(config: OverlayConfig, link: Interface, facts: NetworkFacts) -> str | None:
     if config.mode == "vxlan":
         if link.kind != "vxlan":
             return f"{link.name} is {link.kind or 'a plain link'}, not vxlan"
@@ -203,18 +206,18 @@ def _misfit(config: OverlayConfig, link: Interface, facts: Facts) -> str | None:
     return f"{link.name} does not answer as WireGuard" if facts.wireguard is None else None
 
 
-def _without(facts: Facts, gone: set[str], tunnel: str) -> Facts:
-    """Return the facts as they will be once `gone` are removed: the kernel takes all that hangs on them."""
+def _without(facts: NetworkFacts, obsolete: set[str], tunnel: str) -> NetworkFacts:
+    """Return the facts after the `obsolete` links are removed: the kernel drops everything attached to them."""
     left = replace(
         facts,
-        links=tuple(link for link in facts.links if link.name not in gone),
-        addresses=tuple(address for address in facts.addresses if address.link not in gone),
-        routes=tuple(route for route in facts.routes if route.link not in gone),
+        links=tuple(link for link in facts.links if link.name not in obsolete),
+        addresses=tuple(address for address in facts.addresses if address.link not in obsolete),
+        routes=tuple(route for route in facts.routes if route.link not in obsolete),
     )
-    return replace(left, wireguard=None, neighbours=(), forwarding=()) if tunnel in gone else left
+    return replace(left, wireguard=None, neighbours=(), forwarding=()) if tunnel in obsolete else left
 
 
-def _plan_rules(config: OverlayConfig, facts: Facts) -> list[Action]:
+def _plan_rules(config: OverlayConfig, facts: NetworkFacts) -> list[Action]:
     has_firewalld = facts.firewalld is not None
     if facts.table == script_digest(config, has_firewalld=has_firewalld):
         return []
@@ -223,12 +226,12 @@ def _plan_rules(config: OverlayConfig, facts: Facts) -> list[Action]:
     return [LoadRules(render_script(config, has_firewalld=has_firewalld), why)]
 
 
-def _wanted_vxlan(config: OverlayConfig, facts: Facts) -> Vxlan:
+def _wanted_vxlan(config: OverlayConfig, facts: NetworkFacts) -> Vxlan:
     # The kernel sends nothing from an address that it lacks; without one, it picks the source by the route.
     return Vxlan(config.vni, config.listen_port, "" if _is_behind_nat(config, facts) else config.underlay_address)
 
 
-def _plan_tunnel(config: OverlayConfig, facts: Facts) -> list[Action]:
+def _plan_tunnel(config: OverlayConfig, facts: NetworkFacts) -> list[Action]:
     actions: list[Action] = []
     link, mtu, name = facts.link(config.tunnel), tunnel_mtu(config, facts), config.tunnel
     vxlan = _wanted_vxlan(config, facts) if config.mode == "vxlan" else None
@@ -243,16 +246,20 @@ def _plan_tunnel(config: OverlayConfig, facts: Facts) -> list[Action]:
     return actions
 
 
-def _plan_wireguard(config: OverlayConfig, have: WireGuard | None, told: Told, now: float) -> list[Action]:
-    known = {peer.public_key: peer for peer in have.peers} if have else {}
+def _plan_wireguard(
+    config: OverlayConfig, actual: WireGuard | None, configured: ConfiguredEndpoints, now: float
+) -> list[Action]:
+    known = {peer.public_key: peer for peer in actual.peers} if actual else {}
     wanted = {peer.public_key: peer for peer in config.peers}
     # Removals first: an allowed range moves from its old peer to its new one.
     changes = [PeerChange(key, remove=True) for key in sorted(known.keys() - wanted.keys())]
     for key, peer in sorted(wanted.items()):
-        if change := _peer_change(peer, known.get(key), told.get(key), now):
+        if change := _peer_change(peer, known.get(key), configured.get(key), now):
             changes.append(change)
-    key_change = None if have and have.private_key == clamp_key(config.private_key) else clamp_key(config.private_key)
-    port_change = None if have and have.listen_port == config.listen_port else config.listen_port
+    key_change = (
+        None if actual and actual.private_key == clamp_key(config.private_key) else clamp_key(config.private_key)
+    )
+    port_change = None if actual and actual.listen_port == config.listen_port else config.listen_port
     if not changes and key_change is None and port_change is None:
         return []
     names = ", ".join(_name_change(change, wanted) for change in changes)
@@ -265,34 +272,36 @@ def _name_change(change: PeerChange, wanted: Mapping[bytes, Peer]) -> str:
     return f"-{change.public_key.hex()[:8]}" if change.remove else wanted[change.public_key].node[:8]
 
 
-def _peer_change(peer: Peer, have: WireGuardPeer | None, told: tuple[str, int] | None, now: float) -> PeerChange | None:
+def _peer_change(
+    peer: Peer, actual: WireGuardPeer | None, configured: tuple[str, int] | None, now: float
+) -> PeerChange | None:
     endpoint = (peer.endpoint, peer.port)
-    if have is None:
+    if actual is None:
         return PeerChange(peer.public_key, False, endpoint, (peer.subnet,), KEEPALIVE)
-    is_stale = now - have.handshake_at > STALE_AFTER
-    is_news = told is not None and told != endpoint
-    must_move = have.endpoint != endpoint and (have.endpoint is None or is_stale or is_news)
+    is_stale = now - actual.handshake_at > STALE_AFTER
+    has_changed = configured is not None and configured != endpoint
+    must_move = actual.endpoint != endpoint and (actual.endpoint is None or is_stale or has_changed)
     change = PeerChange(
         peer.public_key,
         endpoint=endpoint if must_move else None,
-        allowed=None if have.allowed == {peer.subnet} else (peer.subnet,),
-        keepalive=None if have.keepalive == KEEPALIVE else KEEPALIVE,
+        allowed=None if actual.allowed == {peer.subnet} else (peer.subnet,),
+        keepalive=None if actual.keepalive == KEEPALIVE else KEEPALIVE,
     )
     return None if change == PeerChange(peer.public_key) else change
 
 
-def _plan_addresses(config: OverlayConfig, facts: Facts) -> list[Action]:
+def _plan_addresses(config: OverlayConfig, facts: NetworkFacts) -> list[Action]:
     # The gateway is on the tunnel too, whatever happens to the bridge: what the host itself sends to other hosts'
     # containers has it as its source.
     wanted = {InterfaceAddress(config.tunnel, config.gateway, 32, config.tunnel)}
     if facts.link(config.bridge):
         wanted.add(InterfaceAddress(config.bridge, config.dns_address, 32, config.bridge + LABEL_SUFFIX))
-    have = {address for address in facts.addresses if _is_our_address(address, config)}
+    actual = {address for address in facts.addresses if _is_our_address(address, config)}
     places = {(address.link, address.address, address.prefix) for address in wanted}
-    stale = [address for address in have - wanted if (address.link, address.address, address.prefix) not in places]
+    stale = [address for address in actual - wanted if (address.link, address.address, address.prefix) not in places]
     return [
         *(RemoveAddress(old, f"{old.address} is not wanted on {old.link}") for old in sorted(stale, key=repr)),
-        *(PutAddress(new, f"{new.address} is absent from {new.link}") for new in sorted(wanted - have, key=repr)),
+        *(PutAddress(new, f"{new.address} is absent from {new.link}") for new in sorted(wanted - actual, key=repr)),
     ]
 
 
@@ -302,19 +311,19 @@ def _is_our_address(address: InterfaceAddress, config: OverlayConfig) -> bool:
 
 
 def _wanted_routes(config: OverlayConfig) -> list[Route]:
-    """Return the routes to the peers behind a backstop: no route means unreachable, not the default route."""
+    """Return the routes to the peers, and an `unreachable` route that keeps the rest off the default route."""
     has_gateways = config.mode == "vxlan"
     ways = [Route(peer.subnet, via=peer.gateway if has_gateways else None, link=config.tunnel) for peer in config.peers]
     return [Route(config.network, "unreachable"), *ways]
 
 
-def _plan_routes(config: OverlayConfig, facts: Facts) -> tuple[list[Action], list[str]]:
+def _plan_routes(config: OverlayConfig, facts: NetworkFacts) -> tuple[list[Action], list[str]]:
     actions: list[Action] = []
     warnings = []
-    have = {route.dst: route for route in facts.routes if route.metric == 0}
+    actual = {route.dst: route for route in facts.routes if route.metric == 0}
     wanted = {route.dst: route for route in _wanted_routes(config)}
     for dst, route in wanted.items():
-        old = have.get(dst)
+        old = actual.get(dst)
         if old is None:
             actions.append(PutRoute(route, False, f"the route to {dst} is absent"))
         elif old.proto != ROUTE_PROTOCOL:
@@ -329,58 +338,58 @@ def _plan_routes(config: OverlayConfig, facts: Facts) -> tuple[list[Action], lis
     return actions, warnings
 
 
-def _is_our_route(route: Route, facts: Facts, tunnel: str) -> bool:
+def _is_our_route(route: Route, facts: NetworkFacts, tunnel: str) -> bool:
     if route.proto != ROUTE_PROTOCOL:
         return False
     link = facts.link(route.link) if route.link else None
     return route.kind == "unreachable" or route.link == tunnel or (link is not None and _is_ours(link))
 
 
-def _plan_neighbours(config: OverlayConfig, facts: Facts) -> list[Action]:
-    have = set(facts.neighbours)
+def _plan_neighbours(config: OverlayConfig, facts: NetworkFacts) -> list[Action]:
+    actual = set(facts.neighbours)
     wanted = {Neighbour(peer.gateway, vxlan_mac(peer.gateway)): peer for peer in config.peers}
     addresses = {neighbour.address for neighbour in wanted}
-    gone = sorted((old for old in have if old.address not in addresses), key=repr)
+    obsolete = sorted((old for old in actual if old.address not in addresses), key=repr)
     return [
-        *(RemoveNeighbour(config.tunnel, old, f"{old.address} is no gateway any more") for old in gone),
+        *(RemoveNeighbour(config.tunnel, old, f"{old.address} is no gateway any more") for old in obsolete),
         *(
             PutNeighbour(config.tunnel, new, f"the gateway of {peer.node[:8]} is unknown")
             for new, peer in wanted.items()
-            if new not in have
+            if new not in actual
         ),
     ]
 
 
-def _plan_forwarding(config: OverlayConfig, facts: Facts) -> list[Action]:
-    have = set(facts.forwarding)
-    wanted = {Forwarding(vxlan_mac(peer.gateway), peer.endpoint, peer.port): peer for peer in config.peers}
+def _plan_forwarding(config: OverlayConfig, facts: NetworkFacts) -> list[Action]:
+    actual = set(facts.forwarding)
+    wanted = {FdbEntry(vxlan_mac(peer.gateway), peer.endpoint, peer.port): peer for peer in config.peers}
     macs = {way.mac for way in wanted}
-    gone = sorted((old for old in have if old.mac not in macs), key=repr)
+    obsolete = sorted((old for old in actual if old.mac not in macs), key=repr)
     return [
-        *(RemoveForwarding(config.tunnel, old, f"no member is at {old.endpoint}") for old in gone),
+        *(RemoveForwarding(config.tunnel, old, f"no member is at {old.endpoint}") for old in obsolete),
         *(
             PutForwarding(config.tunnel, new, f"{peer.node[:8]} is at {new.endpoint}")
             for new, peer in wanted.items()
-            if new not in have
+            if new not in actual
         ),
     ]
 
 
-def _plan_iptables(config: OverlayConfig | None, facts: Facts) -> list[Action]:
+def _plan_iptables(config: OverlayConfig | None, facts: NetworkFacts) -> list[Action]:
     wanted = iptables_rules(config) if config else {}
     actions: list[Action] = []
-    for chain, have in facts.iptables.items():
+    for chain, actual in facts.iptables.items():
         want = wanted.get(chain, ())
         stale, lacking = (
             f"{chain} has a rule of ours that is not wanted",
             f"{chain} must let containers pass",
         )
-        actions += [RemoveIptablesRule(chain, rule, stale) for rule in have if rule not in want]
-        actions += [PutIptablesRule(chain, rule, lacking) for rule in want if rule not in have]
+        actions += [RemoveIptablesRule(chain, rule, stale) for rule in actual if rule not in want]
+        actions += [PutIptablesRule(chain, rule, lacking) for rule in want if rule not in actual]
     return actions
 
 
-def _plan_firewalld(config: OverlayConfig | None, facts: Facts) -> list[Action]:
+def _plan_firewalld(config: OverlayConfig | None, facts: NetworkFacts) -> list[Action]:
     """Docker puts the bridge into a zone of its own.  A tunnel that is in some zone already stays there."""
     if facts.firewalld is None:
         return []
@@ -391,9 +400,9 @@ def _plan_firewalld(config: OverlayConfig | None, facts: Facts) -> list[Action]:
     ]
 
 
-def _plan_removal(facts: Facts) -> OverlayPlan:
+def _plan_removal(facts: NetworkFacts) -> OverlayPlan:
     """Return the steps that leave nothing; the rules go last, so that nothing leaks while routes go."""
-    doomed = _doomed_tunnels(None, facts)
+    doomed = _tunnels_to_remove(None, facts)
     actions: list[Action] = [*_plan_iptables(None, facts), *_plan_firewalld(None, facts)]
     actions += [RemoveTunnel(name, why) for name, why in sorted(doomed.items())]
     left = _without(facts, set(doomed), "")
@@ -408,11 +417,11 @@ def _plan_removal(facts: Facts) -> OverlayPlan:
     return OverlayPlan(tuple(actions))
 
 
-def _is_behind_nat(config: OverlayConfig, facts: Facts) -> bool:
+def _is_behind_nat(config: OverlayConfig, facts: NetworkFacts) -> bool:
     return not config.address_is_own and all(each.address != config.underlay_address for each in facts.addresses)
 
 
-def _underlay(config: OverlayConfig, facts: Facts) -> Interface | None:
+def _underlay(config: OverlayConfig, facts: NetworkFacts) -> Interface | None:
     if _is_behind_nat(config, facts):
         ways = sorted((route.metric, route.link) for route in facts.routes if route.dst == "0.0.0.0/0" and route.link)
         return facts.link(ways[0][1]) if ways else None
@@ -420,7 +429,7 @@ def _underlay(config: OverlayConfig, facts: Facts) -> Interface | None:
     return facts.link(next(carriers, ""))
 
 
-def _warnings(config: OverlayConfig, facts: Facts) -> list[str]:
+def _warnings(config: OverlayConfig, facts: NetworkFacts) -> list[str]:
     warnings = []
     bridge = facts.link(config.bridge)
     if bridge is None:

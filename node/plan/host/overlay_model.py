@@ -1,8 +1,7 @@
-"""The vocabulary of the overlay: addresses, what is wanted, what a host has, what is reported.
+"""Data types of the overlay network: desired configuration, observed state and reports; and subnet arithmetic.
 
-Only values; nothing here looks at a host.  `overlay.py` decides with them, `node/network/overlay/` reads the facts and
-carries
-the steps out.  Addresses are text in the form the kernel prints; IPv4 only.
+No I/O. `overlay.py` plans with these values; `node/network/overlay/` observes the host and executes the steps.
+Addresses are IPv4 only, as text in the form that the kernel prints.
 """
 
 from collections.abc import Mapping
@@ -30,7 +29,7 @@ TRUSTED_ZONE = "trusted"
 """The zone of firewalld that the tunnel is put into."""
 
 Mode = Literal["wireguard", "vxlan"]
-Kind = Literal["wireguard kernel", "wireguard-go", "vxlan"]
+TunnelKind = Literal["wireguard kernel", "wireguard-go", "vxlan"]
 
 
 def subnet_of_host(network: str, subnet_bits: int, number: int) -> str:
@@ -95,7 +94,7 @@ class Peer:
 
 @dataclass(frozen=True, slots=True)
 class OverlayConfig:
-    """All that one host's overlay is to be."""
+    """The desired configuration of one host's overlay."""
 
     mode: Mode
     network: str
@@ -114,12 +113,12 @@ class OverlayConfig:
     """Empty: the mode's usual name."""
     vni: int = 42
     peer_port: int = 8090
-    """Where other hosts try the tunnel: node.network.overlay.tunnel_health."""
+    """The TCP port at which other hosts probe the tunnel: node.network.overlay.tunnel_health."""
     address_is_own: bool = True
     """False behind NAT, where no link is expected to have the underlay address."""
 
     def __post_init__(self) -> None:
-        """Refuse what no kernel would take, naming the field."""
+        """Fill in the tunnel's name, and raise ValueError for an invalid configuration."""
         if not self.tunnel:
             object.__setattr__(self, "tunnel", TUNNELS[self.mode])
         if len(self.tunnel) > 15 or len(self.bridge + LABEL_SUFFIX) > 15:
@@ -143,11 +142,11 @@ class OverlayConfig:
             raise ValueError("expected 32 raw bytes in each WireGuard key")
 
 
-# What a host has.
+# Observed state of a host.
 
 
 class Vxlan(msgspec.Struct, frozen=True):
-    """What makes a VXLAN device a different one; the kernel changes none of it in place."""
+    """The parameters of a VXLAN device that the kernel cannot change in place."""
 
     vni: int
     port: int
@@ -198,8 +197,8 @@ class Neighbour(msgspec.Struct, frozen=True):
     mac: str
 
 
-class Forwarding(msgspec.Struct, frozen=True):
-    """Where the VXLAN device sends what is meant for a link address."""
+class FdbEntry(msgspec.Struct, frozen=True):
+    """An entry of the VXLAN forwarding database: the underlay endpoint for a MAC address."""
 
     mac: str
     endpoint: str
@@ -230,16 +229,16 @@ class WireGuard:
 
 
 @dataclass(frozen=True, slots=True)
-class Facts:
-    """One look at a host."""
+class NetworkFacts:
+    """A snapshot of a host's network configuration."""
 
     links: tuple[Interface, ...] = ()
     addresses: tuple[InterfaceAddress, ...] = ()
     routes: tuple[Route, ...] = ()
     neighbours: tuple[Neighbour, ...] = ()
-    forwarding: tuple[Forwarding, ...] = ()
+    forwarding: tuple[FdbEntry, ...] = ()
     wireguard: WireGuard | None = None
-    """The tunnel's; None where it is absent or does not answer."""
+    """The tunnel's WireGuard device; None if it is absent or does not respond."""
     table: str | None = None
     """Digest of the script that the nft table was loaded from; empty if it was altered since, None without a table."""
     iptables: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
@@ -255,45 +254,45 @@ class Facts:
         return next((link for link in self.links if link.name == name), None)
 
 
-# What is told to others.
+# Reports.
 
 
 class PeerReport(msgspec.Struct, frozen=True):
-    """How the path to one host does."""
+    """The status of the tunnel to one peer."""
 
     node: str
     """Empty for a peer that the device has and the configuration does not name."""
     subnet: str
     endpoint: str | None
     handshake_age: float | None
-    """Seconds; None where there was none, and always with VXLAN, which has no handshakes."""
+    """Seconds since the last handshake; None if there was none, and always with VXLAN."""
     rx_bytes: int
     tx_bytes: int
 
 
 @dataclass(frozen=True, slots=True)
 class OverlayReport:
-    """What the overlay of this host is, after a look or after work."""
+    """The status of this host's overlay, after an inspection or a reconciliation."""
 
-    kind: Kind | None
+    kind: TunnelKind | None
     """The data path in use; None without a tunnel."""
     mtu: int | None
     peers: tuple[PeerReport, ...] = ()
     done: tuple[str, ...] = ()
-    """Why of each step that was carried out."""
+    """The reason for each step that was executed."""
     failures: tuple[str, ...] = ()
-    """Steps that failed or are still owed: call again."""
+    """Steps that failed or are still pending; the caller should retry."""
     warnings: tuple[str, ...] = ()
 
 
 class Conflict(msgspec.Struct, frozen=True):
-    """Something of this host's that uses addresses of the overlay's range."""
+    """An existing use of addresses on this host that overlaps the overlay's range."""
 
     what: str
     network: str
     link: str | None
     is_wider: bool
-    """It holds the whole range: our routes would take a part of it away, which may be meant."""
+    """Whether `network` contains the whole range: our routes would shadow part of it, which may be intended."""
 
 
 class Underlay(msgspec.Struct, frozen=True):
@@ -304,8 +303,8 @@ class Underlay(msgspec.Struct, frozen=True):
     mtu: int
 
 
-class Findings(msgspec.Struct, frozen=True):
-    """What this host offers an overlay."""
+class OverlaySupport(msgspec.Struct, frozen=True):
+    """The result of checking whether this host can run an overlay: features, tools and conflicts."""
 
     has_wireguard: bool
     has_tun: bool

@@ -1,7 +1,7 @@
-"""The overlay's packet rules as text: the nft table, and what goes into chains of iptables.
+"""Renders the overlay's firewall rules: an nftables table, and rules for iptables chains.
 
-Fail closed: an overlay address may come in only from the bridge or the tunnel and go out only there, whatever the
-routes say at that moment.  `node/network/overlay/firewall.py` loads the text; nothing here runs a program.
+They fail closed: packets with an overlay address may enter and leave only by the bridge or the tunnel, whatever the
+routes are. `node/network/overlay/firewall.py` loads the text; nothing here runs a program.
 """
 
 from hashlib import sha256
@@ -11,19 +11,19 @@ from protocol.probe import MAGIC
 
 TABLE = "inet corral"
 VIP_TABLE = "ip corral_vips"
-"""That of node.plan.host.vip_rules."""
+"""The nftables table for stable addresses, rendered by node.plan.host.vip_rules."""
 DOCKER_BRIDGE = "docker0"
 COMMENT = "corral-overlay"
 """Marks our rules among those of others in iptables."""
 CHAINS = ("INPUT", "DOCKER-USER")
 METADATA_PORT = 942
 """Where the metadata server listens, since a container may publish port 80 on all addresses.  Only root can bind it."""
-OFFERED = (
+HOST_SERVICE_PORTS = (
     ("udp", 53),
     ("tcp", 53),
     ("tcp", METADATA_PORT),
 )
-"""What containers may ask their host at the address of the DNS server, whatever its firewall says."""
+"""Ports that containers may reach on their host at the DNS server's address, regardless of its firewall."""
 
 
 def digest(text: str) -> str:
@@ -51,17 +51,19 @@ def script_digest(config: OverlayConfig, *, has_firewalld: bool = False) -> str:
 
 
 def iptables_rules(config: OverlayConfig) -> dict[str, tuple[str, ...]]:
-    """Return by chain what must pass where Docker, ufw or a script drop the rest, as `iptables -S` prints it.
+    """Return the ACCEPT rules by chain, as `iptables -S` prints them, in case Docker, ufw or a script drop traffic.
 
-    Our own table cannot do that: a packet that it accepts is still dropped by any other.
+    Our own table cannot do that: a packet that it accepts can still be dropped by any other.
     """
-    wanted = [(config.dns_address, link, *port) for link in (config.bridge, DOCKER_BRIDGE) for port in OFFERED]
+    wanted = [
+        (config.dns_address, link, *port) for link in (config.bridge, DOCKER_BRIDGE) for port in HOST_SERVICE_PORTS
+    ]
     wanted.append((config.gateway, config.tunnel, "tcp", config.peer_port))
-    asked = [f"-d {address}/32 -i {link} -p {kind} -m {kind} --dport {port}" for address, link, kind, port in wanted]
+    inbound = [f"-d {address}/32 -i {link} -p {kind} -m {kind} --dport {port}" for address, link, kind, port in wanted]
     forwarded = [f"-i {config.tunnel} -o {config.bridge}", f"-i {config.bridge} -o {config.tunnel}"]
     return {
         chain: tuple(f"{match} -m comment --comment {COMMENT} -j ACCEPT" for match in matches)
-        for chain, matches in zip(CHAINS, (asked, forwarded), strict=True)
+        for chain, matches in zip(CHAINS, (inbound, forwarded), strict=True)
     }
 
 
@@ -135,7 +137,7 @@ def _nat(config: OverlayConfig) -> list[str]:
 
 
 def _metadata(config: OverlayConfig) -> list[str]:
-    """Before Docker (-100), which takes a published port on every address of the host."""
+    """Redirect port 80 to the metadata server, before Docker (-100) takes a published port on every address."""
     rules = [f"ip daddr {config.dns_address} tcp dport 80 dnat ip to {config.dns_address}:{METADATA_PORT}"]
     return [
         *_chain("metadata_in", "nat hook prerouting priority -110", rules),

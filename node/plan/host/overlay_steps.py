@@ -1,6 +1,7 @@
-"""The steps of the overlay's plans: imperative values that say why, carried out by `node/network/overlay/`.
+"""The actions that configure a host's overlay network, as values; `node/network/overlay/` executes them.
 
-Vital ones end the round when they fail, since what follows would do harm without them, or fail too.
+Each has its reason in `why`. If one with `is_vital` fails, the rest of the plan is skipped, since it would do harm or
+fail too.
 """
 
 from dataclasses import dataclass, field
@@ -8,7 +9,7 @@ from typing import ClassVar
 
 import msgspec
 
-from node.plan.host.overlay_model import Forwarding, InterfaceAddress, Neighbour, Route, Vxlan
+from node.plan.host.overlay_model import FdbEntry, InterfaceAddress, Neighbour, Route, Vxlan
 
 
 class EnableForwarding(msgspec.Struct, frozen=True):
@@ -20,7 +21,7 @@ class EnableForwarding(msgspec.Struct, frozen=True):
 
 @dataclass(frozen=True, slots=True)
 class LoadRules:
-    """Replace the nft table by this script, at once."""
+    """Replace the nftables table atomically with this script."""
 
     script: str = field(repr=False)
     why: str
@@ -45,7 +46,7 @@ class CreateTunnel(msgspec.Struct, frozen=True):
 
 
 class SetLink(msgspec.Struct, frozen=True):
-    """Bring a link's MTU and mark to this, and bring it up."""
+    """Set a link's MTU, mark it as Corral's, and bring it up."""
 
     link: str
     mtu: int
@@ -92,7 +93,7 @@ class ConfigureWireGuard:
 
 
 class PutAddress(msgspec.Struct, frozen=True):
-    """Add an address to a link, or bring its label to this."""
+    """Add an address to a link, or update its label."""
 
     address: InterfaceAddress
     why: str
@@ -100,7 +101,7 @@ class PutAddress(msgspec.Struct, frozen=True):
 
 
 class RemoveAddress(msgspec.Struct, frozen=True):
-    """Take an address from a link."""
+    """Remove an address from a link."""
 
     address: InterfaceAddress
     why: str
@@ -125,7 +126,7 @@ class RemoveRoute(msgspec.Struct, frozen=True):
 
 
 class PutNeighbour(msgspec.Struct, frozen=True):
-    """Tell the tunnel's link which link address a gateway has, and where that is."""
+    """Add a permanent neighbour (ARP) entry for a peer's gateway."""
 
     link: str
     neighbour: Neighbour
@@ -134,7 +135,7 @@ class PutNeighbour(msgspec.Struct, frozen=True):
 
 
 class RemoveNeighbour(msgspec.Struct, frozen=True):
-    """Forget a neighbour."""
+    """Remove a neighbour (ARP) entry."""
 
     link: str
     neighbour: Neighbour
@@ -143,19 +144,19 @@ class RemoveNeighbour(msgspec.Struct, frozen=True):
 
 
 class PutForwarding(msgspec.Struct, frozen=True):
-    """Tell the VXLAN device on which host a link address is."""
+    """Add a VXLAN forwarding entry, which maps a MAC address to a host."""
 
     link: str
-    forwarding: Forwarding
+    forwarding: FdbEntry
     why: str
     is_vital: ClassVar[bool] = False
 
 
 class RemoveForwarding(msgspec.Struct, frozen=True):
-    """Forget where a link address is."""
+    """Remove a VXLAN forwarding entry."""
 
     link: str
-    forwarding: Forwarding
+    forwarding: FdbEntry
     why: str
     is_vital: ClassVar[bool] = False
 

@@ -1,7 +1,7 @@
-"""How a host tells the others by gossip that it has a problem, and what they tell users about it.  Pure.
+"""Host problems (such as a full disk) that are announced by gossip, and their messages for users.  Pure.
 
-The problem is a label of the member in gossip.  A host without this label is healthy.  The label is a short word; the
-host that shows it to users has the text.
+A host announces a short code in a gossip label; without the label it is healthy. The host that displays the problem
+turns the code into text.
 """
 
 from collections.abc import Collection, Mapping
@@ -19,13 +19,13 @@ LABEL = "corral.trouble"
 Problem = Literal["log-entry", "disk", "release", "room", "names", "copy"]
 READ_ONLY: Collection[str] = ("log-entry", "disk", "release")
 """Problems with which a host cannot save what the leader sends: its vote is useless."""
-BESIDE_GROUP: Collection[str] = ("names", "copy")
+NON_RAFT_PROBLEMS: Collection[str] = ("names", "copy")
 """Problems that do not concern a host's part in the Raft group."""
-WELL_AFTER = 20.0
+HEALTHY_AFTER = 20.0
 """Seconds without problems before a host reports that it is healthy: a disk that fails every few seconds counts as
 broken, and a disk that failed once soon counts as healthy again."""
 
-_WORDS: Mapping[str, tuple[str, str]] = {
+_MESSAGES: Mapping[str, tuple[str, str]] = {
     "log-entry": (
         "is READ-ONLY: its daemon ended again and again while it applied one entry of the log",
         "upgrade that host; `node status` there names the entry",
@@ -51,29 +51,29 @@ _WORDS: Mapping[str, tuple[str, str]] = {
         "`node status` on that host says where; delete the folder there",
     ),
 }
-"""What is wrong, and what to do."""
+"""Problem code → description and advice."""
 _UNKNOWN = ("says that it is in trouble", "`node status` there says more")
-"""A later release may know more words."""
+"""The message for a code that only a later release knows."""
 
 
 @dataclass(slots=True, eq=False)
 class ProblemNotice:
-    """What this host reports about itself: a problem at once, its end only after WELL_AFTER seconds."""
+    """Debounces this host's problem label: it is set at once, and cleared only after HEALTHY_AFTER seconds."""
 
-    _said: str = ""
+    _announced: str = ""
     _last_at: float = -inf
 
     def labels(self, problem: Problem | None, now: float) -> dict[str, str]:
         """Return the labels to gossip at `now` (seconds), given the present problem."""
         if problem is not None:
-            self._said, self._last_at = problem, now
-        elif now - self._last_at >= WELL_AFTER:
-            self._said = ""
-        return {LABEL: self._said} if self._said else {}
+            self._announced, self._last_at = problem, now
+        elif now - self._last_at >= HEALTHY_AFTER:
+            self._announced = ""
+        return {LABEL: self._announced} if self._announced else {}
 
 
 class HostProblem(msgspec.Struct, frozen=True):
-    """Another host that reports a problem."""
+    """A problem that another host reports."""
 
     host: Host
     part: str
@@ -93,13 +93,13 @@ def read_only_nodes(members: Mapping[NodeId, MemberView]) -> set[NodeId]:
 
 def nodes_with_problems(members: Mapping[NodeId, MemberView]) -> set[NodeId]:
     """Return the living members that report a problem with their part in the Raft group."""
-    return {node for node, member in members.items() if _problem_of(member) not in ("", *BESIDE_GROUP)}
+    return {node for node, member in members.items() if _problem_of(member) not in ("", *NON_RAFT_PROBLEMS)}
 
 
 def problem_text(member: MemberView | None) -> str | None:
     """Return what a living member reports as its problem, with advice; None if it is healthy."""
     problem = _problem_of(member) if member is not None else ""
-    return ": ".join(_WORDS.get(problem, _UNKNOWN)) if problem else None
+    return ": ".join(_MESSAGES.get(problem, _UNKNOWN)) if problem else None
 
 
 def orchestrator_problem(host: Host) -> str | None:
@@ -120,10 +120,10 @@ def host_problems(
 
 
 def _describe(host: Host, problem: str, *, has_vote: bool) -> HostProblem:
-    detail, advice = _WORDS.get(problem, _UNKNOWN)
+    detail, advice = _MESSAGES.get(problem, _UNKNOWN)
     if problem in READ_ONLY and has_vote:
         detail += "; until another host has its vote, the cluster survives one failure less"
-    return HostProblem(host, problem if problem in BESIDE_GROUP else "part in the group", detail, advice)
+    return HostProblem(host, problem if problem in NON_RAFT_PROBLEMS else "part in the group", detail, advice)
 
 
 def _problem_of(member: MemberView) -> str:

@@ -1,7 +1,7 @@
-"""Whether a cluster may be recovered, from which host's log, and what is lost by that.  Pure.
+"""Plans `node recover` after a loss of quorum: whether it is allowed, whose Raft log is used, and what is lost.
 
-All hosts that ask the same survivors choose the same log, and only the host with that log forms the new group.  So two
-recoveries at once meet on one host.  node.membership.recovery asks and acts.
+All hosts that query the same survivors choose the same log, and only the host with that log (the *founder*) forms the
+new Raft group. So two concurrent recoveries meet on one host. Pure; node.membership.recovery does the I/O.
 """
 
 from collections.abc import Collection, Mapping
@@ -13,33 +13,33 @@ from msgspec import Meta
 from node.model import Certificate, RegistryCredential, Secret, State
 from node.state.host_removal import summarize_data
 from protocol.ids import NodeId
-from protocol.raft.messages import LARGEST, MAX_VOTERS
+from protocol.raft.messages import MAX_INT64, MAX_VOTERS
 from protocol.raft.quorum import majority
 
 MAX_NAMED = 100
-_Number = Annotated[int, Meta(ge=0, le=LARGEST >> 1)]
+_Number = Annotated[int, Meta(ge=0, le=MAX_INT64 >> 1)]
 Voters = Annotated[tuple[NodeId, ...], Meta(max_length=MAX_VOTERS)]
 
 
 class LogReport(msgspec.Struct, frozen=True, kw_only=True):
-    """What a survivor says about itself."""
+    """A surviving host's report of its Raft log and status."""
 
     generation: _Number
-    """Of its log: node.consensus.generations."""
+    """The generation of the host's log: see node.consensus.generations."""
     highest_index: _Number
-    """The end of its log, or the beginning of a later group that it has heard."""
+    """The last index of its log, or the start of a later generation that it knows of."""
     term: _Number
     last_term: _Number
     last_index: _Number
     voters: Voters
-    """According to its log."""
+    """The voters according to the host's log."""
     leader: NodeId | None = None
     is_fit: bool = True
     """Whether it takes part in Raft; not with a failing disk, for instance."""
     is_founding: bool = False
     """Whether it is about to form a new group."""
     alive: Voters = ()
-    """Those of the asker's voters that its gossip counts as alive."""
+    """The requester's voters that this host's gossip considers alive."""
 
     @property
     def log_end(self) -> tuple[int, int, int]:
@@ -48,7 +48,7 @@ class LogReport(msgspec.Struct, frozen=True, kw_only=True):
 
 
 Survey = Mapping[NodeId, LogReport]
-"""The hosts that have answered, the asker among them."""
+"""The reports of all hosts that responded, including the requester."""
 
 
 class RecoveryPlan(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
@@ -57,7 +57,7 @@ class RecoveryPlan(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     founder: NodeId
     founder_name: str
     survivors: dict[str, int]
-    """The last entry of each one's log."""
+    """Host name → the last index of its log."""
     uncommitted: int
     """Entries of the founder that are not known to be committed.  They are kept: they may have been acknowledged."""
     give_up: dict[NodeId, str]
@@ -109,9 +109,9 @@ def why_no_recovery(survey: Survey, me: NodeId, names: Mapping[NodeId, str]) -> 
 
 
 def why_locked_out(refusing: Collection[NodeId], has_met_leader: bool, names: Mapping[NodeId, str]) -> str | None:
-    """Return why the silence of the others proves nothing; None if no host that is alive refuses this one.
+    """Return an error message if this host is only locked out of the cluster; None if no live host refuses it.
 
-    Gossip does not tell: a host that has missed a rotation of its key hears nobody.
+    Gossip cannot tell: a host that has missed a rotation of the gossip key receives nothing.
     """
     if not (refusing or has_met_leader):
         return None
@@ -121,7 +121,7 @@ def why_locked_out(refusing: Collection[NodeId], has_met_leader: bool, names: Ma
 
 
 def _can_be_elected(candidate: NodeId, survey: Survey) -> bool:
-    """Each candidate counts by the configuration in its own log, which may be an older one."""
+    """Whether a candidate could win an election, by the possibly outdated configuration in its own log."""
     own = survey[candidate]
     if own.generation < max(report.generation for report in survey.values()):
         return False
@@ -131,7 +131,7 @@ def _can_be_elected(candidate: NodeId, survey: Survey) -> bool:
 
 
 def describe_recovery(before: State, after: State, survey: Survey, founder: NodeId, uncommitted: int) -> RecoveryPlan:
-    """Return what it means to go from the state at the end of the founder's log to `after`."""
+    """Summarize a recovery that leads from `before`, the state at the end of the founder's log, to `after`."""
     names, lost = host_names(before), lost_voters(survey, founder)
     hosts = [host for host in before.hosts.values() if host.removed is None]
     data = {host.name: summarize_data(after, host.id) for host in hosts if host.node in lost}
@@ -143,13 +143,13 @@ def describe_recovery(before: State, after: State, survey: Survey, founder: Node
         give_up={node: names.get(node, node[:8]) for node in lost},
         absent=tuple(host.name for host in hosts if host.address and host.node not in (*survey, *lost)),
         stranded_data={name: text for name, text in data.items() if text},
-        lost_secrets=_at_most(sorted(_readable(before) - _readable(after))),
+        lost_secrets=_truncated(sorted(_user_secrets(before) - _user_secrets(after))),
         is_ca_key_lost=not after.sealed_ca_keys.keys() & host_names(after).keys(),
     )
 
 
-def _readable(state: State) -> set[str]:
-    """Return the secrets that people have entered; hosts make the others again by themselves."""
+def _user_secrets(state: State) -> set[str]:
+    """Return the names of the readable secrets that users entered; hosts regenerate the others."""
     rows: list[tuple[str, Secret | Certificate | RegistryCredential]] = [
         *((f"secret {row.name}", row) for row in state.secrets.values()),
         *((f"certificate {row.name}", row) for row in state.certificates.values()),
@@ -159,7 +159,7 @@ def _readable(state: State) -> set[str]:
     return {f"{what} of {state.environments[row.environment_id].name}" for what, row in kept}
 
 
-def _at_most(texts: Collection[str]) -> tuple[str, ...]:
+def _truncated(texts: Collection[str]) -> tuple[str, ...]:
     more = (f"and {len(texts) - MAX_NAMED} more",) if len(texts) > MAX_NAMED else ()
     return (*list(texts)[:MAX_NAMED], *more)
 
@@ -176,9 +176,9 @@ def explain_given_up(state: State, node: NodeId) -> str | None:
 
 
 def given_up_alarms(refusals: Mapping[NodeId, str]) -> tuple[str, ...]:
-    """Tell a host that was given up, even if it has a leader: that is the one of the old group."""
-    said = next((text for text in refusals.values() if GIVEN_UP in text), None)
-    if said is None:
+    """Return the alarm for a host that a recovery gave up, even if it still has a leader in the old group."""
+    refusal = next((text for text in refusals.values() if GIVEN_UP in text), None)
+    if refusal is None:
         return ()
     advice = "copy what you need from its volumes, run `node leave --force` here, and join again"
-    return (f"THE OTHER HOSTS REFUSE THIS ONE: {said}; changes made here reach no other host; {advice}",)
+    return (f"THE OTHER HOSTS REFUSE THIS ONE: {refusal}; changes made here reach no other host; {advice}",)

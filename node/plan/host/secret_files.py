@@ -1,7 +1,6 @@
-"""Which secrets a host writes before it starts a container.
+"""Looks up the secrets that a host must provide before it starts a container.
 
-Pure: values stay sealed here; node.capabilities.keys.secret_values opens them for the moment in which it writes the
-files.
+Pure: values stay sealed (encrypted) here; node.capabilities.keys.secret_values decrypts them only to write the files.
 """
 
 from dataclasses import dataclass, field
@@ -15,7 +14,7 @@ from node.state.tables.secret_files import secrets_by_name, secrets_version
 
 @dataclass(frozen=True, slots=True)
 class SealedValue:
-    """A secret, as a host sees it."""
+    """An encrypted secret, with this host's copy of its key."""
 
     row: Secret = field(repr=False)
     key: bytes | None = field(repr=False)

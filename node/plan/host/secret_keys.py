@@ -1,9 +1,9 @@
-"""Which hosts should have an environment's key, and what a host does about it.
+"""Plans the distribution and rotation of environment keys, to which secrets are sealed (encrypted).
 
-Pure and level-triggered.  The hosts of an environment have its key.  If none of them is active, the holders of the CA
-key have it too: they could join the environment anyway.  If a host has the key but should not, a new key is made and
-all secrets are sealed again.  Several hosts could do each of these things, so they take turns.
-All hosts have the key of the cluster, once there is one.
+Pure and level-triggered. The hosts of an environment have its key. If none of them is active, the holders of the CA key
+have it too: they could join the environment anyway. If a host has the key but should not, the key is rotated and all
+secrets are resealed. Several hosts could do each task, so they try in a fixed order. All hosts have the cluster-wide
+key, once there is one.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -30,8 +30,8 @@ RESEAL_BYTES = 256 * 1024
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Duty:
-    """Something that a host may do for an environment's secrets."""
+class KeyTask:
+    """A key management task that this host may perform for an environment."""
 
     environment_id: int
     turn: int
@@ -40,15 +40,16 @@ class Duty:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class MakeKey(Duty):
+class MakeKey(KeyTask):
     """Make a new key and give it to these hosts."""
 
     after: int
+    """The id of the key that the new one replaces; 0 if there is none."""
     hosts: tuple[Host, ...]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class ShareKey(Duty):
+class ShareKey(KeyTask):
     """Give a key that this host has to these hosts."""
 
     key: EnvironmentKey
@@ -56,15 +57,15 @@ class ShareKey(Duty):
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Reseal(Duty):
-    """Open secrets with one key and seal them to another."""
+class Reseal(KeyTask):
+    """Decrypt secrets with `key` and encrypt them with the key `to`."""
 
     key: EnvironmentKey
     to: EnvironmentKey
     secrets: tuple[tuple[SecretRow, SealedSecret], ...]
 
 
-AnyDuty = MakeKey | ShareKey | Reseal
+AnyKeyTask = MakeKey | ShareKey | Reseal
 
 
 class _Index(msgspec.Struct, frozen=True):
@@ -75,10 +76,10 @@ class _Index(msgspec.Struct, frozen=True):
     guards: list[Host] = msgspec.field(default_factory=list)
     """The hosts that have the CA key."""
     own: dict[int, list[Host]] = msgspec.field(default_factory=dict)
-    """By environment."""
+    """Environment id → its hosts."""
     by_seal_name: dict[str, list[Host]] = msgspec.field(default_factory=dict)
     keys: dict[int, list[EnvironmentKey]] = msgspec.field(default_factory=dict)
-    """By environment; the last is in use."""
+    """Environment id → its keys; the last is in use."""
     secrets: dict[int, list[tuple[SecretRow, SealedSecret]]] = msgspec.field(default_factory=dict)
     """By the id of the key that they are sealed to."""
 
@@ -119,22 +120,22 @@ def key_holders(state: State, environment_id: int) -> Mapping[NodeId, Host]:
 
 
 def _key_holders_among(
-    environment_id: int, own: Sequence[Host], guards: Iterable[Host], living: Iterable[Host]
+    environment_id: int, own: Sequence[Host], ca_holders: Iterable[Host], living: Iterable[Host]
 ) -> Mapping[NodeId, Host]:
     if environment_id == CLUSTER_WIDE:
         return {host.node: host for host in living}
     if any(host.state == "active" for host in own):
         return {host.node: host for host in own}
     # If no other host has the CA key, there are few others, and one of them gets it when the environment's hosts leave.
-    others = _besides(environment_id, guards) or _besides(environment_id, living)
+    others = _hosts_outside(environment_id, ca_holders) or _hosts_outside(environment_id, living)
     return {host.node: host for host in (*own, *others)}
 
 
-def _besides(environment_id: int, hosts: Iterable[Host]) -> list[Host]:
+def _hosts_outside(environment_id: int, hosts: Iterable[Host]) -> list[Host]:
     return [host for host in hosts if host.environment_id != environment_id]
 
 
-def hosts_to_ask(state: State, secret: SealedSecret | None, me: NodeId) -> list[Host]:
+def hosts_that_can_unseal(state: State, secret: SealedSecret | None, me: NodeId) -> list[Host]:
     """Return the other hosts that can open a secret, those that are up first."""
     key = None if secret is None else state.environment_keys.get(secret.key_id)
     names = () if key is None else key.copies.keys()
@@ -145,7 +146,7 @@ def hosts_to_ask(state: State, secret: SealedSecret | None, me: NodeId) -> list[
 def would_lose_secrets(state: State, host: Host) -> bool:
     """Whether this host is the only one that can read some secret of its environment.
 
-    Join tokens do not count: people can make new ones.  Nor do the certificates of domains: hosts do.
+    Join tokens and domain certificates do not count: users and hosts, respectively, can create new ones.
     """
     index = finish(_index_steps(state))
     secrets = secrets_of(state, host.environment_id)
@@ -155,25 +156,25 @@ def would_lose_secrets(state: State, host: Host) -> bool:
     return any([each.id for each in index.holders(state.environment_keys[key_id])] == [host.id] for key_id in used)
 
 
-def plan_secrets(state: State, me: NodeId) -> tuple[AnyDuty, ...]:
+def plan_secrets(state: State, me: NodeId) -> tuple[AnyKeyTask, ...]:
     """Return what `me` may do now; once that is done, the next plan is empty."""
     return finish(secrets_steps(state, me))
 
 
-def secrets_steps(state: State, me: NodeId) -> Steps[tuple[AnyDuty, ...]]:
+def secrets_steps(state: State, me: NodeId) -> Steps[tuple[AnyKeyTask, ...]]:
     """As `plan_secrets`, an environment at a time."""
     index = yield from _index_steps(state)
-    duties: list[AnyDuty] = []
+    tasks: list[AnyKeyTask] = []
     for environment in state.environments.values():
         if environment.removed is None:
-            duties += _plan_environment(index, environment.id, environment.name, me)
+            tasks += _plan_environment(index, environment.id, environment.name, me)
         yield
     if CLUSTER_WIDE in index.keys:
-        duties += _plan_environment(index, CLUSTER_WIDE, "the cluster", me)
-    return tuple(duties)
+        tasks += _plan_environment(index, CLUSTER_WIDE, "the cluster", me)
+    return tuple(tasks)
 
 
-def _plan_environment(index: _Index, environment_id: int, name: str, me: NodeId) -> Iterable[AnyDuty]:
+def _plan_environment(index: _Index, environment_id: int, name: str, me: NodeId) -> Iterable[AnyKeyTask]:
     wanted, keys = index.key_holders(environment_id), index.keys.get(environment_id, [])
     strangers = keys[-1].copies.keys() - {host.seal_name for host in wanted.values()} if keys else set()
     if not keys or strangers:
@@ -194,7 +195,7 @@ def _plan_environment(index: _Index, environment_id: int, name: str, me: NodeId)
     yield from _plan_reseal(index, keys, me)
 
 
-def _plan_reseal(index: _Index, keys: Sequence[EnvironmentKey], me: NodeId) -> Iterable[AnyDuty]:
+def _plan_reseal(index: _Index, keys: Sequence[EnvironmentKey], me: NodeId) -> Iterable[AnyKeyTask]:
     """Move secrets away from the first old key that `me` has."""
     for key in keys[:-1]:
         secrets = index.secrets.get(key.id)
@@ -207,12 +208,12 @@ def _plan_reseal(index: _Index, keys: Sequence[EnvironmentKey], me: NodeId) -> I
             why=f"{len(secrets)} secrets are sealed to a key that was replaced",
             key=key,
             to=keys[-1],
-            secrets=_first(secrets),
+            secrets=_first_batch(secrets),
         )
         return
 
 
-def _first(secrets: list[tuple[SecretRow, SealedSecret]]) -> tuple[tuple[SecretRow, SealedSecret], ...]:
+def _first_batch(secrets: list[tuple[SecretRow, SealedSecret]]) -> tuple[tuple[SecretRow, SealedSecret], ...]:
     """Return as many secrets as fit into one command, and at least one."""
     size, taken = 0, 0
     for _, secret in secrets:

@@ -1,7 +1,7 @@
-"""Containers that have the volumes or the network of others of their unit: what they need, and when they start again.
+"""Sharing of volumes (`--volumes-from`) and networks (`--network container:`) within a container's unit.
 
-An engine knows the others by ids that change when they are made again.  So each such container has a label with the ids
-that it was made for.
+A unit is a container with its sidekicks. Docker refers to the providing containers by ids, which change when they are
+recreated. So each dependent container has a label with the ids that it was created for.
 """
 
 from collections import defaultdict
@@ -11,30 +11,30 @@ import msgspec
 
 from node.model import Container
 from node.ports import USES_LABEL, ContainerSpec, EngineContainer
-from node.state.rules.engine import uses_names
-from node.state.units import part_named, uses_of
+from node.state.rules.engine import uses_cluster_dns
+from node.state.units import resolve_sidekick_name, unit_dependencies
 
 
 class SharedNamespaces(msgspec.Struct, frozen=True):
-    """What one container has of others."""
+    """The containers whose volumes or network one container uses."""
 
     volumes_from: tuple[str, ...]
-    """The engine's ids."""
+    """Engine ids of the containers whose volumes it mounts."""
     owner: Container | None
     """The container whose network it shares."""
     network: EngineContainer | None
-    """The same in the engine."""
+    """The engine's container for `owner`."""
     is_complete: bool
-    """Whether all others are there."""
+    """Whether all providing containers exist in the engine."""
 
     @property
     def uses(self) -> str:
-        """The label that says for which containers it was made."""
+        """The value of USES_LABEL: the engine ids of the providing containers."""
         return " ".join((*self.volumes_from, *((self.network.external_id,) if self.network else ())))
 
     @property
     def may_start(self) -> bool:
-        """Whether the network runs that it shares, if any."""
+        """Whether the container that provides the network, if any, is running."""
         return self.owner is None or (self.network is not None and self.network.status == "running")
 
     def fits(self, there: EngineContainer) -> bool:
@@ -42,7 +42,7 @@ class SharedNamespaces(msgspec.Struct, frozen=True):
         return not self.is_complete or there.uses == self.uses
 
     def has_lost_network(self, there: EngineContainer) -> bool:
-        """Whether the network that a container shares was started again after it: it has none then."""
+        """Whether the network's owner was restarted after this container, which leaves it without a network."""
         return (
             self.network is not None
             and self.network.status == there.status == "running"
@@ -54,7 +54,7 @@ def shared_namespaces_of(
     rows: Mapping[str, Container], known: Mapping[str, EngineContainer]
 ) -> dict[str, SharedNamespaces]:
     """Return the shared namespaces of a host's containers, by uuid; `known` are those that the engine has."""
-    users = [row for row in rows.values() if row.removed is None and uses_of(row.launch)]
+    users = [row for row in rows.values() if row.removed is None and unit_dependencies(row.launch)]
     if not users:
         return {}
     units: dict[str, dict[str, Container]] = defaultdict(dict)
@@ -65,7 +65,7 @@ def shared_namespaces_of(
 
 
 def _shared_by(row: Container, unit: Mapping[str, Container], known: Mapping[str, EngineContainer]) -> SharedNamespaces:
-    others = {name: unit.get(part_named(name, unit)) for name in uses_of(row.launch)}
+    others = {name: unit.get(resolve_sidekick_name(name, unit)) for name in unit_dependencies(row.launch)}
     there = {name: known[each.uuid] for name, each in others.items() if each is not None and each.uuid in known}
     network = row.launch.network_launch_config or ""
     return SharedNamespaces(
@@ -79,7 +79,7 @@ def _shared_by(row: Container, unit: Mapping[str, Container], known: Mapping[str
 
 
 def with_shared_namespaces(spec: ContainerSpec, shared: SharedNamespaces) -> ContainerSpec:
-    """Return the container with what it has of the others; the agent writes its resolv.conf if it has one."""
+    """Return `spec` with the shared volumes and network; the agent writes its resolv.conf if it has one."""
     labels = {**spec.launch.labels, USES_LABEL: shared.uses}
     changed = msgspec.structs.replace(
         spec, volumes_from=shared.volumes_from, launch=msgspec.structs.replace(spec.launch, labels=labels)
@@ -87,7 +87,7 @@ def with_shared_namespaces(spec: ContainerSpec, shared: SharedNamespaces) -> Con
     if shared.network is None:
         return changed
     # Docker shares its own resolv.conf of the other container, but not the one that we mount there.
-    has_names = shared.owner is not None and uses_names(shared.owner.launch)
+    has_names = shared.owner is not None and uses_cluster_dns(shared.owner.launch)
     return msgspec.structs.replace(
         changed,
         network=f"container:{shared.network.external_id}",

@@ -1,6 +1,6 @@
-"""The container that an engine creates for a row: name, labels, network, ports.
+"""Renders the `ContainerSpec` (name, labels, network, ports) from which Docker creates a container of the state.
 
-Pure.  Labels are those of Rancher 1.0, plus the cluster's id, by which we recognise our own containers.
+Pure. Labels are those of Rancher 1.0, plus the cluster's id, by which we recognise our own containers.
 """
 
 from pathlib import PurePosixPath
@@ -12,9 +12,9 @@ from dns.zone import NAMESERVER_ADDRESS
 from node.model import Container, LaunchConfig, State
 from node.plan.host.names import resolv_conf_of
 from node.ports import ContainerSpec
-from node.state.rules.engine import MAX_HOSTNAME, uses_names
-from node.state.rules.privileges import asks_for_key
-from node.state.rules.published import bound_on
+from node.state.rules.engine import MAX_HOSTNAME, uses_cluster_dns
+from node.state.rules.privileges import requests_api_key
+from node.state.rules.published import effective_binding
 from node.state.traffic.listeners import listeners_of
 from node.state.units import PRIMARY_LAUNCH_CONFIG
 
@@ -33,7 +33,7 @@ _HAPROXY = {
     "command": ("-W", "-db", "-S", f"{BALANCER_SOCKET},mode,600", "-f", str(BALANCER_CONFIG)),
     "stop_signal": "SIGUSR1",
 }
-"""How a balancer's container runs, whatever its image says: as master and worker, and it ends after its requests."""
+"""Launch overrides for a load balancer, whatever its image: HAProxy in master-worker mode, with a graceful stop."""
 
 
 def render_spec(container: Container, state: State, *, by_uuid: bool = False) -> ContainerSpec:
@@ -45,9 +45,9 @@ def render_spec(container: Container, state: State, *, by_uuid: bool = False) ->
         launch=_decide_launch(container, state),
         network=OVERLAY_NETWORK if is_managed else container.launch.network_mode,
         address=container.address,
-        ports=tuple(bound_on(state.hosts[container.host_id or 0], port) for port in container.ports),
+        ports=tuple(effective_binding(state.hosts[container.host_id or 0], port) for port in container.ports),
         anonymous_volumes=container.anonymous_volumes,
-        resolv_conf=resolv_conf_of(container, state) if uses_names(container.launch) else None,
+        resolv_conf=resolv_conf_of(container, state) if uses_cluster_dns(container.launch) else None,
         ignores_health=container.launch.labels.get(HEALTHCHECK_LABEL) == "none",
         is_confined=state.services.get(container.service_id or 0, container).is_confined,
         is_balancer=runs_haproxy(container, state),
@@ -66,13 +66,13 @@ def _decide_launch(container: Container, state: State) -> LaunchConfig:
     changed: dict[str, Any] = {"labels": {**launch.labels, **render_labels(container, state)}}
     has_own_name = launch.network_mode != "container" and launch.uts != "host"
     if launch.labels.get(HOSTNAME_OVERRIDE) == "container_name" and container.name and has_own_name:
-        changed["hostname"] = fitting_hostname(container.name)
-    if uses_names(launch):
+        changed["hostname"] = shorten_hostname(container.name)
+    if uses_cluster_dns(launch):
         # Its resolv.conf names the cluster's DNS server and contains the search suffixes.
         changed |= {"dns": (), "dns_search": (), "dns_opt": ()}
     if launch.is_balancer:
         changed["expose"] = tuple(str(each.port) for each in listeners_of(launch))
-    if asks_for_key(launch.labels):
+    if requests_api_key(launch.labels):
         # The agent adds the secret key when it creates the container.
         key = {"CATTLE_URL": f"http://{NAMESERVER_ADDRESS}/v1", "CATTLE_ACCESS_KEY": f"container-1i{container.id}"}
         changed["environment"] = launch.environment | key
@@ -84,7 +84,7 @@ def _decide_launch(container: Container, state: State) -> LaunchConfig:
     return msgspec.structs.replace(launch, **changed)
 
 
-def fitting_hostname(name: str) -> str:
+def shorten_hostname(name: str) -> str:
     """Shorten a container's name to what Linux allows; its end, the number in the service, stays."""
     if len(name) <= MAX_HOSTNAME:
         return name

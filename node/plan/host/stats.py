@@ -1,6 +1,6 @@
-"""What containers and hosts use, in the shape of cAdvisor that Rancher's clients draw (docs/api.md).
+"""Converts resource usage of containers and hosts to the cAdvisor format of Rancher's clients (docs/api.md).
 
-Pure: reads Docker's `stats` and the texts of /proc as they were read; counts are cumulative, times in nanoseconds.
+Pure: the inputs are Docker's `stats` and the contents of /proc files. Counters are cumulative, times in nanoseconds.
 """
 
 from collections.abc import Mapping
@@ -9,14 +9,14 @@ from typing import Any
 Row = dict[str, Any]
 
 NANOSECONDS_PER_TICK = 10_000_000
-"""The kernel tells times to programs in hundredths of a second."""
+"""/proc reports CPU times in ticks of a hundredth of a second."""
 SECTOR_BYTES = 512
 _WHOLE_DISKS = ("sd", "vd", "xvd", "nvme", "mmcblk", "hd")
 _NOT_NETWORKS = ("lo", "veth", "docker", "br-", "corral")
 
 
-def container_row(stats: Mapping[str, Any], timestamp: str) -> Row | None:
-    """Return the row of a container; None for stats of one that does not run, which are all absent."""
+def container_sample(stats: Mapping[str, Any], timestamp: str) -> Row | None:
+    """Return a usage sample from Docker's `stats`; None if they are empty, as for a stopped container."""
     usage = _mapping(_mapping(stats.get("cpu_stats")).get("cpu_usage"))
     memory = _mapping(stats.get("memory_stats"))
     if "usage" not in memory or not usage.get("total_usage"):
@@ -49,7 +49,7 @@ def container_row(stats: Mapping[str, Any], timestamp: str) -> Row | None:
         "memory": {
             "usage": used,
             "limit": limit,
-            # What could be taken back at any time is not what a person means by used memory.
+            # Reclaimable page cache does not count as used memory.
             "working_set": max(0, used - _number(cache.get("total_inactive_file", cache.get("inactive_file")))),
         },
     }
@@ -78,9 +78,9 @@ def _disk(major: int, minor: int, read: int, written: int) -> Row:
     return {"major": major, "minor": minor, "stats": {"Read": read, "Write": written, "Total": read + written}}
 
 
-def host_row(stat: str, meminfo: str, net: str, disks: str, timestamp: str) -> Row:
-    """Return the row of a host from /proc/stat, /proc/meminfo, /proc/net/dev and /proc/diskstats."""
-    times, memory = read_times(stat), read_memory(meminfo)
+def host_sample(stat: str, meminfo: str, net: str, disks: str, timestamp: str) -> Row:
+    """Return a host's usage sample from /proc/stat, /proc/meminfo, /proc/net/dev and /proc/diskstats."""
+    times, memory = parse_cpu_times(stat), parse_meminfo(meminfo)
     whole = times.get("cpu", [0] * 8)
     total = memory.get("MemTotal", 0)
     free = memory.get("MemFree", 0)
@@ -110,19 +110,19 @@ def host_row(stat: str, meminfo: str, net: str, disks: str, timestamp: str) -> R
     }
 
 
-def read_times(stat: str) -> dict[str, list[int]]:
-    """Return what each processor has done since the start, `cpu` being all of them together."""
+def parse_cpu_times(stat: str) -> dict[str, list[int]]:
+    """Return the times of each CPU since boot from /proc/stat; the key `cpu` has the totals."""
     lines = [line.split() for line in stat.splitlines() if line.startswith("cpu")]
     return {words[0]: [int(word) * NANOSECONDS_PER_TICK for word in words[1:9]] for words in lines if len(words) >= 9}
 
 
-def read_memory(meminfo: str) -> dict[str, int]:
+def parse_meminfo(meminfo: str) -> dict[str, int]:
     """Return the amounts in /proc/meminfo in bytes."""
     return {name: _kib(rest) for name, _, rest in (line.partition(":") for line in meminfo.splitlines())}
 
 
 def busy_time(times: list[int]) -> int:
-    """All but what was idle or waited for a disk: user nice system idle iowait irq softirq steal."""
+    """Sum the CPU times except idle and iowait; their order is user nice system idle iowait irq softirq steal."""
     return sum(times) - times[3] - times[4]
 
 
@@ -141,7 +141,7 @@ def _host_disks(text: str) -> list[Row]:
 
 
 def _is_whole_disk(name: str) -> bool:
-    """Whether a name is that of a disk and not of a part of one: what a part does, its disk does too."""
+    """Whether a device is a disk rather than a partition, whose I/O its disk already counts."""
     if name.startswith(("nvme", "mmcblk")):
         return "p" not in name.removeprefix("mmcblk").removeprefix("nvme")
     return name.startswith(_WHOLE_DISKS) and not name[-1].isdigit()

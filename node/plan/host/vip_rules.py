@@ -1,8 +1,8 @@
-"""The nft table that forwards stable addresses to containers, as text.  Pure.
+"""Renders the nftables table that load-balances the stable addresses (VIPs) of services to containers.  Pure.
 
-Each address has a chain, which gives new connections to its containers in turn.  A script is one transaction, and a
-change touches only the chains of the addresses that changed.  What is not translated follows the route of the range
-towards the tunnel, and is refused there.  The overlay's table is another one: it is only replaced as a whole.
+Each address has a chain, which distributes new connections round-robin. A script is one transaction, and touches only
+the chains of the addresses that changed. Untranslated packets follow the range's route towards the tunnel, and are
+rejected there. The overlay has a separate table, which is only replaced as a whole.
 """
 
 from collections.abc import Iterator, Mapping
@@ -14,11 +14,11 @@ Targets = Mapping[str, tuple[str, ...]]
 """Stable address → the addresses of the containers behind it."""
 
 STAMP = "stamp"
-"""The chain whose only rule says what the table forwards."""
+"""Name of the chain whose only rule carries the digest of the table's targets."""
 
 
 def stamp_of(targets: Targets) -> str:
-    """Return the text by which a table with these targets is recognised."""
+    """Return the digest that identifies a table with these targets."""
     return digest(repr(sorted(targets.items())))
 
 
@@ -51,13 +51,13 @@ def render_change(old: Targets, new: Targets) -> str:
     for vip, addresses in new.items():
         if addresses != old.get(vip):
             lines.append(f"{'flush' if vip in old else 'add'} chain {VIP_TABLE} to_{vip}")
-            lines += (f"add rule {VIP_TABLE} to_{vip} {rule}" for rule in _in_turn(addresses))
+            lines += (f"add rule {VIP_TABLE} to_{vip} {rule}" for rule in _round_robin_rules(addresses))
     if added := ", ".join(f"{vip} : goto to_{vip}" for vip in new if vip not in old):
         lines.append(f"add element {VIP_TABLE} services {{ {added} }}")
     return "\n".join(lines) + "\n"
 
 
-def _in_turn(addresses: tuple[str, ...]) -> Iterator[str]:
+def _round_robin_rules(addresses: tuple[str, ...]) -> Iterator[str]:
     """Each rule takes its share of what the earlier ones leave.  A map for each address would load in quadratic
     time."""
     usable = [each for each in addresses if ":" not in each]  # One of IPv6 would fail the whole script.
@@ -67,5 +67,5 @@ def _in_turn(addresses: tuple[str, ...]) -> Iterator[str]:
 
 
 def has_stale_flows(old: Targets, new: Targets) -> bool:
-    """Whether a change can leave flows that lead to no container of their address."""
+    """Whether a change removes a target, so that conntrack entries may still point to it."""
     return any(not {*addresses} <= {*new.get(vip, ())} for vip, addresses in old.items())

@@ -1,4 +1,4 @@
-"""The topics that wake the parts of a node, and which of them a change concerns, so that other parts sleep.  Pure."""
+"""Maps state changes to wake-up topics, so that only the affected parts (background loops) of a node run.  Pure."""
 
 from collections.abc import Sequence
 from typing import Literal, get_args
@@ -22,7 +22,7 @@ def changed_topics(node: NodeId, before: State | None, state: State, changes: Se
     if not changes:
         return WHOLE_STATE
     topics: set[Topic] = set() if before is not None and before.cluster is state.cluster else {"cluster"}
-    if before is not None and all(_is_reworded(before, state, change) for change in changes):
+    if before is not None and all(_is_cosmetic(before, state, change) for change in changes):
         return frozenset(topics)
     topics.update(("any row",), (change.table for change in changes))
     host = host_of_node(state, node)
@@ -31,7 +31,7 @@ def changed_topics(node: NodeId, before: State | None, state: State, changes: Se
     return frozenset(topics)
 
 
-def _is_reworded(before: State, after: State, change: Change) -> bool:
+def _is_cosmetic(before: State, after: State, change: Change) -> bool:
     """Whether only the description of a row, or the message of its orchestrator, changed: no loop needs that."""
     old, new = (getattr(state, change.table).get(change.id) for state in (before, after))
     if old is None or new is None or not hasattr(new, "description"):

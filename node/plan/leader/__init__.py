@@ -1,1 +1,1 @@
-"""What the leader decides for the whole cluster."""
+"""The leader's planners: pure code that derives the commands that bring the cluster to its desired state."""

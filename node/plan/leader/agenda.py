@@ -1,7 +1,7 @@
-"""Which rows the planner looks at next: changed rows, unfinished ones, and those that may find a place now.
+"""The planner's work queue: rows that have changed, are unfinished, or may have become schedulable.
 
-A row that found no place waits until its environment has something free again.  A row whose commands changed nothing
-waits longer each time, so that others get their turn.
+A row that could not be placed waits until resources are freed in its environment. A row whose commands had no effect
+backs off, so that it does not starve others.
 """
 
 from collections.abc import Callable, Collection, Iterable
@@ -13,12 +13,12 @@ from node.plan.host.agent_steps import LAST_RETRY_MS, backoff_ms
 from node.plan.leader.services.steps import Requeue
 
 
-class Tries:
-    """Rows whose commands had no effect: they were refused or lost."""
+class RowBackoff:
+    """Exponential back-off for rows whose commands had no effect, because they were refused or lost."""
 
     def __init__(self) -> None:
         self._tried: dict[int, tuple[int, int]] = {}
-        """Thing → how often, and when to try again."""
+        """Row id → number of attempts, and the time of the next one."""
 
     def is_held(self, thing: int, now: int) -> bool:
         """Whether it is too early to try again.  If the clock was set back, that must not add to the delay."""
@@ -39,29 +39,29 @@ class Tries:
 
 
 class Outcome(msgspec.Struct, frozen=True):
-    """The result of looking at a row."""
+    """The result of planning one row."""
 
     environment_id: int
     requeue: Requeue
     has_commands: bool
 
 
-class Agenda:
-    """The rows of one table, by id and in order."""
+class WorkQueue:
+    """The ids of one table's rows that need planning, in order."""
 
     def __init__(self) -> None:
         self.due: dict[int, None] = {}
         """Rows to look at in this pass."""
-        self.hopeful: dict[int, None] = {}
+        self.retryable: dict[int, None] = {}
         """Rows that found no place before and may find one now."""
         self._next: dict[int, None] = {}
         """Rows to look at in the next pass, even if nothing changes."""
-        self._waiting: dict[int, int] = {}
+        self._unschedulable: dict[int, int] = {}
         """Rows without a place → their environment."""
-        self._tries = Tries()
+        self._tries = RowBackoff()
 
     def __bool__(self) -> bool:
-        return bool(self.due or self.hopeful)
+        return bool(self.due or self.retryable)
 
     def add(self, rows: Iterable[int]) -> None:
         """Add changed rows."""
@@ -72,21 +72,21 @@ class Agenda:
     def add_all(self, rows: Iterable[int]) -> None:
         """Look at all rows again, first at those that are not waiting for a place."""
         for row in rows:
-            (self.hopeful if row in self._waiting else self.due)[row] = None
+            (self.retryable if row in self._unschedulable else self.due)[row] = None
 
     def free(self, environments: Collection[int] | None = None) -> None:
-        """Something became free in these environments; None: perhaps in any."""
-        for row, environment_id in self._waiting.items():
+        """Requeue the unschedulable rows of these environments (None: of all), since resources were freed."""
+        for row, environment_id in self._unschedulable.items():
             if environments is None or environment_id in environments:
-                self.hopeful[row] = None
+                self.retryable[row] = None
 
     def retry(self, may_fit: Callable[[int], bool]) -> None:
-        """Look again at some of the rows without a place."""
-        self.hopeful.update(dict.fromkeys(filter(may_fit, self._waiting)))
+        """Requeue the unschedulable rows for which `may_fit` is true."""
+        self.retryable.update(dict.fromkeys(filter(may_fit, self._unschedulable)))
 
-    def pick(self, due: int, hopeful: int, now: int) -> list[int]:
-        """Return what to look at now, at most so many of each kind; rows that must wait go to the next pass."""
-        picked = list(dict.fromkeys([*islice(self.due, due), *islice(self.hopeful, hopeful)]))
+    def pick(self, due: int, retryable: int, now: int) -> list[int]:
+        """Return the rows to plan now, up to the given number of each kind; rows in back-off go to the next pass."""
+        picked = list(dict.fromkeys([*islice(self.due, due), *islice(self.retryable, retryable)]))
         held = [row for row in picked if self._tries.is_held(row, now)]
         for row in held:
             self._take(row)
@@ -95,8 +95,8 @@ class Agenda:
 
     def _take(self, row: int) -> None:
         self.due.pop(row, None)
-        self.hopeful.pop(row, None)
-        self._waiting.pop(row, None)
+        self.retryable.pop(row, None)
+        self._unschedulable.pop(row, None)
 
     def drop(self, row: int) -> None:
         """Remove a row that is gone."""
@@ -105,14 +105,14 @@ class Agenda:
         self._tries.forget((row,))
 
     def note(self, row: int, outcome: Outcome, now: int) -> None:
-        """Note the result of looking at a row."""
+        """Record the result of planning a row, and requeue it if needed."""
         self._take(row)
         if outcome.has_commands:
             self._tries.note(row, now)
         if outcome.requeue == "next plan":
             self._next[row] = None
         elif outcome.requeue == "room":
-            self._waiting[row] = outcome.environment_id
+            self._unschedulable[row] = outcome.environment_id
 
     def turn(self) -> None:
         """Start the next pass."""

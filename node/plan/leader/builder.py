@@ -1,4 +1,4 @@
-"""Builds a plan: holds the state it reads, what it has reserved so far, and the commands it has decided on."""
+"""`PlanBuilder`, which collects the commands and tentative reservations of one planning round on the leader."""
 
 from collections import Counter
 from collections.abc import Collection, Generator, Mapping
@@ -13,15 +13,15 @@ from node.model import Container, Service, State
 from node.plan.leader.placement.scheduler import Scheduler
 from node.plan.leader.placement.staying import AwaitedJobs
 from node.state import Allocations
-from node.state.indexes import Named
+from node.state.indexes import NameIndex
 from protocol.ids import NodeId
 
 MAX_COMMANDS = 128
-"""Commands of one plan; the rest follows with the next plan."""
+"""Maximum number of commands in one plan; the rest follow in the next."""
 MAX_BYTES = 48 * 1024
-"""Bytes of its commands: each replica applies them in one step, and 128 containers may have 256 ports each."""
+"""Size at which a plan is full: each replica applies it in one step, and 128 containers may have 256 ports each."""
 MAX_MESSAGE = 1000
-"""Characters of a message about a service; hosts and engines may have said more."""
+"""Maximum characters of a service's message; texts from hosts and engines may be longer."""
 
 T = TypeVar("T")
 Steps = Generator[None, None, T]
@@ -29,7 +29,7 @@ Steps = Generator[None, None, T]
 
 
 def finish(steps: Steps[T]) -> T:
-    """Run all steps at once."""
+    """Run a `Steps` generator to completion and return its result."""
     while True:
         try:
             next(steps)
@@ -46,32 +46,32 @@ class Failure(msgspec.Struct, frozen=True):
 
 
 class MoveBudget:
-    """How many containers may leave dead hosts now.
+    """A token bucket that limits how fast containers move off dead hosts.
 
-    It fills up with time: when many hosts fail at once, the others must still pull images and serve.
+    When many hosts fail at once, the others must still be able to pull images and serve.
     """
 
-    AT_ONCE = 50
-    A_SECOND = 10
+    BURST = 50
+    PER_SECOND = 10
 
     def __init__(self) -> None:
-        self._left = float(self.AT_ONCE)
-        self._at = 0
+        self._tokens = float(self.BURST)
+        self._refilled_at = 0
 
     def refill(self, now: int) -> None:
         """Add what the time since the last call allows; `now` in milliseconds."""
-        passed = max(0, now - self._at) / 1000
-        self._left, self._at = min(self.AT_ONCE, self._left + passed * self.A_SECOND), now
+        passed = max(0, now - self._refilled_at) / 1000
+        self._tokens, self._refilled_at = min(self.BURST, self._tokens + passed * self.PER_SECOND), now
 
     def take(self) -> bool:
-        """Take one if there is one."""
-        may_move = self._left >= 1
-        self._left -= may_move
+        """Consume a token; return False if none is left."""
+        may_move = self._tokens >= 1
+        self._tokens -= may_move
         return may_move
 
 
 class PlanBuilder:
-    """Shared by the planners of one round, so that none reserves what another has reserved."""
+    """Collects a plan's commands and reservations.  All planners of a round share it, so nothing is reserved twice."""
 
     def __init__(
         self,
@@ -97,12 +97,12 @@ class PlanBuilder:
         self.allocations = allocations or Allocations(state.containers.values())
         self.scheduler = Scheduler(state, self.allocations)
         self.jobs = AwaitedJobs(state)
-        self.was_cut = False
+        self.was_truncated = False
         """Whether a command had no room in the plan."""
         self._replaced: Counter[tuple[int | None, int | None]] | None = None
-        """Service and slot → containers that ended."""
+        """Service and slot → number of removed containers."""
         self._unhealthy_on: dict[tuple[int | None, int | None], int | None] | None = None
-        self._named: Named | None = None
+        self._named: NameIndex | None = None
         self._bytes = 0
         self._next_id = state.next_ids.get("containers", 1)
         self._reserved: list[tuple[Container | None, Container]] = []
@@ -124,7 +124,7 @@ class PlanBuilder:
     def service_named(self, stack_id: int, name: str) -> Service | None:
         """Return the service of a stack that has this name, or a sidekick of this name."""
         if self._named is None:
-            self._named = Named((), self.state.services.values())
+            self._named = NameIndex((), self.state.services.values())
         key = stack_id, name.lower()
         return self.state.services.get(self._named.services.get(key) or self._named.sidekicks.get(key, 0))
 
@@ -140,7 +140,7 @@ class PlanBuilder:
     def emit(self, command: SingleCommand) -> None:
         """Add a command; if there is no room, the next plan will contain it."""
         if self.is_full:
-            self.was_cut = True
+            self.was_truncated = True
             return
         self.commands.append(command)
         self._bytes += len(encode_command(command))
@@ -151,11 +151,11 @@ class PlanBuilder:
         text = f"{bits:032x}"
         return "-".join((text[:8], text[8:12], text[12:16], text[16:20], text[20:]))
 
-    def reserve(self, like: Container, placement: Placement) -> None:
+    def reserve(self, template: Container, placement: Placement) -> None:
         """Count a container that this plan creates or places as if it were there."""
         self._next_id += 1
-        old = self.state.containers.get(like.id)
-        new = _placed(like, placement, self._next_id if old is None else old.id)
+        old = self.state.containers.get(template.id)
+        new = _placed(template, placement, self._next_id if old is None else old.id)
         if old is not None:
             self.allocations.discard(old)
         self.allocations.add(new)
@@ -167,7 +167,7 @@ class PlanBuilder:
         return len(self.commands), len(self._reserved)
 
     def drop_since(self, mark: tuple[int, int]) -> None:
-        """Remove what was planned since then."""
+        """Discard the commands and reservations made since `mark`."""
         commands, reserved = mark
         del self.commands[commands:]
         self._bytes = sum(len(encode_command(each)) for each in self.commands)
@@ -191,18 +191,18 @@ class PlanBuilder:
         del self._reserved[since:]
 
 
-def _placed(like: Container, placement: Placement, container_id: int) -> Container:
+def _placed(template: Container, placement: Placement, container_id: int) -> Container:
     return Container(
         id=container_id,
-        uuid=like.uuid,
-        created=like.created,
-        environment_id=like.environment_id,
-        name=like.name,
-        launch=like.launch,
-        service_id=like.service_id,
-        number=like.number,
-        deployment_unit=like.deployment_unit,
-        sidekick=like.sidekick,
+        uuid=template.uuid,
+        created=template.created,
+        environment_id=template.environment_id,
+        name=template.name,
+        launch=template.launch,
+        service_id=template.service_id,
+        number=template.number,
+        deployment_unit=template.deployment_unit,
+        sidekick=template.sidekick,
         host_id=placement.host_id,
         address=placement.address,
         ports=placement.ports,

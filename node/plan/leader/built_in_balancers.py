@@ -5,10 +5,10 @@ from node.model import LaunchConfig, Service, Stack, State
 from node.plan.leader.builder import PlanBuilder, Steps
 from node.state.rules.affinity import GLOBAL_LABEL
 from node.state.traffic.balancers import balancer_image, balancer_launch
-from node.state.traffic.domains import BUILT_IN_STACK, HTTP_PORT, HTTPS_PORT, is_built_in, published_domains
+from node.state.traffic.domains import BUILT_IN_STACK, HTTP_PORT, HTTPS_PORT, is_built_in_balancer, published_domains
 
 GRACE_MS = 60_000
-"""Who removes a stack and makes it again does not wait for a new balancer."""
+"""How long a balancer outlives the last domain, so that a recreated stack need not wait for a new one."""
 RETRY_MS = 10_000
 DESCRIPTION = "Serves the domains of this environment; it comes and goes with them."
 _LAUNCH = LaunchConfig(
@@ -17,13 +17,13 @@ _LAUNCH = LaunchConfig(
 
 
 class BuiltInBalancers:
-    """What a leader remembers of them.  A new leader waits the whole grace time again."""
+    """Plans the creation and removal of built-in balancers.  A new leader restarts the grace period."""
 
     def __init__(self) -> None:
         self._idle_since: dict[int, int] = {}
-        """Environments that have the stack, and no domain."""
-        self._asked_at: dict[int, int] = {}
-        """Those that lack the balancer; a quota may refuse it."""
+        """Environment id → since when it has had the balancer's stack but no domain."""
+        self._requested_at: dict[int, int] = {}
+        """Environment id → when its missing balancer was last requested; a quota may refuse it."""
 
     def steps(self, plan: PlanBuilder) -> Steps[None]:
         state, now = plan.state, plan.now
@@ -37,12 +37,12 @@ class BuiltInBalancers:
             if now - since >= GRACE_MS:
                 _remove(plan, stacks[environment_id], balancers.get(environment_id))
         missing = wanted - balancers.keys()
-        self._asked_at = {
-            each: at for each, at in self._asked_at.items() if each in missing and 0 <= now - at < RETRY_MS
+        self._requested_at = {
+            each: at for each, at in self._requested_at.items() if each in missing and 0 <= now - at < RETRY_MS
         }
-        for environment_id in sorted(missing - self._asked_at.keys()):
+        for environment_id in sorted(missing - self._requested_at.keys()):
             if not plan.is_full and (environment_id not in stacks or stacks[environment_id].state == "active"):
-                self._asked_at[environment_id] = now
+                self._requested_at[environment_id] = now
                 _add(plan, environment_id)
 
 
@@ -51,7 +51,9 @@ def _is_reserved(stack: Stack) -> bool:
 
 
 def _balancers(state: State) -> dict[int, Service]:
-    return {row.environment_id: row for row in state.services.values() if is_built_in(row) and row.removed is None}
+    return {
+        row.environment_id: row for row in state.services.values() if is_built_in_balancer(row) and row.removed is None
+    }
 
 
 def _add(plan: PlanBuilder, environment_id: int) -> None:
@@ -67,7 +69,7 @@ def _add(plan: PlanBuilder, environment_id: int) -> None:
 
 
 def _remove(plan: PlanBuilder, stack: Stack, balancer: Service | None) -> None:
-    """A stack that had this name before it was reserved may have other services: they stay."""
+    """Remove the balancer, then its stack if empty: a stack older than the reserved name may have other services."""
     if balancer is not None and balancer.state != "removing":
         plan.emit(RemoveService(id=balancer.id))
     is_used = any(row.stack_id == stack.id and row.removed is None for row in plan.state.services.values())

@@ -1,4 +1,4 @@
-"""When the cluster may use what later releases add, and which hosts prevent it.  See node/model/features.py."""
+"""Raises the cluster's feature level once all hosts are upgraded.  See node/model/features.py."""
 
 from collections.abc import Iterable, Mapping
 

@@ -1,8 +1,7 @@
-"""When the leader marks a host down or up: it follows gossip, but waits until a failure has lasted.
+"""Marks hosts down or up according to gossip, after a grace time for failures; stops drained hosts at their deadline.
 
-It also stops drained hosts at their deadline.
-
-Pure; the caller says for how long gossip has declared each node dead.
+Pure. In the arguments, `dead_for` has the seconds since gossip declared each node dead, and `lost` the nodes whose
+machine is unreachable, not only their daemon.
 """
 
 from collections.abc import Collection, Mapping

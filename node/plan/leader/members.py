@@ -1,6 +1,6 @@
-"""Which nodes belong to the Raft group: every host of the state and no other, one change at a time.
+"""Plans Raft membership changes, one at a time, until the group consists of exactly the hosts in the state.
 
-Pure and level-triggered.  A new host joins as a learner; `protocol.raft.voters` decides which members vote.
+Pure and level-triggered. A new host joins as a learner; `protocol.raft.voters` decides which members vote.
 """
 
 from collections.abc import Collection
@@ -30,23 +30,23 @@ def plan_members(
     A removed host loses its vote before anything else changes, since people may turn it off at any moment.  The
     `lately_removed` stay as learners, so that they learn of their removal.
     """
-    gone = {node for node in config.members if node not in hosts and node != me}
-    voters_gone = [node for node in config.voters if node in gone]
-    for voter in sorted(voters_gone, key=lambda node: node not in dead):
-        left = _without(config, voter)
-        if has_quorum(left, set(left.voters) - set(dead)):
-            return make_config(left.voters, (*left.learners, voter)) if voter in lately_removed else left
+    removed = {node for node in config.members if node not in hosts and node != me}
+    removed_voters = [node for node in config.voters if node in removed]
+    for voter in sorted(removed_voters, key=lambda node: node not in dead):
+        remaining = _without(config, voter)
+        if has_quorum(remaining, set(remaining.voters) - set(dead)):
+            return make_config(remaining.voters, (*remaining.learners, voter)) if voter in lately_removed else remaining
     missing = sorted(set(hosts) - set(config.members))
-    learners = [node for node in config.learners if node not in gone or node in lately_removed]
+    learners = [node for node in config.learners if node not in removed or node in lately_removed]
     if missing or len(learners) < len(config.learners):
         return make_config(config.voters, (*learners, *missing))
-    if voters_gone or me in hosts:
+    if removed_voters or me in hosts:
         return None
     if len(config.voters) > 1:
-        left = _without(config, me)
-        alive = set(left.voters) - set(dead)
-        return left if has_quorum(left, alive) and alive & set(key_holders) else None
-    promotable = sorted(set(config.learners) & set(caught_up) - gone)
+        remaining = _without(config, me)
+        alive = set(remaining.voters) - set(dead)
+        return remaining if has_quorum(remaining, alive) and alive & set(key_holders) else None
+    promotable = sorted(set(config.learners) & set(caught_up) - removed)
     if not promotable:
         return None
     return make_config((*config.voters, promotable[0]), [node for node in config.learners if node != promotable[0]])

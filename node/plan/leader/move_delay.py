@@ -1,19 +1,19 @@
-"""The setting for how long containers wait for a dead host while their service can do without them.  Pure."""
+"""The setting that delays rescheduling a dead host's containers while their service can do without them.  Pure."""
 
 from node.model import State
 
 SETTING = "host.move.delay.seconds"
 DEFAULT = 30
-MOST = 86_400
+MAX_MOVE_DELAY = 86_400
 
 
-def read_seconds(value: str) -> int | None:
-    """Return the seconds in a value of SETTING, or None if it is no number from 0 to MOST."""
-    is_number = value.isascii() and value.isdecimal() and len(value) <= len(str(MOST))
-    return int(value) if is_number and int(value) <= MOST else None
+def parse_move_delay(value: str) -> int | None:
+    """Return the seconds in a value of SETTING, or None unless it is an integer from 0 to MAX_MOVE_DELAY."""
+    is_number = value.isascii() and value.isdecimal() and len(value) <= len(str(MAX_MOVE_DELAY))
+    return int(value) if is_number and int(value) <= MAX_MOVE_DELAY else None
 
 
 def move_delay(state: State) -> int:
-    """Return the seconds from gossip's verdict on a host until all its containers move."""
-    seconds = read_seconds(state.settings.get(SETTING, ""))
+    """Return the seconds from when gossip declares a host dead until all its containers move."""
+    seconds = parse_move_delay(state.settings.get(SETTING, ""))
     return DEFAULT if seconds is None else seconds

@@ -1,12 +1,12 @@
-"""Images that are pulled in advance: what a host has to pull now, and when the leader stops waiting for a host."""
+"""Pull tasks, which fetch an image in advance: a host's pending pulls, and when the leader gives up on them."""
 
 from node.commands import GiveUpPull
 from node.model import Host, PullTask, State
 from node.plan.leader.builder import PlanBuilder, Steps
 
-LONGEST_MS = 3_600_000
+PULL_TIMEOUT_MS = 3_600_000
 """From the start of the pull: a registry or engine that never answers must not keep clients waiting."""
-TOO_LONG = f"not done after {LONGEST_MS // 60_000} minutes"
+TIMEOUT_MESSAGE = f"not done after {PULL_TIMEOUT_MS // 60_000} minutes"
 
 
 def plan_pull_tasks(plan: PlanBuilder) -> Steps[None]:
@@ -18,17 +18,17 @@ def plan_pull_tasks(plan: PlanBuilder) -> Steps[None]:
                 return
             if pull.status != "pulling":
                 continue
-            why = _why_over(plan.state.hosts.get(pull.host_id), plan.now - row.created)
+            why = _why_give_up(plan.state.hosts.get(pull.host_id), plan.now - row.created)
             if why is not None:
                 plan.emit(GiveUpPull(id=row.id, host_id=pull.host_id, why=why))
 
 
-def _why_over(host: Host | None, age: int) -> str | None:
+def _why_give_up(host: Host | None, age: int) -> str | None:
     if host is None or host.removed is not None:
         return "the host was removed"
     if not host.up:
         return "the host went down"
-    return TOO_LONG if age > LONGEST_MS else None
+    return TIMEOUT_MESSAGE if age > PULL_TIMEOUT_MS else None
 
 
 def pulls_of_host(state: State, host_id: int) -> tuple[PullTask, ...]:

@@ -1,8 +1,7 @@
-"""The leader's planning, round after round: each round looks at what changed or has not settled since the last one.
+"""The leader's reconciler: each round plans for the rows that changed or have not settled since the last one.
 
-A round is bounded, so that the leader's other duties get their turn, and runs in steps, so that the event loop does.
-It finds changes by comparing one state with the next, row by row, so it misses none.  Once a minute it looks at
-everything all the same.
+A round is bounded, so that the leader's other duties can run, and yields between steps, so that the event loop can.
+Changes are found by comparing successive states row by row, so none is missed. A full resync runs once a minute anyway.
 """
 
 from collections.abc import Collection, Iterator, Mapping
@@ -15,7 +14,7 @@ from msgspec.structs import replace
 from node.commands import FinishStackRemoval, SingleCommand
 from node.model import Container, Host, Row, Service, State
 from node.plan.engine_health import is_given_up
-from node.plan.leader.agenda import Agenda, Outcome, Tries
+from node.plan.leader.agenda import Outcome, RowBackoff, WorkQueue
 from node.plan.leader.builder import Failure, MoveBudget, PlanBuilder, Steps, finish
 from node.plan.leader.built_in_balancers import BuiltInBalancers
 from node.plan.leader.hosts import plan_hosts
@@ -25,27 +24,27 @@ from node.plan.leader.purge import plan_purge
 from node.plan.leader.services.balancing import plan_balance
 from node.plan.leader.services.lifecycle import plan_container, plan_service, plan_stacks
 from node.state import Allocations
-from node.state.resources.reservations import amounts_of
+from node.state.resources.reservations import capacity_of
 from node.state.rules.affinity import is_global
 from node.state.units import launches_of
 from protocol.ids import NodeId
 
 SERVICES_PER_ROUND = 256
-"""Services, and as many stand-alone containers."""
+"""Maximum changed services planned per round; the same limit applies to standalone containers."""
 RETRIES_PER_ROUND = 64
-"""Of those that found no place before: explaining a refusal is the most expensive work here."""
+"""Maximum unschedulable rows retried per round: explaining a refusal is the most expensive work here."""
 ROWS_PER_ROUND = 2048
 """Changed containers that one round reads."""
-EVERYTHING_EVERY_MS = 60_000
-BALANCE_EVERY_MS = 20_000
-PURGE_EVERY_MS = 10_000
+RESYNC_INTERVAL_MS = 60_000
+BALANCE_INTERVAL_MS = 20_000
+PURGE_INTERVAL_MS = 10_000
 """Also how often unchanged pulls are checked."""
 
 Pair = tuple[Container | None, Container | None]
 
 
 class ClusterView(msgspec.Struct, frozen=True):
-    """What the leader knows besides the state."""
+    """The liveness of nodes as the leader sees it, which is not in the replicated state."""
 
     dead_for: Mapping[NodeId, float] = msgspec.field(default_factory=dict)
     """Seconds since gossip declared a node dead; nodes that are not named are alive or unknown."""
@@ -63,37 +62,37 @@ class Round(msgspec.Struct, frozen=True):
 
 
 class Planner:
-    """What a leader remembers between rounds; each leadership starts with a new one."""
+    """Runs planning rounds, and holds the work queues between them; each leadership starts with a new instance."""
 
     def __init__(self) -> None:
         self._state: State | None = None
         self._allocations = Allocations((), with_neighbours=True)
-        self._behind: Iterator[Pair] = iter(())
+        self._unread_changes: Iterator[Pair] = iter(())
         self._is_behind = False
-        self._services = Agenda()
-        self._unplaced = Agenda()
+        self._services = WorkQueue()
+        self._unplaced = WorkQueue()
         """Stand-alone containers without a host."""
         self._dependents: dict[int, set[int]] = {}
         """Stack → its services that wait for others."""
-        self._stacks = Tries()
+        self._stacks = RowBackoff()
         self._balancers = BuiltInBalancers()
         self._freed: set[int] = set()
         """Environments in which something became free since the last round."""
         self._has_placed = False
         """Whether a container has got a host since the last round."""
         self._moves = MoveBudget()
-        self._promised: tuple[Container, ...] = ()
+        self._last_placed: tuple[Container, ...] = ()
         """Containers that the last round placed: others were refused because of them."""
         self._given_up: frozenset[int] = frozenset()
         """Hosts whose Docker has been silent for too long."""
         self._lost: frozenset[NodeId] = frozenset()
-        """As in the last round's view.  A host whose daemon ended first is lost without a change of its row."""
-        self._everything_at = self._purge_at = self._balance_at = 0
+        """`ClusterView.lost` of the last round.  A host whose daemon died first becomes lost with no row change."""
+        self._resync_at = self._purge_at = self._balance_at = 0
         self._pulls: object = None
         """Pulls, hosts and time when pulls were last checked."""
 
     def is_at_rest(self, state: State, dead: Collection[NodeId], now: int) -> bool:
-        """Whether only a change, or one of the periodic looks, can give the next rounds anything to do."""
+        """Whether the planner is idle until the state changes or a periodic pass is due."""
         if self._services or self._unplaced or self._stacks.held(now):
             return False
         hosts = (host for host in state.hosts.values() if host.removed is None)
@@ -107,30 +106,30 @@ class Planner:
         """Return the next commands; `now` in milliseconds since the epoch."""
         if not (yield from self._follow(state)):
             return Round((), True)
-        self._take_stock(state, now)
+        self._requeue_unchanged(state, now)
         self._note_lost(state, view.lost)
         self._moves.refill(now)
         plan = PlanBuilder(state, now, rng, self._allocations, self._moves, lost=view.lost, dead_for=view.dead_for)
         try:
             if state.cluster.is_paused:
-                yield from _part(plan, "hosts", plan_hosts(plan, view.dead_for, view.lost))
+                yield from _isolated(plan, "hosts", plan_hosts(plan, view.dead_for, view.lost))
                 return Round(tuple(plan.commands), False, tuple(plan.failures))
-            if _is_time(
-                self._purge_at, now, PURGE_EVERY_MS
+            if _is_due(
+                self._purge_at, now, PURGE_INTERVAL_MS
             ):  # First: it makes room, which the rest may be waiting for.
-                self._purge_at = now + PURGE_EVERY_MS
-                yield from _part(plan, "rows that ended", plan_purge(plan))
-            yield from _part(plan, "hosts", plan_hosts(plan, view.dead_for, view.lost))
+                self._purge_at = now + PURGE_INTERVAL_MS
+                yield from _isolated(plan, "rows that ended", plan_purge(plan))
+            yield from _isolated(plan, "hosts", plan_hosts(plan, view.dead_for, view.lost))
             yield from self._plan_services(plan)
             yield from self._plan_unplaced(plan)
-            yield from _part(plan, "stacks", self._plan_stacks(plan))
-            yield from _part(plan, "built-in balancers", self._balancers.steps(plan))
-            yield from _part(plan, "pulls", self._plan_pulls(plan))
-            if _is_time(self._balance_at, now, BALANCE_EVERY_MS):
-                self._balance_at = now + BALANCE_EVERY_MS
-                yield from _part(plan, "balance", plan_balance(plan))
+            yield from _isolated(plan, "stacks", self._plan_stacks(plan))
+            yield from _isolated(plan, "built-in balancers", self._balancers.steps(plan))
+            yield from _isolated(plan, "pulls", self._plan_pulls(plan))
+            if _is_due(self._balance_at, now, BALANCE_INTERVAL_MS):
+                self._balance_at = now + BALANCE_INTERVAL_MS
+                yield from _isolated(plan, "balance", plan_balance(plan))
         finally:
-            self._promised = plan.reserved
+            self._last_placed = plan.reserved
             plan.close()
         more = bool(self._services or self._unplaced)
         if not more:
@@ -138,9 +137,9 @@ class Planner:
             self._unplaced.turn()
         return Round(tuple(plan.commands), more, tuple(plan.failures))
 
-    def _take_stock(self, state: State, now: int) -> None:
+    def _requeue_unchanged(self, state: State, now: int) -> None:
         """Find rows to look at again although they have not changed."""
-        if any(not _came_about(state, self._allocations, each) for each in self._promised):
+        if any(not _was_applied(state, self._allocations, each) for each in self._last_placed):
             self._services.free()
             self._unplaced.free()
         elif self._freed:
@@ -154,10 +153,10 @@ class Planner:
         if given_up - self._given_up:
             self._services.add(_services_on(state, given_up - self._given_up))
         self._given_up = given_up
-        if _is_time(self._everything_at, now, EVERYTHING_EVERY_MS):
+        if _is_due(self._resync_at, now, RESYNC_INTERVAL_MS):
             self._services.add_all(state.services)
             self._unplaced.free()
-            self._everything_at = now + EVERYTHING_EVERY_MS
+            self._resync_at = now + RESYNC_INTERVAL_MS
 
     def _note_lost(self, state: State, lost: frozenset[NodeId]) -> None:
         if changed := lost ^ self._lost:
@@ -194,20 +193,20 @@ class Planner:
 
     def _plan_pulls(self, plan: PlanBuilder) -> Steps[None]:
         """Skip this if nothing has changed since the last round: there may be many pulls."""
-        seen = plan.state.pull_tasks, plan.state.hosts, plan.now // PURGE_EVERY_MS
+        seen = plan.state.pull_tasks, plan.state.hosts, plan.now // PURGE_INTERVAL_MS
         if seen != self._pulls:
             yield from plan_pull_tasks(plan)
-            self._pulls = None if plan.was_cut else seen
+            self._pulls = None if plan.was_truncated else seen
 
     def _follow(self, state: State) -> Steps[bool]:
         """Read the changes; return False if there are more than one round may read."""
         if not self._is_behind and state is not self._state:
             yield from self._note_target(state)
-        for old, new in islice(self._behind, ROWS_PER_ROUND):
+        for old, new in islice(self._unread_changes, ROWS_PER_ROUND):
             self._note_container(old, new)
             yield
         # The iterator does not say whether it has more: read one row further.
-        following = next(self._behind, None)
+        following = next(self._unread_changes, None)
         self._is_behind = following is not None
         if following is not None:
             self._note_container(*following)
@@ -215,7 +214,7 @@ class Planner:
 
     def _note_target(self, state: State) -> Steps[None]:
         before, self._state = self._state, state
-        self._behind = _differences(before.containers if before else {}, state.containers)
+        self._unread_changes = _differences(before.containers if before else {}, state.containers)
         if before is None:
             self._services.add(state.services)
             return
@@ -232,7 +231,9 @@ class Planner:
             self._services.add(row.id for row in state.services.values() if row.environment_id in environments)
         yield
         hosts = {
-            each for each in _changed(before.hosts, state.hosts) if _matters(before.hosts.get(each), state.hosts[each])
+            each
+            for each in _changed(before.hosts, state.hosts)
+            if _affects_scheduling(before.hosts.get(each), state.hosts[each])
         }
         if hosts:
             self._freed |= {state.hosts[each].environment_id for each in hosts}
@@ -250,7 +251,7 @@ class Planner:
         self._allocations.replace(old, new)
         if old is not None:
             self._unplaced.drop(old.id)
-            if _gives_back(old, new):
+            if _frees_resources(old, new):
                 self._freed.add(old.environment_id)
         if new is not None and new.host_id is not None and (old is None or old.host_id is None):
             self._has_placed = True
@@ -258,8 +259,8 @@ class Planner:
             self._unplaced.add((new.id,))
 
 
-def _part(plan: PlanBuilder, what: str, steps: Steps[None]) -> Steps[None]:
-    """If this part of the plan fails, drop only this part."""
+def _isolated(plan: PlanBuilder, what: str, steps: Steps[None]) -> Steps[None]:
+    """Run one planner; if it raises, record the failure and discard only its commands."""
     mark = plan.mark
     try:
         yield from steps
@@ -268,7 +269,7 @@ def _part(plan: PlanBuilder, what: str, steps: Steps[None]) -> Steps[None]:
         plan.failures.append(Failure(what, error))
 
 
-def _is_time(at: int, now: int, every: int) -> bool:
+def _is_due(at: int, now: int, every: int) -> bool:
     """Whether something due at `at` should run; if the clock was set back, it must not wait for years."""
     return not now < at <= now + every
 
@@ -278,13 +279,13 @@ def _has_deadline(host: Host) -> bool:
     return bool(host.engine_trouble) or (host.drain is not None and not host.drain.is_over)
 
 
-def _came_about(state: State, allocations: Allocations, planned: Container) -> bool:
+def _was_applied(state: State, allocations: Allocations, planned: Container) -> bool:
     """Whether the state contains what the last round planned; if not, its place is still free."""
     row = state.containers.get(planned.id)
     return planned.uuid in allocations.uuids and (row is None or row.uuid != planned.uuid or row.host_id is not None)
 
 
-def _gives_back(old: Container, new: Container | None) -> bool:
+def _frees_resources(old: Container, new: Container | None) -> bool:
     """Whether others may now get a name, an address or ports, or a different message about them."""
     if old.removed is not None:
         return False
@@ -300,9 +301,9 @@ def _services_on(state: State, hosts: Collection[int]) -> set[int]:
     return {row.service_id for row in state.containers.values() if row.host_id in hosts and row.service_id is not None}
 
 
-def _matters(old: Host | None, new: Host) -> bool:
+def _affects_scheduling(old: Host | None, new: Host) -> bool:
     """Whether a host differs in more than those facts about its machine that the scheduler does not look at."""
-    if old is None or amounts_of(old) != amounts_of(new):
+    if old is None or capacity_of(old) != capacity_of(new):
         return True
     return replace(old, facts=new.facts, since=new.since) != new
 

@@ -12,21 +12,21 @@ from node.model import Host, State, host_of_node
 from protocol.ids import NodeId
 
 
-class Seals(msgspec.Struct, frozen=True):
+class SealPlan(msgspec.Struct, frozen=True):
     """Hosts that should get a copy, and nodes whose copy should be dropped."""
 
     give: tuple[Host, ...] = ()
     take_back: tuple[NodeId, ...] = ()
 
 
-def plan_seals(state: State, voters: Collection[NodeId], me: NodeId, *, leads: bool) -> Seals:
-    """Return what `me` should do about the copies in `state`."""
+def plan_seals(state: State, voters: Collection[NodeId], me: NodeId, *, leads: bool) -> SealPlan:
+    """Return the sealed (encrypted) copies of the CA key that `me` should hand out or drop."""
     holders = state.sealed_ca_keys.keys()
     if me not in holders:
-        return Seals()
+        return SealPlan()
     give = tuple(host for node in sorted(voters) if node not in holders and (host := host_of_node(state, node)))
     if give:
-        return Seals(give=give)
+        return SealPlan(give=give)
     if not leads or not set(voters) <= holders:
-        return Seals()
-    return Seals(take_back=tuple(sorted(holders - set(voters))))
+        return SealPlan()
+    return SealPlan(take_back=tuple(sorted(holders - set(voters))))

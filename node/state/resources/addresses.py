@@ -25,7 +25,7 @@ class Subnet(msgspec.Struct, frozen=True):
 
     @property
     def pod_offsets(self) -> range:
-        """The upper half, for the pods of Kubernetes; the last address stays free for the doctor's probe."""
+        """The offsets for Kubernetes pods: the upper half; the last address is left for the probe of `node doctor`."""
         return range(self.size // 2, self.size - 2)
 
     def address(self, offset: int) -> str:

@@ -1,6 +1,6 @@
-"""What containers hold until they are gone: names, addresses, host ports, slots, places on hosts.
+"""An index of the resources allocated to containers: names, addresses, host ports, slots and volumes.
 
-`apply` and the scheduler both use this, so they always agree.  A container that is being removed holds everything until
+`apply` and the scheduler both use it, so they always agree. A container that is being removed holds everything until
 its host reports it gone.
 """
 
@@ -34,11 +34,11 @@ class Allocations:
         self.sidekicks: dict[str, dict[int, Container]] = defaultdict(dict)
         """Deployment unit → id → sidekick."""
         self.on_host: dict[int, int] = defaultdict(int)
-        """Host → containers that are to stay there."""
+        """Host → number of its containers that are not being removed."""
         self.rows_on_host: dict[int, dict[int, Container]] = defaultdict(dict)
         """Host → id → containers that are not gone."""
         self.images: dict[int, dict[str, int]] = defaultdict(dict)
-        """Host → image → containers that Docker has made of it there: it keeps the image as long as they exist."""
+        """Host → image → number of containers created from it there; Docker keeps the image while they exist."""
         self.of_service_on_host: dict[tuple[int, int], int] = defaultdict(int)
         self.ports: dict[int, HostPorts] = defaultdict(HostPorts)
         """Host → its published ports."""

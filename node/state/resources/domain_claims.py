@@ -19,14 +19,14 @@ def claimed_by(row: Service | None) -> tuple[Domain, ...]:
 
 
 class DomainClaims:
-    """A mutable index; it has no empty entries."""
+    """An index of the services that hold or wait for each domain name; it has no empty entries."""
 
     def __init__(self, services: Iterable[Service]) -> None:
         self.holders: dict[ClaimKey, set[int]] = {}
         self.waiting: dict[ClaimKey, set[int]] = {}
         """Services whose labels ask for a name that they did not get."""
         self.counts = Counter[int]()
-        """Domains by environment."""
+        """Environment id → number of claimed domains."""
         for row in services:
             self.replace(None, row)
 

@@ -1,4 +1,4 @@
-"""Which containers a host keeps stopped, since their volumes are on the move or are outdated copies."""
+"""Holds: a host keeps containers stopped while their volumes migrate, or if it has only outdated copies."""
 
 from node.model import Container, Hold, Host
 
@@ -8,7 +8,7 @@ def volumes_in(row: Container) -> set[str]:
     return {*row.launch.named_volumes, *row.anonymous_volumes.values()}
 
 
-def keeps(hold: Hold, row: Container) -> bool:
+def hold_applies(hold: Hold, row: Container) -> bool:
     """Whether a hold keeps this container of its host stopped."""
     return row.service_id in hold.service_ids or not volumes_in(row).isdisjoint(hold.volumes)
 
@@ -22,7 +22,7 @@ def why_held(host: Host, row: Container) -> str | None:
     """Return why a container must not run on its host now, None if it may."""
     if not host.holds and not host.outdated_volumes:
         return None
-    if any(keeps(hold, row) for hold in host.holds):
+    if any(hold_applies(hold, row) for hold in host.holds):
         return "it is stopped while its volumes move: see `node volume moves`"
     name = min(volumes_in(row).intersection(host.outdated_volumes), default=None)
     return name and f"{host.name} has only an outdated copy of {name}: `node volume rm {host.name}:{name}` deletes it"

@@ -1,6 +1,6 @@
-"""What must leave a host together with one of its volumes, what forbids that, and how both hosts look afterwards.
+"""Volume migration: groups the volumes and containers that must move together, and validates and records a move.
 
-The rule is coarse: all that a service has on the host moves as one, and so do services that share a volume.
+The grouping is coarse: all that a service has on the host moves as one, and so do services that share a volume.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
@@ -9,8 +9,8 @@ import msgspec
 from msgspec.structs import replace
 
 from node.model import Container, Host, RefusedError, Service, VolumeOptions
-from node.state.jobs import is_job, is_over, outlives_host
-from node.state.resources.slot_volumes import left_by
+from node.state.jobs import is_finished_job, is_job, outlives_host
+from node.state.resources.slot_volumes import record_left_volumes
 from node.state.resources.volumes import (
     MAX_REMEMBERED,
     MOVE_LABEL,
@@ -24,15 +24,15 @@ from node.state.resources.volumes import (
 from node.state.rules.affinity import is_global, pinned_host
 from node.state.units import launches_of
 
-MAX_CARGO = 32
-"""Volumes of one move."""
+MAX_GROUP_VOLUMES = 32
+"""Maximum number of volumes in one migration."""
 
 
-class Cargo(msgspec.Struct, frozen=True):
-    """What moves together."""
+class MigrationGroup(msgspec.Struct, frozen=True):
+    """Volumes and containers that must move to another host together."""
 
     volumes: tuple[str, ...]
-    """Sorted."""
+    """The names of the volumes, sorted."""
     service_ids: tuple[int, ...]
     rows: tuple[Container, ...]
     """The containers, oldest first."""
@@ -46,12 +46,12 @@ class Cargo(msgspec.Struct, frozen=True):
         return list(found.values())
 
 
-def cargoes_on(host: Host, rows: Iterable[Container], services: Mapping[int, Service]) -> list[Cargo]:
+def migration_groups_on(host: Host, rows: Iterable[Container], services: Mapping[int, Service]) -> list[MigrationGroup]:
     """Return all volumes that the state knows on a host, in groups; `rows` are its containers that are not gone."""
     rows = sorted(rows, key=lambda row: row.id)
     owners: dict[str, set[int]] = {}
     volumes: dict[int, set[str]] = {}
-    for name, owner in _ties(host, rows, services):
+    for name, owner in _volume_owners(host, rows, services):
         owners.setdefault(name, set())
         if owner:
             owners[name].add(owner)
@@ -64,7 +64,9 @@ def cargoes_on(host: Host, rows: Iterable[Container], services: Mapping[int, Ser
                 members.add(owner)
                 names += volumes[owner]
         service_ids = tuple(sorted(each for each in members if each > 0))
-        found.append(Cargo(tuple(sorted({*names})), service_ids, tuple(r for r in rows if _owner(r) in members)))
+        found.append(
+            MigrationGroup(tuple(sorted({*names})), service_ids, tuple(r for r in rows if _owner(r) in members))
+        )
     return sorted(found, key=lambda each: each.volumes)
 
 
@@ -72,7 +74,7 @@ def _owner(row: Container) -> int:
     return row.service_id or -row.id
 
 
-def _ties(host: Host, rows: Iterable[Container], services: Mapping[int, Service]) -> Iterator[tuple[str, int]]:
+def _volume_owners(host: Host, rows: Iterable[Container], services: Mapping[int, Service]) -> Iterator[tuple[str, int]]:
     """Yield each volume with a service that needs it, the negative id of a stand-alone container, or 0."""
     for row in rows:
         named = (name for name in row.launch.named_volumes if not is_on_network(row.launch, name))
@@ -83,15 +85,15 @@ def _ties(host: Host, rows: Iterable[Container], services: Mapping[int, Service]
     yield from ((each.name, each.service_id) for each in host.anonymous_volumes if each.service_id in live)
 
 
-def check_movable(cargo: Cargo, services: Mapping[int, Service], settings: Mapping[str, str]) -> None:
+def check_movable(group: MigrationGroup, services: Mapping[int, Service], settings: Mapping[str, str]) -> None:
     """Raise RefusedError, which says what to do, unless the containers can start again on another host."""
-    if len(cargo.volumes) > MAX_CARGO:
-        message = f"{len(cargo.volumes)} volumes would have to move together, and at most {MAX_CARGO} can"
+    if len(group.volumes) > MAX_GROUP_VOLUMES:
+        message = f"{len(group.volumes)} volumes would have to move together, and at most {MAX_GROUP_VOLUMES} can"
         raise RefusedError("MaxLimitExceeded", f"{message}: let fewer services share volumes")
-    for row in cargo.rows:
+    for row in group.rows:
         if why := _why_container_stays(row):
             raise RefusedError("Conflict", f"{row.title} cannot move: {why}")
-    for service in (services[each] for each in cargo.service_ids):
+    for service in (services[each] for each in group.service_ids):
         if why := next(_why_service_stays(service, shared_folders(settings)), None):
             raise RefusedError("Conflict", f"{service.name} cannot move: {why}")
 
@@ -103,7 +105,7 @@ def _why_container_stays(row: Container) -> str | None:
         )
     if row.host_volume:
         return f"its volume {row.host_volume} has a driver or options; copy that by hand"
-    if is_job(row) and not is_over(row) and row.desired == "running":
+    if is_job(row) and not is_finished_job(row) and row.desired == "running":
         return "it is a job that has not ended; wait for that"
     return None
 
@@ -128,36 +130,36 @@ def _why_service_stays(service: Service, shared: Collection[str]) -> Iterator[st
                 yield f"its volume {name} has a driver or options; copy that by hand"
 
 
-def check_target(source: Host, target: Host, cargo: Cargo, there: Iterable[Container]) -> None:
-    """Raise RefusedError unless a host, whose containers are `there`, can take these volumes."""
+def check_target(source: Host, target: Host, group: MigrationGroup, target_rows: Iterable[Container]) -> None:
+    """Raise RefusedError unless a host, whose containers are `target_rows`, can take these volumes."""
     if target.id == source.id or target.environment_id != source.environment_id:
         raise RefusedError("InvalidOption", f"they cannot move to {target.name}: name another host", "hostId")
     if target.state != "active" or not target.up:
         raise RefusedError("Conflict", f"{target.name} is inactive or down: see `node host ls`", "hostId")
-    used = {name for name, _ in target.volumes}.union(*(row.launch.named_volumes for row in there))
-    if name := min(used.intersection(cargo.volumes), default=None):
+    used = {name for name, _ in target.volumes}.union(*(row.launch.named_volumes for row in target_rows))
+    if name := min(used.intersection(group.volumes), default=None):
         message = f"{target.name} has a volume {name} of its own: remove that first, or name another host"
         raise RefusedError("Conflict", message, "hostId")
     lists = (source.outdated_volumes, target.volumes, target.anonymous_volumes)
-    if max(map(len, lists)) + len(cargo.volumes) > MAX_REMEMBERED:
+    if max(map(len, lists)) + len(group.volumes) > MAX_REMEMBERED:
         message = f"{source.name} or {target.name} has too many volumes that nothing uses: see `node volume prune`"
         raise RefusedError("MaxLimitExceeded", message)
 
 
-def replaced_units(cargo: Cargo) -> list[list[Container]]:
+def replaced_units(group: MigrationGroup) -> list[list[Container]]:
     """Return the units that are made again on the target; a job that has ended must not run again."""
-    return [unit for unit in cargo.units if not outlives_host(unit)]
+    return [unit for unit in group.units if not outlives_host(unit)]
 
 
-def after_move(source: Host, target: Host, cargo: Cargo, at: int) -> tuple[Host, Host]:
+def after_move(source: Host, target: Host, group: MigrationGroup, at: int) -> tuple[Host, Host]:
     """Return both hosts once the containers are gone, and the target is the home of the volumes."""
-    names = set(cargo.volumes)
+    names = set(group.volumes)
     named = {name: service_id for name, service_id in source.volumes if name in names}
     slots = tuple(each for each in source.anonymous_volumes if each.name in names)
     target = replace(target, anonymous_volumes=(*target.anonymous_volumes, *slots))
-    for row in cargo.rows:
+    for row in group.rows:
         named |= dict.fromkeys(local_volumes(row.launch), row.service_id or 0)
-        target = left_by(target, replace(row, removed=at), row.number or 0, (), lambda service_id: True)
+        target = record_left_volumes(target, replace(row, removed=at), row.number or 0, (), lambda service_id: True)
     return replace(
         source,
         volumes=tuple(each for each in source.volumes if each[0] not in names),

@@ -1,4 +1,4 @@
-"""The labels and names of the containers that are to run on each host: what the scheduler's rules ask for.
+"""An index of the labels and names of the containers on each host, for the scheduler's affinity rules.
 
 A rule costs as many look-ups as it has entries, however many containers and labels a host has.
 """
@@ -18,7 +18,7 @@ Part = tuple[int, str]
 
 
 def key_of(kind: str, text: str) -> int:
-    """Return what stands for a `container` or a `container_label` in lower case: a label may have 64 KB."""
+    """Return the index key for a lower-case `container` or `container_label` text: a hash, as labels reach 64 KB."""
     return hash((kind, text))
 
 

@@ -1,8 +1,7 @@
-"""Which public ports of a host are in use, by which container, and which is the lowest free one.
+"""Host port allocation: which published ports are in use, by which container, and which is the lowest free one.
 
-Lookups, additions and removals take about the same time however many ports there are.  The ports to choose from are
-also kept as the bits of a number: its lowest zero is the lowest free port.  All ports of a container are written at
-once.
+Lookups, additions and removals take about constant time. The dynamic port range is also kept as a bitmap in an int,
+whose lowest zero is the lowest free port. All ports of a container are written at once.
 """
 
 from collections import defaultdict
@@ -12,7 +11,7 @@ from typing import TypeAlias
 from node.model import PortBinding
 
 FIRST_CHOSEN_PORT = 49153
-"""Where the cluster chooses public ports itself: from here up to LAST_PORT, as in Rancher's servicesPortRange."""
+"""Start of the dynamic port range, which ends at LAST_PORT, as in Rancher's servicesPortRange."""
 LAST_PORT = 65535
 _ALL_CHOSEN = (1 << (LAST_PORT - FIRST_CHOSEN_PORT + 1)) - 1
 
@@ -38,12 +37,12 @@ def _bits_of(publics: Sequence[int]) -> int:
 
 
 def count_free(used: int) -> int:
-    """Return how many ports there are to choose from."""
+    """Return how many dynamic ports are free in the bitmap `used`."""
     return (~used & _ALL_CHOSEN).bit_count()
 
 
 def lowest_port(used: int) -> int | None:
-    """Return the lowest port to choose whose bit is not in `used`, None when all are."""
+    """Return the lowest dynamic port that is free in the bitmap `used`, or None."""
     free = ~used & _ALL_CHOSEN
     return FIRST_CHOSEN_PORT + (free & -free).bit_length() - 1 if free else None
 
@@ -74,8 +73,10 @@ class _Claims:
 
 
 MANY_PORTS, MAX_ENDED = 16, 640
-"""How many ports a container must have to be remembered when it ends, and how many containers are remembered: more than
-can end in one step."""
+"""Limits of the cache of removed containers: the minimum ports to be cached, and the maximum entries.
+
+The latter is more than can be removed in one step.
+"""
 
 
 class HostPorts:
@@ -89,7 +90,7 @@ class HostPorts:
         self._claims: dict[int, _Claims] = {}
         """Container → what `add_all` wrote, as long as it is unchanged."""
         self._ended: dict[int, _Claims] = {}
-        """The last large removals: the leader tries each change first, and adds the ports again afterwards."""
+        """Cache of recent large removals: the leader dry-runs each change, and adds the ports back afterwards."""
 
     def add(self, protocol: str, public: int, bind: str, holder: int) -> None:
         """Count a port as used."""
@@ -134,36 +135,36 @@ class HostPorts:
 
     def add_all(self, ports: tuple[PortBinding, ...], holder: int) -> None:
         """Add the ports of a container: it may have hundreds, and hundreds of containers may start or end at once."""
-        all_of = self._ended.pop(holder, None)
-        if all_of is None or all_of.ports != ports:
-            all_of = _Claims(ports, holder)
-        if len(set(all_of.keys)) < len(ports) or not self._holders.keys().isdisjoint(all_of.keys):
+        claims = self._ended.pop(holder, None)
+        if claims is None or claims.ports != ports:
+            claims = _Claims(ports, holder)
+        if len(set(claims.keys)) < len(ports) or not self._holders.keys().isdisjoint(claims.keys):
             for port in ports:
                 self.add(port.protocol, port.public, port.bind, holder)
             return
-        self._holders.update(zip(all_of.keys, all_of.claims, strict=True))
-        self._claims[holder] = all_of
-        self._flip(all_of)
+        self._holders.update(zip(claims.keys, claims.claims, strict=True))
+        self._claims[holder] = claims
+        self._flip(claims)
 
     def discard_all(self, ports: tuple[PortBinding, ...], holder: int) -> None:
         """Undo `add_all`."""
-        all_of = self._claims.pop(holder, None)
-        if all_of is None or all_of.ports != ports:
+        claims = self._claims.pop(holder, None)
+        if claims is None or claims.ports != ports:
             for port in ports:
                 self.discard(port.protocol, port.public, port.bind, holder)
             return
-        for key in all_of.keys:
+        for key in claims.keys:
             del self._holders[key]
-        self._flip(all_of)
+        self._flip(claims)
         if len(ports) >= MANY_PORTS:
             if len(self._ended) >= MAX_ENDED:
                 self._ended.clear()
-            self._ended[holder] = all_of
+            self._ended[holder] = claims
 
-    def _flip(self, all_of: _Claims) -> None:
+    def _flip(self, claims: _Claims) -> None:
         """Set the bits of ports that were free, or clear those of ports that are free now."""
         somewhere = dict[str, int]()
-        for (protocol, bind), bits in all_of.bits:
+        for (protocol, bind), bits in claims.bits:
             self._bits[protocol, bind] = self._bits.get((protocol, bind), 0) ^ bits
             somewhere[protocol] = somewhere.get(protocol, 0) ^ bits
         for protocol, bits in somewhere.items():

@@ -1,7 +1,7 @@
-"""Memory and processors that containers reserve: a host never gets containers that together reserve more than it has.
+"""Memory and CPU reservations: the containers of a host never reserve more than its capacity.
 
-Like ports, reservations are held until the container is gone, so that a stopped one can start again.  But of the
-containers in one slot of a service only one runs: what an upgrade has stopped shares with the one in its place.
+Like ports, reservations are held until the container is gone, so that a stopped one can start again. But only one
+container runs in each slot of a service: one that an upgrade has stopped shares its replacement's reservation.
 """
 
 from collections.abc import Iterable
@@ -10,8 +10,8 @@ from typing import NamedTuple
 from node.model import Container, Host, LaunchConfig
 
 
-class Amounts(NamedTuple):
-    """An amount of each thing that can be reserved."""
+class ResourceAmounts(NamedTuple):
+    """An amount of memory and CPU."""
 
     memory: int
     """Bytes."""
@@ -19,24 +19,24 @@ class Amounts(NamedTuple):
     """Thousandths of a processor."""
 
 
-NOTHING = Amounts(0, 0)
+NOTHING = ResourceAmounts(0, 0)
 
 
-def reserved_by(launches: Iterable[LaunchConfig]) -> Amounts:
+def reserved_by(launches: Iterable[LaunchConfig]) -> ResourceAmounts:
     """Return what these containers reserve together."""
     memory = milli_cpu = 0
     for launch in launches:
         memory += launch.memory_reservation or 0
         milli_cpu += launch.milli_cpu_reservation or 0
-    return Amounts(memory, milli_cpu)
+    return ResourceAmounts(memory, milli_cpu)
 
 
-def amounts_of(host: Host) -> Amounts:
-    """Return what a host has; nothing before it has told."""
-    return Amounts(host.facts.memory_bytes, host.facts.cpus * 1000)
+def capacity_of(host: Host) -> ResourceAmounts:
+    """Return a host's memory and CPU; zero until it has reported them."""
+    return ResourceAmounts(host.facts.memory_bytes, host.facts.cpus * 1000)
 
 
-def reserved_on(rows: Iterable[Container]) -> Amounts:
+def reserved_on(rows: Iterable[Container]) -> ResourceAmounts:
     """Return what the containers of one host reserve."""
     slots: dict[tuple[object, ...], list[Container]] = {}
     for row in rows:
@@ -49,4 +49,4 @@ def reserved_on(rows: Iterable[Container]) -> Amounts:
         stopped = [reserved_by((row.launch,)) for row in held if row.desired == "stopped"]
         memory += max(each.memory for each in (running, *stopped))
         milli_cpu += max(each.milli_cpu for each in (running, *stopped))
-    return Amounts(memory, milli_cpu)
+    return ResourceAmounts(memory, milli_cpu)

@@ -1,6 +1,6 @@
-"""Anonymous volumes with data belong to a slot of their service: each container there hands them on to the next.
+"""Passes anonymous volumes with data from one container to the next in the same slot (position) of a service.
 
-While a container has them they are in its row; between two containers, in the row of their host.
+While a container has them they are recorded in its row; between two containers, in the row of their host.
 """
 
 import posixpath
@@ -10,15 +10,15 @@ from itertools import islice
 from msgspec.structs import replace
 
 from node.model import Container, Host, LaunchConfig, SlotVolume
-from node.state.resources.volumes import MAX_NAME, anonymous_data, may_lose_data, remembered
+from node.state.resources.volumes import MAX_NAME, anonymous_data, may_lose_data, trim_volumes
 from node.state.rules.affinity import is_global
 
 MAX_ANONYMOUS = 16
-"""Of one container, that the state knows.  Its image says how many there are."""
+"""Maximum anonymous volumes recorded per container; its image decides how many it has."""
 MAX_PATH = 1024
 
 
-def bounded(volumes: dict[str, str]) -> dict[str, str]:
+def limit_anonymous_volumes(volumes: dict[str, str]) -> dict[str, str]:
     """Return as many of a container's anonymous volumes as the state takes."""
     if not volumes:
         return {}
@@ -26,7 +26,7 @@ def bounded(volumes: dict[str, str]) -> dict[str, str]:
     return dict(islice(fitting, MAX_ANONYMOUS))
 
 
-def takes_over(launch: LaunchConfig, path: str) -> bool:
+def inherits_volume(launch: LaunchConfig, path: str) -> bool:
     """Whether a new container gets the anonymous volume that its slot has at this path."""
     taken = (*(each.split(":")[1] for each in launch.data_volumes if ":" in each), *launch.tmpfs)
     return not may_lose_data(launch) and path not in map(posixpath.normpath, taken)
@@ -37,20 +37,22 @@ def slot_number(launch: LaunchConfig, number: int | None) -> int:
     return 0 if is_global(launch.labels) else number or 0
 
 
-def handed_on(host: Host, row: Container, number: int, predecessors: Iterable[Container]) -> tuple[Host, Container]:
-    """Return a new container with the volumes that its slot has on its host, and the host without them."""
+def inherit_slot_volumes(
+    host: Host, row: Container, number: int, predecessors: Iterable[Container]
+) -> tuple[Host, Container]:
+    """Move a slot's volumes to its new container; return the updated host and container."""
     slot = row.service_id, number, row.sidekick
     left = [each for each in host.anonymous_volumes if _slot_of(each) == slot]
     found = {each.path: each.name for each in left}
     for old in sorted(predecessors, key=lambda each: each.id):
         if (old.host_id, old.sidekick) == (host.id, row.sidekick):
             found |= anonymous_data(old)
-    taken = bounded({path: name for path, name in found.items() if takes_over(row.launch, path)})
+    taken = limit_anonymous_volumes({path: name for path, name in found.items() if inherits_volume(row.launch, path)})
     others = tuple(each for each in host.anonymous_volumes if each not in left or each.path not in taken)
     return replace(host, anonymous_volumes=others), replace(row, anonymous_volumes=taken)
 
 
-def left_by(
+def record_left_volumes(
     host: Host, row: Container, number: int, others: Iterable[Container], exists: Callable[[int], bool]
 ) -> Host:
     """Return a host that remembers the volumes of a container that is gone, except those that `others` have."""
@@ -68,7 +70,7 @@ def left_by(
         if name not in held
     )
     volumes = (*host.anonymous_volumes, *left)
-    return replace(host, anonymous_volumes=remembered(volumes, [each.service_id for each in volumes], exists))
+    return replace(host, anonymous_volumes=trim_volumes(volumes, [each.service_id for each in volumes], exists))
 
 
 def _slot_of(left: SlotVolume) -> tuple[int, int, str]:

@@ -1,7 +1,7 @@
-"""Which data exists on one host only, and what a host's row remembers of it when its containers are gone.
+"""Tracks host-local data: which volumes and folders exist on one host only, even after their containers are gone.
 
-Data is in named volumes, in folders of the host, and in anonymous volumes that were written to.  The cluster removes
-none of it by itself, and the leader's placement brings containers back to it.
+Data is in named volumes, in bind-mounted folders, and in anonymous volumes that were written to. The cluster removes
+none of it by itself, and the scheduler brings containers back to it.
 """
 
 import posixpath
@@ -22,12 +22,12 @@ START_FIRST_LABEL = "corral.start_first"
 SHARED_SETTING = "storage.shared.folders"
 """Folders that have the same files on every host, such as mounts of NFS; separated by commas."""
 NETWORK_FILE_SYSTEMS = frozenset({"nfs", "nfs4", "cifs", "smb3", "ceph", "glusterfs", "lustre"})
-MAX_OF_CONTAINER = 64
-"""Volumes of one container that the scheduler follows."""
+MAX_TRACKED_MOUNTS = 64
+"""Maximum volumes, and maximum folders, of one container that the scheduler tracks."""
 MAX_REMEMBERED = 512
-"""Of one host."""
+"""Maximum entries in each of a host's lists of left-behind volumes."""
 MAX_NAME = 255
-"""Docker cannot create a volume with a longer one."""
+"""The longest volume name that Docker accepts."""
 MAX_DEPTH = 12
 """A folder that is deeper in the tree is not connected with those below it."""
 _PLAIN = VolumeOptions()
@@ -58,7 +58,7 @@ class HostData(msgspec.Struct, frozen=True, kw_only=True):
     name: str
     """The name of a volume in Docker, or the path of a folder on the host."""
     path: str = ""
-    """Where containers have an anonymous volume: people know it by that."""
+    """The mount path of an anonymous volume, by which users know it."""
     service_ids: tuple[int, ...] = ()
     """Services that are not removed, and use it or have left it there."""
     container_ids: tuple[int, ...] = ()
@@ -116,7 +116,7 @@ def is_on_network(launch: LaunchConfig, name: str) -> bool:
 
 
 def may_lose_data(launch: LaunchConfig) -> bool:
-    """Whether a person has said that these containers can start without their data; keepers look after their own."""
+    """Whether a container may start without its data: by the user's label, or because a keeper manages it."""
     return launch.is_system or launch.labels.get(MOVE_LABEL) == "always"
 
 
@@ -151,20 +151,20 @@ def _sources_in(mounts: Iterable[str]) -> dict[str, bool]:
 
 
 def read_mounts(mounts: Iterable[str]) -> Iterator[tuple[str, bool]]:
-    """As `sources_of`, but one mount after the other: a container may have hundreds."""
+    """Yield (source, is writable) lazily for each mount, except system paths: a container may have hundreds."""
     return ((name, writes) for name, _, writes in mounts_with_targets(mounts))
 
 
 def mounts_with_targets(mounts: Iterable[str]) -> Iterator[tuple[str, str, bool]]:
-    """As `read_mounts`, with the path in the container in the middle."""
+    """Yield (source, path in the container, is writable) for each mount, except system paths."""
     for source, target, *options in (each.split(":") for each in mounts if ":" in each):
         name = _normal(source) if is_folder(source) else source
-        if not is_folder(name) or not is_of_system(name):
+        if not is_folder(name) or not is_system_path(name):
             yield name, _normal(target), "ro" not in "".join(options).split(",")
 
 
-def is_of_system(path: str) -> bool:
-    """Whether every host has a path for itself, so that it keeps no container there."""
+def is_system_path(path: str) -> bool:
+    """Whether a path is a system path that every host has, so that mounting it pins no container."""
     is_in_tree = f"{path}/".startswith(_IN_SYSTEM_TREES) and not path.startswith(_REMOVABLE_DISKS)
     return is_in_tree or path in _SYSTEM_FOLDERS or path.endswith((".sock", ".socket"))
 
@@ -175,7 +175,7 @@ def local_volumes(launch: LaunchConfig) -> list[str]:
         return []
     return [
         name
-        for name in launch.named_volumes[:MAX_OF_CONTAINER]
+        for name in launch.named_volumes[:MAX_TRACKED_MOUNTS]
         if (launch.volume_options.get(name, _PLAIN).driver or launch.volume_driver or "local") == "local"
         if not is_on_network(launch, name) and len(name) <= MAX_NAME
     ]
@@ -190,9 +190,9 @@ def local_folders(launch: LaunchConfig) -> Mapping[str, bool]:
 
 @lru_cache(maxsize=32)
 def _folders_in(mounts: tuple[str, ...]) -> Mapping[str, bool]:
-    """Kept, because all containers of a service have the same, and each change of one asks for them twice."""
+    """Cached, because all containers of a service have the same mounts, and each change of one needs them twice."""
     sources = _sources_in(each for each in mounts if each.startswith("/"))
-    return dict([each for each in sources.items() if len(each[0]) <= MAX_NAME][:MAX_OF_CONTAINER])
+    return dict([each for each in sources.items() if len(each[0]) <= MAX_NAME][:MAX_TRACKED_MOUNTS])
 
 
 def local_data(launch: LaunchConfig) -> list[str]:
@@ -221,12 +221,12 @@ def _parents(path: str) -> list[str]:
 
 
 def with_volumes_of(host: Host, row: Container, names: Collection[str], exists: Callable[[int], bool]) -> Host:
-    """Return a host that remembers these volumes and folders of a container; `exists` is as in `remembered`."""
+    """Return the host with these volumes and folders of a container recorded; `exists` is as in `trim_volumes`."""
     volumes = (*without_volumes(host, names).volumes, *((name, row.service_id or 0) for name in names))
-    return msgspec.structs.replace(host, volumes=remembered(volumes, [each for _, each in volumes], exists))
+    return msgspec.structs.replace(host, volumes=trim_volumes(volumes, [each for _, each in volumes], exists))
 
 
-def remembered(volumes: Sequence[T], service_ids: Sequence[int], exists: Callable[[int], bool]) -> tuple[T, ...]:
+def trim_volumes(volumes: Sequence[T], service_ids: Sequence[int], exists: Callable[[int], bool]) -> tuple[T, ...]:
     """Return as many volumes as a host's row holds, in their order.
 
     It forgets the oldest of those whose service no longer `exists`, then of the service that has the most: no service

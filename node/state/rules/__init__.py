@@ -1,1 +1,1 @@
-"""What users may ask for: rules for names, launch configs and their parts."""
+"""Validation of user input: names, launch configs and their parts."""

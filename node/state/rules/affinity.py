@@ -1,6 +1,6 @@
-"""What labels say about hosts: `io.rancher.scheduler.affinity:host_label`, as rancher-compose passes it on, and global.
+"""Parses Rancher's labels for host affinity (`io.rancher.scheduler.affinity:host_label`) and global services.
 
-Soft rules exclude no host.  Case does not count, as in Rancher.
+Soft rules exclude no host. Case is ignored, as in Rancher.
 """
 
 from collections.abc import Mapping
@@ -11,7 +11,7 @@ RULE_PREFIX = "io.rancher.scheduler.affinity:"
 HOST_LABEL = f"{RULE_PREFIX}host_label"
 """`zone=a,disk=ssd`: the host has all of these labels; with `_ne` behind it none of them."""
 ON_HOST = f"{NAME_LABEL}="
-"""With a name behind it: the entry of such a rule that means that host."""
+"""Prefix of a rule entry that selects a host by its name."""
 
 GLOBAL_LABEL = "io.rancher.scheduler.global"
 

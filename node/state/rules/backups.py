@@ -1,4 +1,4 @@
-"""The labels that ask for backups on a schedule."""
+"""Parses and validates the `corral.backup` labels, which schedule volume backups."""
 
 import re
 from collections.abc import Mapping
@@ -10,22 +10,23 @@ from node.model import BackupMode
 from node.model.timing import parse_interval_ms
 
 BACKUP_LABEL = "corral.backup"
-"""The time between two backups.  The other labels begin like it."""
+"""The label for the backup interval, and the prefix of the other backup labels."""
 KEEP_LABEL, MODE_LABEL, COMMAND_LABEL = (f"{BACKUP_LABEL}.{each}" for each in ("keep", "mode", "command"))
 DEFAULT_KEEP = "last=3,daily=7,weekly=4,monthly=6"
 MAX_COMMAND = 1024
-KEPT = ".before-"
-"""Follows the name of a volume, before eight characters, in the name of the data that a restore has replaced."""
+PRE_RESTORE_INFIX = ".before-"
+"""Data replaced by a restore is kept under the volume's name, this infix, and eight characters."""
 MAX_KEPT_NAME = 200
 _KEEP = re.compile(r"(?:(last|hourly|daily|weekly|monthly|yearly)=)?([1-9]\d{0,3})", re.ASCII)
 
 
 class BackupSchedule(msgspec.Struct, frozen=True):
-    """What the labels of a container ask for."""
+    """The backup settings in a container's labels."""
 
     every_ms: int
-    """0: only on request."""
+    """The interval between backups; 0 for backups on request only."""
     keep: dict[str, int]
+    """Retention policy: period (`last`, `daily`, ...) → number of snapshots."""
     mode: BackupMode
     command: str
 
@@ -36,7 +37,7 @@ def backup_labels(labels: Mapping[str, str]) -> dict[str, str]:
 
 
 def read_schedule(labels: Mapping[str, str]) -> BackupSchedule:
-    """Return what labels ask for; ValueError says what is wrong with them."""
+    """Parse the backup labels; raise ValueError if they are invalid."""
     if unknown := backup_labels(labels).keys() - {BACKUP_LABEL, KEEP_LABEL, MODE_LABEL, COMMAND_LABEL}:
         raise ValueError(f"{min(unknown)[:60]} is none of {KEEP_LABEL}, {MODE_LABEL} and {COMMAND_LABEL}")
     every_ms = parse_interval_ms(labels.get(BACKUP_LABEL, ""))
@@ -54,6 +55,6 @@ def read_schedule(labels: Mapping[str, str]) -> BackupSchedule:
     return BackupSchedule(every_ms, counts, cast(BackupMode, mode), command)
 
 
-def origin_of(name: str) -> str:
-    """Return what the name of a volume has in common with those of its data from before restores."""
-    return name.partition(KEPT)[0][:MAX_KEPT_NAME]
+def base_volume_name(name: str) -> str:
+    """Return the name that a volume shares with its pre-restore copies."""
+    return name.partition(PRE_RESTORE_INFIX)[0][:MAX_KEPT_NAME]

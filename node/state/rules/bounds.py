@@ -1,6 +1,6 @@
-"""How much one row may hold, whatever its type: planners, hosts and the API work on a whole row in one step.
+"""Size limits for a single row of any type, since planners, hosts and the API process a whole row in one step.
 
-A value is an entry of a list or map, at any depth.  New types and fields count without a line here.  Real services have
+A *value* is an entry of a list or map, at any depth. New types and fields are counted automatically. Real services have
 up to 120 values, 15 labels and 180 characters of scheduler rules.
 """
 
@@ -17,9 +17,9 @@ from node.state.rules.configs import MAX_LABEL
 MAX_VALUES = 4096
 MAX_LABELS = 512
 MAX_RULES = 4096
-"""Characters of the labels that are rules for the scheduler."""
+"""Maximum total characters of a row's scheduler affinity labels."""
 MAX_VOLUMES = 128
-"""Like labels, each is indexed for each container."""
+"""Maximum volumes of a row; like labels, each is indexed for each container."""
 
 WRITTEN_BY_CLUSTER: Mapping[type[Any], frozenset[str]] = {
     Container: frozenset({"anonymous_volumes", "health", "ports", "seen"}),

@@ -1,4 +1,4 @@
-"""Containers that would need the same port of the same host, so that one of them would wait for ever."""
+"""Detects host port conflicts that would leave a container waiting forever."""
 
 from collections.abc import Iterable, Sequence
 

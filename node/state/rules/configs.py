@@ -11,12 +11,12 @@ from typing import Any, get_type_hints
 import msgspec
 
 from node.model import LaunchConfig, RefusedError
-from node.model.images import find_fault
+from node.model.images import image_name_error
 from node.state.resources.ports import LAST_PORT
 from node.state.rules.health_checks import check_health_check
 from node.state.rules.options import RANGES
-from node.state.rules.privileges import AGENT_LABEL, AGENT_ROLE_LABEL, asks_for_key
-from node.state.rules.published import find_twice, parse_port
+from node.state.rules.privileges import AGENT_LABEL, AGENT_ROLE_LABEL, requests_api_key
+from node.state.rules.published import find_duplicate_port, parse_port
 
 MAX_SCALE = 1000
 MAX_LABEL = 63
@@ -28,10 +28,10 @@ MAX_PORTS = 256
 HOST_GATEWAY = "host-gateway"
 """In extraHosts: Docker puts an address of the container's host in its place."""
 RESERVED_CONTAINER_NAMES = frozenset({"rancher-metadata"})
-LABELS_LATER = {
+UNSUPPORTED_LABELS = {
     "io.rancher.container.requested_ip": "addresses are chosen by the cluster",
 }
-"""Labels that request something unsupported, by their beginning."""
+"""Prefix of an unsupported label → why it is refused."""
 
 _LABEL = re.compile(r"[a-zA-Z0-9](?:[a-zA-Z0-9-]*[a-zA-Z0-9])?\Z")
 _CONTAINER = re.compile(r"[a-zA-Z0-9](?:[a-zA-Z0-9_-]*[a-zA-Z0-9])?\Z")
@@ -55,20 +55,20 @@ _LOWEST = {"memory_swap": -1}
 
 
 def check_name(name: str, what: str) -> None:
-    """Stacks and services: letters, digits and hyphens, 1 to 63 characters."""
+    """Validate the name of a stack or service: 1 to 63 letters, digits and hyphens."""
     _check(name, what, _LABEL, "letters, digits and hyphens, a letter or digit at both ends", MAX_LABEL)
 
 
 def check_new_service_name(name: str) -> None:
-    """Refuse what Rancher refuses, and earlier releases took: services that have such a name keep it."""
+    """Refuse `--` in a new service's name, as Rancher does; services from earlier releases keep such names."""
     if "--" in name:
         raise RefusedError("InvalidCharacters", f"{name!a} has two hyphens in a row: use one", "name")
 
 
 def check_container_name(name: str) -> None:
-    """Stand-alone containers: as check_name with underscores.
+    """Validate a standalone container's name: like `check_name`, but underscores are allowed.
 
-    No dots: `web.shop` would answer for service web of stack shop.
+    Dots are not: `web.shop` would shadow the service web of the stack shop in DNS.
     """
     _check(name, "container", _CONTAINER, "letters, digits, - and _, a letter or digit at both ends", MAX_LABEL)
     if name.lower() in RESERVED_CONTAINER_NAMES:
@@ -80,7 +80,7 @@ def check_host_name(name: str) -> None:
 
 
 def check_free_name(name: str, what: str) -> None:
-    """Environments and keys: any printable text."""
+    """Validate a free-form name, as of an environment or key: any printable text."""
     if not name.strip():
         raise RefusedError("MissingRequired", f"the {what} needs a name", "name")
     if len(name) > MAX_FREE_NAME:
@@ -101,7 +101,7 @@ def _check(name: str, what: str, pattern: re.Pattern[str], allowed: str, longest
 
 
 def check_scale(scale: int) -> None:
-    """A service has 0 to MAX_SCALE containers."""
+    """Refuse a scale outside 0 to MAX_SCALE."""
     if scale < 0:
         raise RefusedError("MinLimitExceeded", f"scale is at least 0, got {scale}", "scale")
     if scale > MAX_SCALE:
@@ -162,11 +162,11 @@ def check_launch(launch: LaunchConfig) -> None:
 
 def check_labels(labels: Mapping[str, str]) -> None:
     """Refuse labels that request something unsupported: it would be missed later."""
-    if labels.get(AGENT_LABEL, "false").lower() != "false" and not asks_for_key(labels):
+    if labels.get(AGENT_LABEL, "false").lower() != "false" and not requests_api_key(labels):
         advice = f"for an API key set it to true, and {AGENT_ROLE_LABEL} to environment; there are no other roles"
         raise RefusedError("InvalidOption", f"label {AGENT_LABEL}: {advice}", "labels")
     for label, value in labels.items():
-        reason = next((why for start, why in LABELS_LATER.items() if label.startswith(start)), None)
+        reason = next((why for start, why in UNSUPPORTED_LABELS.items() if label.startswith(start)), None)
         if reason is not None and value.lower() != "false":
             raise RefusedError("InvalidOption", f"label {label}: {reason}", "labels")
 
@@ -185,7 +185,7 @@ def _check_image(image_uuid: str) -> None:
 
 def check_image_name(image: str, field: str) -> None:
     """Refuse the name of an image that no engine accepts, instead of trying to pull it for ever."""
-    fault = find_fault(image)
+    fault = image_name_error(image)
     if fault is not None:
         raise RefusedError("InvalidFormat", f"{image[:80]!a} is no image: {fault}", field)
 
@@ -200,7 +200,7 @@ def check_ports(ports: tuple[str, ...]) -> None:
         specs = [parse_port(text) for text in ports]
     except ValueError as error:
         raise RefusedError("InvalidFormat", str(error), "ports") from None
-    if (twice := find_twice(specs)) is not None:
+    if (twice := find_duplicate_port(specs)) is not None:
         raise RefusedError("NotUnique", f"port {twice.public}/{twice.protocol} is published twice", "ports")
 
 

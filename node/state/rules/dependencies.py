@@ -8,11 +8,11 @@ from node.state.rules.configs import check_name
 from node.state.txn import Txn
 
 MAX_DEPENDENCIES = 64
-"""That one service names."""
+"""Maximum direct dependencies of one service."""
 MAX_FOLLOWED = 2048
-"""Dependencies of a service and of all that it depends on: each replica follows them in one step."""
+"""Maximum transitive dependencies of one service: each replica follows them in one step."""
 MAX_NAMED = 8
-"""Services of a cycle in a message."""
+"""Maximum number of a cycle's services that a message names."""
 
 
 def check_dependencies(txn: Txn, row: Service) -> None:

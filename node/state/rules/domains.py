@@ -1,4 +1,4 @@
-"""What a domain may look like.  Its name and path end up in HAProxy's configuration and in certificates."""
+"""Validates the domains of services, whose names and paths end up in HAProxy's configuration and in certificates."""
 
 import re
 from collections.abc import Sequence
@@ -7,7 +7,7 @@ from node.model import Domain, LaunchConfig, RefusedError, ServiceConfig
 from node.state.resources.ports import LAST_PORT
 
 MAX_DOMAINS = 32
-"""Of one service."""
+"""Maximum number of domains per service."""
 MAX_NAME, MAX_PATH = 253, 255
 _NAME = re.compile(r"(?:(?!-)[a-z0-9-]{1,63}(?<!-)\.)+[a-z][a-z0-9-]{0,62}(?<!-)")
 _PATH = re.compile(r"(?:/[A-Za-z0-9._~-]+)+/?")
@@ -28,7 +28,7 @@ def find_domain_fault(domain: Domain) -> str | None:
 
 
 def route_of(domain: Domain) -> tuple[str, str]:
-    """Return what requests are told apart by; the balancer ignores the case of paths."""
+    """Return a domain's routing key: its name and its path in lower case, since the balancer ignores that case."""
     return domain.name, domain.path.lower()
 
 

@@ -1,7 +1,8 @@
-"""What Docker refuses on every host: such launch configs are refused when they are made, not tried again for ever.
+"""Validation of launch configs against the rules that every Docker engine enforces.
 
-Each check raises RefusedError, which says what to type instead.  What one host refuses and another takes (a device, an
-image, a volume plugin) is not known here.  Rules: the source of Docker 20.10, and tests on a real engine.
+An invalid config is rejected when it is submitted, instead of being retried for ever. Each check raises RefusedError,
+which says what to type instead. What depends on the host (a device, an image, a volume plugin) is not checked here. The
+rules come from the source of Docker 20.10 and from tests on a real engine.
 """
 
 import posixpath
@@ -14,9 +15,9 @@ from node.state.rules.options import check_options, wrong_format
 
 DNS_LABEL = "io.rancher.container.dns"
 MAX_HOSTNAME = 64
-"""Linux allows no more."""
-LEAST_MEMORY = 6 * 2**20
-LAST_USER = 2**31 - 1
+"""Longest host name that Linux allows, in bytes."""
+MIN_MEMORY_BYTES = 6 * 2**20
+MAX_UID = 2**31 - 1
 OPEN_SYSTEM_PATHS = "systempaths=unconfined"
 """A security option that engines do not know: their clients turn it into empty lists of hidden paths."""
 
@@ -26,7 +27,7 @@ _PROPAGATION = frozenset({"shared", "slave", "private", "rshared", "rslave", "rp
 _LABELS = frozenset({"z", "Z"})
 _CONSISTENCY = frozenset({"consistent", "cached", "delegated"})
 _KINDS_OF_OPTIONS = (_ACCESS, _PROPAGATION, _LABELS, _CONSISTENCY, frozenset({"nocopy"}))
-"""Of each kind, a volume has at most one."""
+"""Groups of mutually exclusive mount options."""
 _PROCESSORS = re.compile(r"[0-9]{1,5}(?:-[0-9]{1,5})?(?:,[0-9]{1,5}(?:-[0-9]{1,5})?)*\Z")
 _SECURITY = frozenset(
     {
@@ -51,19 +52,19 @@ _LOG_VALUES = {
 """Options of the drivers json-file and local."""
 
 
-def uses_names(launch: LaunchConfig) -> bool:
-    """Whether a container asks our DNS server: all on the overlay do, and others if their label says so."""
+def uses_cluster_dns(launch: LaunchConfig) -> bool:
+    """Whether a container uses Corral's DNS server: always on the overlay, otherwise only if DNS_LABEL says so."""
     return launch.network_mode == "managed" or (
         launch.network_mode in ("host", "bridge") and launch.labels.get(DNS_LABEL) == "true"
     )
 
 
 def check_for_engine(launch: LaunchConfig) -> None:
-    """Refuse what no engine takes."""
+    """Raise RefusedError if every Docker engine would reject the launch config."""
     _check_volumes(launch)
     _check_memory(launch)
     _check_names(launch)
-    if launch.cpu_set and not _are_processors(launch.cpu_set):
+    if launch.cpu_set and not _is_cpu_set(launch.cpu_set):
         raise wrong_format("cpuSet", "processors such as 0-2,4", launch.cpu_set)
     for option in launch.security_opt:
         _check_security(option)
@@ -71,13 +72,13 @@ def check_for_engine(launch: LaunchConfig) -> None:
     check_options(launch)
 
 
-def _are_processors(text: str) -> bool:
+def _is_cpu_set(text: str) -> bool:
     ranges = (each.split("-") for each in text.split(","))
     return _PROCESSORS.match(text) is not None and all(int(ends[0]) <= int(ends[-1]) for ends in ranges)
 
 
 def _check_volumes(launch: LaunchConfig) -> None:
-    taken = {"/etc/resolv.conf": "the cluster's own: use dns and dnsSearch"} if uses_names(launch) else {}
+    taken = {"/etc/resolv.conf": "the cluster's own: use dns and dnsSearch"} if uses_cluster_dns(launch) else {}
     for volume in launch.data_volumes:
         source, _, rest = volume.partition(":")
         inside, _, options = rest.partition(":")
@@ -113,14 +114,16 @@ def _check_mount_options(options: str, *, is_folder: bool) -> None:
 
 def _check_memory(launch: LaunchConfig) -> None:
     memory, with_swap, reserved = launch.memory or 0, launch.memory_swap or 0, launch.memory_reservation or 0
-    if 0 < reserved < LEAST_MEMORY:
-        message = f"expected at least {LEAST_MEMORY} bytes (6 MiB), got {reserved}: memoryReservation is given in bytes"
+    if 0 < reserved < MIN_MEMORY_BYTES:
+        message = (
+            f"expected at least {MIN_MEMORY_BYTES} bytes (6 MiB), got {reserved}: memoryReservation is given in bytes"
+        )
         raise RefusedError("MinLimitExceeded", message, "memoryReservation")
     if 0 < memory < reserved:
         message = f"the container may use {memory} bytes of memory: it cannot reserve {reserved}"
         raise RefusedError("MaxLimitExceeded", message, "memoryReservation")
-    if 0 < memory < LEAST_MEMORY:
-        message = f"a container needs at least {LEAST_MEMORY} bytes (6 MiB), got {memory}: memory is given in bytes"
+    if 0 < memory < MIN_MEMORY_BYTES:
+        message = f"a container needs at least {MIN_MEMORY_BYTES} bytes (6 MiB), got {memory}: memory is given in bytes"
         raise RefusedError("MinLimitExceeded", message, "memory")
     if with_swap > 0 and not memory:
         raise RefusedError("MissingRequired", "memorySwap needs memory, too: it is the sum of both", "memory")
@@ -142,8 +145,8 @@ def _check_names(launch: LaunchConfig) -> None:
     if "" in launch.environment or any("=" in name for name in launch.environment):
         raise RefusedError("InvalidFormat", "names of variables have a character, and no =", "environment")
     for part in (launch.user or "").split(":"):
-        if part.isascii() and part.isdigit() and (len(part) > 10 or int(part) > LAST_USER):
-            raise wrong_format("user", f"a name or a number up to {LAST_USER}", part)
+        if part.isascii() and part.isdigit() and (len(part) > 10 or int(part) > MAX_UID):
+            raise wrong_format("user", f"a name or a number up to {MAX_UID}", part)
 
 
 def _is_ip(text: str) -> bool:

@@ -1,4 +1,4 @@
-"""What a health check may be, and what an HTTP check sends and accepts."""
+"""Validation of health checks, and the request and accepted responses of an HTTP check."""
 
 import re
 from collections.abc import Mapping
@@ -22,7 +22,7 @@ _LIMITS: Mapping[str, tuple[str, int, int]] = {
     "initializing_timeout": ("initializingTimeout", 1, _DAY),
     "reinitializing_timeout": ("reinitializingTimeout", 1, _DAY),
 }
-"""Field → its name in the API, the least and the most that it may be; times in milliseconds."""
+"""Maps each field to its API name, minimum and maximum. Times are in milliseconds."""
 
 
 def check_health_check(launch: LaunchConfig) -> None:
@@ -43,8 +43,8 @@ def check_health_check(launch: LaunchConfig) -> None:
         raise RefusedError("InvalidOption", message, "healthCheck")
 
 
-def _spelled_out(line: str) -> str:
-    """Return a request line with its method, and with its line breaks in letters."""
+def _normalize_request_line(line: str) -> str:
+    """Add the default method to a request line, and replace its line breaks with backslash escapes."""
     line = line.replace("\r\n", "\n").replace("\n", "\\r\\n")
     return f"GET {line}" if line.lstrip('" ').startswith("/") else line
 
@@ -67,25 +67,25 @@ class HealthRequest(msgspec.Struct, frozen=True):
 def read_request_line(text: str) -> HealthRequest | None:
     """Read a request line as HAProxy did: `/ping`, `GET /ping`, `GET "/ping" "HTTP/1.0"`, or with headers behind
     `HTTP/1.1`, each after a line break or `\\r\\n` in letters, with `\\ ` for a space.  Return None if it is none."""
-    text = _spelled_out(text)
+    text = _normalize_request_line(text)
     request, *headers = text.replace("\\ ", "\0").split("\\r\\n")
     words = [word.strip('"') for word in request.split()]
     if not 2 <= len(words) <= 3 or not _METHOD.match(words[0]) or not words[1].startswith(("/", "*")):
         return None
     version = words[2] if len(words) == 3 else "HTTP/1.0"
-    told = tuple(each.strip('" ').replace("\0", " ") for each in headers)
-    if not _PRINTABLE.match(text) or any(":" not in each for each in told if each):
+    header_lines = tuple(each.strip('" ').replace("\0", " ") for each in headers)
+    if not _PRINTABLE.match(text) or any(":" not in each for each in header_lines if each):
         return None
     if version not in ("HTTP/1.0", "HTTP/1.1"):
         return None
     plain = words[1].replace("\0", "%20")
     return HealthRequest(
-        words[0].upper(), plain, "HTTP/1.1" if version == "HTTP/1.1" else "HTTP/1.0", tuple(filter(None, told))
+        words[0].upper(), plain, "HTTP/1.1" if version == "HTTP/1.1" else "HTTP/1.0", tuple(filter(None, header_lines))
     )
 
 
-def judge_status(line: bytes) -> str | None:
-    """Return what is wrong with the first line of an answer, None if it is 2xx or 3xx."""
+def status_line_error(line: bytes) -> str | None:
+    """Return the error message for an HTTP status line, or None if the status is 2xx or 3xx."""
     words = line.split()
     if len(words) < 2 or not words[0].startswith(b"HTTP/") or not words[1].isdigit():
         return "no HTTP answer"

@@ -1,25 +1,27 @@
-"""A service does not lose sight of its data by accident: not in an upgrade, and not when its stack is renamed.
+"""Checks that keep a service from being detached from its volumes by an upgrade or by a rename of its stack.
 
-Docker makes an empty volume or folder for each name that it does not know, so a changed name is no error there.
+Docker does not catch this mistake: it creates an empty volume or folder for any name that it does not know.
 """
 
 from collections.abc import Collection, Iterable, Sequence
 
 from node.model import LaunchConfig, RefusedError, Service, ServiceConfig, Sidekick, Stack
-from node.state.resources.slot_volumes import takes_over
+from node.state.resources.slot_volumes import inherits_volume
 from node.state.resources.volumes import MAX_NAME, START_FIRST_LABEL, may_lose_data, mounts_with_targets, sources_of
 from node.state.units import launches_of
 
 MAX_NAMED = 5
+"""Maximum number of volumes that a message lists."""
 
 
 def abandoned_data(
     old: ServiceConfig, launch: LaunchConfig, sidekicks: Sequence[Sidekick], anonymous: Collection[str]
 ) -> str:
-    """Return the data that a service writes to and would lack after an upgrade, in one line; empty if there is none.
+    """List, in one line, the writable volumes that a service would lose in an upgrade; empty if there are none.
 
-    Data at another path is lacking too, since the program looks at the old one: it is named as `source:path`.
-    `anonymous` are the paths of its anonymous volumes with data.  With `corral.move=always` there is none to keep.
+    A volume that moves to another path counts too, since the program still reads the old path; it is listed as
+    `source:path`. `anonymous` holds the paths of the service's anonymous volumes with data. Containers with
+    `corral.move=always` are exempt.
     """
     new = {each.name.lower(): each.launch for each in sidekicks}
     pairs = [(old.launch, launch), *((each.launch, new.get(each.name.lower(), each.launch)) for each in old.sidekicks)]
@@ -34,7 +36,9 @@ def abandoned_data(
                 if writes and (name, path) not in mounted
             )
             found += (
-                f"VOLUME {each}" for each in anonymous if takes_over(before, each) and not takes_over(after, each)
+                f"VOLUME {each}"
+                for each in anonymous
+                if inherits_volume(before, each) and not inherits_volume(after, each)
             )
     names = [name[:MAX_NAME] for name in dict.fromkeys(found)]
     return ", ".join(names[:MAX_NAMED]) + (f" and {len(names) - MAX_NAMED} more" if len(names) > MAX_NAMED else "")

@@ -1,4 +1,4 @@
-"""Which version an environment's Kubernetes may get: no earlier one, and at most the next minor (its skew policy)."""
+"""Validation of an environment's Kubernetes version by the skew policy: no downgrade, and no skipped minor."""
 
 import re
 
@@ -12,7 +12,7 @@ _IDLE = ("founding", "gone")
 
 
 def with_release(state: State, row: Environment, version: str | None, prefix: str | None) -> Environment:
-    """Return the environment with what is given of both, or raise RefusedError."""
+    """Return the environment with the Kubernetes version and image prefix set, where given, or raise RefusedError."""
     if prefix and not _PREFIX.fullmatch(prefix):
         message = "expected a registry and perhaps a path, such as registry.example:5000/k8s"
         raise RefusedError("InvalidFormat", message, "kubernetesImagePrefix")
@@ -23,12 +23,12 @@ def with_release(state: State, row: Environment, version: str | None, prefix: st
 
 
 def _check_version(state: State, row: Environment, version: str) -> None:
-    """What hosts run counts, so a version that none could pull can be taken back."""
+    """Check against the versions that control hosts run, so that a version that none could pull can be reverted."""
     if not _VERSION.fullmatch(version):
         raise RefusedError("InvalidFormat", "expected a version such as 1.34.3", "kubernetesVersion")
-    plane, wanted = control_plane_of(state, row.id), _numbers(version)
+    plane, wanted = control_plane_of(state, row.id), _minor_and_patch(version)
     for running in (each.release.version for each in (plane.hosts if plane else ()) if each.step not in _IDLE):
-        minor, patch = _numbers(running)
+        minor, patch = _minor_and_patch(running)
         if wanted < (minor, patch):
             message = f"a control host runs {running}, and Kubernetes cannot go back: choose that or a later one"
             raise RefusedError("InvalidOption", message, "kubernetesVersion")
@@ -37,6 +37,6 @@ def _check_version(state: State, row: Environment, version: str) -> None:
             raise RefusedError("InvalidOption", message, "kubernetesVersion")
 
 
-def _numbers(version: str) -> tuple[int, int]:
+def _minor_and_patch(version: str) -> tuple[int, int]:
     _, minor, patch = version.split(".")
     return int(minor), int(patch)

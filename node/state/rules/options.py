@@ -1,6 +1,6 @@
-"""Rules for the options of Docker in launch configs that are a range or a format.
+"""Range and format validation for the Docker options of a launch config.
 
-As in node.state.rules.engine, only what fails on every host is refused.  The defaults pass.
+As in node.state.rules.engine, only what fails on every host is refused. The defaults pass.
 """
 
 import posixpath
@@ -12,10 +12,10 @@ import msgspec
 from node.model import LaunchConfig, RefusedError
 
 MAX_ENTRIES = 64
-"""Of each list and map."""
+"""Maximum number of entries in an option that is a list or a map."""
 MAX_ALIAS = 128
 DAY = 24 * 60 * 60
-"""Seconds."""
+"""One day in seconds."""
 _LARGEST = 2**63 - 1
 
 _API_NAMES = {field.name: field.encode_name for field in msgspec.structs.fields(LaunchConfig)}
@@ -32,9 +32,9 @@ RANGES: Mapping[str, tuple[int, int]] = {
     "shm_size": (0, _LARGEST),
     "stop_timeout": (0, DAY),
 }
-"""0 is always taken."""
+"""Minimum and maximum of each numeric option; 0 is always accepted."""
 _UNLIMITED = ("cpu_quota", "memory_swappiness", "pids_limit")
-"""These take -1, too."""
+"""Options that also accept -1."""
 
 _SIGNALS = (
     "ABRT|ALRM|BUS|CHLD|CLD|CONT|FPE|HUP|ILL|INT|IO|IOT|KILL|PIPE|POLL|PROF|PWR|QUIT|SEGV|STKFLT|STOP|SYS|TERM|TRAP|"
@@ -63,7 +63,7 @@ _FORMATS = {
         ("volume_options", r"[a-zA-Z0-9][A-Za-z0-9_.-]{1,254}", "the name of a volume"),
     )
 }
-"""For texts, the entries of lists and the keys of maps."""
+"""Each option's pattern and its description for errors. Applies to strings, list entries and map keys."""
 _ULIMITS = (
     *("core", "cpu", "data", "fsize", "locks", "memlock", "msgqueue", "nice", "nofile", "nproc", "rss", "rtprio"),
     *("rttime", "sigpending", "stack"),
@@ -99,7 +99,7 @@ def is_alias(text: str) -> bool:
 
 
 def wrong_format(field: str, expected: str, got: str) -> RefusedError:
-    """Return the refusal of a text in a field."""
+    """Build the InvalidFormat error for a field's value."""
     return RefusedError("InvalidFormat", f"expected {expected} in {field}, got {got[:80]!a}", field)
 
 
@@ -136,7 +136,7 @@ def _check_device_requests(launch: LaunchConfig) -> None:
 
 
 def _check_health_cmd(test: tuple[str, ...]) -> None:
-    """The message leaves out the command, which may hold a password."""
+    """Validate `healthCmd`. The error omits the command, which may contain a password."""
     if test and test[0] != "NONE" and (test[0] not in ("CMD", "CMD-SHELL") or len(test) < 2):
         message = "healthCmd is CMD and a program with its arguments, CMD-SHELL and a line, or NONE"
         raise RefusedError("InvalidFormat", message, "healthCmd")

@@ -1,7 +1,7 @@
-"""Finds the fields of a container that give privileges on its host; node.state.protection says what follows.
+"""Detection of launch config fields that give a container privileges on its host.
 
-All host paths count: a container that can write below one can create a link to `/` there, and the next container would
-mount that.  Pure.
+node.state.protection decides what follows from them. Every bind mount counts: a container that can write below a host
+path can create a symlink to `/` there, and the next container would mount that. Pure.
 """
 
 import re
@@ -9,21 +9,21 @@ from collections.abc import Iterator, Mapping
 
 from node.model import LaunchConfig
 
-ORDINARY = frozenset({
+DEFAULT_CAPABILITIES = frozenset({
     "AUDIT_WRITE", "CHOWN", "DAC_OVERRIDE", "FOWNER", "FSETID", "KILL", "MKNOD", "NET_BIND_SERVICE", "NET_RAW",
     "SETFCAP", "SETGID", "SETPCAP", "SETUID", "SYS_CHROOT",
 })  # fmt: skip
 """Capabilities that Docker gives to all containers."""
-LOG_DRIVERS = ("", "json-file", "local", "none")
+SAFE_LOG_DRIVERS = ("", "json-file", "local", "none")
 """Drivers that write to Docker's own folder or nowhere.  Others connect to sockets and services as the host."""
 VOLUME_DRIVERS = ("", "local")
-"""Other drivers are programs on the host, which may mount whatever a volume's name says."""
+"""Unprivileged volume drivers. Others are programs on the host, which may mount whatever a volume's name says."""
 RUNTIMES = ("", "runc")
-"""Other runtimes are programs on the host, which may give its devices to a container."""
+"""Unprivileged runtimes. Others are programs on the host, which may give its devices to a container."""
 REALTIME_LIMITS = ("nice", "rtprio")
 """Limits that let processes run ahead of the host's own, as SYS_NICE does."""
 ANONYMOUS_VOLUME = re.compile(r"[0-9a-f]{64}")
-"""What Docker calls a volume without a name.  It may be that of any container, and the state knows only some."""
+"""Matches Docker's names of anonymous volumes. These may belong to any container, and the state knows only some."""
 _HARDENING = re.compile("no-new-privileges(?:[:=]true)?")
 """The security option that only takes rights away."""
 _PLAIN_TMPFS = re.compile(
@@ -36,7 +36,7 @@ AGENT_LABEL = "io.rancher.container.create_agent"
 AGENT_ROLE_LABEL = "io.rancher.container.agent.role"
 
 
-def asks_for_key(labels: Mapping[str, str]) -> bool:
+def requests_api_key(labels: Mapping[str, str]) -> bool:
     """Whether a container is to get an API key of its environment, with which it can start privileged ones."""
     return labels.get(AGENT_LABEL, "").lower() == "true" and labels.get(AGENT_ROLE_LABEL) == "environment"
 
@@ -45,19 +45,19 @@ def host_privileges(launch: LaunchConfig) -> Iterator[tuple[str, str]]:
     """Yield the fields that give privileges on the host, with their values."""
     if launch.privileged:
         yield "privileged", "true"
-    if asks_for_key(launch.labels):
+    if requests_api_key(launch.labels):
         yield "labels", AGENT_LABEL
     if launch.network_mode == "host":
         yield "networkMode", "host"
     if launch.pid_mode == "host":
         yield "pidMode", "host"
-    if (launch.log_driver or "") not in LOG_DRIVERS:
+    if (launch.log_driver or "") not in SAFE_LOG_DRIVERS:
         yield "logConfig", f"driver {launch.log_driver}"
     elif launch.log_options and not launch.log_driver:
         yield "logConfig", "without a driver, whose options go to that of the host,"
     if (launch.volume_driver or "") not in VOLUME_DRIVERS:
         yield "volumeDriver", str(launch.volume_driver)
-    yield from (("capAdd", name) for name in launch.cap_add if name not in ORDINARY)
+    yield from (("capAdd", name) for name in launch.cap_add if name not in DEFAULT_CAPABILITIES)
     yield from (("devices", text) for text in launch.devices)
     yield from (("deviceRequests", each.driver or "gpu") for each in launch.device_requests)
     yield from (("secrets", f"seed of {each.target}") for each in launch.secrets if each.kind == "seed")

@@ -20,7 +20,7 @@ _PORT = re.compile(
 
 DNS_PORT = 53
 _ANY_IPV4 = frozenset({"", "0.0.0.0"})
-HOW_TO_SERVE_NAMES = f"publish it on one address of the host, ADDRESS:{DNS_PORT}:{DNS_PORT}/udp"
+DNS_PORT_HINT = f"publish it on one address of the host, ADDRESS:{DNS_PORT}:{DNS_PORT}/udp"
 
 
 class PortSpec(msgspec.Struct, frozen=True):
@@ -75,12 +75,12 @@ def _bind(bind: str, text: str) -> str:
 
 
 def _ipv6_text(address: IPv6Address) -> str:
-    """Versions of Python write a mapped IPv4 address differently, and all replicas must store the same."""
+    """Format an address identically on all replicas; Python versions differ on IPv4-mapped addresses."""
     return str(address.ipv4_mapped or address)
 
 
-def find_twice(ports: Iterable[PortSpec | PortBinding]) -> PortSpec | PortBinding | None:
-    """Return the first port of a container that meets an earlier one; it may have a port once for each IP version."""
+def find_duplicate_port(ports: Iterable[PortSpec | PortBinding]) -> PortSpec | PortBinding | None:
+    """Return the first port that conflicts with an earlier one. A port may be published once per IP version."""
     ipv4, ipv6 = HostPorts(), HostPorts()
     for port in ports:
         if port.public is None:
@@ -101,7 +101,7 @@ def wanted_ports(launch: LaunchConfig) -> tuple[PortSpec, ...]:
 
 
 def _as_listener(spec: PortSpec) -> PortSpec:
-    """A load balancer listens on the public port itself; the other one is that of its targets."""
+    """Return a load balancer's port: it listens on the public port itself, and the private one is its targets'."""
     port = spec.public or spec.private
     return msgspec.structs.replace(spec, private=port, public=port)
 
@@ -122,13 +122,14 @@ def check_dns_port(launch: LaunchConfig) -> None:
     for spec in wanted_ports(launch):
         if spec.public == DNS_PORT and spec.bind in taken:
             message = f"port {port_text(spec)} of every host is in use as the DNS server of Corral"
-            raise RefusedError("InvalidOption", f"{message}: {HOW_TO_SERVE_NAMES}", "ports")
+            raise RefusedError("InvalidOption", f"{message}: {DNS_PORT_HINT}", "ports")
 
 
-def bound_on(host: Host, port: PortBinding) -> PortBinding:
-    """Return a port as Docker opens it: 53 only on the host's own address, since the DNS server has it on another.
+def effective_binding(host: Host, port: PortBinding) -> PortBinding:
+    """Return the binding that Docker should open for a port on `host`.
 
-    A host behind NAT lacks the address that the cluster knows it by; then its first own one counts.
+    Only a wildcard binding of port 53 changes: it gets the host's address, since Corral's DNS server has that port on
+    another. A host behind NAT lacks the address that the cluster knows it by, so its first local address is used.
     """
     if port.public != DNS_PORT or port.bind not in _ANY_IPV4:
         return port
@@ -139,7 +140,7 @@ def bound_on(host: Host, port: PortBinding) -> PortBinding:
 
 
 def has_address(host: Host, bind: str) -> bool:
-    """Whether a port can be bound to this address on `host`; if its addresses are unknown, it may be."""
+    """Whether a port can be bound to this address on `host`. True if the host's addresses are unknown."""
     return (
         bind in ANY_ADDRESS
         or bind.startswith("127.")
@@ -154,7 +155,7 @@ def own_port_name(host: Host, port: PortBinding) -> str | None:
     return own_ports(host).get((port.protocol, port.public))
 
 
-def fits(binding: PortBinding, spec: PortSpec) -> bool:
+def satisfies_spec(binding: PortBinding, spec: PortSpec) -> bool:
     """Whether `binding` fulfils `spec`."""
     return (binding.private, binding.protocol, binding.bind) == (spec.private, spec.protocol, spec.bind) and (
         spec.public is None or spec.public == binding.public
@@ -163,13 +164,13 @@ def fits(binding: PortBinding, spec: PortSpec) -> bool:
 
 def mapping_text(port: PortBinding) -> str:
     """A port as the API writes it: `10086:80/tcp`, with the bound address in front if there is one."""
-    return f"{_bound(port.bind)}{port.public}:{port.private}/{port.protocol}"
+    return f"{_bind_prefix(port.bind)}{port.public}:{port.private}/{port.protocol}"
 
 
 def port_text(port: PortBinding | PortSpec) -> str:
-    """`10086/tcp`, with the bound address in front if there is one."""
-    return f"{_bound(port.bind)}{port.public}/{port.protocol}"
+    """Format the public side of a port: `10086/tcp`, with the bound address in front if there is one."""
+    return f"{_bind_prefix(port.bind)}{port.public}/{port.protocol}"
 
 
-def _bound(bind: str) -> str:
+def _bind_prefix(bind: str) -> str:
     return f"[{bind}]:" if ":" in bind else f"{bind}:" if bind else ""

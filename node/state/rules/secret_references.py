@@ -1,7 +1,7 @@
-"""References to secrets in the texts of a launch config: `${secret:NAME}` (docs/compose.md).
+"""Parsing, validation and expansion of `${secret:NAME}` references in a launch config (docs/compose.md).
 
-Only the names in `secret_references` count, so every other text means what it says.  Only the host of a container
-puts the values in.  Pure.
+Only names listed in `secret_references` are references; any other text is literal. Values are substituted only on the
+container's host. Pure.
 """
 
 import re
@@ -14,21 +14,22 @@ from node.model import LaunchConfig, RefusedError
 
 REFERENCE = re.compile(r"\$\{secret:([A-Za-z0-9_.-]{1,128})\}")
 MAX_REFERENCES = 100
-"""Secrets that one launch config refers to."""
-MAX_ADDED = 1 << 20
-"""Characters that the values add to the texts and files of one container."""
+"""Maximum number of secrets that one launch config refers to."""
+MAX_EXPANDED_CHARS = 1 << 20
+"""Maximum total length of the values substituted into the strings and files of one container."""
 PLACES = "environment, command, entrypoint, a healthcheck's test, labels, metadata and the content of configs"
+"""Where references are supported, for error messages."""
 
 _TEXTS = ("environment", "command", "entry_point", "health_cmd")
 _OWN_LABELS = ("io.rancher.", "io.corral.", "corral.")
-"""The cluster reads these itself."""
+"""Prefixes of the labels that the cluster itself reads; references are not expanded in them."""
 
 
 def reference_to(name: str) -> str:
     return f"${{secret:{name}}}"
 
 
-def referred_by(text: str) -> str | None:
+def parse_reference(text: str) -> str | None:
     """Return the secret's name if a text is one reference and nothing else."""
     match = REFERENCE.fullmatch(text)
     return match[1] if match else None
@@ -46,7 +47,7 @@ def references_in(value: Any) -> Iterator[str]:
 
 
 def map_texts(value: Any, change: Callable[[str], str]) -> Any:
-    """Return a value with each text changed, but for the keys of maps."""
+    """Apply `change` to every string in a nested value, except to map keys."""
     if isinstance(value, dict):
         return {key: map_texts(each, change) for key, each in value.items()}
     if isinstance(value, list | tuple):
@@ -55,14 +56,14 @@ def map_texts(value: Any, change: Callable[[str], str]) -> Any:
 
 
 def map_launch(launch: LaunchConfig, change: Callable[[str], str]) -> LaunchConfig:
-    """Return a launch config with each text changed in which a reference works."""
+    """Apply `change` to every string of a launch config that supports references."""
     labels = {name: text if name.startswith(_OWN_LABELS) else change(text) for name, text in launch.labels.items()}
     texts = {name: map_texts(getattr(launch, name), change) for name in _TEXTS}
     return msgspec.structs.replace(launch, labels=labels, **texts)
 
 
 def check_references(launch: LaunchConfig) -> None:
-    """Refuse a reference that nothing would expand."""
+    """Raise RefusedError if there are too many references, or one is in a field that does not support them."""
     if len(launch.secret_references) > MAX_REFERENCES:
         message = f"a container refers to at most {MAX_REFERENCES} secrets"
         raise RefusedError("MaxLimitExceeded", message, "secretReferences")
@@ -85,15 +86,20 @@ class Expander:
 
     def __init__(self, values: Mapping[str, str]) -> None:
         self._values = values
-        self._room = MAX_ADDED
+        self._chars_left = MAX_EXPANDED_CHARS
 
     def expand(self, text: str) -> str:
-        """Raises ValueError, whose text has no value."""
+        """Replace the references in `text` with their values.
+
+        Raises ValueError beyond MAX_EXPANDED_CHARS; the message contains no secret.
+        """
         return REFERENCE.sub(self._value, text)
 
     def _value(self, match: re.Match[str]) -> str:
         value = self._values.get(match[1], match[0])
-        self._room -= len(value) if match[1] in self._values else 0
-        if self._room < 0:
-            raise ValueError(f"its references to secrets stand for more than {MAX_ADDED >> 20} MiB: mount large ones")
+        self._chars_left -= len(value) if match[1] in self._values else 0
+        if self._chars_left < 0:
+            raise ValueError(
+                f"its references to secrets stand for more than {MAX_EXPANDED_CHARS >> 20} MiB: mount large ones"
+            )
         return value

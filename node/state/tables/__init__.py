@@ -1,1 +1,1 @@
-"""One module for each kind of row: what commands do to it, and what others may want to know of it."""
+"""Command handlers and queries of the replicated state, with one module per table."""

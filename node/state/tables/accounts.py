@@ -1,4 +1,4 @@
-"""What commands mean for accounts, their passwords and sessions, for access control as a whole, and for settings."""
+"""Command handlers for accounts, passwords, sessions, access control and settings."""
 
 import uuid
 from collections.abc import Mapping
@@ -39,17 +39,20 @@ from node.state.tables.members import (
     account_member,
     add_member,
     find_account,
-    is_fixed,
+    is_fixed_account,
     live_account,
     remove_member_everywhere,
 )
 from node.state.tables.second_factors import drop_factor
 from node.state.txn import Txn
 
-MAX_ENDED_OF_ACCOUNT = 64
-"""How many ended sessions the state remembers per account.  To add one more, it forgets those that have expired; if
-none have, it ends all sessions of the account, which needs no memory."""
-OVER_MS = 24 * 3600 * 1000
+MAX_REVOKED_SESSIONS = 64
+"""Maximum number of revoked sessions stored per account.
+
+At the limit, expired ones are dropped. If none has expired, all sessions of the account are revoked, which needs no
+storage.
+"""
+EXPIRY_MARGIN_MS = 24 * 3600 * 1000
 """How long after its expiry a session is expired by every clock that is roughly right."""
 MAX_SETTINGS = 1000
 MAX_SETTING = 64 * 1024
@@ -58,10 +61,10 @@ MAX_PREFERENCES = 64 * 1024
 """Characters of all preferences of one account, names included."""
 MAX_LOGIN = 255
 
-PROVIDER = "api.auth.provider.configured"
-SECURITY = "api.security.enabled"
-ACCESS_MODE = "api.auth.local.access.mode"
-GUARDED = (PROVIDER, SECURITY)
+PROVIDER_SETTING = "api.auth.provider.configured"
+SECURITY_SETTING = "api.security.enabled"
+ACCESS_MODE_SETTING = "api.auth.local.access.mode"
+READ_ONLY_SETTINGS = (PROVIDER_SETTING, SECURITY_SETTING)
 """Settings that access control writes; clients cannot set them."""
 LOCAL_AUTH = "localauthconfig"
 
@@ -90,7 +93,7 @@ def update_account(txn: Txn, command: UpdateAccount) -> Done:
     if command.name:
         check_free_name(command.name, "account")
     if command.kind is not None and command.kind != row.kind:
-        _check_may_lose(txn, row, "becomes a user")
+        _check_not_essential(txn, row, "becomes a user")
     txn.put(
         msgspec.structs.replace(
             row,
@@ -102,11 +105,11 @@ def update_account(txn: Txn, command: UpdateAccount) -> Done:
     return Done("account", row.id)
 
 
-def _check_may_lose(txn: Txn, row: Account, what: str) -> None:
+def _check_not_essential(txn: Txn, row: Account, what: str) -> None:
     """Refuse a change that leaves no administrator who can log in, or that removes what Rancher's clients expect."""
-    if is_fixed(row.id) and row.id != ADMIN_ACCOUNT_ID:
+    if is_fixed_account(row.id) and row.id != ADMIN_ACCOUNT_ID:
         raise RefusedError("Conflict", f"account 1a{row.id} is one of the cluster's own and stays as it is")
-    if row.kind != "admin" or txn.settings.get(PROVIDER) is None:
+    if row.kind != "admin" or txn.settings.get(PROVIDER_SETTING) is None:
         return
     others = [each.account_id for each in txn.table(Password).values() if each.state == "active"]
     if row.id in txn.table(ExternalAccount):  # The last local one stays for when the provider is down.
@@ -130,19 +133,19 @@ def set_account_state(txn: Txn, command: SetAccountState) -> Done:
     if command.state == "active":
         txn.put(msgspec.structs.replace(row, state="active"))
         return Done("account", row.id)
-    _check_may_lose(txn, row, f"is {command.state}")
+    _check_not_essential(txn, row, f"is {command.state}")
     if command.state == "removed":
-        if is_fixed(row.id):
+        if is_fixed_account(row.id):
             raise RefusedError(
                 "Conflict", f"account 1a{row.id} is one of the cluster's own and stays; it can be renamed"
             )
-        _remove_what_it_has(txn, row.id)
+        _remove_dependent_rows(txn, row.id)
     removed = row.removed if command.state == "purged" else txn.at if command.state == "removed" else None
     txn.put(msgspec.structs.replace(row, state=command.state, removed=removed, sessions=row.sessions + 1))
     return Done("account", row.id)
 
 
-def _remove_what_it_has(txn: Txn, account_id: int) -> None:
+def _remove_dependent_rows(txn: Txn, account_id: int) -> None:
     for password in list(txn.table(Password).values()):
         if password.account_id == account_id and password.removed is None:
             txn.put(msgspec.structs.replace(password, state="removed", removed=txn.at))
@@ -156,6 +159,7 @@ def _remove_what_it_has(txn: Txn, account_id: int) -> None:
 
 
 def end_sessions(txn: Txn, account_id: int) -> None:
+    """Invalidate all sessions of an account by incrementing its session generation."""
     row = find_account(txn, account_id)
     if row is not None:
         txn.put(msgspec.structs.replace(row, sessions=row.sessions + 1))
@@ -203,7 +207,7 @@ def update_password(txn: Txn, command: UpdatePassword) -> Done:
     if command.state in ("inactive", "removed") and row.state == "active":
         account = find_account(txn, row.account_id)
         if account is not None:
-            _check_may_lose(txn, account, "loses its password")
+            _check_not_essential(txn, account, "loses its password")
         end_sessions(txn, row.account_id)
     txn.put(
         msgspec.structs.replace(
@@ -230,23 +234,23 @@ def set_password(txn: Txn, command: SetPassword) -> Done:
 
 @handles(EnableLocalAuth)
 def enable_local_auth(txn: Txn, command: EnableLocalAuth) -> Done:
-    """The first administrator gets this name and login; any other login of the account is replaced."""
+    """Enable local logins, giving the first administrator this name and login in place of any other login."""
     check_free_name(command.name, "account")
     _check_login(txn, command.login, besides=ADMIN_ACCOUNT_ID)
     account = find_account(txn, ADMIN_ACCOUNT_ID)
     assert account is not None
     txn.put(msgspec.structs.replace(account, name=command.name, kind="admin", state="active", removed=None))
     _set_only_login(txn, command)
-    give_ownerless(txn, command.member_uuid)
+    assign_missing_owners(txn, command.member_uuid)
     if not command.is_trial:
         txn.set_cluster(msgspec.structs.replace(txn.cluster, open_access=False))
-    txn.set_setting(PROVIDER, LOCAL_AUTH if (provider := active_provider(txn)) is None else provider.kind)
-    txn.set_setting(ACCESS_MODE, command.access_mode)
+    txn.set_setting(PROVIDER_SETTING, LOCAL_AUTH if (provider := active_provider(txn)) is None else provider.kind)
+    txn.set_setting(ACCESS_MODE_SETTING, command.access_mode)
     return Done("account", ADMIN_ACCOUNT_ID)
 
 
 def _set_only_login(txn: Txn, command: EnableLocalAuth) -> None:
-    """If the login stays the same, its sessions stay valid: an administrator who tried it first remains logged in."""
+    """Replace the first administrator's login. If it is unchanged, sessions stay valid, such as that of a trial."""
     had = [row for row in txn.table(Password).values() if row.account_id == ADMIN_ACCOUNT_ID and row.removed is None]
     wanted = (command.login, command.secret_hash, "active")
     if [(row.login, row.secret_hash, row.state) for row in had] == [wanted]:
@@ -262,8 +266,8 @@ def _set_only_login(txn: Txn, command: EnableLocalAuth) -> None:
     )
 
 
-def give_ownerless(txn: Txn, seed: str, account_id: int = ADMIN_ACCOUNT_ID) -> None:
-    """Give environments without an owner one: they were made before there were accounts."""
+def assign_missing_owners(txn: Txn, seed: str, account_id: int = ADMIN_ACCOUNT_ID) -> None:
+    """Make an account the owner of all environments without one, which were created before there were accounts."""
     owned = {
         row.environment_id for row in txn.table(ProjectMember).values() if row.role == "owner" and row.removed is None
     }
@@ -277,13 +281,13 @@ def give_ownerless(txn: Txn, seed: str, account_id: int = ADMIN_ACCOUNT_ID) -> N
 @handles(DisableLocalAuth)
 def disable_local_auth(txn: Txn, command: DisableLocalAuth) -> Done:
     txn.set_cluster(msgspec.structs.replace(txn.cluster, open_access=True))
-    txn.set_setting(PROVIDER, None)
+    txn.set_setting(PROVIDER_SETTING, None)
     retire_provider(txn)
     return Done("account", ADMIN_ACCOUNT_ID)
 
 
 def retire_provider(txn: Txn) -> None:
-    """Make the active provider, if there is one, the draft; with another uuid, so that old tickets stay used."""
+    """Turn the active login provider, if any, into the draft. It gets a new uuid, so old tickets cannot be reused."""
     if (row := active_provider(txn)) is None:
         return
     if (draft := draft_provider(txn)) is not None:
@@ -293,17 +297,20 @@ def retire_provider(txn: Txn) -> None:
 
 @handles(EndSession)
 def end_session(txn: Txn, command: EndSession) -> Done:
-    """Remember the session for as long as there is room: a wrong clock could make an ended session valid again."""
+    """Revoke one session.
+
+    The record stays for as long as there is room, since a wrong clock could make an expired session valid again.
+    """
     if find_account(txn, command.account_id) is None:
         return Done("account", command.account_id)  # The account's sessions are invalid anyway.
     ended = {key: row for key, row in txn.ended_sessions.items() if find_account(txn, row.account_id) is not None}
-    if _count_ended(ended, command.account_id) >= MAX_ENDED_OF_ACCOUNT:
+    if _count_ended(ended, command.account_id) >= MAX_REVOKED_SESSIONS:
         ended = {
             key: row
             for key, row in ended.items()
-            if row.account_id != command.account_id or row.ends + OVER_MS > txn.at
+            if row.account_id != command.account_id or row.ends + EXPIRY_MARGIN_MS > txn.at
         }
-    if _count_ended(ended, command.account_id) >= MAX_ENDED_OF_ACCOUNT:
+    if _count_ended(ended, command.account_id) >= MAX_REVOKED_SESSIONS:
         ended = {key: row for key, row in ended.items() if row.account_id != command.account_id}
         end_sessions(txn, command.account_id)
     else:
@@ -319,22 +326,22 @@ def _count_ended(ended: Mapping[str, EndedSession], account_id: int) -> int:
 @handles(SetPreference)
 def set_preference(txn: Txn, command: SetPreference) -> Done:
     row = live_account(txn, command.account_id)
-    kept = {name: value for name, value in row.preferences.items() if name != command.name}
+    preferences = {name: value for name, value in row.preferences.items() if name != command.name}
     if command.value is not None:
-        kept[command.name] = command.value
-        if sum(len(name) + len(value) for name, value in kept.items()) > MAX_PREFERENCES:
+        preferences[command.name] = command.value
+        if sum(len(name) + len(value) for name, value in preferences.items()) > MAX_PREFERENCES:
             raise RefusedError(
                 "MaxLimitExceeded",
                 f"an account's preferences have at most {MAX_PREFERENCES} characters together",
                 "value",
             )
-    txn.put(msgspec.structs.replace(row, preferences=kept))
+    txn.put(msgspec.structs.replace(row, preferences=preferences))
     return Done("account", row.id)
 
 
 @handles(SetSetting)
 def set_setting(txn: Txn, command: SetSetting) -> Done:
-    if command.name in GUARDED:
+    if command.name in READ_ONLY_SETTINGS:
         raise RefusedError(
             "InvalidOption", f"{command.name} follows from access control: see `node access-control`", "name"
         )

@@ -1,5 +1,4 @@
-"""What commands mean for the receivers of alerts and for silences; node.capabilities.alerts.plan decides what is
-sent."""
+"""Command handlers for alert receivers and silences; node.capabilities.alerts.plan decides what is sent."""
 
 import re
 
@@ -14,18 +13,19 @@ from node.state.tables.environments import live_environment
 from node.state.txn import Txn
 
 MAX_RECEIVERS, MAX_SILENCES = 8, 32
-"""Of one environment, or of the cluster."""
+"""Limits per scope, which is one environment or the whole cluster."""
 MAX_SCOPES = 64
-"""Environments that have receivers; likewise silences."""
-MAX_TOLD, MAX_OUTBOX = 100, 8
+"""Maximum number of environments with receivers, and likewise with silences."""
+MAX_NOTIFIED, MAX_OUTBOX = 100, 8
+"""Limits per receiver: problems that it has been notified of, and messages awaiting delivery."""
 MAX_TEXT = 300
 MAX_ITEM_BYTES = 4096
 MAX_SILENCE_SECONDS = 30 * 24 * 3600
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,62}")
 
 
-def _check_room(txn: Txn, scope: int, scopes: list[int], most: int, what: str) -> None:
-    """`scopes` has an entry for each row that there is."""
+def _check_quota(txn: Txn, scope: int, scopes: list[int], most: int, what: str) -> None:
+    """Raise RefusedError unless `scope` may have another row. `scopes` holds the scope of each existing row."""
     if scope != CLUSTER_WIDE:
         live_environment(txn, scope)
         if len({*scopes, scope} - {CLUSTER_WIDE}) > MAX_SCOPES:
@@ -55,7 +55,7 @@ def add_receiver(txn: Txn, command: c.AddAlertReceiver) -> Done:
     rows = [row for row in txn.table(AlertReceiver).values() if row.removed is None]
     if any((row.scope, row.name) == (command.scope, command.name) for row in rows):
         raise RefusedError("NotUnique", f"there is a receiver {command.name} already", "name")
-    _check_room(txn, command.scope, [row.scope for row in rows], MAX_RECEIVERS, "receivers")
+    _check_quota(txn, command.scope, [row.scope for row in rows], MAX_RECEIVERS, "receivers")
     check_secret(txn, CLUSTER_WIDE, command.secret)
     for old in [row for row in txn.table(AlertReceiver).values() if row.removed is not None]:
         txn.drop(AlertReceiver, old.id)
@@ -79,7 +79,7 @@ def add_silence(txn: Txn, command: c.AddAlertSilence) -> Done:
     for old in list(txn.table(AlertSilence).values()):
         if old.removed is not None or old.until <= txn.at or (old.scope, old.problem, old.is_by_admin) == same:
             txn.drop(AlertSilence, old.id)
-    _check_room(txn, command.scope, [row.scope for row in txn.table(AlertSilence).values()], MAX_SILENCES, "silences")
+    _check_quota(txn, command.scope, [row.scope for row in txn.table(AlertSilence).values()], MAX_SILENCES, "silences")
     txn.put(new := txn.new_row(AlertSilence, command, until=txn.at + 1000 * command.seconds))
     return Done("alertSilence", new.id)
 
@@ -98,7 +98,7 @@ def queue_alerts(txn: Txn, command: c.QueueAlerts) -> Done:
     row = _receiver(txn, command.id)
     if row.revision != command.revision:
         raise RefusedError("Conflict", "the receiver was told of something else meanwhile")
-    if len(command.told) > MAX_TOLD + 1 or len(row.outbox) + len(command.messages) > MAX_OUTBOX:
+    if len(command.told) > MAX_NOTIFIED + 1 or len(row.outbox) + len(command.messages) > MAX_OUTBOX:
         raise RefusedError("MaxLimitExceeded", "too much waits for this receiver")
     txn.put(replace(row, revision=row.revision + 1, told=command.told, outbox=row.outbox + command.messages))
     return Done("alertReceiver", row.id)
@@ -118,12 +118,12 @@ def record_delivery(txn: Txn, command: c.RecordAlertDelivery) -> Done:
 
 @handles(c.ReportOutageAlert)
 def report_outage(txn: Txn, command: c.ReportOutageAlert) -> Done:
-    """From here on it is a problem like any other, whose end the leader sends."""
+    """Record an outage alert as sent, so that the leader reports its resolution like that of any other problem."""
     row = _receiver(txn, command.id)
     if len(msgspec.msgpack.encode(command.item)) > MAX_ITEM_BYTES:
         raise RefusedError("MaxLengthExceeded", f"a problem has at most {MAX_ITEM_BYTES} bytes", "item")
     if command.outages == row.outages:
-        others = [each for each in row.told if each.item.key != command.item.key][:MAX_TOLD]
+        others = [each for each in row.told if each.item.key != command.item.key][:MAX_NOTIFIED]
         told = (*others, ToldProblem(item=command.item))
         txn.put(replace(row, revision=row.revision + 1, outages=row.outages + 1, told=told))
     return Done("alertReceiver", row.id)

@@ -1,7 +1,7 @@
-"""What RecordAudit means: which entries the audit log accepts, and which rows it drops for them.
+"""Command handler for the audit log: validation of new entries and eviction of old rows.
 
-The log has a size limit, shared by actor and environment.  If one of them fills the log, it loses its own oldest rows
-and cannot push out those of others.  The oldest rows are those that arrived first, whatever their dates say.
+The size limit is shared fairly among actors and environments. One that fills the log loses its own oldest rows and
+cannot evict those of others. Age is the order of arrival, regardless of timestamps.
 """
 
 from collections.abc import Iterable, Sequence
@@ -16,19 +16,19 @@ LOGIN, LOGOUT, JOIN, LEAVE = "account.login", "account.logout", "host.join", "ho
 MAX_ROWS = 2000
 MAX_REFUSED = 400
 """How many of the rows may be refusals, so that an attacker cannot flood the log to hide an action."""
-MAX_STRANGERS = 200
+MAX_UNAUTHENTICATED = 200
 """How many of the rows may come from unknown callers."""
-MAX_CLOCK_MS = 86_400_000
+MAX_CLOCK_SKEW_MS = 86_400_000
 """How much a host's clock may differ; a time that is further off is replaced by the cluster's."""
 MAX_TEXT = 2048
-"""Characters of a request, of a response, and of what was there before."""
+"""Maximum length of an entry's `request`, `response` and `before`, in characters."""
 MAX_WORD = 255
-"""Characters of each other text."""
+"""Maximum length of every other string of an entry, in characters."""
 
 
 @handles(RecordAudit)
 def record_audit(txn: Txn, command: RecordAudit) -> Done:
-    """Add the requests that a host answered, each entry once, and drop what is too old or too much."""
+    """Append a host's audit entries, skipping duplicates, and evict the rows that exceed the limits."""
     for entry in command.entries:
         _check(entry)
     host = next((row for row in txn.table(Host).values() if row.node == command.node and row.state != "removed"), None)
@@ -37,10 +37,10 @@ def record_audit(txn: Txn, command: RecordAudit) -> Done:
     new = [entry for entry in command.entries if entry.created not in known]
     for entry in new:
         fields = {name: getattr(entry, name) for name in AuditEntry.__struct_fields__}
-        if abs(txn.at - entry.created) > MAX_CLOCK_MS:
+        if abs(txn.at - entry.created) > MAX_CLOCK_SKEW_MS:
             fields["created"] = txn.at
         txn.put(AuditRow(id=txn.next_id(AuditRow), host_id=host_id, **fields))
-    for row_id in superfluous(txn.table(AuditRow).values()):
+    for row_id in rows_to_evict(txn.table(AuditRow).values()):
         txn.drop(AuditRow, row_id)
     return Done("auditLog", len(new))
 
@@ -55,19 +55,19 @@ def _check(entry: AuditEntry) -> None:
             )
 
 
-def superfluous(rows: Iterable[AuditRow]) -> list[int]:
+def rows_to_evict(rows: Iterable[AuditRow]) -> list[int]:
     """Return the rows to drop; `rows` are in the order of ids."""
-    gone: list[int] = []
+    evicted: list[int] = []
     shares: dict[object, list[int]] = {"strangers": [], "refused": []}
     for row in rows:
         shares.setdefault(_share_of(row), []).append(row.id)
-    for name, most in (("strangers", MAX_STRANGERS), ("refused", MAX_REFUSED)):
-        gone += shares[name][:-most]
+    for name, most in (("strangers", MAX_UNAUTHENTICATED), ("refused", MAX_REFUSED)):
+        evicted += shares[name][:-most]
         shares[name] = shares[name][-most:]
-    level = fair_level([len(ids) for ids in shares.values()], MAX_ROWS)
-    gone += [row_id for ids in shares.values() for row_id in ids[:-level]]
+    level = fair_share_limit([len(ids) for ids in shares.values()], MAX_ROWS)
+    evicted += [row_id for ids in shares.values() for row_id in ids[:-level]]
     # With more actors than rows, each keeps one row, and the oldest of those are dropped.
-    return gone + sorted(row_id for ids in shares.values() for row_id in ids[-level:])[:-MAX_ROWS]
+    return evicted + sorted(row_id for ids in shares.values() for row_id in ids[-level:])[:-MAX_ROWS]
 
 
 def _share_of(row: AuditRow) -> object:
@@ -77,9 +77,11 @@ def _share_of(row: AuditRow) -> object:
     return ("logins" if row.event in (LOGIN, LOGOUT) else row.environment_id), row.account_id
 
 
-def fair_level(sizes: Sequence[int], room: int) -> int:
-    """Return the most rows that each may keep, at least 1: small shares keep everything, large ones are cut to equal
-    size."""
+def fair_share_limit(sizes: Sequence[int], room: int) -> int:
+    """Return the max-min fair number of rows per share, at least 1, given the shares' sizes and the total capacity.
+
+    Small shares keep everything; large ones are cut to equal size.
+    """
     waiting = len(sizes)
     for size in sorted(sizes):
         if size * waiting > room:

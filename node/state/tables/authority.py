@@ -1,4 +1,4 @@
-"""What commands mean for the rotation of the cluster's CA, and for hosts that an administrator readmits.
+"""Command handlers for the rotation of the cluster's CA and for the readmission of hosts.
 
 A phase ends only when every host has done its part, so any two hosts trust each other's certificates at all times.
 """
@@ -16,10 +16,14 @@ from node.state.txn import Txn
 
 DIGEST_BYTES = 32
 MAX_PREVIOUS = 4
+"""Maximum number of earlier CA certificates that a rotation keeps."""
 
 
-def waiting_for(rotation: CaRotation, hosts: Iterable[Host]) -> list[Host]:
-    """Return the hosts that keep the phase from ending.  One that is down drops the old CA when it is back."""
+def hosts_blocking_phase(rotation: CaRotation, hosts: Iterable[Host]) -> list[Host]:
+    """Return the hosts that have yet to confirm the current phase.
+
+    The phase `drop` does not wait for a host that is down: it drops the old CA when it returns.
+    """
     if rotation.phase in ("asked", "done"):
         return []
     late = (host for host in hosts if str(host.id) not in rotation.ready and host.id not in rotation.without)
@@ -62,11 +66,11 @@ def report_ca_step(txn: Txn, command: ReportCaStep) -> Done:
 def finish_ca_step(txn: Txn, command: FinishCaStep) -> Done:
     check_ca_step(txn, command.step)
     rotation = _latest(txn)
-    if late := waiting_for(rotation, txn.table(Host).values()):
+    if late := hosts_blocking_phase(rotation, txn.table(Host).values()):
         raise RefusedError("Conflict", f"the rotation of the CA waits for {late[0].name}")
     match rotation.phase:
         case "trust":
-            return _switch(txn, rotation)
+            return _switch_to_next_ca(txn, rotation)
         case "issue":
             keys = tuple(sorted(rotation.ready.values()))
             return _begin(txn, replace(rotation, phase="drop", previous=(), host_keys=keys))
@@ -82,8 +86,11 @@ def readmit_host(txn: Txn, command: ReadmitHost) -> Done:
     return Done("cluster", 0)
 
 
-def _switch(txn: Txn, rotation: CaRotation) -> Done:
-    """Have the next CA sign.  Join tokens end: they name the old CA, and a removed host may know their secrets."""
+def _switch_to_next_ca(txn: Txn, rotation: CaRotation) -> Done:
+    """Make the next CA the signer.
+
+    Join tokens are deactivated: they name the old CA, and a removed host may know their secrets.
+    """
     new = rotation.next
     assert new is not None
     living = {host.node for host in txn.table(Host).values() if host.removed is None}

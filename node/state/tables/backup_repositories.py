@@ -1,4 +1,4 @@
-"""What commands mean for the repository in which an environment has its backups."""
+"""Command handlers for the restic repository that holds an environment's backups."""
 
 import re
 
@@ -18,13 +18,13 @@ _PATH = r"/[A-Za-z0-9_./-]+"
 SFTP = re.compile(
     rf"sftp://(?P<user>[A-Za-z0-9_][A-Za-z0-9_.-]*)@(?P<host>{_HOST})(?::(?P<port>\d{{1,5}}))?{_PATH}", re.ASCII
 )
-_OTHERS = re.compile(rf"s3:(?:https?://)?{_HOST}(?::\d{{1,5}})?{_PATH}|{_PATH}", re.ASCII)
-"""Not restic's other kinds: `rclone:` runs programs, and `rest:` has its password in the location."""
+_S3_OR_FOLDER = re.compile(rf"s3:(?:https?://)?{_HOST}(?::\d{{1,5}})?{_PATH}|{_PATH}", re.ASCII)
+"""restic's other backends are excluded: `rclone:` runs programs, and `rest:` has its password in the location."""
 
 
 def check_location(location: str) -> None:
-    """Raise RefusedError unless restic takes this for S3, SFTP or a folder."""
-    if len(location) > MAX_LOCATION or not (SFTP.fullmatch(location) or _OTHERS.fullmatch(location)):
+    """Raise RefusedError unless `location` is a restic location for S3, SFTP or a folder."""
+    if len(location) > MAX_LOCATION or not (SFTP.fullmatch(location) or _S3_OR_FOLDER.fullmatch(location)):
         kinds = "s3:HOST/BUCKET, s3:http://HOST:PORT/BUCKET, sftp://USER@HOST[:PORT]//FOLDER or /FOLDER"
         raise RefusedError("InvalidFormat", f"expected {kinds}, without a password", "location")
 

@@ -1,4 +1,4 @@
-"""What commands mean for the sources of catalogs."""
+"""Command handlers for catalog sources, the git repositories that hold templates."""
 
 import re
 
@@ -19,7 +19,7 @@ MAX_TEXT = 512
 MAX_ARCHIVE_BYTES = 128 * 1024 * 1024
 SOURCE_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,62}")
 _URL = re.compile(r"(?:https?|git)://(?:[A-Za-z0-9][A-Za-z0-9_.-]*|\[[0-9A-Fa-f:]+\])(?::[0-9]+)?/[A-Za-z0-9_.~%+/-]*")
-"""Not git's other transports, which read the host's files, use its SSH keys or run programs."""
+"""Allowed git URLs. Other transports would read the host's files, use its SSH keys or run programs."""
 _BRANCH = re.compile(r"(?:[A-Za-z0-9_][A-Za-z0-9_.+/-]*)?")
 
 
@@ -29,7 +29,7 @@ def sources_of(tables: Txn | State) -> dict[str, CatalogSource]:
 
 
 def check_new_name(name: str, taken: list[str]) -> None:
-    """Raise RefusedError unless there can be a source of this name beside the others."""
+    """Raise RefusedError if a new source's name is invalid or taken, or there are too many sources."""
     if not SOURCE_NAME.fullmatch(name):
         raise RefusedError("InvalidFormat", "a source's name has up to 63 letters, digits, `.`, `_` and `-`", "name")
     if name.lower() in (BUILTIN, *map(str.lower, taken)):
@@ -39,7 +39,7 @@ def check_new_name(name: str, taken: list[str]) -> None:
 
 
 def check_remote(remote: GitRemote) -> None:
-    """Raise RefusedError unless git may be given this."""
+    """Raise RefusedError unless the URL, branch and user name are safe to pass to git."""
     if len(remote.url) > MAX_TEXT or not _URL.fullmatch(remote.url):
         expected = "expected https://HOST/PATH, http://… or git://…; a login goes into `username` and `password`"
         raise RefusedError("InvalidFormat", expected, "url")

@@ -1,4 +1,4 @@
-"""What commands mean for machines at cloud providers, and which host is on one."""
+"""Command handlers for machines at cloud providers, and the matching of machines to hosts."""
 
 from msgspec.structs import replace
 
@@ -15,11 +15,11 @@ MAX_MESSAGE = 1024
 
 
 def live_machines(tables: Txn | State) -> list[CloudMachine]:
-    """Return the machines that may cost money."""
+    """Return the machines that are not removed, and so may cost money."""
     return [row for row in tables.table(CloudMachine).values() if row.removed is None]
 
 
-def is_on(host: Host, row: CloudMachine) -> bool:
+def runs_on_machine(host: Host, row: CloudMachine) -> bool:
     """Whether a host has joined with the machine's token, or by hand with its name and from its address."""
     if host.removed is not None or row.removed is not None:
         return False
@@ -29,19 +29,19 @@ def is_on(host: Host, row: CloudMachine) -> bool:
     return found is not None and host.name == row.name and host.address in (found.public_address, found.private_address)
 
 
-def host_on(tables: Txn | State, row: CloudMachine) -> Host | None:
-    return next((host for host in tables.table(Host).values() if is_on(host, row)), None)
+def host_of_machine(tables: Txn | State, row: CloudMachine) -> Host | None:
+    return next((host for host in tables.table(Host).values() if runs_on_machine(host, row)), None)
 
 
-def machine_under(tables: Txn | State, host: Host) -> CloudMachine | None:
-    return next((row for row in tables.table(CloudMachine).values() if is_on(host, row)), None)
+def machine_of_host(tables: Txn | State, host: Host) -> CloudMachine | None:
+    return next((row for row in tables.table(CloudMachine).values() if runs_on_machine(host, row)), None)
 
 
-def _stranger_on(txn: Txn, row: CloudMachine) -> Host | None:
+def _unmatched_host_at(txn: Txn, row: CloudMachine) -> Host | None:
     """Return a host at the machine's public address that is not known as its own: joined by hand, or renamed since."""
     address = row.instance and row.instance.public_address
     hosts = (host for host in txn.table(Host).values() if host.removed is None and host.address == address)
-    return next((host for host in hosts if machine_under(txn, host) is None), None)
+    return next((host for host in hosts if machine_of_host(txn, host) is None), None)
 
 
 def _live_machine(txn: Txn, machine_id: int) -> CloudMachine:
@@ -77,6 +77,7 @@ def set_keys(txn: Txn, command: SetMachineKeys) -> Done:
 
 @handles(ClaimMachine)
 def claim_machine(txn: Txn, command: ClaimMachine) -> Done:
+    """Record that the instance is being requested from the provider, and create its single-use join token."""
     row = _live_machine(txn, command.id)
     if row.asked is not None:
         raise RefusedError("Conflict", f"the provider has been asked for {row.name} already")
@@ -99,7 +100,7 @@ def report_machine(txn: Txn, command: ReportMachine) -> Done:
     if row.state != command.before:
         raise RefusedError("Conflict", f"{row.name} is {row.state} by now")
     if command.state == "removed":
-        return _end(txn, row)
+        return _mark_removed(txn, row)
     row = replace(row, state=command.state, message=command.message[:MAX_MESSAGE])
     txn.put(replace(row, quiet_after=command.quiet_after, instance=command.instance))
     return Done("machine", row.id)
@@ -108,28 +109,31 @@ def report_machine(txn: Txn, command: ReportMachine) -> Done:
 @handles(RemoveMachine)
 def remove_machine(txn: Txn, command: RemoveMachine) -> Done:
     row = _live_machine(txn, command.id)
-    if (host := host_on(txn, row)) is not None:
+    if (host := host_of_machine(txn, row)) is not None:
         raise RefusedError("Conflict", f"{row.name} is host 1h{host.id}: use `node host rm {host.name}`")
-    if not command.keeps_instance and (host := _stranger_on(txn, row)) is not None:
+    if not command.keeps_instance and (host := _unmatched_host_at(txn, row)) is not None:
         advice = f"use `node host rm {host.name}` first, or --keep-machine"
         raise RefusedError("Conflict", f"host {host.name} has the address of {row.name}, and may run on it: {advice}")
     token = None if row.token is None else txn.table(JoinToken).get(row.token)
     if token is not None and token.removed is None:
         txn.put(replace(token, state="removed", removed=txn.at))
     if command.keeps_instance or row.asked is None:
-        return _end(txn, row)
+        return _mark_removed(txn, row)
     txn.put(replace(row, state="removing", message=""))
     return Done("machine", row.id)
 
 
-def _end(txn: Txn, row: CloudMachine) -> Done:
+def _mark_removed(txn: Txn, row: CloudMachine) -> Done:
     txn.put(replace(row, state="removed", removed=txn.at, secret=None, message=""))
     drop_unused_keys(txn, CLUSTER_WIDE)
     return Done("machine", row.id)
 
 
 def suspend_machines(txn: Txn) -> None:
-    """After a restore or a recovery the state may be old: nothing is created or destroyed without a new word."""
+    """Put machines with a pending creation or removal into the state `error`.
+
+    After a restore or a recovery the state may be stale, so nothing is created or destroyed without a new request.
+    """
     for row in live_machines(txn):
         if row.asked is None or row.state == "removing":
             message = f"it was {row.state} in the state from which the cluster was recovered, and was left as it is"

@@ -1,7 +1,7 @@
-"""What commands mean for containers: fill slots, check placements, store what hosts report.
+"""Command handlers for containers: creation, placement, desired state and the status reports of hosts.
 
-Placements are checked here whatever the planner proposes: no name, address, host port or slot is given to a second
-container before the first one is gone.
+Placements are validated here, whatever the planner proposes: no name, address, host port or slot (a container's
+position in its service) is given to a second container before the first one is removed.
 """
 
 from collections.abc import Collection, Iterable
@@ -33,13 +33,18 @@ from node.model import (
     Service,
     Stack,
 )
-from node.state.builds import build_for, is_present, pin_build
+from node.state.builds import build_for, is_current_version, pin_build
 from node.state.handlers import handles
-from node.state.jobs import is_used_up, kind_of_stop
+from node.state.jobs import kind_of_stop, should_auto_remove
 from node.state.resources.addresses import container_subnet, next_address
 from node.state.resources.ports import LAST_PORT
-from node.state.resources.reservations import amounts_of, reserved_by, reserved_on
-from node.state.resources.slot_volumes import bounded, handed_on, left_by, slot_number
+from node.state.resources.reservations import capacity_of, reserved_by, reserved_on
+from node.state.resources.slot_volumes import (
+    inherit_slot_volumes,
+    limit_anonymous_volumes,
+    record_left_volumes,
+    slot_number,
+)
 from node.state.resources.volumes import (
     local_data,
     why_old_stops_first,
@@ -54,9 +59,9 @@ from node.state.rules.configs import (
     check_launch,
 )
 from node.state.rules.engine import check_for_engine
-from node.state.rules.published import find_twice, fits, own_port_name, port_text, wanted_ports
-from node.state.service_states import STAGES
-from node.state.tables.drains import as_its_host_runs_it, may_take_place
+from node.state.rules.published import find_duplicate_port, own_port_name, port_text, satisfies_spec, wanted_ports
+from node.state.service_states import STATE_TRAITS
+from node.state.tables.drains import may_share_slot, with_effective_desired
 from node.state.tables.environments import live_environment
 from node.state.tables.health import container_health
 from node.state.tables.hosts import host_by_node
@@ -64,10 +69,10 @@ from node.state.tables.registries import check_pull_login
 from node.state.tables.secret_files import check_secrets
 from node.state.tables.services import check_published, check_requested_host, live_service
 from node.state.txn import Txn
-from node.state.units import check_alone, launches_of, part_named
+from node.state.units import check_standalone, launches_of, resolve_sidekick_name
 
 SHORT_RUN_MS = 600_000
-"""Servers end with 0 too, when their host shuts down: only a shorter run counts as a completion."""
+"""Only a run shorter than this counts as a completion, since servers also exit with 0 when their host shuts down."""
 
 
 def live_container(txn: Txn, container_id: int) -> Container:
@@ -89,6 +94,7 @@ def _check_unused(txn: Txn, uuid: str) -> None:
 
 @handles(CreateContainer)
 def create_container(txn: Txn, command: CreateContainer) -> Done:
+    """Create a standalone container, which is placed on a host later."""
     live_environment(txn, command.environment_id)
     if command.name:
         check_container_name(command.name)
@@ -100,7 +106,7 @@ def create_container(txn: Txn, command: CreateContainer) -> Done:
     check_pull_login(txn, command.launch, command.environment_id)
     check_secrets(txn, command.launch, command.environment_id)
     _check_unused(txn, command.uuid)
-    check_alone(command.launch)
+    check_standalone(command.launch)
     launch = msgspec.structs.replace(command.launch, start_on_create=command.start)
     row = txn.new_row(
         Container,
@@ -115,14 +121,15 @@ def create_container(txn: Txn, command: CreateContainer) -> Done:
 
 @handles(AddContainer)
 def add_container(txn: Txn, command: AddContainer) -> Done:
+    """Create a service's container and its sidekicks in a slot, at the given placement."""
     service = live_service(txn, command.service_id)
     predecessors = _check_slot(txn, service, command)
     stack = txn.table(Stack)[service.stack_id]
     name = service_container_name(stack, service, command.number)
     _check_unused(txn, command.uuid)
     if predecessors:
-        givers = address_givers(service, predecessors) if command.replaces is None else ()
-        with txn.allocations.lending_ports(predecessors), txn.allocations.lending_addresses(givers):
+        donors = address_donors(service, predecessors) if command.replaces is None else ()
+        with txn.allocations.lending_ports(predecessors), txn.allocations.lending_addresses(donors):
             _check_placement(txn, command.placement, service.launch, service.environment_id, predecessors)
     else:
         _check_placement(txn, command.placement, service.launch, service.environment_id)
@@ -149,21 +156,21 @@ def add_container(txn: Txn, command: AddContainer) -> Done:
     _add_sidekicks(txn, command, row, predecessors)
     if predecessors or txn.table(Host)[command.placement.host_id].anonymous_volumes:
         for part in sorted(txn.allocations.unit_of(txn.table(Container)[row.id]), key=lambda each: each.id):
-            _hand_volumes_on(txn, part, slot_number(service.launch, part.number), predecessors)
+            _inherit_anonymous_volumes(txn, part, slot_number(service.launch, part.number), predecessors)
     return Done("container", row.id)
 
 
-def _hand_volumes_on(txn: Txn, row: Container, number: int, predecessors: Iterable[Container]) -> None:
-    host, row = handed_on(txn.table(Host)[row.host_id or 0], row, number, predecessors)
+def _inherit_anonymous_volumes(txn: Txn, row: Container, number: int, predecessors: Iterable[Container]) -> None:
+    host, row = inherit_slot_volumes(txn.table(Host)[row.host_id or 0], row, number, predecessors)
     if row.anonymous_volumes:
         txn.put(host)
         txn.put(row)
 
 
-def address_givers(service: Service, predecessors: Iterable[Container]) -> tuple[Container, ...]:
-    """Return those containers of a slot whose address the next one may have, as an upgrade keeps them for a rollback.
+def address_donors(service: Service, predecessors: Iterable[Container]) -> tuple[Container, ...]:
+    """Return the predecessors, kept by an upgrade for a rollback, whose address their replacement may reuse.
 
-    They must never run at the same time.
+    Two containers that share an address must never run at the same time.
     """
     if not service.retain_ip or service.upgrade is None or service.upgrade.start_first:
         return ()
@@ -171,7 +178,7 @@ def address_givers(service: Service, predecessors: Iterable[Container]) -> tuple
 
 
 def _add_sidekicks(txn: Txn, command: AddContainer, primary: Container, predecessors: tuple[Container, ...]) -> None:
-    """Add the others of a unit, on the host of the primary."""
+    """Create the sidekick containers on the host of their primary."""
     unit = {"": primary}
     service = txn.table(Service)[command.service_id]
     stack, seats = txn.table(Stack)[service.stack_id], command.placement.sidekicks
@@ -199,7 +206,7 @@ def _add_sidekicks(txn: Txn, command: AddContainer, primary: Container, predeces
         unit[sidekick.name] = row
     for row in unit.values():
         if row.launch.network_launch_config is not None:
-            owner = unit[part_named(row.launch.network_launch_config, unit)]
+            owner = unit[resolve_sidekick_name(row.launch.network_launch_config, unit)]
             txn.put(msgspec.structs.replace(row, network_of=owner.id))
 
 
@@ -209,14 +216,14 @@ def _check_slot(txn: Txn, service: Service, command: AddContainer) -> tuple[Cont
     An upgrade, or its rollback, keeps them; one that leaves its host stays until the new one has settled.
     """
     number = command.number
-    if not STAGES[service.state].runs:
+    if not STATE_TRAITS[service.state].runs:
         raise RefusedError("Conflict", f"service {service.name} is {service.state} and takes no new containers")
     if not 1 <= number <= 2 * MAX_SCALE:
         raise RefusedError("InvalidOption", f"expected a slot from 1 to {2 * MAX_SCALE}, got {number}", "number")
     holders = txn.allocations.by_service.get(service.id, {}).values()
     predecessors = tuple(holder for holder in holders if holder.number == number)
     alike = [holder for holder in predecessors if not _may_replace(service, holder)]
-    is_free = not alike if command.replaces is None else may_take_place(txn, command, alike)
+    is_free = not alike if command.replaces is None else may_share_slot(txn, command, alike)
     if command.replaces is not None:
         # An upgrade that began during a move hides the first replacement from `alike`.
         is_free &= not any(each.replaces == command.replaces and each.desired != "removed" for each in predecessors)
@@ -279,7 +286,7 @@ def _check_reservation(txn: Txn, host: Host, launch: LaunchConfig, predecessors:
     wanted = reserved_by((launch,))
     replaced = {row.id for row in predecessors}
     held = reserved_on(row for row in txn.allocations.rows_on_host.get(host.id, {}).values() if row.id not in replaced)
-    if any(has < used + more for has, used, more in zip(amounts_of(host), held, wanted, strict=True) if more):
+    if any(has < used + more for has, used, more in zip(capacity_of(host), held, wanted, strict=True) if more):
         message = f"host {host.name} has no longer as much memory and CPU as the container reserves"
         raise RefusedError("Conflict", message, "hostId")
 
@@ -308,7 +315,7 @@ def _check_ports(txn: Txn, host: Host, ports: tuple[PortBinding, ...], launch: L
     if not ports and not launch.ports:
         return
     specs = wanted_ports(launch)
-    if len(specs) != len(ports) or not all(fits(port, spec) for port, spec in zip(ports, specs, strict=True)):
+    if len(specs) != len(ports) or not all(satisfies_spec(port, spec) for port, spec in zip(ports, specs, strict=True)):
         raise RefusedError("InvalidOption", "the placement publishes other ports than were asked for", "ports")
     for port in ports:
         own = own_port_name(host, port)
@@ -319,17 +326,17 @@ def _check_ports(txn: Txn, host: Host, ports: tuple[PortBinding, ...], launch: L
             raise RefusedError("NotUnique", f"port {port_text(port)} of {host.name} is {own} of Corral", "ports")
         if holder is not None:
             raise RefusedError("NotUnique", f"container 1i{holder} has port {port_text(port)} of {host.name}", "ports")
-    if (twice := find_twice(ports)) is not None:
+    if (twice := find_duplicate_port(ports)) is not None:
         raise RefusedError("NotUnique", f"port {port_text(twice)} is published twice", "ports")
 
 
 @handles(SetContainerDesired)
 def set_container_desired(txn: Txn, command: SetContainerDesired) -> Done:
-    """Set the wanted state.  `removed` is final; the row ends when its host reports it, or at once if it has no host.
+    """Set the desired state of a container and of the others in its unit.
 
-    It also ends at once if its host is down, or if it does not run there and Docker does not answer: when they return,
-    the host removes containers that the cluster does not know or has given up.  The containers of a unit are wanted
-    alike.
+    `removed` is final. The row is marked removed when its host reports the removal. That happens at once if it has no
+    host, if the host is down, or if the container is not running and Docker does not respond: on recovery, the host
+    removes the containers that the cluster does not know or has given up.
     """
     row = live_container(txn, command.id)
     if row.desired == "removed" and command.desired != "removed":
@@ -362,11 +369,11 @@ def _with_desired(
         wanted = max(wanted, row.seen.starts)
     host = None if row.host_id is None else txn.table(Host)[row.host_id]
     is_absent = host is None or _is_out_of_reach(row, host)
-    ends = desired == "removed" and is_absent
+    is_removed_now = desired == "removed" and is_absent
     if desired == "removed" and container_health(row) == "unhealthy":
         row = msgspec.structs.replace(row, was_unhealthy=True)
     return msgspec.structs.replace(
-        row, desired=desired, restarts_wanted=wanted, job_stop=job_stop, removed=txn.at if ends else None
+        row, desired=desired, restarts_wanted=wanted, job_stop=job_stop, removed=txn.at if is_removed_now else None
     )
 
 
@@ -376,7 +383,7 @@ def _is_out_of_reach(row: Container, host: Host) -> bool:
 
 @handles(RestartContainer)
 def restart_container(txn: Txn, command: RestartContainer) -> Done:
-    """Ask for one more start than were counted; two requests before the restart cause one restart."""
+    """Request a restart. Several requests before it happens cause only one restart."""
     row = live_container(txn, command.id)
     if row.desired != "running":
         raise RefusedError(
@@ -396,16 +403,20 @@ def update_container(txn: Txn, command: UpdateContainer) -> Done:
 
 @handles(ReportContainers)
 def report_containers(txn: Txn, command: ReportContainers) -> Done:
-    """Store what a host saw of its own containers; ignore what it says of others and of removed ones."""
+    """Store the container statuses that a host reports, ignoring removed containers and those of other hosts."""
     host = host_by_node(txn, command.node)
     for observation in command.observations:
         row = txn.table(Container).get(observation.container_id)
         if row is None or row.removed is not None or row.host_id != host.id:
             continue
-        seen = msgspec.structs.replace(observation.seen, anonymous_volumes=bounded(observation.seen.anonymous_volumes))
+        seen = msgspec.structs.replace(
+            observation.seen, anonymous_volumes=limit_anonymous_volumes(observation.seen.anonymous_volumes)
+        )
         if seen.build is not None and not seen.build.is_valid:
             seen = msgspec.structs.replace(seen, build=None)
-        row = msgspec.structs.replace(row, anonymous_volumes=bounded(row.anonymous_volumes | seen.anonymous_volumes))
+        row = msgspec.structs.replace(
+            row, anonymous_volumes=limit_anonymous_volumes(row.anonymous_volumes | seen.anonymous_volumes)
+        )
         if seen.taken_address is not None:
             row, seen = _readdressed(txn, row, host, seen)
         if _has_completed(host, row, seen):
@@ -414,9 +425,9 @@ def report_containers(txn: Txn, command: ReportContainers) -> Done:
         observed = _observed(_with_first_start(row, seen), seen, txn.at)
         txn.put(observed)
         pin_build(txn, observed)
-        _note_run(txn, observed)
+        _clear_never_ran(txn, observed)
         if row.anonymous_volumes:
-            _end_overlap(txn, row)
+            _disable_start_first(txn, row)
         if row.seen.starts or seen.starts or row.anonymous_volumes:
             _remember_volumes(txn, observed)
         if seen.starts and not row.seen.starts:
@@ -425,17 +436,23 @@ def report_containers(txn: Txn, command: ReportContainers) -> Done:
     return Done("host", host.id)
 
 
-def _note_run(txn: Txn, row: Container) -> None:
+def _clear_never_ran(txn: Txn, row: Container) -> None:
     """The version of a service has run once one of its containers has started."""
     service = txn.table(Service).get(row.service_id or 0)
-    if service is not None and service.never_ran and row.seen.starts and not row.sidekick and is_present(service, row):
+    if (
+        service is not None
+        and service.never_ran
+        and row.seen.starts
+        and not row.sidekick
+        and is_current_version(service, row)
+    ):
         txn.put(msgspec.structs.replace(service, never_ran=False))
 
 
 def _note_end(txn: Txn, row: Container) -> None:
     if row.removed is not None:
         _retain_address(txn, row)
-    elif is_used_up(row):
+    elif should_auto_remove(row):
         set_container_desired(txn, SetContainerDesired(id=row.id, desired="removed", why=""))
 
 
@@ -456,14 +473,14 @@ def _note_host_volume(txn: Txn, row: Container, name: str) -> Container:
 
 
 def _has_completed(host: Host, row: Container, seen: ContainerStatus) -> bool:
-    """Whether a report is the first to say that a run has ended with 0, and no one has asked for that."""
+    """Whether a report is the first to show that a short run has exited with 0 without being asked to stop."""
     is_news = (row.seen.status, row.seen.starts) != (seen.status, seen.starts)
-    is_wanted = as_its_host_runs_it(host, row).desired == "running" and seen.starts > row.restarts_wanted
+    is_wanted = with_effective_desired(host, row).desired == "running" and seen.starts > row.restarts_wanted
     is_short = (seen.finished or 0) - (seen.started or 0) < SHORT_RUN_MS
     return is_news and is_wanted and is_short and seen.status == "exited" and seen.exit_code == 0
 
 
-def _end_overlap(txn: Txn, row: Container) -> None:
+def _disable_start_first(txn: Txn, row: Container) -> None:
     """An upgrade that starts new containers first stops doing so when its service turns out to have data."""
     service = txn.table(Service).get(row.service_id or 0)
     if service is None or service.upgrade is None or not service.upgrade.start_first:
@@ -473,7 +490,7 @@ def _end_overlap(txn: Txn, row: Container) -> None:
 
 
 def _remember_volumes(txn: Txn, row: Container) -> None:
-    """Note the data of a container that may have run, once it is gone."""
+    """Record on its host the volumes that a removed container leaves behind."""
     if row.removed is None or row.host_id is None:
         return
 
@@ -486,11 +503,15 @@ def _remember_volumes(txn: Txn, row: Container) -> None:
     service = txn.table(Service).get(row.service_id or 0)
     if row.anonymous_volumes and service is not None and service.state != "removing":
         others = (each for each in txn.allocations.by_service[service.id].values() if each.sidekick == row.sidekick)
-        txn.put(left_by(txn.table(Host)[row.host_id], row, slot_number(service.launch, row.number), others, exists))
+        txn.put(
+            record_left_volumes(
+                txn.table(Host)[row.host_id], row, slot_number(service.launch, row.number), others, exists
+            )
+        )
 
 
 def _forget_other_copies(txn: Txn, row: Container) -> None:
-    """A container that was requested on a host has started there: so users say where its volumes are now."""
+    """Forget other hosts' copies of a pinned container's volumes: by pinning it, the user says where the data is."""
     if row.launch.requested_host_id is None or not (names := local_data(row.launch)):
         return
     for host in list(txn.table(Host).values()):

@@ -1,5 +1,7 @@
-"""What commands mean for the control plane of Kubernetes; node.capabilities.orchestrators.kubernetes.control_plan
-decides them."""
+"""Command handlers for the control plane of Kubernetes.
+
+node.capabilities.orchestrators.kubernetes.control_plan decides on the commands.
+"""
 
 from msgspec.structs import replace
 
@@ -9,11 +11,11 @@ from node.state.handlers import handles
 from node.state.secrets import check_secret
 from node.state.tables.environments import live_environment
 from node.state.tables.hosts import live_host
-from node.state.tables.system_stacks import end_system_services
+from node.state.tables.system_stacks import remove_system_services
 from node.state.txn import Txn
 
 MAX_CONTROL_HOSTS = 32
-"""Most of them would be dead hosts that have yet to drop their data."""
+"""Limit on the list of control hosts. In a full list, most would be dead hosts that have yet to drop their data."""
 
 
 @handles(AddControlPlane)
@@ -40,7 +42,10 @@ def set_control_hosts(txn: Txn, command: SetControlHosts) -> Done:
 
 @handles(RecoverEtcd)
 def recover_etcd(txn: Txn, command: RecoverEtcd) -> Done:
-    """All system services end, so that a member that returns does not run its old etcd for long."""
+    """Begin an etcd recovery with one host as the only member.
+
+    All system services are removed, so that a member that returns does not run its old etcd for long.
+    """
     host = live_host(txn, command.host_id)
     row = control_plane_of(txn.view(), host.environment_id)
     if row is None or not row.hosts or row.epoch != command.epoch:
@@ -48,12 +53,12 @@ def recover_etcd(txn: Txn, command: RecoverEtcd) -> Done:
     if txn.cluster.is_paused:
         raise RefusedError("Conflict", "the cluster is paused after a restore: run `node backup resume` first")
     at = max(txn.at, row.epoch + 1)
-    like = max(row.hosts, key=lambda each: (each.step != "gone", each.host_id == host.id))
-    founder = replace(like, host_id=host.id, token=f"{at:012x}", step="started", since=at)
+    template = max(row.hosts, key=lambda each: (each.step != "gone", each.host_id == host.id))
+    founder = replace(template, host_id=host.id, token=f"{at:012x}", step="started", since=at)
     recovery = EtcdRecovery(at=at, host_id=host.id, snapshot=command.snapshot, holder_id=command.holder_id)
     txn.put(replace(row, hosts=(founder,), revision=row.revision + 1, recovery=recovery))
     for each in [each for each in txn.table(Host).values() if each.environment_id == host.environment_id]:
-        end_system_services(txn, each.id)
+        remove_system_services(txn, each.id)
         if each.orchestrator is not None and each.removed is None:  # Whoever waits must not see the old `ready`.
             txn.put(replace(each, orchestrator=replace(each.orchestrator, phase="starting", serves_api=False)))
     return Done("environment", host.environment_id)

@@ -1,4 +1,4 @@
-"""What commands do to the certificates of domains; node.capabilities.domains.plan decides when hosts send them.
+"""Command handlers for the TLS certificates of domains; node.capabilities.domains.plan decides on the commands.
 
 Certificates and the thumbprint end up in the files of balancers, so only their exact formats are accepted.
 """
@@ -20,7 +20,7 @@ MAX_SEALED_KEY_BYTES = 2048
 MAX_TEXT = 500
 """Characters of a problem, and of a directory's URL."""
 MAX_UNUSED = 100
-"""Certificates of names that no service has any more, in one environment."""
+"""Maximum number of certificates kept per environment for names that no service has any more."""
 MAX_WAIT_MS = 8 * 86_400_000
 MAX_TIME_MS = 10**13
 KEPT_ORDERS = 12
@@ -45,7 +45,11 @@ def add_domain_issuer(txn: Txn, command: c.AddDomainIssuer) -> Done:
 
 @handles(c.StoreDomainCertificate)
 def store_domain_certificate(txn: Txn, command: c.StoreDomainCertificate) -> Done:
-    """An own certificate only bridges the time until an order succeeds, so it leaves the back-off as it is."""
+    """Store a domain's certificate and its sealed key.
+
+    A certificate from the environment's own authority is a stopgap until an ACME order succeeds, so it does not reset
+    the back-off.
+    """
     _check_pair(txn, command, command.chain)
     if not 0 <= command.begins < command.ends <= MAX_TIME_MS or len(command.directory) > MAX_TEXT:
         raise RefusedError("InvalidFormat", "the certificate's times or its directory are out of range")
@@ -58,7 +62,7 @@ def store_domain_certificate(txn: Txn, command: c.StoreDomainCertificate) -> Don
     else:
         row = _row_at_revision(txn, command)
     row = replace(row, chain=command.chain, secret=command.secret, begins=command.begins, ends=command.ends)
-    done = _step(txn, replace(row, directory=command.directory, is_requested=False))
+    done = _put_next_revision(txn, replace(row, directory=command.directory, is_requested=False))
     drop_unused_keys(txn, command.environment_id)
     return done
 
@@ -69,7 +73,9 @@ def claim_domain_order(txn: Txn, command: c.ClaimDomainOrder) -> Done:
     if command.is_checked:
         row = replace(row, failed_checks=0, problem="")
     row = replace(row, orders=(*row.orders, txn.at)[-KEPT_ORDERS:], issued=(*row.issued, txn.at)[-KEPT_ORDERS:])
-    return _step(txn, replace(row, is_ordering=True, attempts=row.attempts + 1, retry_at=_after(txn, command.wait_ms)))
+    return _put_next_revision(
+        txn, replace(row, is_ordering=True, attempts=row.attempts + 1, retry_at=_after(txn, command.wait_ms))
+    )
 
 
 @handles(c.ReportDomainProblem)
@@ -81,7 +87,9 @@ def report_domain_problem(txn: Txn, command: c.ReportDomainProblem) -> Done:
         row = replace(row, failed_checks=row.failed_checks + 1)
     elif command.step == "order" and row.is_ordering:
         row = replace(row, issued=row.issued[:-1])
-    return _step(txn, replace(row, is_ordering=False, problem=command.problem, retry_at=_after(txn, command.wait_ms)))
+    return _put_next_revision(
+        txn, replace(row, is_ordering=False, problem=command.problem, retry_at=_after(txn, command.wait_ms))
+    )
 
 
 @handles(c.DropDomainCertificate)
@@ -101,7 +109,7 @@ def renew_domain_certificate(txn: Txn, command: c.RenewDomainCertificate) -> Don
         raise RefusedError("Conflict", f"{command.name} has no certificate yet: it gets one when a host is up")
     if row.is_being_ordered(txn.at):
         return Done("domain_certificate", row.id)
-    return _step(txn, replace(row, is_requested=True, is_ordering=False, retry_at=0, attempts=0))
+    return _put_next_revision(txn, replace(row, is_requested=True, is_ordering=False, retry_at=0, attempts=0))
 
 
 def _check_pair(txn: Txn, command: c.AddDomainIssuer | c.StoreDomainCertificate, chain: str) -> None:
@@ -112,7 +120,7 @@ def _check_pair(txn: Txn, command: c.AddDomainIssuer | c.StoreDomainCertificate,
 
 
 def _make_room(txn: Txn, command: c.StoreDomainCertificate) -> None:
-    """Only a domain gets a row, and few rows outlast theirs: so the limit on domains bounds this table."""
+    """Refuse a name that is not a domain and evict unused certificates, so the limit on domains bounds this table."""
     state = txn.view()
     names = domain_names(state, command.environment_id)
     if command.name not in names:
@@ -136,6 +144,6 @@ def _after(txn: Txn, wait_ms: int) -> int:
     return txn.at + min(max(wait_ms, 0), MAX_WAIT_MS)
 
 
-def _step(txn: Txn, row: DomainCertificate) -> Done:
+def _put_next_revision(txn: Txn, row: DomainCertificate) -> Done:
     txn.put(replace(row, revision=row.revision + 1))
     return Done("domain_certificate", row.id)

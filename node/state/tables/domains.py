@@ -1,7 +1,7 @@
-"""What commands mean for domains: a name belongs to one stack, and only the leader makes the built-in balancer.
+"""Ownership of domain names, and the command handler that creates the built-in balancer.
 
-`settle_domains` judges the rows that a command has written, whatever the command is.  So a domain may move from one
-service to another within one upgrade of their stack.
+A name belongs to one stack, and only the leader creates the balancer. `settle_domains` validates the rows that any
+command has written, so a domain may move from one service to another within one upgrade of their stack.
 """
 
 from collections.abc import Iterable
@@ -16,14 +16,14 @@ from node.state.resources.domain_claims import ClaimKey, claimed_by, is_leaving
 from node.state.rules.domains import check_domains, route_of, why_unreachable
 from node.state.tables.environments import live_environment
 from node.state.tables.services import create_service
-from node.state.traffic.domains import BUILT_IN_SERVICE, BUILT_IN_STACK, is_built_in
+from node.state.traffic.domains import BUILT_IN_SERVICE, BUILT_IN_STACK, is_built_in_balancer
 from node.state.traffic.traefik import read_labels
 from node.state.txn import Txn
 
 MAX_ENVIRONMENT_DOMAINS = 500
-"""Each host renders a rule and opens a key for each of them."""
-MAX_HEIRS = 64
-"""Waiting services that one command looks at when names become free."""
+"""Maximum number of domains per environment; every host renders a rule and decrypts a key for each."""
+MAX_WAITERS_PER_COMMAND = 64
+"""Maximum number of waiting services that one command considers when names become free."""
 
 
 @handles(AddBuiltInBalancer)
@@ -55,7 +55,7 @@ def settle_domains(txn: Txn, command: SingleCommand, written: Iterable[tuple[Any
             continue
         if not isinstance(command, AddBuiltInBalancer):
             _check_reserved(txn, old, new)
-        if type(new) is Service and (old is None or _basis(old) != _basis(new)):
+        if type(new) is Service and (old is None or _claim_inputs(old) != _claim_inputs(new)):
             changed.append((old, new))
     for old, new in changed:
         if new.domains and not is_leaving(new):
@@ -63,12 +63,12 @@ def settle_domains(txn: Txn, command: SingleCommand, written: Iterable[tuple[Any
     for _, new in changed:
         _grant_labels(txn, new)
     lost = {(new.environment_id, each.name) for old, new in changed for each in claimed_by(old)}
-    heirs = {each for key in lost - txn.domain_claims.holders.keys() for each in _waiting(txn, key)} if lost else ()
-    for service_id in sorted(heirs)[:MAX_HEIRS]:
+    waiters = {each for key in lost - txn.domain_claims.holders.keys() for each in _waiting(txn, key)} if lost else ()
+    for service_id in sorted(waiters)[:MAX_WAITERS_PER_COMMAND]:
         _grant_labels(txn, txn.table(Service)[service_id])
 
 
-def _basis(row: Service) -> object:
+def _claim_inputs(row: Service) -> object:
     return row.domains, row.launch, is_leaving(row)
 
 
@@ -77,13 +77,15 @@ def _waiting(txn: Txn, key: ClaimKey) -> Iterable[int]:
 
 
 def _check_reserved(txn: Txn, old: Any, new: Service | Stack) -> None:
-    """Keep people from making the built-in balancer or its stack, and from making either into something else."""
+    """Keep users from creating the built-in balancer or its stack, and from turning either into something else."""
     if isinstance(new, Stack):
         is_taken = (old is not None and old.name.lower() == BUILT_IN_STACK) != (new.name.lower() == BUILT_IN_STACK)
     elif old is None:
-        is_taken = is_built_in(new) or txn.table(Stack)[new.stack_id].name.lower() == BUILT_IN_STACK
+        is_taken = is_built_in_balancer(new) or txn.table(Stack)[new.stack_id].name.lower() == BUILT_IN_STACK
     else:
-        is_taken = is_built_in(old) != is_built_in(new) or (is_built_in(new) and old.name != new.name)
+        is_taken = is_built_in_balancer(old) != is_built_in_balancer(new) or (
+            is_built_in_balancer(new) and old.name != new.name
+        )
     if is_taken:
         message = f"the stack {BUILT_IN_STACK} and its balancer are kept for domains: use another stack"
         raise RefusedError("InvalidOption", message, "name")
@@ -113,7 +115,7 @@ def _other_holders(txn: Txn, row: Service, name: str) -> Iterable[Service]:
 
 
 def _grant_labels(txn: Txn, row: Service) -> None:
-    """Labels refuse no command: the service waits for the names that another stack has."""
+    """Grant the domains that a service's labels request. Never refuses: the service waits for names that are taken."""
     wanted = () if is_leaving(row) or row.kind != "service" or why_unreachable(row) else read_labels(row.launch).domains
     if not (wanted or row.label_domains or row.refused_names):
         return

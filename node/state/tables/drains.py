@@ -1,4 +1,4 @@
-"""What commands mean for drained hosts: which containers leave, what may take their place, what stops at the deadline.
+"""Command handlers and queries for draining hosts and moving containers between hosts.
 
 The leader's planner moves the containers: node.plan.leader.services.migration.
 """
@@ -23,24 +23,29 @@ def is_leaving(hosts: Mapping[int, Host], row: Container) -> bool:
     return host is not None and not row.launch.is_system and (host.drain is not None or row.moves_to is not None)
 
 
-def runs_nothing(host: Host) -> bool:
+def is_past_drain_deadline(host: Host) -> bool:
     """Whether a host has stopped its containers, since the deadline of its drain has passed."""
     return host.drain is not None and host.drain.is_over
 
 
-def as_its_host_runs_it(host: Host, row: Container) -> Container:
-    """Return a container with the desired state that its host heeds: past the deadline of a drain none is to run, and
-    neither is one that is held.  The system stack runs on."""
+def with_effective_desired(host: Host, row: Container) -> Container:
+    """Return the container with the desired state that its host enforces.
+
+    That is `stopped` instead of `running` after a drain's deadline, or under a hold for a volume move. Containers of
+    the system stack are exempt.
+    """
     if row.launch.is_system:
         return row
-    if row.desired == "running" and why_held(host, row):
+    if row.desired == "running" and (why_held(host, row) or is_past_drain_deadline(host)):
         return msgspec.structs.replace(row, desired="stopped")
-    return msgspec.structs.replace(row, desired="stopped") if runs_nothing(host) and row.desired == "running" else row
+    return row
 
 
-def may_take_place(txn: Txn, command: AddContainer, holders: Iterable[Container]) -> bool:
-    """Whether a new container may share its slot with `holders`: they are the one that it replaces, with its sidekicks,
-    which is to leave its host for another one."""
+def may_share_slot(txn: Txn, command: AddContainer, holders: Iterable[Container]) -> bool:
+    """Whether a new container may share its slot with `holders`.
+
+    It may if they all belong to the unit that it replaces, and that unit is leaving its host for another.
+    """
     replaced = txn.table(Container).get(command.replaces or 0)
     return replaced is not None and all(
         row.deployment_unit == replaced.deployment_unit
@@ -70,7 +75,7 @@ def drain_host(txn: Txn, command: DrainHost) -> Done:
 
 @handles(StopDrainedHost)
 def stop_drained_host(txn: Txn, command: StopDrainedHost) -> Done:
-    """The host stops what runs there; each container that ran is to start again once the host is activated."""
+    """Mark a drain's deadline as passed. The host stops its containers, and restarts them once it is activated."""
     row = live_host(txn, command.id)
     if row.drain is None or row.drain.until is None:
         raise RefusedError("Conflict", f"host {row.name} is not drained with a deadline")
@@ -98,7 +103,7 @@ def delay_move(txn: Txn, command: DelayMove) -> Done:
 
 @handles(MoveContainer)
 def move_container(txn: Txn, command: MoveContainer) -> Done:
-    """The planner starts the new container; it gives up if the host cannot have it."""
+    """Request a container's move. The planner starts the replacement, or gives up if the target host is unsuitable."""
     row = txn.table(Container).get(command.id)
     if row is None or row.removed is not None or row.desired == "removed" or row.host_id is None:
         raise RefusedError("Not Found", f"there is no container 1i{command.id} to move: see `node container ls`")

@@ -1,4 +1,4 @@
-"""What commands mean for the keys of environments; node.plan.host.secret_keys decides who should have one."""
+"""Command handlers for environment keys, which encrypt secrets; node.plan.host.secret_keys decides who gets them."""
 
 from collections.abc import Mapping
 from typing import Any
@@ -25,7 +25,7 @@ MAX_COPY_BYTES = 256
 
 @handles(AddEnvironmentKey)
 def add_environment_key(txn: Txn, command: AddEnvironmentKey) -> Done:
-    """If two hosts make a key at the same moment, the second is refused and uses the other's key."""
+    """Add a new key to an environment. If two hosts race, the second is refused and uses the first one's key."""
     if command.environment_id != CLUSTER_WIDE:
         live_environment(txn, command.environment_id)
     keys = keys_of(txn, command.environment_id)

@@ -1,4 +1,4 @@
-"""What commands mean for the cluster record, environments and join tokens."""
+"""Command handlers for the cluster record, environments and join tokens."""
 
 import msgspec
 
@@ -43,13 +43,13 @@ from node.state.tables.members import (
     put_members,
     remove_members,
 )
-from node.state.tables.system_stacks import end_system_stack
+from node.state.tables.system_stacks import remove_system_stack
 from node.state.txn import Txn
 
 FIRST_NEW_ENVIRONMENT_ID = 7
 """6 is Rancher's account `service`; so the first environment that a client creates is 1a7."""
 MAX_SUBNET_BITS = 29
-"""Room for five containers a host; a longer prefix leaves almost none."""
+"""Longest prefix of a host's subnet. It has room for five containers; a longer one leaves almost none."""
 
 
 def init_cluster(command: InitCluster, at: int) -> State:
@@ -91,7 +91,7 @@ def refuse_second_init(txn: Txn, command: InitCluster) -> Done:
 
 
 def live_environment(txn: Txn, environment_id: int) -> Environment:
-    """Return the environment that a new row belongs to."""
+    """Return the environment that a new row refers to; raise RefusedError if it is missing or removed."""
     environment = txn.table(Environment).get(environment_id)
     if environment is None or environment.removed is not None:
         raise RefusedError(
@@ -121,7 +121,10 @@ def create_environment(txn: Txn, command: CreateEnvironment) -> Done:
 
 @handles(CreateOwnEnvironment)
 def create_own_environment(txn: Txn, command: CreateOwnEnvironment) -> Done:
-    """Two nodes may handle the same first login: the second finds that the account is already a member."""
+    """Create a personal environment at an account's first login.
+
+    Does nothing if the account is already a member of one, since two nodes may handle the same login.
+    """
     if is_member(txn, command.account_id):
         return Done("account", command.account_id)
     taken = {row.name.lower() for row in txn.table(Environment).values() if row.removed is None}
@@ -147,7 +150,7 @@ def update_environment(txn: Txn, command: UpdateEnvironment) -> Done:
     if command.orchestration not in (None, row.orchestration):
         _check_empty(txn, row)
         if row.orchestration == "kubernetes":
-            end_system_stack(txn, row.id)
+            remove_system_stack(txn, row.id)
         if (plane := control_plane_of(txn.view(), row.id)) is not None:
             txn.drop(ControlPlane, plane.id)
             drop_unused_keys(txn, row.id)

@@ -1,7 +1,7 @@
-"""Health of containers: which hosts observe one, and what follows from their verdicts.
+"""Container health: which hosts (observers) check a container, and how their verdicts combine.
 
-Every host computes the same observers from the state.  Only those count: a verdict of a host that is down, or that
-observes the container no more, is dropped.
+Every host computes the same observers from the state. The verdict of a host that is down, or that no longer observes
+the container, is dropped.
 """
 
 from bisect import bisect
@@ -20,14 +20,14 @@ from node.state.tables.hosts import host_by_node
 from node.state.txn import Txn
 
 OBSERVERS = 3
-"""Hosts that check a container."""
+"""Number of hosts that check each container."""
 RELAPSE_MS = 30_000
-"""A service that fails again within this time was not mended."""
+"""A service that fails again within this time does not count as recovered."""
 MAX_VERDICTS = 256
-"""Of one command."""
-MAX_WHY = 120
-POINTS = 16
-"""Of each host on the ring: with more, hosts get more equal shares."""
+"""Maximum number of verdicts in one ReportHealth command."""
+MAX_REASON_CHARS = 120
+RING_POINTS_PER_HOST = 16
+"""Virtual nodes on the hash ring; more of them spread the load more evenly."""
 
 HealthState = Literal["initializing", "reinitializing", "healthy", "unhealthy"]
 
@@ -46,8 +46,8 @@ class ObserverRing:
     def observers_of(self, row: Container) -> tuple[int, ...]:
         """Return the hosts that check a container.
 
-        They are others than its own, so that they see what its users see.  With fewer than two others its own host
-        has a say too: a broken connection between two hosts is not the fault of the containers.
+        Hosts other than its own are chosen, so that they see what its clients see. With fewer than two others, its own
+        host votes too: a broken connection between two hosts is not the fault of the containers.
         """
         wanted = min(OBSERVERS, len(self.hosts) - (row.host_id in self.hosts))
         found: dict[int, None] = {}
@@ -63,7 +63,7 @@ class ObserverRing:
 
 @lru_cache(maxsize=4096)
 def _points_of(host: int) -> tuple[tuple[int, int], ...]:
-    return tuple((_hash(f"{host}/{number}"), host) for number in range(POINTS))
+    return tuple((_hash(f"{host}/{number}"), host) for number in range(RING_POINTS_PER_HOST))
 
 
 def _hash(text: str) -> int:
@@ -75,12 +75,12 @@ def observing_hosts(hosts: Mapping[int, Host], environment_id: int) -> list[int]
     return [row.id for row in hosts.values() if row.environment_id == environment_id and row.removed is None and row.up]
 
 
-def decide(before: HealthState, verdicts: Mapping[str, bool], observers: Collection[int]) -> HealthState:
+def combine_verdicts(before: HealthState, verdicts: Mapping[str, bool], observers: Collection[int]) -> HealthState:
     """Return the health of a container: unhealthy if more than half of its observers say so, healthy if at least half
     do, else as before."""
-    said = [verdicts[str(each)] for each in observers if str(each) in verdicts]
-    up = sum(said)
-    if 2 * (len(said) - up) > len(observers):
+    votes = [verdicts[str(each)] for each in observers if str(each) in verdicts]
+    up = sum(votes)
+    if 2 * (len(votes) - up) > len(observers):
         return "unhealthy"
     return "healthy" if up and 2 * up >= len(observers) else before
 
@@ -121,22 +121,22 @@ def _checked_health(row: Container) -> HealthState | None:
     return "reinitializing"
 
 
-def fails(row: Container) -> bool:
+def is_container_failing(row: Container) -> bool:
     """Whether a container that is to run cannot start, has crashed or is unhealthy."""
     has_tried = row.seen.starts > row.restarts_wanted or row.seen.step_failed
     has_crashed = row.seen.status == "exited" and has_tried and not has_ended(row)
-    is_ill = row.seen.status == "running" and container_health(row) == "unhealthy"
-    return row.desired == "running" and (row.seen.status == "error" or has_crashed or is_ill)
+    is_unhealthy = row.seen.status == "running" and container_health(row) == "unhealthy"
+    return row.desired == "running" and (row.seen.status == "error" or has_crashed or is_unhealthy)
 
 
-def complaint(row: Container) -> str:
+def unhealthy_reason(row: Container) -> str:
     """Return why a container is unhealthy."""
     inside = row.seen.message if row.seen.health == "unhealthy" else None
     return (inside or "").removeprefix("unhealthy: ") or health_now(row).why or "no answer"
 
 
 def service_health(rows: Iterable[Container]) -> ServiceHealth:
-    """Return what the containers of a service say of its health, as far as its state does not say it."""
+    """Derive a service's health from its containers; empty if they add nothing to the service's state."""
     wanted = [row for row in rows if row.desired == "running"]
     if wanted and all(map(has_ended, wanted)):
         return "started-once"
@@ -162,16 +162,16 @@ def report_health(txn: Txn, command: ReportHealth) -> Done:
             continue
         observers = ring.observers_of(row)
         if host.id in observers:
-            txn.put(msgspec.structs.replace(row, health=_judged(health_now(row), host.id, verdict, observers)))
+            txn.put(msgspec.structs.replace(row, health=_with_verdict(health_now(row), host.id, verdict, observers)))
     return Done("host", host.id)
 
 
-def _judged(known: Health, host_id: int, verdict: HealthVerdict, observers: Collection[int]) -> Health:
+def _with_verdict(known: Health, host_id: int, verdict: HealthVerdict, observers: Collection[int]) -> Health:
     verdicts = {str(each): known.verdicts[str(each)] for each in observers if str(each) in known.verdicts}
     verdicts[str(host_id)] = verdict.is_healthy
     return msgspec.structs.replace(
         known,
         verdicts=verdicts,
-        state=decide(known.state, verdicts, observers),
-        why=known.why if verdict.is_healthy else verdict.why[:MAX_WHY],
+        state=combine_verdicts(known.state, verdicts, observers),
+        why=known.why if verdict.is_healthy else verdict.why[:MAX_REASON_CHARS],
     )

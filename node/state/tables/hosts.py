@@ -1,4 +1,4 @@
-"""What commands mean for hosts: admission with a subnet of their own, reports, verdicts, removal."""
+"""Command handlers for hosts: admission and subnet allocation, status reports, liveness and removal."""
 
 from ipaddress import ip_address
 
@@ -29,23 +29,24 @@ from node.state.jobs import outlives_host, without_host
 from node.state.resources.addresses import lowest_free_subnet, subnet_count
 from node.state.resources.volumes import data_on_host, without_volumes
 from node.state.rules.configs import check_host_name
-from node.state.secrets import drop_lost
-from node.state.tables.clouds import machine_under, remove_machine
+from node.state.secrets import drop_lost_keys
+from node.state.tables.clouds import machine_of_host, remove_machine
 from node.state.tables.environments import live_environment
-from node.state.tables.key_rotations import make_keys_due
-from node.state.tables.system_stacks import end_system_services
+from node.state.tables.key_rotations import request_key_rotation
+from node.state.tables.system_stacks import remove_system_services
 from node.state.txn import Txn
 from protocol.admission import NEW_TOKEN
 from protocol.ids import NodeId
 
 REMEMBER_REMOVED_MS = 92 * 24 * 3600 * 1000
-"""Longer than a node's certificate is valid."""
-MOST_HOSTS = 1024
-"""With more, not all would fit into the Raft group as learners."""
+"""How long a removed node's id is remembered: longer than its certificate is valid."""
+MAX_HOSTS = 1024
+"""Maximum cluster size; more hosts would not fit into the Raft group as learners."""
 KEY_BYTES = 32
 MAX_START = 64
+"""Maximum length of the `start` and `place` identifiers of ClaimHost, in characters."""
 MAX_FACTS_BYTES = 16 * 1024
-"""The most that a host may say of itself: every other host stores it."""
+"""Maximum encoded size of the facts that a host reports; every other host stores them."""
 
 
 def live_host(txn: Txn, host_id: int) -> Host:
@@ -105,12 +106,12 @@ def admit_host(txn: Txn, command: AdmitHost) -> Done:
         message = f"{old.name} is a host of another environment: have it leave first with `node leave`"
         raise RefusedError("Conflict", message)
     _check_unique_name(txn, command.name, besides=old.id if old is not None else 0)
-    _check_said(command)
+    _check_reported_fields(command)
     for key, field in ((command.overlay_key, "overlayKey"), (command.seal_key, "sealKey")):
         if len(key) not in (0, KEY_BYTES):
             raise RefusedError("InvalidFormat", f"a key has {KEY_BYTES} bytes, this one {len(key)}", field)
     if old is None and command.counted_token is not None:
-        _take_use(txn, command.counted_token)
+        _consume_token_use(txn, command.counted_token)
     subnet = old.subnet if old is not None else _free_subnet(txn)
     row = Host(
         id=old.id if old is not None else txn.next_id(Host),
@@ -139,19 +140,19 @@ def admit_host(txn: Txn, command: AdmitHost) -> Done:
     )
     txn.put(row)
     if old is not None and old.seal_key != row.seal_key:
-        drop_lost(txn)
+        drop_lost_keys(txn)
     return Done("host", row.id)
 
 
-def _take_use(txn: Txn, token_id: int) -> None:
+def _consume_token_use(txn: Txn, token_id: int) -> None:
     token = txn.table(JoinToken).get(token_id)
     if token is None or token.uses_left is None or token.uses_left <= 0:
         raise RefusedError("Conflict", f"the join token is used up: {NEW_TOKEN}")
     txn.put(msgspec.structs.replace(token, uses_left=token.uses_left - 1))
 
 
-def _return_use(txn: Txn, host: Host) -> None:
-    """The join of a host that has never started has failed, and its next attempt must not count once more."""
+def _refund_token_use(txn: Txn, host: Host) -> None:
+    """Refund the token use of a host that never started, so that retrying the failed join does not count twice."""
     token = None if host.counted_token is None or host.start else txn.table(JoinToken).get(host.counted_token)
     if token is not None and token.uses_left is not None:
         txn.put(msgspec.structs.replace(token, uses_left=token.uses_left + 1))
@@ -160,8 +161,8 @@ def _return_use(txn: Txn, host: Host) -> None:
 def _free_subnet(txn: Txn) -> str:
     network, bits = txn.cluster.overlay_network, txn.cluster.overlay_subnet_bits
     used = {host.subnet for host in txn.table(Host).values() if host.removed is None}
-    if len(used) >= MOST_HOSTS:
-        raise RefusedError("MaxLimitExceeded", f"a cluster has at most {MOST_HOSTS} hosts: remove one that is gone")
+    if len(used) >= MAX_HOSTS:
+        raise RefusedError("MaxLimitExceeded", f"a cluster has at most {MAX_HOSTS} hosts: remove one that is gone")
     subnet = lowest_free_subnet(network, bits, used)
     if subnet is None:
         total = subnet_count(network, bits)
@@ -170,7 +171,7 @@ def _free_subnet(txn: Txn) -> str:
     return subnet
 
 
-def _check_said(command: AdmitHost | ReportHost) -> None:
+def _check_reported_fields(command: AdmitHost | ReportHost) -> None:
     """Check the address and ports: every other host stores them and connects to them."""
     if command.facts is not None and len(msgspec.msgpack.encode(command.facts)) > MAX_FACTS_BYTES:
         raise RefusedError("MaxLengthExceeded", f"a host's facts have at most {MAX_FACTS_BYTES} bytes", "facts")
@@ -187,16 +188,16 @@ def _check_said(command: AdmitHost | ReportHost) -> None:
 @handles(ReportHost)
 def report_host(txn: Txn, command: ReportHost) -> Done:
     row = host_by_node(txn, command.node)
-    _check_said(command)
+    _check_reported_fields(command)
     if command.address == "":
         raise RefusedError("InvalidFormat", "a host cannot give up its address: no other would reach it", "address")
     conditions = ("engine_trouble", "disk_is_full", "is_tunnel_down")
-    said = {
+    reported = {
         field: value
         for field in ("address", "peer_port", "api_port", "overlay_port", "facts", *conditions)
         if (value := getattr(command, field)) is not None
     }
-    changed = msgspec.structs.replace(row, **said)
+    changed = msgspec.structs.replace(row, **reported)
     is_silent = changed.engine_trouble in SILENT_ENGINE
     since = (row.engine_silent_since or txn.at) if is_silent else None
     txn.put(msgspec.structs.replace(changed, engine_silent_since=since))
@@ -216,6 +217,7 @@ def report_alarms(txn: Txn, command: ReportAlarms) -> Done:
 
 @handles(NoteOnsets)
 def note_onsets(txn: Txn, command: NoteOnsets) -> Done:
+    """Store when each current problem began, keeping the times that are already recorded."""
     if len(command.onsets) > MAX_ONSETS or any(len(key) > MAX_PROBLEM_KEY for key in command.onsets):
         raise RefusedError("MaxLimitExceeded", f"{MAX_ONSETS} short keys are the most", "onsets")
     onsets = {key: txn.cluster.onsets.get(key, min(at, txn.at)) for key, at in sorted(command.onsets.items())}
@@ -235,10 +237,11 @@ def report_orchestrator(txn: Txn, command: ReportOrchestrator) -> Done:
     return Done("host", row.id)
 
 
-def may_follow(row: Host, command: ClaimHost) -> bool:
-    """Whether a start may be the next one of a host: it is at the same place, or its folder knows the last start.
+def may_claim_host(row: Host, command: ClaimHost) -> bool:
+    """Whether a starting daemon is the host's rightful successor, and does not run from a stale copy of its data.
 
-    A copy of the data folder is elsewhere, and knows no start after the one at which it was made.
+    It is if its data folder is at the same place, or knows the last recorded start. A copy is elsewhere, and knows no
+    start after the one at which it was made.
     """
     return row.start in ("", command.start, *command.known) or row.place == command.place
 
@@ -248,7 +251,7 @@ def claim_host(txn: Txn, command: ClaimHost) -> Done:
     row = host_by_node(txn, command.node)
     if max(map(len, (command.start, command.place))) > MAX_START:
         raise RefusedError("MaxLengthExceeded", f"a start and its place have at most {MAX_START} characters each")
-    if not may_follow(row, command):
+    if not may_claim_host(row, command):
         raise RefusedError("Conflict", "has run from another copy of it since")
     txn.put(msgspec.structs.replace(row, start=command.start, place=command.place))
     return Done("host", row.id)
@@ -299,15 +302,15 @@ def remove_host(txn: Txn, command: RemoveHost) -> Done:
         if container.host_id == row.id and container.removed is None:
             message = f"its host {row.name} was removed{', with its data' if container.id in with_data else ''}"
             txn.put(msgspec.structs.replace(container, desired="removed", removed=txn.at, message=message))
-    end_system_services(txn, row.id)
+    remove_system_services(txn, row.id)
     # The host's copy of the CA key stays until others have one: it may be the only copy.
     txn.put(msgspec.structs.replace(row, state="removed", removed=txn.at, up=False))
-    _return_use(txn, row)
-    if command.machine and (machine := machine_under(txn, row)) is not None:
+    _refund_token_use(txn, row)
+    if command.machine and (machine := machine_of_host(txn, row)) is not None:
         remove_machine(txn, RemoveMachine(id=machine.id, keeps_instance=command.machine == "keep"))
     txn.note_removed_node(row.node, REMEMBER_REMOVED_MS)
-    make_keys_due(txn, "removal")
-    drop_lost(txn)
+    request_key_rotation(txn, "removal")
+    drop_lost_keys(txn)
     return Done("host", row.id)
 
 

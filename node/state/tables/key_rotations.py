@@ -1,4 +1,4 @@
-"""What commands mean for the rotation of the keys of gossip and sessions: one at a time, and one more may be due."""
+"""Command handlers for rotating the gossip and session keys. One rotation runs at a time, and one more may be due."""
 
 from typing import get_args
 
@@ -11,20 +11,23 @@ from node.state.txn import Txn
 from protocol.ids import NodeId
 
 
-def make_keys_due(txn: Txn, cause: KeyCause) -> Done:
-    """Have the leader rotate the keys; all who ask before it begins share one rotation."""
+def request_key_rotation(txn: Txn, cause: KeyCause) -> Done:
+    """Have the leader rotate the keys; all requests made before it begins share one rotation."""
     rotation = txn.cluster.key_rotation or KeyRotation()
     return _store(txn, replace(rotation, due=max(rotation.due, cause, key=get_args(KeyCause).index)))
 
 
 @handles(RotateKeys)
 def rotate_keys(txn: Txn, command: RotateKeys) -> Done:
-    return make_keys_due(txn, command.cause)
+    return request_key_rotation(txn, command.cause)
 
 
 @handles(InstallKeys)
 def install_keys(txn: Txn, command: InstallKeys) -> Done:
-    """A removed host may still vote, or even lead: it must neither get the new key nor have drawn it."""
+    """Begin the rotation that is due.
+
+    A removed host may still vote, or even lead: it must neither receive the new key nor have generated it.
+    """
     before, nodes = _at_step(txn, command.number - 1, "done"), _nodes(txn)
     if not before.due or before.due != command.cause:
         raise RefusedError("Conflict", "no such rotation is due")

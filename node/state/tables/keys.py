@@ -1,4 +1,4 @@
-"""What commands mean for API keys and for the sealed copies of the CA key."""
+"""Command handlers for API keys and for the sealed (encrypted) copies of the CA key."""
 
 import msgspec
 
@@ -49,7 +49,7 @@ def update_api_key(txn: Txn, command: UpdateApiKey) -> Done:
 
 @handles(SealCaKey)
 def seal_ca_key(txn: Txn, command: SealCaKey) -> Done:
-    """Store the copy only for a member of the cluster: no one else can open it."""
+    """Store or drop a node's sealed copy of the CA key. Only members get one, and the last copy cannot be dropped."""
     check_ca_step(txn, command.ca_step)
     if command.sealed is not None and not any(
         host.node == command.node and host.removed is None for host in txn.table(Host).values()
@@ -67,5 +67,5 @@ def note_former_holder(txn: Txn, node: NodeId) -> None:
     """Remember a node that has had the CA key; of those that are no hosts any more, one is enough."""
     living = {host.node for host in txn.table(Host).values() if host.removed is None}
     known = {*txn.cluster.former_ca_holders, node}
-    kept = (*sorted(known & living), *sorted(known - living)[:1])
-    txn.set_cluster(msgspec.structs.replace(txn.cluster, former_ca_holders=kept))
+    holders = (*sorted(known & living), *sorted(known - living)[:1])
+    txn.set_cluster(msgspec.structs.replace(txn.cluster, former_ca_holders=holders))

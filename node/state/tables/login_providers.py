@@ -1,4 +1,4 @@
-"""What commands mean for the login provider and for the accounts that come from it."""
+"""Command handlers for the external login provider and the accounts that come from it."""
 
 from collections.abc import Sequence
 
@@ -12,20 +12,26 @@ from node.state.site_access import (
     RESTRICTED,
     active_provider,
     draft_provider,
-    find_external,
+    find_external_account,
     has_site_access,
+    identity_key,
     is_type_of,
-    key_of,
 )
-from node.state.tables.accounts import LOCAL_AUTH, PROVIDER, end_sessions, give_ownerless, retire_provider
+from node.state.tables.accounts import (
+    LOCAL_AUTH,
+    PROVIDER_SETTING,
+    assign_missing_owners,
+    end_sessions,
+    retire_provider,
+)
 from node.state.tables.members import live_account
 from node.state.txn import Txn
 
 MAX_IDENTITIES = 1024
-"""Groups of one person, and allowed identities."""
+"""Maximum number of groups per user, and of a provider's allowed identities."""
 MAX_TEXT = 255
 MAX_SETTINGS = 128 * 1024
-"""Characters; they may hold the certificates of authorities."""
+"""Maximum length of a provider's settings, in characters; they may contain CA certificates."""
 
 
 def _check_identities(kind: str, identities: Sequence[ExternalIdentity], field: str) -> None:
@@ -72,14 +78,17 @@ def disable_provider(txn: Txn, command: DisableProvider) -> Done:
     if (row := active_provider(txn)) is None:
         raise RefusedError("Conflict", "no provider is on: see `node access-control status`")
     retire_provider(txn)
-    txn.set_setting(PROVIDER, LOCAL_AUTH)
+    txn.set_setting(PROVIDER_SETTING, LOCAL_AUTH)
     return Done("loginProvider", row.id)
 
 
 @handles(AdmitPerson)
 def admit_person(txn: Txn, command: AdmitPerson) -> Done:
+    """Record a login through the provider, creating the account if needed; `sets_up` also activates the draft."""
     provider = _provider(txn, command.provider_id, "draft" if command.sets_up else "active")
-    row = find_external(txn, provider.realm, key_of(command.identity)) or _new_account(txn, provider, command)
+    row = find_external_account(txn, provider.realm, identity_key(command.identity)) or _new_account(
+        txn, provider, command
+    )
     _record(txn, provider, row, command)
     account = txn.table(Account)[row.id]
     if account.state != "active":
@@ -97,14 +106,18 @@ def _new_account(txn: Txn, provider: LoginProvider, command: AdmitPerson) -> Ext
     return ExternalAccount(**common, realm=provider.realm, identity=who)  # type: ignore[arg-type]
 
 
-def _record(txn: Txn, provider: LoginProvider, row: ExternalAccount, said: AdmitPerson | ConfirmPerson) -> None:
-    _check_identities(provider.kind, (said.identity,), "identity")
-    _check_identities(provider.kind, said.groups, "groups")
-    check_secret(txn, CLUSTER_WIDE, said.secret)
-    until = txn.at + said.valid_ms if said.valid_ms > 0 else 0
+def _record(txn: Txn, provider: LoginProvider, row: ExternalAccount, command: AdmitPerson | ConfirmPerson) -> None:
+    _check_identities(provider.kind, (command.identity,), "identity")
+    _check_identities(provider.kind, command.groups, "groups")
+    check_secret(txn, CLUSTER_WIDE, command.secret)
+    until = txn.at + command.valid_ms if command.valid_ms > 0 else 0
     txn.put(
         replace(
-            row, identity=said.identity, groups=said.groups, secret=said.secret or row.secret, confirmed_until=until
+            row,
+            identity=command.identity,
+            groups=command.groups,
+            secret=command.secret or row.secret,
+            confirmed_until=until,
         )
     )
     drop_unused_keys(txn, CLUSTER_WIDE)
@@ -115,20 +128,21 @@ def _activate(txn: Txn, draft: LoginProvider, account: Account, seed: str) -> No
     if (old := active_provider(txn)) is not None:
         txn.drop(LoginProvider, old.id)
     txn.put(replace(draft, state="active"))
-    give_ownerless(txn, seed, account.id)
+    assign_missing_owners(txn, seed, account.id)
     txn.set_cluster(replace(txn.cluster, open_access=False))
-    txn.set_setting(PROVIDER, draft.kind)
+    txn.set_setting(PROVIDER_SETTING, draft.kind)
     drop_unused_keys(txn, CLUSTER_WIDE)
 
 
 @handles(ConfirmPerson)
 def confirm_person(txn: Txn, command: ConfirmPerson) -> Done:
+    """Store the result of revalidating a user with the provider, and revoke the sessions if it was negative."""
     row, provider = txn.table(ExternalAccount).get(command.id), active_provider(txn)
     if (
         row is None
         or provider is None
         or provider.realm != row.realm
-        or key_of(row.identity) != key_of(command.identity)
+        or identity_key(row.identity) != identity_key(command.identity)
     ):
         raise RefusedError("Not Found", f"the provider has no account 1a{command.id}")
     if row.confirmed_until == command.before:

@@ -1,7 +1,7 @@
-"""Accounts, and what commands mean for the members of environments.
+"""Account lookups, and command handlers for the members of environments.
 
-Rancher's fixed accounts exist in every cluster, even if the state has no row for them.  A row is written when one of
-them changes.
+Rancher's fixed (built-in) accounts exist in every cluster, even if the state has no row for them. A row is written when
+one of them changes.
 """
 
 import re
@@ -30,7 +30,7 @@ MAX_MEMBERS = 1000
 """Members of one environment."""
 MAX_EXTERNAL_ID = 255
 _EXTERNAL_ID = re.compile(r"1a(0|[1-9][0-9]{0,18})\Z")
-_KEPT = ("external_id", "external_id_type", "role", "name")
+_MEMBER_FIELDS = ("external_id", "external_id_type", "role", "name")
 """The fields of a member's row, without its uuid."""
 _FIXED: dict[int, tuple[AccountKind, str]] = {
     ADMIN_ACCOUNT_ID: ("admin", "admin"),
@@ -61,7 +61,7 @@ def all_accounts(state: State) -> list[Account]:
     return [row for _, row in sorted((fixed_accounts(state.cluster.created) | state.accounts).items())]
 
 
-def is_fixed(account_id: int) -> bool:
+def is_fixed_account(account_id: int) -> bool:
     return account_id in _FIXED
 
 
@@ -96,10 +96,10 @@ def check_members(txn: Txn, members: Sequence[Member], environment_id: int = 0) 
     if len(members) > MAX_MEMBERS:
         raise RefusedError("MaxLimitExceeded", f"an environment has at most {MAX_MEMBERS} members", "members")
     seen: set[tuple[str, str, str]] = set()
-    kept = {_key(row) for row in _members_in(txn, environment_id)}
+    existing = {_key(row) for row in _members_in(txn, environment_id)}
     for member in members:
         if member.external_id_type != ACCOUNT_TYPE:
-            _check_external(txn, member, kept)
+            _check_external(txn, member, existing)
         elif (match := _EXTERNAL_ID.match(member.external_id)) is None:
             raise RefusedError(
                 "InvalidReference", f"{member.external_id[:40]!a} is no account: expected 1a7", "members"
@@ -114,10 +114,10 @@ def check_members(txn: Txn, members: Sequence[Member], environment_id: int = 0) 
         seen.add(key)
 
 
-def _check_external(txn: Txn, member: Member, kept: set[tuple[str, str, str]]) -> None:
-    """New ones must be of the active provider; those of an earlier one may stay."""
+def _check_external(txn: Txn, member: Member, existing: set[tuple[str, str, str]]) -> None:
+    """Validate an external member. New members must come from the active provider; existing ones may stay."""
     provider = active_provider(txn)
-    if _key(member) not in kept and (provider is None or not is_type_of(provider.kind, member.external_id_type)):
+    if _key(member) not in existing and (provider is None or not is_type_of(provider.kind, member.external_id_type)):
         message = f"only accounts of this cluster ({ACCOUNT_TYPE}) can be members, not a {member.external_id_type}"
         raise RefusedError(
             "InvalidOption", message if provider is None else f"{message}; or those of {provider.kind}", "members"
@@ -151,7 +151,7 @@ def put_members(txn: Txn, environment_id: int, members: Sequence[Member]) -> Non
 
 
 def add_member(txn: Txn, environment_id: int, member: Member) -> None:
-    """Add a member unless it already has that role."""
+    """Add a membership row, without checking for duplicates."""
     txn.put(
         ProjectMember(
             id=txn.next_id(ProjectMember),
@@ -189,14 +189,14 @@ def set_members(txn: Txn, command: SetMembers) -> Done:
 
 @handles(ChangeMember)
 def change_member(txn: Txn, command: ChangeMember) -> Done:
-    """Refuse to leave an environment that has members without an owner."""
+    """Set one member's role, or remove the member if `role` is None. Refused if no owner would remain."""
     environment = existing_environment(txn, command.environment_id)
     rows = _members_in(txn, environment.id)
     who = (command.external_id_type, command.external_id)
     others = [row for row in rows if (row.external_id_type, row.external_id) != who]
     if command.role is None and len(others) == len(rows):
         raise RefusedError("Conflict", f"{command.external_id[:40]} is no member: see `node env members`", "externalId")
-    wanted = [Member(uuid=row.uuid, **{name: getattr(row, name) for name in _KEPT}) for row in others]
+    wanted = [Member(uuid=row.uuid, **{name: getattr(row, name) for name in _MEMBER_FIELDS}) for row in others]
     if command.role is not None:
         wanted.append(
             Member(
@@ -217,7 +217,7 @@ def change_member(txn: Txn, command: ChangeMember) -> Done:
 
 
 def existing_environment(txn: Txn, environment_id: int) -> Environment:
-    """Return the environment that a command changes."""
+    """Return the environment that a command changes; raise RefusedError if it is missing or removed."""
     environment = txn.table(Environment).get(environment_id)
     if environment is None or environment.removed is not None:
         raise RefusedError("Not Found", f"there is no environment 1a{environment_id}: see `node env ls`")

@@ -1,4 +1,4 @@
-"""What commands mean for images that hosts pull in advance: which hosts take part, and when a pull is finished."""
+"""Command handlers for pull tasks, which make hosts pull an image in advance."""
 
 import re
 from typing import Literal
@@ -15,7 +15,7 @@ from node.state.tables.hosts import host_by_node
 from node.state.txn import Txn
 
 MAX_PULLS = 256
-"""Pulls of one environment: clients ask for as many at once as a stack has images."""
+"""Maximum number of pull tasks per environment; clients request as many at once as a stack has images."""
 MAX_IMAGE = 512
 MAX_LABELS = 64 * 1024
 """Characters of a task's labels together."""
@@ -25,8 +25,7 @@ _IMAGE = re.compile(r"[^\s\x00-\x1f\x7f]+\Z")
 
 @handles(CreatePullTask)
 def create_pull_task(txn: Txn, command: CreatePullTask) -> Done:
-    """Start on all hosts that accept containers with these labels; a host that is down pulls when it needs the
-    image."""
+    """Start a pull on all hosts that accept containers with these labels. A host that is down pulls on demand later."""
     live_environment(txn, command.environment_id)
     if len(command.image) > MAX_IMAGE or not _IMAGE.match(command.image):
         raise RefusedError("InvalidFormat", f"{command.image[:60]!a} is no image, such as nginx:1.8-alpine", "image")
@@ -52,27 +51,27 @@ def _make_room(txn: Txn, environment_id: int) -> None:
     rows = [row for row in txn.table(PullTask).values() if row.environment_id == environment_id]
     if len(rows) < MAX_PULLS:
         return
-    over = min((row.id for row in rows if row.finished is not None), default=None)
-    if over is None:
+    oldest_finished = min((row.id for row in rows if row.finished is not None), default=None)
+    if oldest_finished is None:
         raise RefusedError(
             "MaxLimitExceeded", f"{MAX_PULLS} images are being pulled: wait until some are done", "image"
         )
-    txn.drop(PullTask, over)
+    txn.drop(PullTask, oldest_finished)
 
 
 @handles(ReportPull)
 def report_pull(txn: Txn, command: ReportPull) -> Done:
     host = host_by_node(txn, command.node)
     build = command.build if command.build is not None and command.build.is_valid else None
-    return _end(txn, command.id, host.id, command.error, command.warning, build=build)
+    return _finish_host_pull(txn, command.id, host.id, command.error, command.warning, build=build)
 
 
 @handles(GiveUpPull)
 def give_up_pull(txn: Txn, command: GiveUpPull) -> Done:
-    return _end(txn, command.id, command.host_id, command.why)
+    return _finish_host_pull(txn, command.id, command.host_id, command.why)
 
 
-def _end(
+def _finish_host_pull(
     txn: Txn,
     task_id: int,
     host_id: int,

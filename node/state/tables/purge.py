@@ -1,4 +1,4 @@
-"""Drops rows that ended, but never one that another row still refers to."""
+"""Garbage collection of removed or finished rows. A row stays for as long as another row refers to it."""
 
 from collections.abc import Mapping
 from typing import Any
@@ -8,7 +8,7 @@ import msgspec
 from node.commands import PurgeRows
 from node.model import TABLES, Done, PullTask, RefusedError, Row, Service, Table
 from node.state.handlers import handles
-from node.state.history import forget
+from node.state.history import prune_histories
 from node.state.references import CHILDREN_FIRST, referred_to
 from node.state.txn import Txn
 
@@ -31,17 +31,17 @@ def purge_rows(txn: Txn, command: PurgeRows) -> Done:
     for table, ids in wanted.items():
         if ids:
             dropped += _purge_table(txn, table, ids)
-    forget(txn)
+    prune_histories(txn)
     return Done("purge", dropped)
 
 
 def _purge_table(txn: Txn, table: Table, ids: list[int]) -> int:
     used = referred_to(txn, table)
     rows: Mapping[int, Any] = txn.table(TABLES[table])
-    ripe = [row_id for row_id in dict.fromkeys(ids) if row_id in rows and ended_at(rows[row_id]) is not None]
-    dropped = {row_id for row_id in ripe if row_id not in used}
+    ended_ids = [row_id for row_id in dict.fromkeys(ids) if row_id in rows and ended_at(rows[row_id]) is not None]
+    dropped = {row_id for row_id in ended_ids if row_id not in used}
     environments = {rows[row_id].environment_id for row_id in dropped} if table == "services" else set()
-    for row_id in ripe:
+    for row_id in ended_ids:
         if row_id in dropped:
             txn.drop(TABLES[table], row_id)
     if environments:
@@ -49,7 +49,7 @@ def _purge_table(txn: Txn, table: Table, ids: list[int]) -> int:
     return len(dropped)
 
 
-def _drop_links(txn: Txn, gone: set[int], environments: set[int]) -> None:
+def _drop_links(txn: Txn, purged_ids: set[int], environments: set[int]) -> None:
     """Drop links to removed services: clients do not see them, but they count towards a service's limit.
 
     Only the environments of the removed services matter, since links never lead into another one.
@@ -58,7 +58,7 @@ def _drop_links(txn: Txn, gone: set[int], environments: set[int]) -> None:
         if (
             service.links
             and service.environment_id in environments
-            and any(link.service_id in gone for link in service.links)
+            and any(link.service_id in purged_ids for link in service.links)
         ):
-            left = tuple(link for link in service.links if link.service_id not in gone)
+            left = tuple(link for link in service.links if link.service_id not in purged_ids)
             txn.put(msgspec.structs.replace(service, links=left))

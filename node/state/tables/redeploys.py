@@ -1,4 +1,4 @@
-"""What commands mean for webhooks and redeploys; node.capabilities.redeploys.plan decides the steps."""
+"""Command handlers for webhooks and redeploys; node.capabilities.redeploys.plan decides the steps."""
 
 from msgspec.structs import asdict, replace
 
@@ -43,7 +43,7 @@ def remove_webhook(txn: Txn, command: RemoveWebhook) -> Done:
 
 
 def is_requested(stack: Stack, *, is_restricted: bool) -> bool:
-    """Whether one more request of such a caller would change nothing."""
+    """Whether a redeploy is already pending with at least this caller's privileges."""
     return stack.redeploy_request is not None and (is_restricted or not stack.redeploy_request.is_confined)
 
 
@@ -60,7 +60,7 @@ def redeploy_stack(txn: Txn, command: RedeployStack) -> Done:
 
 
 def next_number(stack: Stack) -> int:
-    """Return the number of the redeploy that serves a request of this moment."""
+    """Return the number of the stack's next redeploy, which would serve a request made now."""
     return 1 if stack.redeploy is None else stack.redeploy.number + 1
 
 

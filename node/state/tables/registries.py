@@ -1,6 +1,6 @@
-"""What commands mean for registries, their logins, and certificates.
+"""Command handlers for image registries, their credentials, and TLS certificates.
 
-The state cannot read a sealed secret.  It only checks that the secret is sealed to a key of the right environment.
+Handlers cannot decrypt a sealed secret. They only check that it is sealed to a key of the right environment.
 """
 
 from collections.abc import Iterable
@@ -27,7 +27,7 @@ from node.state.txn import Txn
 MAX_REGISTRIES = 200
 MAX_CREDENTIALS = 1000
 MAX_CERTIFICATES = 200
-"""Secrets of one environment: each change of its key seals all of them again."""
+"""Limit per environment, as for credentials: each change of its key reseals all its secrets."""
 MAX_LOGIN = 4096
 MAX_PEM = 65_535
 
@@ -86,8 +86,8 @@ def update_registry(txn: Txn, command: UpdateRegistry) -> Done:
         raise RefusedError("Not Found", f"there is no registry 1sp{command.id}: see `node registry ls`")
     _check_label(command.name, "registry")
     removed = txn.at if command.state == "removed" else None
-    said = _said(command, "name", "description", "state")
-    txn.put(msgspec.structs.replace(row, removed=removed, **said))
+    updates = _given_fields(command, "name", "description", "state")
+    txn.put(msgspec.structs.replace(row, removed=removed, **updates))
     if removed is not None:
         for login in list(txn.table(RegistryCredential).values()):
             if login.registry_id == row.id and login.removed is None:
@@ -115,8 +115,8 @@ def update_credential(txn: Txn, command: UpdateRegistryCredential) -> Done:
     _check_login(command)
     check_secret(txn, row.environment_id, command.secret)
     removed = txn.at if command.state == "removed" else None
-    said = _said(command, "username", "email", "secret", "name", "description", "state")
-    changed = msgspec.structs.replace(row, removed=removed, **said)
+    updates = _given_fields(command, "username", "email", "secret", "name", "description", "state")
+    changed = msgspec.structs.replace(row, removed=removed, **updates)
     txn.put(changed if removed is None else msgspec.structs.replace(changed, secret=None))
     drop_unused_keys(txn, row.environment_id)
     return Done("registry_credential", row.id)
@@ -147,8 +147,8 @@ def update_certificate(txn: Txn, command: UpdateCertificate) -> Done:
     removed = txn.at if command.state == "removed" else None
     if removed is not None and (why := why_in_use(txn.table(Service), row)) is not None:
         raise RefusedError("Conflict", why)
-    said = _said(command, "name", "description", "cert", "chain", "secret", "state")
-    changed = msgspec.structs.replace(row, removed=removed, **said)
+    updates = _given_fields(command, "name", "description", "cert", "chain", "secret", "state")
+    changed = msgspec.structs.replace(row, removed=removed, **updates)
     secret = changed.secret if removed is None else None
     txn.put(msgspec.structs.replace(changed, chain=changed.chain or None, secret=secret))
     drop_unused_keys(txn, row.environment_id)
@@ -168,13 +168,13 @@ def _check_certificate(txn: Txn, command: CreateCertificate | UpdateCertificate,
     check_secret(txn, environment_id, command.secret)
 
 
-def _said(command: msgspec.Struct, *fields: str) -> dict[str, object]:
-    """What a command changes; None leaves a field as it is."""
+def _given_fields(command: msgspec.Struct, *fields: str) -> dict[str, object]:
+    """Return the named fields of an update command that are not None."""
     return {field: value for field in fields if (value := getattr(command, field)) is not None}
 
 
 def check_pull_login(txn: Txn, launch: LaunchConfig, environment_id: int) -> None:
-    """A login that is asked for by id must belong to the environment and to the image's registry."""
+    """Raise RefusedError unless the requested credential belongs to the environment and to the image's registry."""
     if launch.registry_credential_id is None:
         return
     row = txn.table(RegistryCredential).get(launch.registry_credential_id)

@@ -1,4 +1,4 @@
-"""What commands mean for second factors and approvals of logins: each code and each approval works once."""
+"""Command handlers for two-factor authentication and login approvals. Each code and each approval works once."""
 
 from msgspec.structs import replace
 
@@ -41,6 +41,7 @@ def remove_factor(txn: Txn, command: RemoveSecondFactor) -> Done:
 
 @handles(TrySecondFactor)
 def try_factor(txn: Txn, command: TrySecondFactor) -> Done:
+    """Record an attempt: consume a recovery code or a TOTP time step, or count a failure."""
     row = txn.table(SecondFactor).get(command.id)
     if row is None or row.failures != command.failures:
         raise RefusedError("Conflict", "another code was tried at the same moment: try again")

@@ -1,6 +1,6 @@
-"""What commands mean for the secrets that containers get as files.
+"""Command handlers and validation for the secrets that are mounted into containers as files.
 
-One rule holds after every command: each secret that a service or a wanted container names exists.
+Invariant: every secret exists that is named by a service, or by a container that is not being removed.
 """
 
 import posixpath
@@ -13,7 +13,7 @@ from node.commands import CreateSecret, RemoveSecret, UpdateSecret
 from node.model import Container, Done, LaunchConfig, RefusedError, Secret, SecretMount, Service, Stack, State
 from node.state.handlers import handles
 from node.state.protection import launches_in
-from node.state.rules.engine import LAST_USER
+from node.state.rules.engine import MAX_UID
 from node.state.rules.secret_references import check_references
 from node.state.secrets import MAX_SEALED_VALUE_BYTES, check_secret, drop_unused_keys
 from node.state.tables.environments import live_environment
@@ -22,7 +22,7 @@ from node.state.txn import Txn
 NAME_CHARS = "A-Za-z0-9_.-"
 MAX_NAME = 128
 MAX_MOUNTS = 100
-"""Of one container."""
+"""Maximum number of secret mounts per container."""
 MAX_TARGET = 1024
 MAX_MODE = 0o777
 MAX_NAMED_USERS = 5
@@ -31,7 +31,7 @@ _NAME = re.compile(rf"[{NAME_CHARS}]{{1,{MAX_NAME}}}\Z")
 
 
 def secrets_by_name(tables: Txn | State, environment_id: int) -> dict[str, Secret]:
-    """Return the secrets of an environment; case counts, as in the names of files."""
+    """Return the secrets of an environment by name. Names are case-sensitive, like file names."""
     rows = tables.table(Secret).values()
     return {row.name: row for row in rows if row.environment_id == environment_id and row.removed is None}
 
@@ -91,7 +91,10 @@ def create_secret(txn: Txn, command: CreateSecret) -> Done:
 
 @handles(UpdateSecret)
 def update_secret(txn: Txn, command: UpdateSecret) -> Done:
-    """With a new value, active services that use it are `updating-active` at once, so that clients can wait."""
+    """Change a secret's value or description.
+
+    With a new value, active services that use it become `updating-active` at once, so that clients can wait for them.
+    """
     row = _live_secret(txn, command.id)
     if command.description is not None:
         row = replace(row, description=command.description)
@@ -163,7 +166,7 @@ def _check_mount(mount: SecretMount) -> None:
     if not is_plain or len(mount.target) > MAX_TARGET:
         message = f"expected the full path of a file, such as /run/secrets/{mount.name}, got {mount.target[:80]!a}"
         raise RefusedError("InvalidFormat", message, "secrets")
-    if not (0 <= mount.uid <= LAST_USER and 0 <= mount.gid <= LAST_USER):
-        raise RefusedError("InvalidOption", f"expected a uid and a gid from 0 to {LAST_USER}", "secrets")
+    if not (0 <= mount.uid <= MAX_UID and 0 <= mount.gid <= MAX_UID):
+        raise RefusedError("InvalidOption", f"expected a uid and a gid from 0 to {MAX_UID}", "secrets")
     if not 0 <= mount.mode <= MAX_MODE:
         raise RefusedError("InvalidOption", f"expected a mode up to octal 777, got octal {mount.mode:o}", "secrets")

@@ -1,5 +1,7 @@
-"""What commands mean for the upgrade of Corral itself: one at a time, one host at a time, and back until it is
-finished."""
+"""Command handlers for the rolling upgrade of Corral itself.
+
+One upgrade runs at a time, and one host restarts at a time. An upgrade can be rolled back until it is finished.
+"""
 
 import re
 
@@ -27,7 +29,10 @@ _NAME = re.compile(r"[0-9][0-9A-Za-z.+-]{0,99}")
 
 @handles(UpgradeCluster)
 def upgrade_cluster(txn: Txn, command: UpgradeCluster) -> Done:
-    """Begin an upgrade; on top of one that is not finished, the way back still leads to the releases before that."""
+    """Begin an upgrade.
+
+    If it supersedes an unfinished one, a rollback still returns to the releases before that one.
+    """
     _check_wheel(command.wheel, txn.feature_level)
     last = txn.cluster.upgrade
     if last is not None and last.is_moving:
@@ -38,7 +43,7 @@ def upgrade_cluster(txn: Txn, command: UpgradeCluster) -> Done:
         source=host_by_node(txn, command.source).id,
         from_level=txn.feature_level,
         since=txn.at,
-        hosts=_ways_back(txn, last) if last is not None and last.is_open else {},
+        hosts=_rollback_targets(txn, last) if last is not None and last.is_open else {},
         turn=None if last is None else last.turn,
     )
     return _put(txn, upgrade)
@@ -52,7 +57,7 @@ def _check_wheel(wheel: Wheel, feature_level: int) -> None:
         raise RefusedError("Conflict", f"{why}: it could not read the cluster's state; take a later release")
 
 
-def _ways_back(txn: Txn, last: ClusterUpgrade) -> dict[str, HostUpgrade]:
+def _rollback_targets(txn: Txn, last: ClusterUpgrade) -> dict[str, HostUpgrade]:
     hosts = txn.table(Host)
     return {each: HostUpgrade(previous=own.previous) for each, own in last.hosts.items() if int(each) in hosts}
 
@@ -64,7 +69,7 @@ def roll_back_cluster_upgrade(txn: Txn, command: RollBackClusterUpgrade) -> Done
     if not last.may_roll_back(txn.feature_level):
         raise RefusedError("Conflict", f"the upgrade to {last.wheel.version} is finished: there is no way back")
     back = replace(last, number=last.number + 1, state="rolling-back", is_rollback=True, message="")
-    return _put(txn, replace(back, hosts=_ways_back(txn, last)))
+    return _put(txn, replace(back, hosts=_rollback_targets(txn, last)))
 
 
 @handles(FinishClusterUpgrade)
@@ -77,7 +82,7 @@ def finish_cluster_upgrade(txn: Txn, command: FinishClusterUpgrade) -> Done:
 
 @handles(ReportHostUpgrade)
 def report_host_upgrade(txn: Txn, command: ReportHostUpgrade) -> Done:
-    """Note how far a host is; any report ends its turn, and the first failure ends the upgrade."""
+    """Record a host's progress. Any report ends its turn to restart, and the first failure fails the upgrade."""
     upgrade, host = _latest(txn, command.number), host_by_node(txn, command.node)
     if command.running and not _NAME.fullmatch(command.running):
         raise RefusedError("InvalidFormat", "this is no folder of a release", "running")

@@ -1,6 +1,6 @@
-"""What commands mean for links between services: the alias under which one service finds another.
+"""Command handlers for service links, the aliases under which one service finds another.
 
-A link is stored in the row of the service that uses it, and leads to a service of the same environment.
+A link is stored in the row of the service that uses it, and points to a service of the same environment.
 """
 
 import re
@@ -16,9 +16,9 @@ from node.state.traffic.balancers import check_balancer, check_link_rules
 from node.state.txn import Txn
 
 MAX_LINKS = 256
-"""Of one service."""
+"""Maximum number of links per service."""
 MAX_ENVIRONMENT_LINKS = 1 << 18
-"""Links of all services of an environment.  The API keeps to this limit; host names ignore links beyond it."""
+"""Maximum number of links per environment. The API enforces it; name resolution ignores links beyond it."""
 MAX_ALIAS = 128
 _ALIAS = re.compile(r"[a-zA-Z0-9_](?:[a-zA-Z0-9_-]{0,61}[a-zA-Z0-9_])?\Z")
 
@@ -36,13 +36,13 @@ def set_service_links(txn: Txn, command: SetServiceLinks) -> Done:
     They may lead to a service that is being removed: clients send back what they have read.
     """
     row = changeable_service(txn, command.id)
-    kept = {(link.service_id, link.name): link for link in row.links}
+    existing = {(link.service_id, link.name): link for link in row.links}
     if len({(each.service_id, each.name) for each in command.links}) < len(command.links):
         advice = "give one of them another name" if row.balancer is None else "put all rules for a target into one"
         raise RefusedError("NotUnique", f"two links are equal: {advice}", "serviceLinks")
     links = []
     for wanted in command.links:
-        link = kept.get((wanted.service_id, wanted.name))
+        link = existing.get((wanted.service_id, wanted.name))
         if link is None:
             _check_link(txn, row, wanted)
         links.append(_with_rules(row, link or _new_link(txn, wanted), wanted))
@@ -69,13 +69,13 @@ def remove_service_link(txn: Txn, command: RemoveServiceLink) -> Done:
     return _put(txn, row, tuple(left))
 
 
-def lead_links_to(txn: Txn, old: Service, new: Service) -> None:
+def copy_links_to_successor(txn: Txn, old: Service, new: Service) -> None:
     """Have services with a link to `old` find `new` under the same alias."""
     for row in list(txn.table(Service).values()):
         if row.removed is not None or row.environment_id != old.environment_id:
             continue
         if row.balancer is not None:
-            _lead_balancer_to(txn, row, old, new)
+            _copy_balancer_rules(txn, row, old, new)
             continue
         names = [link.name or old.name for link in row.links if link.service_id == old.id]
         known = {link.name for link in row.links if link.service_id == new.id}
@@ -84,7 +84,7 @@ def lead_links_to(txn: Txn, old: Service, new: Service) -> None:
             _put(txn, row, (*row.links, *(_new_link(txn, each) for each in more)))
 
 
-def _lead_balancer_to(txn: Txn, row: Service, old: Service, new: Service) -> None:
+def _copy_balancer_rules(txn: Txn, row: Service, old: Service, new: Service) -> None:
     """Give a balancer the links and rules that it has for `old` once more, for `new`."""
     assert row.balancer is not None
     rules = row.balancer.port_rules

@@ -1,4 +1,4 @@
-"""What commands mean for services: which state follows which (docs/processes.md), and when."""
+"""Command handlers for services: creation, updates and state transitions (docs/processes.md)."""
 
 from collections.abc import Iterable
 
@@ -41,11 +41,11 @@ from node.state.rules.dependencies import check_dependencies
 from node.state.rules.engine import check_for_engine
 from node.state.rules.published import check_dns_port, has_address, wanted_ports
 from node.state.service_kinds import KINDS, NO_IMAGE, has_no_image, labels_only, runs_containers
-from node.state.service_states import IN_WORDS, STAGES, Move, states_before
-from node.state.tables.health import RELAPSE_MS, fails
+from node.state.service_states import ACTION_PHRASES, STATE_TRAITS, ServiceAction, states_allowing
+from node.state.tables.health import RELAPSE_MS, is_container_failing
 from node.state.tables.registries import check_pull_login
 from node.state.tables.secret_files import check_secrets
-from node.state.tables.stack_secrets import drop_unneeded
+from node.state.tables.stack_secrets import drop_unused_stack_secrets
 from node.state.traffic.balancers import check_balancer, check_balancer_config, check_listeners
 from node.state.traffic.external import check_external
 from node.state.traffic.selectors import check_selector
@@ -63,7 +63,7 @@ def live_service(txn: Txn, service_id: int) -> Service:
 
 
 def changeable_service(txn: Txn, service_id: int) -> Service:
-    """Return a service that may still be changed."""
+    """Return a service; raise RefusedError if it is missing, removed or being removed."""
     service = live_service(txn, service_id)
     if service.state == "removing":
         raise RefusedError("Conflict", f"service {service.name} is being removed")
@@ -86,7 +86,7 @@ def _check_unique_name(txn: Txn, stack_id: int, name: str, what: str = "service"
 
 
 def check_requested_host(txn: Txn, launch: LaunchConfig, environment_id: int) -> None:
-    """A host that is asked for by id must belong to the environment."""
+    """Raise RefusedError if the launch config requests a host that is not in the environment."""
     if launch.requested_host_id is None:
         return
     host = txn.table(Host).get(launch.requested_host_id)
@@ -163,14 +163,14 @@ def create_service(txn: Txn, command: CreateService) -> Done:
 
 
 def _without_containers(command: CreateService) -> CreateService:
-    """Return what is kept of a service that runs nothing.  Clients send a scale and an image all the same."""
+    """Drop the scale and launch options of a service without containers; clients send them anyway."""
     if command.scale or command.sidekicks:
         refuse_without_containers(command.name, command.kind, "scale")
     if command.sidekicks:
         raise RefusedError("InvalidOption", f"a service with the image {NO_IMAGE} has no sidekicks", "imageUuid")
-    kept = msgspec.structs.replace(command, scale=0, launch=labels_only(command.kind, command.launch))
-    _check_selects(kept)
-    return kept
+    stripped = msgspec.structs.replace(command, scale=0, launch=labels_only(command.kind, command.launch))
+    _check_selects(stripped)
+    return stripped
 
 
 def _check_balancing(txn: Txn, row: Service) -> None:
@@ -215,7 +215,7 @@ def check_launches(txn: Txn, launches: Iterable[LaunchConfig], environment_id: i
 def choose_public_ports(
     txn: Txn, launch: LaunchConfig, sidekicks: tuple[Sidekick, ...], environment_id: int
 ) -> tuple[LaunchConfig, tuple[Sidekick, ...]]:
-    """Give each port of a service and its sidekicks a public side."""
+    """Return the launch config and sidekicks with a public port assigned to each published port that lacks one."""
     hosts = (row for row in txn.table(Host).values() if row.environment_id == environment_id and row.removed is None)
     named = txn.service_ports.by_environment[environment_id]
     launches = launches_of(launch, sidekicks)
@@ -232,7 +232,7 @@ def choose_public_ports(
 
 @handles(UpdateService)
 def update_service(txn: Txn, command: UpdateService) -> Done:
-    """An active service whose scale changes is `updating-active` until it has settled again."""
+    """Update a service's fields. An active service whose scale changes is `updating-active` until it has converged."""
     row = changeable_service(txn, command.id)
     if command.name is not None:
         _check_unique_name(txn, row.stack_id, command.name, besides=row.id)
@@ -241,15 +241,15 @@ def update_service(txn: Txn, command: UpdateService) -> Done:
         check_scale(command.scale)
     if command.metadata is not None:
         check_metadata(command.metadata)
-    said = {name: value for name in ServiceChange.__struct_fields__ if (value := getattr(command, name)) is not None}
-    changed = msgspec.structs.replace(row, **said)
+    updates = {name: value for name in ServiceChange.__struct_fields__ if (value := getattr(command, name)) is not None}
+    changed = msgspec.structs.replace(row, **updates)
     _check_targets(changed)
     if not runs_containers(row):
         changed = msgspec.structs.replace(changed, scale=0)
         if command.selector_container is not None or command.selector_link is not None:
             _check_selects(changed)
     if command.skip_dependencies is not None:
-        changed = skipping(changed, command.skip_dependencies)
+        changed = with_skipped_dependencies(changed, command.skip_dependencies)
     if command.balancer is not None:
         if row.balancer is not None and command.balancer.is_built_in != row.balancer.is_built_in:
             raise RefusedError("InvalidOption", "only the cluster decides which load balancer is the built-in one")
@@ -261,23 +261,23 @@ def update_service(txn: Txn, command: UpdateService) -> Done:
     return Done("service", row.id)
 
 
-def skipping(row: Service, names: tuple[str, ...]) -> Service:
-    """Return the service without a wait for these dependencies; only a start or an upgrade that is on its way waits."""
+def with_skipped_dependencies(row: Service, names: tuple[str, ...]) -> Service:
+    """Return the service set not to wait for these dependencies. Applies only while it is activating or upgrading."""
     skipped = set(names) & row.depends_on.keys() if row.state in ("activating", "upgrading") else ()
     return msgspec.structs.replace(row, skip_dependencies=tuple(sorted(skipped)))
 
 
-def move_service(txn: Txn, row: Service, move: Move) -> Done:
-    """Start the requested move; a second request for the same move changes nothing."""
-    following = STAGES[row.state].moves.get(move)
+def transition_service(txn: Txn, row: Service, action: ServiceAction) -> Done:
+    """Apply a client's action to a service's state; raise RefusedError if the current state does not allow it."""
+    following = STATE_TRAITS[row.state].moves.get(action)
     if following is None:
-        allowed = " or ".join(sorted(states_before(move)))
-        words = IN_WORDS.get(move, move)
+        allowed = " or ".join(sorted(states_allowing(action)))
+        words = ACTION_PHRASES.get(action, action)
         raise RefusedError("Conflict", f"service {row.name} is {row.state}: to {words} it, it must be {allowed}")
     if following != row.state:
-        over = {"message": None, "is_stuck": False, "restart": None, "upgrade_failure": ""}
-        txn.put(msgspec.structs.replace(row, state=following, skip_dependencies=(), **over))
-        if move in ("deactivate", "restart"):
+        cleared = {"message": None, "is_stuck": False, "restart": None, "upgrade_failure": ""}
+        txn.put(msgspec.structs.replace(row, state=following, skip_dependencies=(), **cleared))
+        if action in ("deactivate", "restart"):
             _release_jobs(txn, row)
     return Done("service", row.id)
 
@@ -291,25 +291,28 @@ def _release_jobs(txn: Txn, service: Service) -> None:
 
 @handles(ActivateService)
 def activate_service(txn: Txn, command: ActivateService) -> Done:
-    return move_service(txn, changeable_service(txn, command.id), "activate")
+    return transition_service(txn, changeable_service(txn, command.id), "activate")
 
 
 @handles(DeactivateService)
 def deactivate_service(txn: Txn, command: DeactivateService) -> Done:
-    return move_service(txn, changeable_service(txn, command.id), "deactivate")
+    return transition_service(txn, changeable_service(txn, command.id), "deactivate")
 
 
 @handles(RemoveService)
 def remove_service(txn: Txn, command: RemoveService) -> Done:
-    return move_service(txn, live_service(txn, command.id), "remove")
+    return transition_service(txn, live_service(txn, command.id), "remove")
 
 
 def _with_failure_times(txn: Txn, row: Service, command: SetServiceState) -> Service:
-    """A failure lasts until the planner has nothing more to say, so it outlasts containers that are replaced."""
+    """Update `failing_since` and `mended_at`.
+
+    A failure lasts until the planner clears its message, so it outlasts containers that are replaced.
+    """
     if row.failing_since is not None and row.mended_at is None:
         return row if command.message is not None else msgspec.structs.replace(row, mended_at=txn.at)
     containers = txn.allocations.by_service.get(row.id, {}).values()
-    if command.message is None or not (command.is_stuck or any(map(fails, containers))):
+    if command.message is None or not (command.is_stuck or any(map(is_container_failing, containers))):
         return row
     is_relapse = row.mended_at is not None and txn.at - row.mended_at < RELAPSE_MS
     return msgspec.structs.replace(row, failing_since=row.failing_since if is_relapse else txn.at, mended_at=None)
@@ -319,19 +322,19 @@ def _with_failure_times(txn: Txn, row: Service, command: SetServiceState) -> Ser
 def set_service_state(txn: Txn, command: SetServiceState) -> Done:
     """Apply the planner's decision; refused if the service has changed its state since the planner looked."""
     row = live_service(txn, command.id)
-    if command.state not in STAGES[row.state].settles:
+    if command.state not in STATE_TRAITS[row.state].settles:
         raise RefusedError("Conflict", f"service {row.name} is {row.state} and cannot become {command.state}")
     if command.state == "removed":
         left = len(txn.allocations.by_service.get(row.id, ()))
         if left:
             raise RefusedError("Conflict", f"service {row.name} still has containers: {left}")
     removed = txn.at if command.state == "removed" else None
-    over: dict[str, None] = {} if STAGES[command.state].upgrades else dict.fromkeys(("upgrade", "succession"))
-    over |= {} if command.state == "restarting" else {"restart": None}
-    told = {"state": command.state, "message": command.message, "health": command.health, "removed": removed}
+    cleared: dict[str, None] = {} if STATE_TRAITS[command.state].upgrades else dict.fromkeys(("upgrade", "succession"))
+    cleared |= {} if command.state == "restarting" else {"restart": None}
+    updates = {"state": command.state, "message": command.message, "health": command.health, "removed": removed}
     skipped = row.skip_dependencies if command.state == row.state else ()
     row = _with_failure_times(txn, row, command)
-    txn.put(msgspec.structs.replace(row, is_stuck=command.is_stuck, skip_dependencies=skipped, **told, **over))
-    if row.upgrade is not None and "upgrade" in over:
-        drop_unneeded(txn, row.stack_id)
+    txn.put(msgspec.structs.replace(row, is_stuck=command.is_stuck, skip_dependencies=skipped, **updates, **cleared))
+    if row.upgrade is not None and "upgrade" in cleared:
+        drop_unused_stack_secrets(txn, row.stack_id)
     return Done("service", row.id)

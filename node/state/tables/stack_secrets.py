@@ -1,7 +1,8 @@
-"""The secrets that come with a stack's files: its passwords, and its configs.
+"""Lifecycle of the secrets that a stack owns: the passwords and configs from its compose files.
 
-None gets a new value: a change is a new secret, so containers follow by an upgrade, and a rollback finds the old one.
-A stack's own secrets go when nothing needs them.  Its passwords outlive it: any image may have left data in a volume.
+They are immutable: a change creates a new secret, so containers get it by an upgrade and a rollback finds the old one.
+They are removed when nothing refers to them. Passwords outlive the stack, since any image may have left data in a
+volume.
 """
 
 from collections.abc import Iterable, Mapping
@@ -10,7 +11,7 @@ from msgspec.structs import replace
 
 from node.commands import CreateSecret, StackSecret
 from node.model import Secret, Service, Stack
-from node.state.rules.secret_references import REFERENCE, map_texts, references_in, referred_by
+from node.state.rules.secret_references import REFERENCE, map_texts, parse_reference, references_in
 from node.state.secrets import drop_unused_keys
 from node.state.tables.secret_files import create_secret, launches_in_environment
 from node.state.txn import Txn
@@ -19,12 +20,12 @@ from node.state.txn import Txn
 def add_secrets(txn: Txn, stack: Stack, secrets: Iterable[StackSecret]) -> None:
     """Create secrets that belong to a stack."""
     for each in secrets:
-        said = {name: getattr(each, name) for name in each.__struct_fields__}
-        made = create_secret(txn, CreateSecret(environment_id=stack.environment_id, **said))
+        fields = {name: getattr(each, name) for name in each.__struct_fields__}
+        made = create_secret(txn, CreateSecret(environment_id=stack.environment_id, **fields))
         txn.put(replace(txn.table(Secret)[made.id], owner=stack.id))
 
 
-def drop_unneeded(txn: Txn, stack_id: int) -> None:
+def drop_unused_stack_secrets(txn: Txn, stack_id: int) -> None:
     """Remove the stack's own secrets that neither its variables nor any launch config name.
 
     What stays of a stack that is removed belongs to no one.
@@ -49,7 +50,9 @@ def drop_unneeded(txn: Txn, stack_id: int) -> None:
 
 def restore_references(txn: Txn, services: Iterable[Service], now: Mapping[str, str], old: Mapping[str, str]) -> None:
     """Make metadata refer to the passwords of the `old` variables: a rollback leaves all else in it as it is."""
-    changed = {text: old[name] for name, text in now.items() if referred_by(text) and referred_by(old.get(name, ""))}
+    changed = {
+        text: old[name] for name, text in now.items() if parse_reference(text) and parse_reference(old.get(name, ""))
+    }
 
     def restored(text: str) -> str:
         return REFERENCE.sub(lambda match: changed.get(match[0], match[0]), text)

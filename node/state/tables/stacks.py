@@ -1,5 +1,7 @@
-"""What commands mean for stacks: names are unique in an environment without regard to case; services go with their
-stack."""
+"""Command handlers for stacks.
+
+Names are unique in an environment, ignoring case. Removing a stack removes its services.
+"""
 
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
@@ -25,7 +27,7 @@ from node.state.rules.kept_data import check_rename
 from node.state.tables.environments import live_environment
 from node.state.tables.service_links import set_service_links
 from node.state.tables.services import create_service, update_service
-from node.state.tables.stack_secrets import add_secrets, drop_unneeded
+from node.state.tables.stack_secrets import add_secrets, drop_unused_stack_secrets
 from node.state.txn import Txn
 
 
@@ -61,12 +63,12 @@ def add_services(
 ) -> None:
     """Create services in a stack, then set links and rules; one error refuses the whole command."""
     for each in services:
-        with naming(each.name):
-            said = {name: getattr(each, name) for name in ServiceConfig.__struct_fields__}
-            create_service(txn, CreateService(uuid=each.uuid, stack_id=stack.id, pace=each.pace, **said))
+        with prefix_refusals(each.name):
+            fields = {name: getattr(each, name) for name in ServiceConfig.__struct_fields__}
+            create_service(txn, CreateService(uuid=each.uuid, stack_id=stack.id, pace=each.pace, **fields))
     own = {each.name: tuple(each.links.items()) for each in services if each.links}
     for name, pairs in (own | links).items():
-        with naming(name):
+        with prefix_refusals(name):
             service_id = txn.named.services.get((stack.id, name.lower()))
             if service_id is None:
                 raise RefusedError("InvalidReference", "the stack has no such service", "links")
@@ -84,8 +86,8 @@ def _set_port_rules(txn: Txn, stack: Stack, row: Service, named: Sequence[tuple[
 
 
 @contextmanager
-def naming(service: str) -> Iterator[None]:
-    """Put a service's name in front of a refusal."""
+def prefix_refusals(service: str) -> Iterator[None]:
+    """Prefix the message of any RefusedError raised in the block with a service's name."""
     try:
         yield
     except RefusedError as error:
@@ -150,5 +152,5 @@ def finish_stack_removal(txn: Txn, command: FinishStackRemoval) -> Done:
     if left:
         raise RefusedError("Conflict", f"{left} services of stack {row.name} are not removed yet")
     txn.put(msgspec.structs.replace(row, state="removed", removed=txn.at))
-    drop_unneeded(txn, row.id)
+    drop_unused_stack_secrets(txn, row.id)
     return Done("stack", row.id)

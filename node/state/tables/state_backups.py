@@ -1,4 +1,4 @@
-"""What commands mean for the list of backups, and for the pause after a restore."""
+"""Command handlers for the list of backups of the cluster's state, and for resuming after a restore."""
 
 from msgspec.structs import replace
 
@@ -9,13 +9,16 @@ from node.state.tables.hosts import host_by_node
 from node.state.txn import Txn
 
 MAX_LISTED = 20
-"""Of scheduled backups, and as many of downloads."""
+"""Maximum number of scheduled backups in the list, and likewise of downloads."""
 MAX_TEXT = 500
 
 
 @handles(RecordBackup)
 def record_backup(txn: Txn, command: RecordBackup) -> Done:
-    """Failures in a row take one line, and downloads have lines of their own: neither hides the schedule's backups."""
+    """Add a backup to the list.
+
+    Consecutive failures share one entry and downloads are counted separately, so neither evicts the scheduled backups.
+    """
     made = StateBackup(
         at=txn.at,
         host=host_by_node(txn, command.node).name,

@@ -1,4 +1,4 @@
-"""What commands mean for the record of an environment's swarm: only a person gives up one that was recorded."""
+"""Command handlers for the record of an environment's Docker swarm. Only a user can abandon a recorded swarm."""
 
 from msgspec.structs import replace
 
@@ -14,7 +14,8 @@ MAX_SWARM_ID = 64
 
 @handles(ClaimSwarm)
 def claim_swarm(txn: Txn, command: ClaimSwarm) -> Done:
-    row = _as_seen(txn, host_by_node(txn, command.node), command)
+    """Reserve for one host the right to create the environment's swarm."""
+    row = _environment_at_epoch(txn, host_by_node(txn, command.node), command)
     if row.swarm is not None and row.swarm.id:
         raise RefusedError("Conflict", f"{row.name} has a swarm already")
     return _put(txn, row, SwarmRecord(epoch=command.epoch + 1, founder=command.node))
@@ -22,7 +23,7 @@ def claim_swarm(txn: Txn, command: ClaimSwarm) -> Done:
 
 @handles(RecordSwarm)
 def record_swarm(txn: Txn, command: RecordSwarm) -> Done:
-    row = _as_seen(txn, host_by_node(txn, command.node), command)
+    row = _environment_at_epoch(txn, host_by_node(txn, command.node), command)
     if not 0 < len(command.swarm_id) <= MAX_SWARM_ID:
         raise RefusedError("InvalidFormat", f"the id of a swarm has 1 to {MAX_SWARM_ID} characters", "swarmId")
     if row.swarm is None or row.swarm.founder != command.node or row.swarm.id not in ("", command.swarm_id):
@@ -37,12 +38,12 @@ def record_swarm(txn: Txn, command: RecordSwarm) -> Done:
 @handles(RecoverSwarm)
 def recover_swarm(txn: Txn, command: RecoverSwarm) -> Done:
     host = live_host(txn, command.host_id)
-    row = _as_seen(txn, host, command)
-    kept = "" if command.is_empty or row.swarm is None else row.swarm.id
-    return _put(txn, row, SwarmRecord(epoch=command.epoch + 1, founder=host.node, id=kept))
+    row = _environment_at_epoch(txn, host, command)
+    swarm_id = "" if command.is_empty or row.swarm is None else row.swarm.id
+    return _put(txn, row, SwarmRecord(epoch=command.epoch + 1, founder=host.node, id=swarm_id))
 
 
-def _as_seen(txn: Txn, host: Host, command: ClaimSwarm | RecordSwarm | RecoverSwarm) -> Environment:
+def _environment_at_epoch(txn: Txn, host: Host, command: ClaimSwarm | RecordSwarm | RecoverSwarm) -> Environment:
     row = live_environment(txn, host.environment_id)
     epoch = 0 if row.swarm is None else row.swarm.epoch
     if (row.orchestration, row.chosen_at, epoch) != ("swarm", command.chosen_at, command.epoch):

@@ -1,6 +1,7 @@
-"""What commands mean for the system stack: each host says which services it runs there, and people change none.
+"""Command handlers for the system stack, which runs the components of Kubernetes.
 
-node.plan.leader.services.system gives each service its one container.
+Each host declares its own services in it, and users cannot change them. node.plan.leader.services.system gives each
+service its one container.
 """
 
 from collections.abc import Iterable
@@ -15,24 +16,27 @@ from node.state.handlers import handles
 from node.state.rules.configs import check_launch, check_name
 from node.state.txn import Txn
 
-MAX_OF_HOST = 8
-_ENDING = (c.UpdateEnvironment, c.RemoveEnvironment, c.RemoveHost, c.RecoverEtcd)
-"""What people may ask for although it ends system services."""
+MAX_SERVICES_PER_HOST = 8
+_EXEMPT_COMMANDS = (c.UpdateEnvironment, c.RemoveEnvironment, c.RemoveHost, c.RecoverEtcd)
+"""User commands that are allowed although they remove system services."""
 
 
 def system_services(tables: Txn | State, host_id: int) -> dict[str, Service]:
-    """Return those of a host by name, with those that are being removed."""
+    """Return a host's system services by name, including those that are being removed."""
     rows = (row for row in tables.table(Service).values() if row.launch.is_system and row.removed is None)
     return {row.name: row for row in rows if row.launch.requested_host_id == host_id}
 
 
 @handles(c.KeepSystemServices)
 def keep_system_services(txn: Txn, command: c.KeepSystemServices) -> Done:
+    """Create, update and remove a host's system services to match the set that it declares."""
     host = host_of_node(txn.view(), command.node)
     if host is None or txn.table(Environment)[host.environment_id].orchestration != "kubernetes":
         raise RefusedError("Conflict", "only hosts of an environment with Kubernetes have system services")
-    if len(command.services) > MAX_OF_HOST:
-        raise RefusedError("MaxLimitExceeded", f"a host has at most {MAX_OF_HOST} system services", "services")
+    if len(command.services) > MAX_SERVICES_PER_HOST:
+        raise RefusedError(
+            "MaxLimitExceeded", f"a host has at most {MAX_SERVICES_PER_HOST} system services", "services"
+        )
     stack, known = _stack_of(txn, command, host.environment_id), system_services(txn, host.id)
     for name, row in known.items():
         if name not in command.services:
@@ -53,7 +57,7 @@ def keep_system_services(txn: Txn, command: c.KeepSystemServices) -> Done:
 
 
 def _stack_of(txn: Txn, command: c.KeepSystemServices, environment_id: int) -> Stack:
-    """A stack that had the name before the choice is empty, and is taken over."""
+    """Return the system stack, creating it if needed. An older stack of that name is empty, and is adopted."""
     stack = txn.table(Stack).get(txn.named.stacks.get((environment_id, SYSTEM_STACK), 0))
     if stack is None:
         stack = txn.new_row(Stack, command, environment_id=environment_id, name=SYSTEM_STACK)
@@ -63,13 +67,13 @@ def _stack_of(txn: Txn, command: c.KeepSystemServices, environment_id: int) -> S
     return stack
 
 
-def end_system_services(txn: Txn, host_id: int) -> None:
-    """Begin to remove those of a host."""
+def remove_system_services(txn: Txn, host_id: int) -> None:
+    """Begin to remove a host's system services."""
     for row in system_services(txn, host_id).values():
         txn.put(replace(row, state="removing", message=None))
 
 
-def end_system_stack(txn: Txn, environment_id: int) -> None:
+def remove_system_stack(txn: Txn, environment_id: int) -> None:
     """Begin to remove the stack with its services."""
     stack = txn.table(Stack).get(txn.named.stacks.get((environment_id, SYSTEM_STACK), 0))
     if stack is not None:
@@ -79,22 +83,22 @@ def end_system_stack(txn: Txn, environment_id: int) -> None:
 
 
 def check_system_stack(txn: Txn, command: c.SingleCommand, written: Iterable[tuple[Any, Any]]) -> None:
-    """Refuse what people have written into the stack; they may restart its containers, which return by themselves."""
-    if command.BY == "people" and not isinstance(command, _ENDING):
+    """Refuse a user's command that wrote to the system stack. Users may restart its containers, which come back."""
+    if command.BY == "people" and not isinstance(command, _EXEMPT_COMMANDS):
         for old, new in written:
-            if _is_kept(txn, old, new) or _is_kept(txn, new, old):
+            if _is_system_write(txn, old, new) or _is_system_write(txn, new, old):
                 try_ = "use another stack; `node kubernetes upgrade` changes its version"
                 raise RefusedError("InvalidOption", f"Corral keeps the stack {SYSTEM_STACK} by itself: {try_}", "name")
 
 
-def _is_kept(txn: Txn, row: Any, other: Any) -> bool:
+def _is_system_write(txn: Txn, row: Any, other: Any) -> bool:
     if isinstance(row, Container):
-        return row.launch.is_system and (other is None or _basis(row) != _basis(other))
+        return row.launch.is_system and (other is None or _protected_fields(row) != _protected_fields(other))
     stack = txn.table(Stack)[row.stack_id] if isinstance(row, Service) else row
     if not isinstance(stack, Stack) or stack.name.lower() != SYSTEM_STACK:
         return False
     return txn.table(Environment)[stack.environment_id].orchestration == "kubernetes"
 
 
-def _basis(row: Container) -> object:
+def _protected_fields(row: Container) -> object:
     return row.name, row.launch, row.moves_to

@@ -1,7 +1,7 @@
-"""What commands mean for upgrades of services; the leader's planner replaces the containers.
+"""Command handlers for upgrades and rollbacks of services and stacks; the leader's planner replaces containers.
 
-The launch config changes at once, as in Rancher.  The old one stays in `Service.upgrade` until the
-upgrade is finished or rolled back.  An upgrade may take the place of an unfinished one, and inherits its way back.
+The launch config changes at once, as in Rancher. The old one stays in `Service.upgrade` until the upgrade is finished
+or rolled back. An upgrade may supersede an unfinished one, and inherits its rollback target.
 """
 
 from collections.abc import Callable, Mapping
@@ -40,7 +40,7 @@ from node.model import (
     UpgradePace,
     UsualPace,
 )
-from node.state.builds import kept_builds
+from node.state.builds import needed_builds
 from node.state.handlers import handles
 from node.state.jobs import has_ended
 from node.state.launch_history import version_numbered, with_launch
@@ -52,32 +52,38 @@ from node.state.rules.clashes import check_start_first
 from node.state.rules.configs import MAX_LABEL, MAX_SCALE
 from node.state.rules.kept_data import abandoned_data, check_successor
 from node.state.service_kinds import KINDS, NO_IMAGE, has_no_image, labels_only
-from node.state.service_states import IN_WORDS, STAGES, may_upgrade, rolls_back_well, states_before
+from node.state.service_states import (
+    ACTION_PHRASES,
+    STATE_TRAITS,
+    is_rollback_progressing,
+    may_upgrade,
+    states_allowing,
+)
 from node.state.tables.containers import set_container_desired
 from node.state.tables.health import container_health
-from node.state.tables.service_links import lead_links_to
+from node.state.tables.service_links import copy_links_to_successor
 from node.state.tables.services import (
     changeable_service,
     check_launches,
     choose_public_ports,
-    move_service,
     refuse_without_containers,
-    skipping,
+    transition_service,
     update_service,
+    with_skipped_dependencies,
 )
-from node.state.tables.stack_secrets import add_secrets, drop_unneeded, restore_references
-from node.state.tables.stacks import add_services, live_stack, naming
+from node.state.tables.stack_secrets import add_secrets, drop_unused_stack_secrets, restore_references
+from node.state.tables.stacks import add_services, live_stack, prefix_refusals
 from node.state.traffic.balancers import check_balancer
 from node.state.txn import Txn
 from node.state.units import check_unit, launches_of
 
 MAX_INTERVAL_MS = 24 * 60 * 60 * 1000
 MIN_ROLLBACK_AFTER_MS = 1000
-"""No container starts faster on a busy host."""
+"""Shortest timeout for an automatic rollback; no container starts faster on a busy host."""
 
 
 def check_pace(service: ServiceConfig, pace: UpgradePace) -> None:
-    """Raise RefusedError for batches that the service cannot have."""
+    """Raise RefusedError if the batch size, interval or `start_first` is invalid for the service."""
     if not 1 <= pace.batch_size <= MAX_SCALE:
         raise RefusedError("InvalidOption", f"expected a batch of 1 to {MAX_SCALE}, got {pace.batch_size}", "batchSize")
     if not 0 <= pace.interval_ms <= MAX_INTERVAL_MS:
@@ -100,18 +106,18 @@ def _check_times(command: UpgradeService) -> None:
 
 @handles(UpgradeService)
 def upgrade_service(txn: Txn, command: UpgradeService) -> Done:
-    """A service that runs keeps its old containers; one that is stopped has none to take back, and loses them."""
+    """Change the launch config. A running service keeps its old containers for a rollback; a stopped one does not."""
     row = changeable_service(txn, command.id)
     command = _for_kind(row, command)
     check_pace(row, command)
     _check_times(command)
-    sidekicks = _changed(row, command.sidekicks)
+    sidekicks = _upgraded_sidekicks(row, command.sidekicks)
     if KINDS[row.kind].has_containers:
         check_launches(txn, launches_of(command.launch, sidekicks), row.environment_id)
         check_unit(row.name, command.launch, sidekicks)
         check_balancer(txn.table(Service), msgspec.structs.replace(row, launch=command.launch))
     _check_keeps_data(txn, row, command)
-    if rolls_back_well(row):
+    if is_rollback_progressing(row):
         raise RefusedError("Conflict", f"service {row.name} is rolling-back: wait until it is active")
     unfinished = row.upgrade if may_upgrade(row) else None
     interim: tuple[int, ...] = ()
@@ -121,22 +127,22 @@ def upgrade_service(txn: Txn, command: UpgradeService) -> Done:
         superseded = _supersede(row, unfinished)
         row = msgspec.structs.replace(row, state="active")
     elif row.state == "rolling-back":
-        row = _give_rollback_up(txn, row)
-    elif STAGES[row.state].upgrades:
+        row = _abandon_rollback(txn, row)
+    elif STATE_TRAITS[row.state].upgrades:
         message = f"service {row.name} is {row.state}: finish that upgrade or roll it back first"
         raise RefusedError("Conflict", message)
     launch = keep_public_ports(command.launch, row.launch)
     launch, sidekicks = choose_public_ports(txn, launch, sidekicks, row.environment_id)
-    if command.start_first and STAGES[row.state].runs:
+    if command.start_first and STATE_TRAITS[row.state].runs:
         old = (unfinished.previous, unfinished.previous_sidekicks) if unfinished else (row.launch, row.sidekicks)
         check_start_first(row.name, launches_of(*old), launches_of(launch, sidekicks))
-    builds = kept_builds(command.builds, launches_of(launch, sidekicks))
-    done = move_service(txn, row, "upgrade")
-    moved = skipping(txn.table(Service)[row.id], command.skip_dependencies)
+    builds = needed_builds(command.builds, launches_of(launch, sidekicks))
+    done = transition_service(txn, row, "upgrade")
+    moved = with_skipped_dependencies(txn.table(Service)[row.id], command.skip_dependencies)
     pace = UsualPace(**{name: getattr(command, name) for name in UsualPace.__struct_fields__})
     moved = msgspec.structs.replace(moved, version_stamp=max(txn.at, row.version_stamp + 1), pace=pace)
     moved = with_launch(moved, launch, sidekicks, builds, txn.at, is_new=True)
-    if not STAGES[moved.state].upgrades:
+    if not STATE_TRAITS[moved.state].upgrades:
         txn.put(moved)
         for container in list(txn.allocations.by_service.get(row.id, {}).values()):
             txn.put(msgspec.structs.replace(container, desired="removed"))
@@ -223,7 +229,7 @@ def _keep_one_in_each_slot(txn: Txn, service: Service, upgrade: Upgrade, *, spar
 def _serves(txn: Txn, rows: list[Container]) -> bool:
     """Whether one of these containers works, with its sidekicks.  A job that has ended serves no one."""
     return any(
-        all(_does_its_work(txn, part) for part in unit) and any(part.seen.status == "running" for part in unit)
+        all(_is_working(txn, part) for part in unit) and any(part.seen.status == "running" for part in unit)
         for unit in map(txn.allocations.unit_of, rows)
     )
 
@@ -235,7 +241,7 @@ def _may_overlap(txn: Txn, service: Service, new: tuple[LaunchConfig, ...]) -> b
     return why_old_stops_first(old, new, anonymous_paths(rows)) is None
 
 
-def _give_rollback_up(txn: Txn, service: Service) -> Service:
+def _abandon_rollback(txn: Txn, service: Service) -> Service:
     """Leave one container in each slot, the one that serves: to the next upgrade all of them are old ones."""
     if service.succession is not None:
         return msgspec.structs.replace(service, succession=None, scale=service.succession.previous_scale)
@@ -244,7 +250,7 @@ def _give_rollback_up(txn: Txn, service: Service) -> Service:
         if service.upgrade is not None and row.desired != "removed":
             slots.setdefault(row.number, ([], []))[service.upgrade.made(row.create_index)].append(row)
     for _, (old, new) in sorted(slots.items()):
-        is_back = all(_does_its_work(txn, row) for row in old) or all(row.desired != "running" for row in new)
+        is_back = all(_is_working(txn, row) for row in old) or all(row.desired != "running" for row in new)
         if old and new:
             for row in sorted(new if is_back else old, key=lambda row: row.id):
                 if not row.sidekick:
@@ -252,14 +258,14 @@ def _give_rollback_up(txn: Txn, service: Service) -> Service:
     return service
 
 
-def _does_its_work(txn: Txn, row: Container) -> bool:
+def _is_working(txn: Txn, row: Container) -> bool:
     if row.desired != "running":
         return not row.starts_by_itself
     runs = row.seen.status == "running" and container_health(row) in (None, "healthy")
     return row.host_id is None or (txn.table(Host)[row.host_id].up and (runs or has_ended(row)))
 
 
-def _changed(service: Service, wanted: tuple[Sidekick, ...]) -> tuple[Sidekick, ...]:
+def _upgraded_sidekicks(service: Service, wanted: tuple[Sidekick, ...]) -> tuple[Sidekick, ...]:
     """Return the sidekicks of a service with those that an upgrade names changed."""
     found = {each.name.lower(): each for each in service.sidekicks}
     for each in wanted:
@@ -273,7 +279,10 @@ def _changed(service: Service, wanted: tuple[Sidekick, ...]) -> tuple[Sidekick, 
 
 @handles(UpgradeToService)
 def upgrade_to_service(txn: Txn, command: UpgradeToService) -> Done:
-    """The planner moves the scales; links to the service lead to its successor as well from now on."""
+    """Begin to replace a service with another of its stack; the planner shifts the scale between them.
+
+    With `update_links`, links to the service also point to its successor from now on.
+    """
     row, successor = changeable_service(txn, command.id), changeable_service(txn, command.to_id)
     for each in (row, successor):
         refuse_without_containers(each.name, each.kind)
@@ -288,10 +297,10 @@ def upgrade_to_service(txn: Txn, command: UpgradeToService) -> Done:
     check_pace(row, command)
     if row.state == "rolling-back":
         raise RefusedError("Conflict", f"service {row.name} is rolling-back: wait until it is active")
-    if STAGES[successor.state].upgrades or not STAGES[successor.state].runs:
+    if STATE_TRAITS[successor.state].upgrades or not STATE_TRAITS[successor.state].runs:
         raise RefusedError("Conflict", f"service {successor.name} is {successor.state}: start it first", "toServiceId")
     check_successor(row, successor)
-    done = move_service(txn, row, "upgrade")
+    done = transition_service(txn, row, "upgrade")
     succession = ToServiceUpgrade(
         batch_size=command.batch_size,
         interval_ms=command.interval_ms,
@@ -301,7 +310,7 @@ def upgrade_to_service(txn: Txn, command: UpgradeToService) -> Done:
     )
     txn.put(msgspec.structs.replace(txn.table(Service)[row.id], succession=succession))
     if command.update_links:
-        lead_links_to(txn, row, successor)
+        copy_links_to_successor(txn, row, successor)
     return done
 
 
@@ -310,7 +319,7 @@ def restart_service(txn: Txn, command: RestartService) -> Done:
     row = changeable_service(txn, command.id)
     refuse_without_containers(row.name, row.kind)
     check_pace(row, command)
-    done = move_service(txn, row, "restart")
+    done = transition_service(txn, row, "restart")
     restart = RollingRestart(batch_size=command.batch_size, interval_ms=command.interval_ms, at=txn.at)
     txn.put(msgspec.structs.replace(txn.table(Service)[row.id], restart=restart))
     return done
@@ -319,7 +328,7 @@ def restart_service(txn: Txn, command: RestartService) -> Done:
 @handles(RollBackUpgrade)
 def roll_back_upgrade(txn: Txn, command: RollBackUpgrade) -> Done:
     row = changeable_service(txn, command.id)
-    done = move_service(txn, row, "rollback")
+    done = transition_service(txn, row, "rollback")
     moved = txn.table(Service)[row.id]
     if row.upgrade is not None and row.upgrade.until is None:
         if row.upgrade.interim:
@@ -332,18 +341,18 @@ def roll_back_upgrade(txn: Txn, command: RollBackUpgrade) -> Done:
 
 @handles(RollBackFailedUpgrade)
 def roll_back_failed_upgrade(txn: Txn, command: RollBackFailedUpgrade) -> Done:
-    """Refused if people have decided otherwise in the meantime."""
+    """Roll back a failed upgrade automatically. Refused if a user has intervened in the meantime."""
     row = changeable_service(txn, command.id)
-    if row.state != "upgrading" or row.upgrade is None or not _may_undo_itself(row, row.upgrade):
+    if row.state != "upgrading" or row.upgrade is None or not _may_auto_roll_back(row, row.upgrade):
         raise RefusedError("Conflict", f"service {row.name} is {row.state}, and does not roll back by itself")
-    if not _give_place_back(txn, row, row.upgrade):
+    if not _restore_superseded(txn, row, row.upgrade):
         roll_back_upgrade(txn, RollBackUpgrade(id=row.id))
     txn.put(msgspec.structs.replace(txn.table(Service)[row.id], upgrade_failure=command.why))
     return Done("service", row.id)
 
 
-def _may_undo_itself(service: Service, upgrade: Upgrade) -> bool:
-    """Whether people have asked for that, or it only takes the service to where it was."""
+def _may_auto_roll_back(service: Service, upgrade: Upgrade) -> bool:
+    """Whether the user has requested automatic rollback, or the upgrade can simply be withdrawn."""
     return upgrade.roll_back_after_ms is not None or can_be_withdrawn(service, upgrade)
 
 
@@ -354,13 +363,13 @@ def can_be_withdrawn(service: Service, upgrade: Upgrade) -> bool:
     return upgrade.after == service.create_index and is_known
 
 
-def _give_place_back(txn: Txn, service: Service, upgrade: Upgrade) -> bool:
+def _restore_superseded(txn: Txn, service: Service, upgrade: Upgrade) -> bool:
     """Let the superseded upgrade return, since a rollback would replace its containers; False if it cannot."""
     earlier = upgrade.superseded if upgrade.interim else None
     version = None if earlier is None else version_numbered(service, earlier.launch_number)
     if earlier is None or version is None or upgrade.after != service.create_index:
         return False
-    move_service(txn, service, "cancelupgrade")
+    transition_service(txn, service, "cancelupgrade")
     row = with_launch(txn.table(Service)[service.id], version.launch, version.sidekicks, version.builds, txn.at)
     # Only the other version was checked for `start_first`.
     upgrade = msgspec.structs.replace(
@@ -374,7 +383,7 @@ def _give_place_back(txn: Txn, service: Service, upgrade: Upgrade) -> bool:
 @handles(FinishUpgrade)
 def finish_upgrade(txn: Txn, command: FinishUpgrade) -> Done:
     row = changeable_service(txn, command.id)
-    done = move_service(txn, row, "finishupgrade")
+    done = transition_service(txn, row, "finishupgrade")
     if row.state == "upgraded" and row.upgrade is not None:
         upgrade = msgspec.structs.replace(row.upgrade, is_complete=True)
         txn.put(msgspec.structs.replace(txn.table(Service)[row.id], upgrade=upgrade))
@@ -384,7 +393,7 @@ def finish_upgrade(txn: Txn, command: FinishUpgrade) -> Done:
 
 
 def _hand_domains_over(txn: Txn, old: Service, new: Service | None) -> None:
-    """Until now the balancer has sent their requests to both."""
+    """Move a service's domains to its successor. Until now the balancer has sent their requests to both."""
     if new is not None and not is_leaving(new):
         txn.put(msgspec.structs.replace(old, domains=()))
         txn.put(msgspec.structs.replace(new, domains=new.domains + old.domains))
@@ -392,17 +401,17 @@ def _hand_domains_over(txn: Txn, old: Service, new: Service | None) -> None:
 
 @handles(CancelUpgrade)
 def cancel_upgrade(txn: Txn, command: CancelUpgrade) -> Done:
-    return move_service(txn, changeable_service(txn, command.id), "cancelupgrade")
+    return transition_service(txn, changeable_service(txn, command.id), "cancelupgrade")
 
 
 @handles(ContinueUpgrade)
 def continue_upgrade(txn: Txn, command: ContinueUpgrade) -> Done:
-    return move_service(txn, changeable_service(txn, command.id), "continueupgrade")
+    return transition_service(txn, changeable_service(txn, command.id), "continueupgrade")
 
 
 @handles(UpgradeStack)
 def upgrade_stack(txn: Txn, command: UpgradeStack) -> Done:
-    """As in Rancher, services that the new files lack stay."""
+    """Upgrade a stack to new compose files. As in Rancher, services that the new files lack are not removed."""
     stack = live_stack(txn, command.id)
     if stack.state != "active":
         raise RefusedError("Conflict", f"stack {stack.name} is being removed")
@@ -411,7 +420,7 @@ def upgrade_stack(txn: Txn, command: UpgradeStack) -> Done:
         row = changeable_service(txn, change.id)
         if row.stack_id != stack.id:
             raise RefusedError("InvalidReference", f"stack {stack.name} has no service 1s{row.id}")
-        with naming(row.name):
+        with prefix_refusals(row.name):
             if isinstance(change, UpgradeService):
                 upgrade_service(txn, change)
             else:
@@ -422,7 +431,7 @@ def upgrade_stack(txn: Txn, command: UpgradeStack) -> Done:
     return Done("stack", stack.id)
 
 
-_FOR_EACH: Mapping[UpgradeMove, tuple[Any, Callable[[Txn, Any], Done]]] = {
+_SERVICE_HANDLERS: Mapping[UpgradeMove, tuple[Any, Callable[[Txn, Any], Done]]] = {
     "finishupgrade": (FinishUpgrade, finish_upgrade),
     "rollback": (RollBackUpgrade, roll_back_upgrade),
     "cancelupgrade": (CancelUpgrade, cancel_upgrade),
@@ -432,24 +441,27 @@ _FOR_EACH: Mapping[UpgradeMove, tuple[Any, Callable[[Txn, Any], Done]]] = {
 
 @handles(ChangeStackUpgrade)
 def change_stack_upgrade(txn: Txn, command: ChangeStackUpgrade) -> Done:
-    """A stack is finished as a whole: while one service is on its way, all of them can still go back."""
-    stack, words = live_stack(txn, command.id), IN_WORDS[command.move]
+    """Finish, roll back, cancel or continue the upgrades of a stack's services.
+
+    A stack is finished as a whole: while one service is still upgrading, all of them can be rolled back.
+    """
+    stack, words = live_stack(txn, command.id), ACTION_PHRASES[command.move]
     services = [row for row in txn.table(Service).values() if row.stack_id == stack.id and row.removed is None]
     busy = next((row for row in services if row.state in ("upgrading", "canceling-upgrade")), None)
     if command.move == "finishupgrade" and busy is not None:
         message = f"service {busy.name} is {busy.state}: wait for it to {words} {stack.name}, or roll {stack.name} back"
         raise RefusedError("Conflict", message)
-    chosen = [row for row in services if row.state in states_before(command.move)]
+    chosen = [row for row in services if row.state in states_allowing(command.move)]
     if stack.previous is not None and command.move in ("finishupgrade", "rollback"):
         restored = msgspec.structs.asdict(stack.previous) if command.move == "rollback" else {}
         txn.put(msgspec.structs.replace(stack, previous=None, **restored))
     elif not chosen:
-        allowed = " or ".join(sorted(states_before(command.move)))
+        allowed = " or ".join(sorted(states_allowing(command.move)))
         raise RefusedError("Conflict", f"to {words} stack {stack.name}, one of its services must be {allowed}")
-    make, change = _FOR_EACH[command.move]
+    make, change = _SERVICE_HANDLERS[command.move]
     for row in chosen:
         change(txn, make(id=row.id))
     if stack.previous is not None and command.move == "rollback":
         restore_references(txn, chosen, stack.variables, stack.previous.variables)
-    drop_unneeded(txn, stack.id)
+    drop_unused_stack_secrets(txn, stack.id)
     return Done("stack", stack.id)

@@ -1,6 +1,7 @@
-"""What commands mean for backups and restores of volumes.
+"""Command handlers for volume tasks: backups and restores of volumes.
 
-A restored volume gets its new home in the command that removes its dead host.  So it never has two.
+A volume rescued from a dead host is assigned to its new host by the command that removes the dead one, so it never
+belongs to two hosts.
 """
 
 import re
@@ -19,8 +20,8 @@ from node.state.resources.volumes import (
     is_folder,
     is_within,
     read_mounts,
-    remembered,
     shared_folders,
+    trim_volumes,
 )
 from node.state.rules.backups import MAX_COMMAND
 from node.state.tables.backup_repositories import NO_REPOSITORY, repository_of
@@ -29,22 +30,22 @@ from node.state.tables.hosts import host_by_node, remove_host
 from node.state.txn import Txn
 
 MAX_TASKS = 1000
-"""Of one environment."""
+"""Maximum number of tasks stored per environment."""
 MAX_OPEN = 16
-"""Of one host."""
+"""Maximum number of unfinished tasks per host."""
 MAX_TASK_VOLUMES = 256
-MAX_TOLD = 2000
+MAX_MESSAGE_CHARS = 2000
 """Characters of a task's message."""
-_ASKED = VolumeTaskConfig.__struct_fields__
+_CONFIG_FIELDS = VolumeTaskConfig.__struct_fields__
 _VOLUME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]+")
 _CONTROL = re.compile(r"[\x00-\x1f\x7f]")
 _SNAPSHOT = re.compile(r"[0-9a-f]{8,64}")
 
-Subject = tuple[int, tuple[str, ...]]
+BackupKey = tuple[int, tuple[str, ...]]
 
 
-def subject_of(host_id: int, volumes: Iterable[TaskVolume]) -> Subject:
-    """Return what is the same in all backups of one schedule."""
+def backup_key(host_id: int, volumes: Iterable[TaskVolume]) -> BackupKey:
+    """Return the key that all backups of one schedule share: the host and the sorted titles of the volumes."""
     return host_id, tuple(sorted(each.title for each in volumes))
 
 
@@ -65,8 +66,8 @@ def create_volume_task(txn: Txn, command: CreateVolumeTask) -> Done:
     if command.dead_host_id:
         _check_rescue(txn, command, host)
     for row in txn.table(VolumeTask).values():
-        # A command line that was interrupted and runs again follows its task.
-        if row.finished is None and all(getattr(row, each) == getattr(command, each) for each in _ASKED):
+        # Idempotent, so that an interrupted CLI call that is run again attaches to its existing task.
+        if row.finished is None and all(getattr(row, each) == getattr(command, each) for each in _CONFIG_FIELDS):
             return Done("volumeTask", row.id)
     _make_room(txn, command, host)
     row = txn.new_row(VolumeTask, command)
@@ -130,20 +131,20 @@ def _make_room(txn: Txn, command: CreateVolumeTask, host: Host) -> None:
     same = [row for row in rows if _is_like(row, command)]
     good = max((row.id for row in same if not row.has_failed), default=0)
     hosts = {each.id for each in txn.table(Host).values() if each.removed is None}
-    gone = {row.id for row in same if row.id != good} | {row.id for row in rows if row.host_id not in hosts}
-    if len(rows) - len(gone) >= MAX_TASKS:
-        over = [row.id for row in rows if row.finished is not None and row.id not in gone]
-        if not over:
+    to_drop = {row.id for row in same if row.id != good} | {row.id for row in rows if row.host_id not in hosts}
+    if len(rows) - len(to_drop) >= MAX_TASKS:
+        finished_ids = [row.id for row in rows if row.finished is not None and row.id not in to_drop]
+        if not finished_ids:
             raise RefusedError("MaxLimitExceeded", f"{MAX_TASKS} backups are under way: see `node volume tasks`")
-        gone.add(min(over))
-    for each in sorted(gone):
+        to_drop.add(min(finished_ids))
+    for each in sorted(to_drop):
         txn.drop(VolumeTask, each)
 
 
 def _is_like(row: VolumeTask, other: CreateVolumeTask) -> bool:
     if (row.host_id, row.operation, bool(row.keep)) != (other.host_id, other.operation, bool(other.keep)):
         return False
-    return subject_of(row.host_id, row.volumes) == subject_of(other.host_id, other.volumes)
+    return backup_key(row.host_id, row.volumes) == backup_key(other.host_id, other.volumes)
 
 
 def _open_task(txn: Txn, task_id: int) -> VolumeTask:
@@ -167,7 +168,7 @@ def report_volume_task(txn: Txn, command: ReportVolumeTask) -> Done:
     row, host = _open_task(txn, command.id), host_by_node(txn, command.node)
     if row.host_id != host.id:
         raise RefusedError("Conflict", f"task 1vt{row.id} is for another host than {host.name}")
-    state, message = command.state, command.message[:MAX_TOLD]
+    state, message = command.state, command.message[:MAX_MESSAGE_CHARS]
     dead = txn.table(Host).get(row.dead_host_id)
     if state == "running" and row.is_replacing:
         message = row.message  # An earlier report has come late.
@@ -175,7 +176,7 @@ def report_volume_task(txn: Txn, command: ReportVolumeTask) -> Done:
         state = "failed"
         message = f"the host is back or was removed meanwhile; `docker volume ls` on {host.name} shows unused copies"
     elif state == "done" and row.operation == "restore":
-        _give_homes(txn, row, host)
+        _assign_restored_volumes(txn, row, host)
         if dead is not None:
             remove_host(txn, RemoveHost(id=dead.id, lose_data=True))
     finished = None if state == "running" else txn.at
@@ -185,8 +186,8 @@ def report_volume_task(txn: Txn, command: ReportVolumeTask) -> Done:
     return Done("volumeTask", row.id)
 
 
-def _give_homes(txn: Txn, row: VolumeTask, host: Host) -> None:
-    """Have the host remember the restored volumes that it has not had, so that their containers come to it."""
+def _assign_restored_volumes(txn: Txn, row: VolumeTask, host: Host) -> None:
+    """Record the newly restored volumes on the host, so that their containers are scheduled there."""
 
     def exists(service_id: int) -> bool:
         return service_id in txn.table(Service) and txn.table(Service)[service_id].removed is None
@@ -207,5 +208,5 @@ def _give_homes(txn: Txn, row: VolumeTask, host: Host) -> None:
         if each.path and exists(each.service_id)
     )
     outdated = tuple(sorted({*host.outdated_volumes} - {each.name for each in row.volumes}))
-    host = replace(host, volumes=remembered(named, [each for _, each in named], exists), outdated_volumes=outdated)
-    txn.put(replace(host, anonymous_volumes=remembered(slots, [each.service_id for each in slots], exists)))
+    host = replace(host, volumes=trim_volumes(named, [each for _, each in named], exists), outdated_volumes=outdated)
+    txn.put(replace(host, anonymous_volumes=trim_volumes(slots, [each.service_id for each in slots], exists)))

@@ -1,8 +1,8 @@
-"""What commands mean for moves of volumes: waiting → copying → stopping → done, and from each of the first to failed.
+"""Command handlers for moving volumes between hosts: waiting → copying → stopping → done, or failed at any step.
 
-Until `done` the source is the only home of the volumes, and a hold keeps all containers off the target's copy.  That
-one command ends the old containers, makes the target the home and marks the source's copy as outdated.  The leader's
-planner then fills the free slots as always.  node.capabilities.volumes.mover does the work between the steps.
+Until `done` the volumes belong to the source, and a hold keeps all containers off the target's copy. That one command
+removes the old containers, assigns the volumes to the target and marks the source's copy as outdated. The leader's
+planner then fills the free slots as usual. node.capabilities.volumes.mover does the work between the steps.
 """
 
 from collections.abc import Mapping
@@ -14,20 +14,20 @@ from node.model import Container, Done, Hold, Host, RefusedError, Service, Volum
 from node.state.handlers import handles
 from node.state.jobs import without_host
 from node.state.resources.migration_groups import (
-    Cargo,
+    MigrationGroup,
     after_move,
-    cargoes_on,
     check_movable,
     check_target,
+    migration_groups_on,
     replaced_units,
 )
 from node.state.tables.hosts import host_by_node, live_host
 from node.state.txn import Txn
 
 MAX_MOVES = 32
-"""From one host, with those that are over; and as many to one host."""
+"""Maximum number of moves stored per source host, including finished ones, and of moves to one target."""
 MAX_ERROR = 500
-_FOLLOWS = {"copying": "waiting", "stopping": "copying", "done": "stopping"}
+_PREVIOUS_STEP = {"copying": "waiting", "stopping": "copying", "done": "stopping"}
 
 
 def open_moves(hosts: Mapping[int, Host]) -> dict[str, tuple[Host, VolumeMove]]:
@@ -36,25 +36,25 @@ def open_moves(hosts: Mapping[int, Host]) -> dict[str, tuple[Host, VolumeMove]]:
     return {move.uuid: (host, move) for host in live for move in host.volume_moves if move.is_open}
 
 
-def _checked_cargo(txn: Txn, source: Host, target: Host, volumes: tuple[str, ...]) -> Cargo:
+def _checked_group(txn: Txn, source: Host, target: Host, volumes: tuple[str, ...]) -> MigrationGroup:
     rows, services = txn.allocations.rows_on_host, txn.table(Service)
-    found = cargoes_on(source, rows.get(source.id, {}).values(), services)
-    cargo = next((each for each in found if each.volumes == volumes), None)
-    if cargo is None:
+    found = migration_groups_on(source, rows.get(source.id, {}).values(), services)
+    group = next((each for each in found if each.volumes == volumes), None)
+    if group is None:
         raise RefusedError("Conflict", "its containers have other volumes by now: ask for the move again")
-    check_movable(cargo, services, txn.settings)
-    check_target(source, target, cargo, rows.get(target.id, {}).values())
+    check_movable(group, services, txn.settings)
+    check_target(source, target, group, rows.get(target.id, {}).values())
     for task in txn.table(VolumeTask).values():
         is_near = task.finished is None and task.host_id in (source.id, target.id)
         if is_near and any(each.name in volumes for each in task.volumes):
             raise RefusedError("Conflict", f"a {task.operation} of these volumes is not over: see `node volume tasks`")
-    return cargo
+    return group
 
 
 @handles(MoveVolume)
 def move_volume(txn: Txn, command: MoveVolume) -> Done:
     source, target = live_host(txn, command.host_id), live_host(txn, command.target_id)
-    names = set(_checked_cargo(txn, source, target, command.volumes).volumes)
+    names = set(_checked_group(txn, source, target, command.volumes).volumes)
     waiting = [each for each in source.volume_moves if each.is_open]
     busy = [each.volumes for each in waiting] + [each.volumes for each in source.holds + target.holds]
     if any(map(names.intersection, busy)):
@@ -69,8 +69,8 @@ def move_volume(txn: Txn, command: MoveVolume) -> Done:
     if max(len(waiting), len(target.holds)) >= MAX_MOVES:
         raise RefusedError("MaxLimitExceeded", f"a host takes part in at most {MAX_MOVES} moves: wait for some to end")
     move = VolumeMove(uuid=command.uuid, target_id=target.id, volumes=command.volumes, overwrites=command.overwrites)
-    over = [each for each in source.volume_moves if not each.is_open]
-    txn.put(replace(source, volume_moves=(*over, *waiting, move)[-MAX_MOVES:]))
+    finished = [each for each in source.volume_moves if not each.is_open]
+    txn.put(replace(source, volume_moves=(*finished, *waiting, move)[-MAX_MOVES:]))
     txn.put(replace(target, holds=(*target.holds, Hold(owner=move.uuid, volumes=move.volumes))))
     return Done("host", source.id)
 
@@ -105,34 +105,39 @@ def report_volume_move(txn: Txn, command: ReportVolumeMove) -> Done:
         return _store(txn, source, move)
     if command.step == "failed":
         return _store(txn, source, replace(move, step="failed", error=command.error[:MAX_ERROR]))
-    if move.step != _FOLLOWS[command.step]:
-        raise RefusedError("Conflict", f"expected a move that is {_FOLLOWS[command.step]}, got one that is {move.step}")
+    if move.step != _PREVIOUS_STEP[command.step]:
+        raise RefusedError(
+            "Conflict", f"expected a move that is {_PREVIOUS_STEP[command.step]}, got one that is {move.step}"
+        )
     target = live_host(txn, move.target_id)
-    cargo = _checked_cargo(txn, source, target, move.volumes)
+    group = _checked_group(txn, source, target, move.volumes)
     if command.step == "stopping":
-        source = _hold(txn, source, move, cargo)
+        source = _hold(txn, source, move, group)
     elif command.step == "done":
-        source = _hand_over(txn, source, target, cargo)
+        source = _hand_over(txn, source, target, group)
     return _store(txn, source, replace(move, step=command.step))
 
 
-def _hold(txn: Txn, source: Host, move: VolumeMove, cargo: Cargo) -> Host:
-    """Each container that runs is to start again if the move fails."""
-    for row in cargo.rows:
+def _hold(txn: Txn, source: Host, move: VolumeMove, group: MigrationGroup) -> Host:
+    """Return the source with a hold that stops the group's containers. Running ones restart if the move fails."""
+    for row in group.rows:
         if row.desired == "running" and row.seen.status == "running":
             txn.put(replace(row, restarts_wanted=max(row.restarts_wanted, row.seen.starts)))
-    hold = Hold(owner=move.uuid, volumes=move.volumes, service_ids=cargo.service_ids)
+    hold = Hold(owner=move.uuid, volumes=move.volumes, service_ids=group.service_ids)
     return replace(source, holds=(*source.holds, hold))
 
 
-def _hand_over(txn: Txn, source: Host, target: Host, cargo: Cargo) -> Host:
-    """The containers count as gone at once, as if their host were down: it removes them when it reads this."""
-    if running := next((row for row in cargo.rows if row.seen.status == "running"), None):
+def _hand_over(txn: Txn, source: Host, target: Host, group: MigrationGroup) -> Host:
+    """Assign the volumes to the target, and return the updated source.
+
+    The containers count as removed at once, as if their host were down; it removes them when it sees this state.
+    """
+    if running := next((row for row in group.rows if row.seen.status == "running"), None):
         raise RefusedError("Conflict", f"{running.title} still runs")
-    replaced = {row.id for unit in replaced_units(cargo) for row in unit}
-    for row in cargo.rows:
+    replaced = {row.id for unit in replaced_units(group) for row in unit}
+    for row in group.rows:
         txn.put(_moved(row, target, txn.at) if row.id in replaced else without_host(row))
-    source, target = after_move(source, target, cargo, txn.at)
+    source, target = after_move(source, target, group, txn.at)
     txn.put(target)
     return source
 

@@ -1,1 +1,1 @@
-"""Where traffic goes, as it follows from the rows: selectors, port rules, domains and their certificates."""
+"""Traffic routing derived from the state: selectors, port rules, domains and their certificates."""

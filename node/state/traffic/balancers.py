@@ -1,6 +1,6 @@
-"""What makes a service a load balancer: its launch config, and what users may ask of it.
+"""Launch config and validation of load balancer services.
 
-Each check raises RefusedError.  Texts are checked by what they may hold, since they go into HAProxy's configuration.
+Each check raises RefusedError. Strings are restricted to safe characters, since they go into HAProxy's configuration.
 """
 
 import re
@@ -22,7 +22,7 @@ from node.model import (
     Stickiness,
 )
 from node.state.resources.ports import LAST_PORT
-from node.state.rules.published import find_twice, wanted_ports
+from node.state.rules.published import find_duplicate_port, wanted_ports
 from node.state.traffic.listeners import check_host_and_path, listeners_of, parse_link_rule, ssl_ports
 from node.state.traffic.port_rules import MAX_PORT_RULES, each_rule, own_rules
 from node.state.traffic.selectors import check_selector
@@ -33,12 +33,12 @@ HEALTH_PORT = 42
 """Where HAProxy answers the health check of its own container, as in Rancher."""
 MAX_LISTENERS = 256
 MAX_LINK_RULES = 64
-"""Of one link."""
+"""Maximum number of rules per link."""
 MAX_SELECTOR_RULES = 32
-"""Hosts compare each with all services."""
+"""Maximum number of rules with selectors per balancer; hosts match each against all services."""
 MAX_SERVED_CERTIFICATES = 256
 MAX_CUSTOM_CONFIG = 16 * 1024
-"""Characters for each section."""
+"""Maximum length of each custom HAProxy section, in characters."""
 
 _HEALTH_CHECK = HealthCheck(port=HEALTH_PORT, interval=2000, response_timeout=2000)
 _STICKINESS = {
@@ -102,7 +102,7 @@ def check_listeners(launch: LaunchConfig) -> None:
         listeners = listeners_of(launch)
     for each in listeners:
         _check_source_port(each.port, "ports")
-    if (twice := find_twice(wanted_ports(launch))) is not None:
+    if (twice := find_duplicate_port(wanted_ports(launch))) is not None:
         raise RefusedError("NotUnique", f"port {twice.public} is published twice", "ports")
 
 

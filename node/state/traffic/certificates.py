@@ -1,4 +1,4 @@
-"""Which certificates a load balancer shows, and those of an environment's domains; their keys stay sealed here."""
+"""Queries for the TLS certificates of load balancers and domains. Private keys stay sealed (encrypted) here."""
 
 import msgspec
 
@@ -9,7 +9,7 @@ from node.state.traffic.domains import domains_of
 DIRECTORY_SETTING, EMAIL_SETTING, CA_SETTING = "acme.directory", "acme.email", "acme.ca"
 LETS_ENCRYPT = "https://acme-v02.api.letsencrypt.org/directory"
 OFF = "off"
-_PRIVATE_ENDINGS = frozenset({
+_PRIVATE_TLDS = frozenset({
     "alt", "arpa", "corp", "example", "home", "internal", "intranet", "invalid", "lan", "local", "localdomain",
     "localhost", "onion", "private", "test",
 })  # fmt: skip
@@ -24,9 +24,12 @@ class ServedCertificate(msgspec.Struct, frozen=True):
     """PEM: the certificate, then those between it and a root."""
     secret: SealedSecret
     purpose: str
-    """For which the key was sealed."""
+    """The purpose that the private key in `secret` was sealed for."""
     is_default: bool = False
-    """Whether clients get it whose name no certificate has; without such a one they are refused."""
+    """Whether it is served when no certificate matches the requested name.
+
+    Without a default, such clients are refused.
+    """
     name: str = ""
     """The only name for which it is served; empty: all that are in it."""
 
@@ -87,4 +90,4 @@ def acme_directory(state: State) -> str:
 def is_public(name: str) -> bool:
     """Return whether a public authority may issue a certificate for a name."""
     _, dot, ending = name.rpartition(".")
-    return bool(dot) and ending not in _PRIVATE_ENDINGS
+    return bool(dot) and ending not in _PRIVATE_TLDS

@@ -1,4 +1,4 @@
-"""The domains of an environment, and the rules that they are for its built-in balancer."""
+"""Parsing and listing of domains (host names published with HTTPS), and their rules for the built-in balancer."""
 
 import re
 from collections.abc import Iterator
@@ -46,14 +46,15 @@ def format_domain(domain: Domain) -> str:
     return f"{domain.name}:{domain.port}{domain.path}"
 
 
-def is_built_in(row: Service) -> bool:
+def is_built_in_balancer(row: Service) -> bool:
     return row.balancer is not None and row.balancer.is_built_in
 
 
 def environments_with_traefik(state: State) -> set[int]:
-    """Return where Traefik itself reads its labels; one that is stopped counts too, since it may be back soon.
+    """Return the ids of the environments that have their own Traefik, which reads the Traefik labels itself.
 
-    That of a restricted member does not: it would turn off the domains of protected stacks.
+    A stopped one counts, since it may be back soon. That of a restricted member does not: it would turn off the domains
+    of protected stacks.
     """
     alone = (row for row in state.containers.values() if row.service_id is None and row.desired != "removed")
     services = (row for row in state.services.values() if not is_leaving(row))
@@ -83,8 +84,8 @@ def domains_of(state: State, environment_id: int) -> Iterator[tuple[Domain, Serv
     return ((domain, row) for domain, row, _ in published_domains(state) if row.environment_id == environment_id)
 
 
-def serving(row: Service) -> tuple[int, ...]:
-    """Return the services that get the requests for the domains of one: itself, and its successor in an upgrade."""
+def backend_service_ids(row: Service) -> tuple[int, ...]:
+    """Return the ids of the services behind a service's domains: itself, and its successor during an upgrade."""
     return (row.id,) if row.succession is None else (row.id, row.succession.service_id)
 
 
@@ -100,6 +101,6 @@ def domain_rules(state: State, environment_id: int) -> tuple[PortRule, ...]:
             target_port=domain.port,
         )
         for domain, row in domains_of(state, environment_id)
-        for service_id in serving(row)
+        for service_id in backend_service_ids(row)
     )
     return tuple(dict.fromkeys(rules))

@@ -1,4 +1,4 @@
-"""What an external service may stand for: nothing that means "here" to a container or balancer that connects."""
+"""Validation of the targets of external services. Targets that are local to the client, like loopback, are refused."""
 
 import re
 from ipaddress import IPv4Address

@@ -43,7 +43,7 @@ class BalancerListener(msgspec.Struct, frozen=True):
     port: int
     protocol: ListenerProtocol
     target_port: int
-    """For links whose rules name none."""
+    """Default target port, for links whose rules name none."""
 
 
 class LinkRule(msgspec.Struct, frozen=True, kw_only=True):
@@ -51,10 +51,10 @@ class LinkRule(msgspec.Struct, frozen=True, kw_only=True):
 
     hostname: str = ""
     source_port: int | None = None
-    """None: all listeners."""
+    """The listener that the rule applies to; None for all listeners."""
     path: str = ""
     target_port: int | None = None
-    """None: that of the listener."""
+    """The port of the target service; None for the listener's default."""
 
 
 def listeners_of(launch: LaunchConfig) -> tuple[BalancerListener, ...]:
@@ -79,7 +79,7 @@ def _listeners(launch: LaunchConfig) -> Iterator[BalancerListener]:
 
 
 def ssl_ports(launch: LaunchConfig) -> frozenset[int]:
-    """Return the ports that end TLS, by the label."""
+    """Return the ports that terminate TLS, according to SSL_PORTS_LABEL."""
     texts = (each.strip(" ") for each in launch.labels.get(SSL_PORTS_LABEL, "").split(","))
     return frozenset(_port(each, f"the label {SSL_PORTS_LABEL}") for each in texts if each)
 
@@ -98,7 +98,7 @@ def parse_link_rule(text: str) -> LinkRule:
 
 
 def check_host_and_path(host: str, path: str) -> None:
-    """Refuse what no request can have, and with it all that could break HAProxy's configuration."""
+    """Raise ValueError for an invalid host name or path, including any that could break HAProxy's configuration."""
     if host and (len(host) > MAX_HOST_NAME or not _HOST_NAME.fullmatch(host)):
         raise ValueError(f"expected a host name such as example.com, *.example.com or example.*, got {host[:80]!a}")
     if path and (len(path) > MAX_PATH or not _PATH.fullmatch(path)):

@@ -10,7 +10,7 @@ from node.state.traffic.domains import domain_rules
 from node.state.traffic.listeners import BalancerListener, LinkRule, listeners_of, parse_link_rule
 
 MAX_PORT_RULES = 1024
-"""Of one balancer, with those of its links.  Commands that name the balancer keep to it; hosts ignore any more."""
+"""Maximum number of rules per balancer, including its links'. Commands on it enforce this; hosts ignore any more."""
 
 
 def port_rules(state: State, service: Service) -> tuple[PortRule, ...]:
@@ -23,7 +23,7 @@ def port_rules(state: State, service: Service) -> tuple[PortRule, ...]:
 
 
 def own_rules(services: Mapping[int, Service], service: Service) -> tuple[PortRule, ...]:
-    """Return those that were given as rules; like a link, a rule ends with the service that it leads to."""
+    """Return a balancer's explicit rules, except those whose target service is removed."""
     rules = () if service.balancer is None else service.balancer.port_rules
     return tuple(each for each in rules if each.service_id is None or _exists(services, each.service_id))
 
@@ -47,7 +47,7 @@ def _exists(services: Mapping[int, Service], service_id: int) -> bool:
 
 
 def _link_rules(link: ServiceLink, listeners: Sequence[BalancerListener]) -> Iterator[PortRule]:
-    """A listener for which a link has no rule sends all to it."""
+    """Yield the port rules of a link. A listener for which it has no rule forwards everything to its target."""
     rules = [parse_link_rule(text) for text in link.ports]
     for listener in listeners:
         is_http = listener.protocol in ("http", "https")

@@ -1,7 +1,7 @@
-"""Keeps the links that `selector_link` stands for in the rows of services, after every command that may change them.
+"""Materializes each service's `selector_link` as stored links, after every command that may change the matches.
 
-They are stored like other links, so names, balancers and clients need not know about selectors.  A command pays for one
-pass over the services that it has written; over all, if it has changed a selector or the links beside one.
+They are stored like other links, so DNS, balancers and clients need not know about selectors. A command costs one pass
+over the services that it wrote, or over all services if it changed a selector or the links of a service that has one.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -15,7 +15,7 @@ from node.state.traffic.selectors import MAX_SELECTING, has_selector, select
 from node.state.txn import Txn
 
 
-def follow_selectors(txn: Txn, changed: Iterable[tuple[Any, Any]]) -> None:
+def sync_selected_links(txn: Txn, changed: Iterable[tuple[Any, Any]]) -> None:
     """Add and drop selected links; `changed` are the rows of a command, before and after."""
     relabelled: dict[int, dict[int, Service]] = {}
     reselecting: dict[int, dict[int, Sequence[ServiceLink]]] = {}
@@ -29,21 +29,21 @@ def follow_selectors(txn: Txn, changed: Iterable[tuple[Any, Any]]) -> None:
         if new.removed is None and _selection(old) != _selection(new):
             reselecting.setdefault(new.environment_id, {})[new.id] = old.links if old else ()
     for environment_id in sorted({*relabelled, *reselecting}):
-        _follow(txn, environment_id, relabelled.get(environment_id, {}), reselecting.get(environment_id, {}))
+        _sync_environment(txn, environment_id, relabelled.get(environment_id, {}), reselecting.get(environment_id, {}))
 
 
-def _follow(
+def _sync_environment(
     txn: Txn, environment_id: int, relabelled: Mapping[int, Service], before: Mapping[int, Sequence[ServiceLink]]
 ) -> None:
-    """`before` has the earlier links of those whose selector is matched against all services."""
+    """Update one environment's links. `before` holds the old links of the services that need a full rematch."""
     services = txn.table(Service)
     rows = [services[each] for each in sorted({*before, *(txn.selecting.of(environment_id) if relabelled else ())})]
-    asked = services if before else relabelled
-    labelled = ((row.id, _labels(row)) for row in asked.values() if row.environment_id == environment_id)
+    candidates = services if before else relabelled
+    labelled = ((row.id, _labels(row)) for row in candidates.values() if row.environment_id == environment_id)
     found = select([row.selector_link for row in rows], labelled)
     for row in rows:
         if row.selector_link or row.id in before:
-            kept = {link.service_id for link in row.links if link.is_selected and link.service_id not in asked}
+            kept = {link.service_id for link in row.links if link.is_selected and link.service_id not in candidates}
             _link(txn, row, before.get(row.id, row.links), found[row.selector_link] | (kept & services.keys()))
 
 

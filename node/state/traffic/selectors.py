@@ -15,7 +15,7 @@ from node.model import Container, RefusedError, Service
 MAX_SELECTOR = 1024
 MAX_TERMS = 16
 MAX_SELECTING = 32
-"""Services with a selector in one environment: each new service or container is matched against all of them."""
+"""Maximum number of services with a selector per environment; each new service or container is matched against all."""
 _WORD = r"[^\s,=!()]++"
 _TERM = re.compile(
     rf"\s*+(?P<key>{_WORD})"
@@ -24,7 +24,7 @@ _TERM = re.compile(
 
 
 class SelectorTerm(msgspec.Struct, frozen=True):
-    """One requirement of a selector, in lower case.  A key alone is negated, and has no values."""
+    """One requirement of a selector, in lower case. A bare key `k` is represented as `k notin ()`."""
 
     key: str
     values: frozenset[str] = frozenset()
@@ -67,7 +67,10 @@ def check_selector(text: str, field: str) -> None:
 
 
 def select(selectors: Iterable[str], labelled: Iterable[tuple[int, Mapping[str, str]]]) -> dict[str, set[int]]:
-    """Return for checked selectors the ids whose labels satisfy them, in one pass; an empty one selects nothing."""
+    """Map each validated selector to the ids whose labels satisfy it, in one pass.
+
+    An empty selector matches nothing.
+    """
     parsed = {each: parse_selector(each) for each in selectors}
     having = {term.key: defaultdict[str | None, set[int]](set) for terms in parsed.values() for term in terms}
     for row_id, labels in labelled if having else ():
@@ -101,7 +104,7 @@ def label_keys(labels: Mapping[str, str]) -> set[str]:
 
 
 def selector_keys(selector: str) -> list[str]:
-    """Return keys of which all labels that satisfy a selector have one: those of its narrowest term."""
+    """Return the index keys of a selector's narrowest term; matching labels have one of them in their `label_keys`."""
     terms = parse_selector(selector)
     for term in terms:
         if not term.is_negated:
@@ -114,12 +117,12 @@ def has_selector(row: Service) -> bool:
     return row.removed is None and bool(row.selector_link or row.selector_container)
 
 
-class Selecting:
+class SelectorIndex:
     """A mutable index: the services that have a selector."""
 
     def __init__(self, services: Iterable[Service]) -> None:
         self.environments: dict[int, int] = {row.id: row.environment_id for row in services if has_selector(row)}
-        """By the id of the service."""
+        """Maps service id to environment id."""
 
     def replace(self, old: Service | None, new: Service | None) -> None:
         if old is not None:
@@ -128,4 +131,5 @@ class Selecting:
             self.environments[new.id] = new.environment_id
 
     def of(self, environment_id: int) -> set[int]:
+        """Return the ids of an environment's services that have a selector."""
         return {service_id for service_id, each in self.environments.items() if each == environment_id}

@@ -1,7 +1,8 @@
-"""Reads the common labels of Traefik 2 and 3 as domains.
+"""Translates the common labels of Traefik 2 and 3 into domains.
 
-What is not understood may be a login, so it is not published; nor is any other router of the service with the same
-host name, which would let the requests through.  Handlers store the result: a change here needs a feature level.
+A router with an unknown option may require authentication, so it is not published; nor is any other router of the
+service with the same host name, which would let the requests through. Handlers store the result: a change here needs a
+feature level.
 """
 
 import re
@@ -26,7 +27,7 @@ Matches = list[tuple[str, str]]
 
 
 class LabelDomains(msgspec.Struct, frozen=True):
-    """What the labels of one launch config ask for."""
+    """The domains that the Traefik labels of one launch config request."""
 
     domains: tuple[Domain, ...] = ()
     warnings: tuple[str, ...] = ()
@@ -131,24 +132,24 @@ def _parse_rule(rule: str) -> Matches:
     if len(rule) > MAX_RULE or rule.count("(") > MAX_BRACKETS:
         raise ValueError("its rule is too long")
     tokens = ["", *reversed(_TOKEN.findall(rule))]
-    matches = _either(tokens)
+    matches = _parse_expression(tokens)
     if tokens != [""]:
-        raise _unknown()
+        raise _unsupported_rule()
     return matches
 
 
-def _either(tokens: list[str]) -> Matches:
+def _parse_expression(tokens: list[str]) -> Matches:
     """Take `a && b || c` from the end of `tokens`."""
     matches = _operand(tokens)
     while tokens[-1] == "&&":
         tokens.pop()
         right = _operand(tokens)
         if len(matches) * len(right) > MAX_DOMAINS or any((a and c) or (b and d) for a, b in matches for c, d in right):
-            raise _unknown()
+            raise _unsupported_rule()
         matches = [(a or c, b or d) for a, b in matches for c, d in right]
     if tokens[-1] == "||":
         tokens.pop()
-        matches += _either(tokens)
+        matches += _parse_expression(tokens)
     return matches
 
 
@@ -159,11 +160,11 @@ def _operand(tokens: list[str]) -> Matches:
     if token.startswith("PathPrefix("):
         return [("", "" if path == "/" else path) for path in _TEXT.findall(token)]
     if token == "(":
-        matches = _either(tokens)
+        matches = _parse_expression(tokens)
         if tokens.pop() == ")":
             return matches
-    raise _unknown()
+    raise _unsupported_rule()
 
 
-def _unknown() -> ValueError:
+def _unsupported_rule() -> ValueError:
     return ValueError("its rule is more than Host and PathPrefix; give the service a domain instead")

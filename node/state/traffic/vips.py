@@ -1,8 +1,8 @@
-"""Gives services their stable addresses, and takes them back.
+"""Allocation and release of the stable addresses (virtual IPs) of services.
 
-One rule, applied after every command: a service has an address while it asks for one, is not removed, and has
-containers on the overlay.  Addresses are unique in an environment, whose hosts alone forward them.  They are given in
-turn, so that a client that still knows a freed one is refused, and does not reach another service.
+After every command, a service has an address exactly if it requests one, is not removed, and has containers on the
+overlay. Addresses are unique in an environment, whose hosts alone forward them. They are allocated round-robin, so that
+a client that still uses a freed one is refused instead of reaching another service.
 """
 
 from collections.abc import Collection, Iterable
@@ -14,23 +14,23 @@ from node.model import RefusedError, Service, ServiceConfig
 from node.state.resources.addresses import FIRST_CONTAINER_OFFSET, parse_subnet
 from node.state.service_kinds import KINDS
 from node.state.txn import Txn
-from node.state.units import part_named
+from node.state.units import resolve_sidekick_name
 
 VIP_NETWORK = "169.254.64.0/18"
 MAX_VIPS = 4096
-"""In one environment: each is a chain in the kernel of all its hosts."""
+"""Maximum number of addresses per environment; each is a chain in the kernel of all its hosts."""
 
 
 def is_on_overlay(config: ServiceConfig) -> bool:
     """Whether the containers behind the name of a service have addresses of the overlay."""
     launch, sidekicks = config.launch, {each.name: each.launch for each in config.sidekicks}
     if launch.network_launch_config is not None:
-        launch = sidekicks.get(part_named(launch.network_launch_config, sidekicks), launch)
+        launch = sidekicks.get(resolve_sidekick_name(launch.network_launch_config, sidekicks), launch)
     return KINDS[config.kind].has_containers and launch.network_mode == "managed"
 
 
 def settle_vips(txn: Txn, written: Iterable[tuple[Any, Any]]) -> None:
-    """Apply the rule to the rows that a command has written; raise RefusedError if no address is left."""
+    """Allocate or release the addresses of the services that a command wrote; raise RefusedError if none is left."""
     for _, row in written:
         if isinstance(row, Service) and (row.has_vip or row.vip):
             is_due = row.has_vip and row.removed is None and is_on_overlay(row)

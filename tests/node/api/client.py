@@ -25,12 +25,12 @@ from node.capabilities.keys.join_secrets import JoinSecrets
 from node.capabilities.monitoring.machine import Machine
 from node.capabilities.monitoring.plan.problems.problem import LocalView
 from node.capabilities.monitoring.problem_list import ProblemList
-from node.capabilities.monitoring.usage import Usages
+from node.capabilities.monitoring.usage import HostUsageCache
 from node.capabilities.monitoring.usage_history import UsageHistory
 from node.capabilities.self_upgrade.wheel_store import WheelStore
 from node.capabilities.state_backups.file import BackupHeader
 from node.capabilities.state_backups.restored import RestoredHosts
-from node.capabilities.volumes.inventory import Volumes
+from node.capabilities.volumes.inventory import VolumeInventory
 from node.engine.memory import MemoryEngine
 from node.http.server.messages import Request, Response
 from node.model import AuditEntry, RefusedError
@@ -161,8 +161,8 @@ def _parts_of_a_lone_node(replica: FakeReplica) -> dict[str, Any]:
         "repositories": EmptyRepository(),
         "restored": RestoredHosts(me, replica, engine, link, run_here),
         "usage_history": UsageHistory(me, replica, engine, link, UsageCounters, None, replica.now_ms, run_here),
-        "usages": Usages(Machine(), link, replica.now_ms),
-        "volumes": Volumes(replica, engine, link),
+        "usages": HostUsageCache(Machine(), link, replica.now_ms),
+        "volumes": VolumeInventory(replica, engine, link),
         "wheels": WheelStore(Path(os.devnull), link, run_here),
     }
 

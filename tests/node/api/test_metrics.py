@@ -8,7 +8,7 @@ import msgspec
 import pytest
 import trio
 
-from node.api.metrics.answers import Metrics
+from node.api.metrics.answers import MetricsHandler
 from node.api.metrics.exposition import MAX_SERIES, render_metrics
 from node.api.metrics.series import Scrape
 from node.capabilities.monitoring.plan.problems.problem import Problem, ProblemSubject
@@ -76,7 +76,7 @@ async def test_scrape_of_a_thousand_containers_has_no_long_step(tmp_path: Path) 
     history.offload, history.read_host = trio.to_thread.run_sync, UsageCounters
     state = history.replica.state
     state = msgspec.structs.replace(state, hosts={1: msgspec.structs.replace(state.hosts[1], node=ME)})
-    metrics = Metrics(context_of(FakeReplica(state), usage_history=history))
+    metrics = MetricsHandler(context_of(FakeReplica(state), usage_history=history))
     clock = StepClock()
     trio.lowlevel.add_instrument(clock)
     with clock.measuring("scrape"):

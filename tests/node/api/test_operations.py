@@ -11,7 +11,7 @@ from node.api.operations import NodeOperations, keeps_majority
 from node.commands import RemoveHost
 from node.consensus.driver import Consensus
 from node.http.server.errors import ApiError
-from node.membership.api_certificate import Shown
+from node.membership.api_certificate import ActiveCertificate
 from node.model import RefusedError
 from node.ports import EngineError, Unavailable
 from protocol.ids import NodeId
@@ -52,7 +52,7 @@ def on_stuck_host(consensus: object = None) -> NodeOperations:
         cast(Consensus, consensus),
         audit_writer,
         examine=cast(Any, None),
-        api_certificate=Shown(),
+        api_certificate=ActiveCertificate(),
         copies=tuple,
         recoverer=cast(Any, None),
         cleanups=(remove_all,),

@@ -12,7 +12,7 @@ from node import commands as c
 from node.api.definitions import DEFINITIONS
 from node.model import RefusedError, State
 from node.plan.host.spec import render_spec
-from node.state.protection import Influences, ProtectionWatch
+from node.state.protection import InfluenceGraph, ProtectionCache
 from node.state.rules.privileges import host_privileges
 from tests.fakes.states import launch
 from tests.node.api.client import Answer, make_service
@@ -306,7 +306,7 @@ class Attacker:
 async def test_no_requests_of_a_restricted_member_change_what_a_privileged_container_gets(
     site: Site, seed: int
 ) -> None:
-    replica, attacker, watch = site.world.replica, Attacker(site, seed), ProtectionWatch()
+    replica, attacker, watch = site.world.replica, Attacker(site, seed), ProtectionCache()
     replica.restore(site.start)
     wanted, changes = guarded(site.start), 0
     shut = tuple(f"/{site.made[name]['id']}?execute" for name in ("alone", "container writer", "container neighbour"))
@@ -318,7 +318,7 @@ async def test_no_requests_of_a_restricted_member_change_what_a_privileged_conta
             if (state := replica.state) is not before:
                 changes += 1
                 assert guarded(state) == wanted, (method, url, body)
-                fresh = Influences((*state.containers.values(), *state.services.values()))
+                fresh = InfluenceGraph((*state.containers.values(), *state.services.values()))
                 assert watch.protection_in(state) == fresh.protection
     assert changes > 50
 

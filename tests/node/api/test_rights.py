@@ -108,7 +108,7 @@ def test_what_is_foreign_is_not_there(caller: str) -> None:
         if operation in ("list", "create") or (type_ == "project" and operation[0] == "/"):
             assert is_admin or status in (403, 404, 405), (type_, operation)
         else:
-            assert status in (404, 405) or (is_admin and BY_ID[type_].is_admins), (type_, operation)
+            assert status in (404, 405) or (is_admin and BY_ID[type_].keeps_admin_rights), (type_, operation)
 
 
 def test_readonly_member_changes_nothing_and_reads_logs() -> None:

@@ -186,6 +186,6 @@ class Trial:
 
 def trial(world: World, definition: Definition) -> Trial:
     """As an environment's key, or where that is no business of an environment, as an administrator."""
-    name = "environment key" if "project" in definition.acl and not definition.is_admins else "admin"
+    name = "environment key" if "project" in definition.acl and not definition.keeps_admin_rights else "admin"
     caller = next(caller for caller in world.callers if caller.name == name)
     return Trial(world, caller)

@@ -144,7 +144,9 @@ class World:
     async def _make_all(self, scope: str) -> None:
         """One of everything that is made inside of an environment, as soon as what it refers to is there."""
         maker = self.maker(scope, f"in-{scope}")
-        inside = [one for one in DEFINITIONS if ("project" in one.acl and not one.is_admins) or one.id in INSIDE]
+        inside = [
+            one for one in DEFINITIONS if ("project" in one.acl and not one.keeps_admin_rights) or one.id in INSIDE
+        ]
         waiting = [one for one in inside if one.create is not None and one.fetch is None]  # Those need a swarm.
         while waiting:
             await self._learn(scope)

@@ -7,7 +7,7 @@ import msgspec
 import pytest
 
 from node import commands as c
-from node.auth.access import ANONYMOUS, Caller, Credentials, decide, still
+from node.auth.access import ANONYMOUS, Caller, Credentials, authenticate_caller, reauthenticate
 from node.auth.keys import ApiKeySecret, new_api_key
 from node.auth.sessions import issue_session
 from node.model import ApiKey, State
@@ -37,32 +37,34 @@ def state(*, open_access: bool = False, **more: object) -> State:
 
 
 def test_local_caller_is_an_administrator() -> None:
-    assert decide(Credentials(is_local=True), state()) == Caller("admin", is_local=True)
+    assert authenticate_caller(Credentials(is_local=True), state()) == Caller("admin", is_local=True)
 
 
 def test_environment_key_is_that_environments() -> None:
-    caller = decide(Credentials(basic(KEY.access, KEY.secret)), state())
+    caller = authenticate_caller(Credentials(basic(KEY.access, KEY.secret)), state())
     assert caller == Caller("environment", 5, key_id=1)
 
 
 def test_key_without_environment_is_an_administrators() -> None:
-    assert decide(Credentials(basic(ADMIN_KEY.access, ADMIN_KEY.secret)), state()).kind == "admin"
+    assert authenticate_caller(Credentials(basic(ADMIN_KEY.access, ADMIN_KEY.secret)), state()).kind == "admin"
 
 
 def test_key_counts_for_what_it_is_even_in_open_mode() -> None:
-    assert decide(Credentials(basic(KEY.access, KEY.secret)), state(open_access=True)).kind == "environment"
+    assert (
+        authenticate_caller(Credentials(basic(KEY.access, KEY.secret)), state(open_access=True)).kind == "environment"
+    )
 
 
 @pytest.mark.parametrize("key_state", ["inactive", "removed"])
 def test_key_that_is_not_active_opens_nothing(key_state: str) -> None:
-    assert decide(Credentials(basic(KEY.access, KEY.secret)), state(state=key_state)) == ANONYMOUS
+    assert authenticate_caller(Credentials(basic(KEY.access, KEY.secret)), state(state=key_state)) == ANONYMOUS
 
 
 def test_key_of_a_removed_environment_opens_nothing() -> None:
     changed = state()
     gone = msgspec.structs.replace(changed.environments[5], state="removed", removed=1)
     changed = msgspec.structs.replace(changed, environments={5: gone})
-    assert decide(Credentials(basic(KEY.access, KEY.secret)), changed) == ANONYMOUS
+    assert authenticate_caller(Credentials(basic(KEY.access, KEY.secret)), changed) == ANONYMOUS
 
 
 @pytest.mark.parametrize(
@@ -84,13 +86,13 @@ def test_key_of_a_removed_environment_opens_nothing() -> None:
     ],
 )
 def test_anything_but_a_right_key_is_nobody(authorization: str | None) -> None:
-    assert decide(Credentials(authorization), state()) == ANONYMOUS
+    assert authenticate_caller(Credentials(authorization), state()) == ANONYMOUS
 
 
 def test_open_mode_lets_everybody_in_as_an_administrator_unless_authentication_is_enforced() -> None:
-    assert decide(Credentials(), state(open_access=True)).kind == "admin"
-    assert decide(Credentials(basic("X", "Y")), state(open_access=True)).kind == "admin"
-    assert decide(Credentials(enforce=True), state(open_access=True)) == ANONYMOUS
+    assert authenticate_caller(Credentials(), state(open_access=True)).kind == "admin"
+    assert authenticate_caller(Credentials(basic("X", "Y")), state(open_access=True)).kind == "admin"
+    assert authenticate_caller(Credentials(enforce=True), state(open_access=True)) == ANONYMOUS
 
 
 def test_key_of_an_account_acts_with_that_accounts_rights() -> None:
@@ -98,11 +100,11 @@ def test_key_of_an_account_acts_with_that_accounts_rights() -> None:
     for kind, wanted in (("user", "user"), ("admin", "admin")):
         changed = done(founded, c.UpdateAccount(id=7, kind=kind))  # type: ignore[arg-type]
         changed = msgspec.structs.replace(changed, api_keys={3: row(KEY, 3, None, account_id=7)})
-        caller = decide(Credentials(basic(KEY.access, KEY.secret)), changed)
+        caller = authenticate_caller(Credentials(basic(KEY.access, KEY.secret)), changed)
         assert caller == Caller(wanted, key_id=3, account_id=7)  # type: ignore[arg-type]
         assert caller.auth_type == "BasicAuth"
         inactive = done(changed, c.SetAccountState(id=7, state="inactive"))
-        assert decide(Credentials(basic(KEY.access, KEY.secret)), inactive) == ANONYMOUS
+        assert authenticate_caller(Credentials(basic(KEY.access, KEY.secret)), inactive) == ANONYMOUS
 
 
 SIGNING = (b"k" * 32,)
@@ -121,15 +123,15 @@ def test_session_is_taken_from_each_place_it_may_come_in() -> None:
         Credentials(token=token),
         Credentials(basic("X-API-BEARER=1a5", token)),
     ):
-        caller = decide(credentials, founded, SIGNING, START)
+        caller = authenticate_caller(credentials, founded, SIGNING, START)
         assert (caller.kind, caller.account_id, caller.auth_type) == ("user", 7, "TokenAuth")
         assert caller.project == ("1a5" if (credentials.authorization or "").startswith("Basic") else None)
-        assert decide(credentials, founded, (b"x" * 32,), START) == ANONYMOUS
+        assert authenticate_caller(credentials, founded, (b"x" * 32,), START) == ANONYMOUS
 
 
 def test_authorization_header_decides_alone_when_it_is_given() -> None:
     founded, token = with_session()
-    assert decide(Credentials(basic("X", "Y"), token=token), founded, SIGNING, START) == ANONYMOUS
+    assert authenticate_caller(Credentials(basic("X", "Y"), token=token), founded, SIGNING, START) == ANONYMOUS
 
 
 def test_accounts_of_the_clusters_own_kinds_are_no_callers() -> None:
@@ -137,19 +139,19 @@ def test_accounts_of_the_clusters_own_kinds_are_no_callers() -> None:
     system = find_account(founded, 2)
     assert system is not None
     token, _ = issue_session(SIGNING, system, cluster_id=founded.cluster.id, session_id="s", now_ms=START)
-    assert decide(Credentials(f"Bearer {token}"), founded, SIGNING, START) == ANONYMOUS
+    assert authenticate_caller(Credentials(f"Bearer {token}"), founded, SIGNING, START) == ANONYMOUS
 
 
 def test_caller_stays_who_it_is_for_as_long_as_its_key_is_good() -> None:
-    caller = decide(Credentials(basic(KEY.access, KEY.secret)), state())
-    assert still(caller, state(), START) == caller
-    assert still(caller, state(state="inactive"), START) == ANONYMOUS
+    caller = authenticate_caller(Credentials(basic(KEY.access, KEY.secret)), state())
+    assert reauthenticate(caller, state(), START) == caller
+    assert reauthenticate(caller, state(state="inactive"), START) == ANONYMOUS
 
 
 def test_caller_of_open_mode_is_nobody_once_it_ended() -> None:
-    assert still(Caller("admin"), state(open_access=True), START) == Caller("admin")
-    assert still(Caller("admin"), state(), START) == ANONYMOUS
-    assert still(Caller("admin", is_local=True), state(), START).kind == "admin"
+    assert reauthenticate(Caller("admin"), state(open_access=True), START) == Caller("admin")
+    assert reauthenticate(Caller("admin"), state(), START) == ANONYMOUS
+    assert reauthenticate(Caller("admin", is_local=True), state(), START).kind == "admin"
 
 
 def test_caller_with_a_session_ends_with_it() -> None:
@@ -157,10 +159,10 @@ def test_caller_with_a_session_ends_with_it() -> None:
     assert account is not None
     _, session = issue_session((b"k" * 32,), account, cluster_id="c", session_id="s", now_ms=START)
     caller = Caller("admin", account_id=1, session=session)
-    assert still(caller, state(), START) == caller
-    assert still(caller, state(), session.ends) == ANONYMOUS
+    assert reauthenticate(caller, state(), START) == caller
+    assert reauthenticate(caller, state(), session.ends) == ANONYMOUS
     logged_out = done(state(), c.EndSession(session_id="s", account_id=1, ends=session.ends))
-    assert still(caller, logged_out, START) == ANONYMOUS
+    assert reauthenticate(caller, logged_out, START) == ANONYMOUS
 
 
 @pytest.mark.parametrize("proxy_for", [None, 5])
@@ -168,4 +170,4 @@ def test_key_of_a_kubeconfig_reads_no_metrics(proxy_for: int | None) -> None:
     key = new_api_key(Random(1))
     made = c.CreateApiKey(uuid="k", environment_id=5, public=key.access, secret_hash=key.stored, proxy_for=proxy_for)
     given = Credentials(f"Bearer {key.access}:{key.secret}", enforce=True, is_for_metrics=True)
-    assert decide(given, done(found(), made)).kind == ("anonymous" if proxy_for else "environment")
+    assert authenticate_caller(given, done(found(), made)).kind == ("anonymous" if proxy_for else "environment")

@@ -2,7 +2,7 @@
 
 import pytest
 
-from node.auth.browser_logins import BrowserLogin, own_page, read_login, redirect_of, sign_login
+from node.auth.browser_logins import BrowserLogin, read_login, redirect_of, safe_return_path, sign_login
 
 OLD, NEW = b"o" * 32, b"n" * 32
 LOGIN = BrowserLogin("settings", ends=1000, back_url="https://corral.example/v1/login/callback", salt="1")
@@ -36,5 +36,5 @@ def test_forged_late_and_misused_states_are_refused() -> None:
     ],
 )
 def test_a_login_leads_only_to_our_pages(path: str) -> None:
-    assert own_page(path) == "/"
-    assert own_page("/env/1a5/apps?tag=a.b") == "/env/1a5/apps?tag=a.b"
+    assert safe_return_path(path) == "/"
+    assert safe_return_path("/env/1a5/apps?tag=a.b") == "/env/1a5/apps?tag=a.b"

@@ -5,7 +5,7 @@ from hypothesis import given, strategies as st
 
 from node.auth.ring import SEALING, SIGNING
 from protocol.errors import AuthenticityError
-from protocol.seal import derive_key, open_kept, seal_kept
+from protocol.seal import derive_key, open_stored, seal_stored
 
 OLD, NEW, FOREIGN = bytes([1]) * 32, bytes([2]) * 32, bytes([3]) * 32
 NONCE = bytes(range(12))
@@ -22,35 +22,35 @@ def test_derivation_stays_as_it_is_since_stored_secrets_depend_on_it() -> None:
 
 @given(plaintext=st.binary(max_size=200), context=st.binary(max_size=40), nonce=st.binary(min_size=12, max_size=12))
 def test_secret_opens_for_its_own_context_only(plaintext: bytes, context: bytes, nonce: bytes) -> None:
-    sealed = seal_kept(OLD, plaintext, nonce=nonce, context=context)
-    assert open_kept([OLD], sealed, context=context) == plaintext
+    sealed = seal_stored(OLD, plaintext, nonce=nonce, context=context)
+    assert open_stored([OLD], sealed, context=context) == plaintext
     with pytest.raises(AuthenticityError):
-        open_kept([OLD], sealed, context=context + b"!")
+        open_stored([OLD], sealed, context=context + b"!")
 
 
 def test_secret_opens_as_long_as_its_key_is_in_the_ring() -> None:
-    sealed = seal_kept(OLD, b"hush", nonce=NONCE, context=b"registry 5")
-    assert open_kept([NEW, OLD], sealed, context=b"registry 5") == b"hush"
+    sealed = seal_stored(OLD, b"hush", nonce=NONCE, context=b"registry 5")
+    assert open_stored([NEW, OLD], sealed, context=b"registry 5") == b"hush"
     with pytest.raises(AuthenticityError, match="does not use"):
-        open_kept([NEW], sealed, context=b"registry 5")
+        open_stored([NEW], sealed, context=b"registry 5")
 
 
 @given(blob=st.binary(max_size=200))
 def test_any_other_bytes_are_refused(blob: bytes) -> None:
     with pytest.raises(AuthenticityError):
-        open_kept([OLD], blob, context=b"")
+        open_stored([OLD], blob, context=b"")
 
 
 @pytest.mark.parametrize("place", [0, 2, 7, 20, -1])
 def test_altered_secret_is_refused(place: int) -> None:
-    sealed = bytearray(seal_kept(OLD, b"hush", nonce=NONCE, context=b""))
+    sealed = bytearray(seal_stored(OLD, b"hush", nonce=NONCE, context=b""))
     sealed[place] ^= 1
     with pytest.raises(AuthenticityError):
-        open_kept([OLD], bytes(sealed), context=b"")
+        open_stored([OLD], bytes(sealed), context=b"")
 
 
 def test_nonce_of_another_length_and_overlong_secret_are_refused_before_sealing() -> None:
     with pytest.raises(ValueError, match="nonce"):
-        seal_kept(OLD, b"hush", nonce=b"short", context=b"")
+        seal_stored(OLD, b"hush", nonce=b"short", context=b"")
     with pytest.raises(ValueError, match="at most"):
-        seal_kept(OLD, bytes(64 * 1024 + 1), nonce=NONCE, context=b"")
+        seal_stored(OLD, bytes(64 * 1024 + 1), nonce=NONCE, context=b"")

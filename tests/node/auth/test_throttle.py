@@ -14,10 +14,10 @@ from node.auth.throttle import (
     BY_ADDRESS,
     BY_LOGIN,
     FORGET_AFTER,
-    LINES,
     MAX_CLIENTS,
     MAX_KEYS,
     MAX_TURNS,
+    QUEUES,
     LoginAttempt,
     Throttle,
 )
@@ -179,7 +179,7 @@ def test_memory_is_bounded_and_filling_it_neither_forgets_a_login_nor_locks_anot
         pass
     for number in range(MAX_KEYS + 50):
         throttle.start(stranger(f"user{number}", f"10.{number >> 16}.{number >> 8 & 255}.{number & 255}"), 0.0)
-    assert len(throttle) <= MAX_KEYS + LINES * (MAX_TURNS + 1)
+    assert len(throttle) <= MAX_KEYS + QUEUES * (MAX_TURNS + 1)
     assert throttle.start(alice("192.0.2.10"), 0.0) > 0
     assert throttle.start(alice(HOME), 0.0) == 0.0
     waits = [

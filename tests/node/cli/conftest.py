@@ -56,7 +56,7 @@ def away(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.Capture
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path / "config"))
     monkeypatch.setenv("CORRAL_SOCKET", str(tmp_path / "nobody.sock"))
     monkeypatch.setattr("sys.argv", ["node"])
-    monkeypatch.setattr("node.cli.waiting.STEADY", 0.0)  # The containers in memory never end by themselves.
+    monkeypatch.setattr("node.cli.waiting.MIN_UPTIME", 0.0)  # The containers in memory never end by themselves.
 
     def run(*words: str) -> Result:
         capsys.readouterr()

@@ -20,17 +20,17 @@ from node.api.serving import client_issuer, orchestrator_relay
 from node.api.sockets.feed import Feed
 from node.api.sockets.socket_routes import SocketRoute
 from node.api.sockets.streaming import stream_routes
-from node.api.sockets.subscribe import subscribing
+from node.api.sockets.subscribe import subscribe_handler
 from node.api.v1 import Api
 from node.capabilities.images.local_images import LocalImages
 from node.capabilities.images.manual_builds import ManualBuildFinder
 from node.capabilities.keys.cluster_secrets import ClusterSecrets
-from node.capabilities.volumes.inventory import Volumes
+from node.capabilities.volumes.inventory import VolumeInventory
 from node.commands import AnyCommand, Batch, HealthVerdict, ReportHealth
-from node.engine.memory import MemoryEngine, _Held
+from node.engine.memory import MemoryEngine, _MemoryContainer
 from node.http.server.listeners import open_tcp_listeners, open_unix_listener
 from node.http.server.server import serve
-from node.membership.api_certificate import Shown
+from node.membership.api_certificate import ActiveCertificate
 from node.model import Done, RefusedError, State
 from node.peers.rpc import LinkDownError
 from node.peers.streams import Streams
@@ -111,7 +111,7 @@ class SettlingReplica(FakeReplica):
 class OpenEngine(MemoryEngine):
     """An engine in which every container that anybody asks for runs."""
 
-    def _find(self, external_id: str) -> _Held:
+    def _find(self, external_id: str) -> _MemoryContainer:
         if external_id not in self._held:
             seen = EngineContainer(
                 external_id=external_id,
@@ -123,7 +123,7 @@ class OpenEngine(MemoryEngine):
                 started=1,
                 finished=None,
             )
-            self._held[external_id] = _Held(ContainerSpec(name=external_id, launch=launch()), seen)
+            self._held[external_id] = _MemoryContainer(ContainerSpec(name=external_id, launch=launch()), seen)
         return self._held[external_id]
 
 
@@ -212,7 +212,7 @@ def serving(folder: Path) -> Iterator[Served]:
     engine, feed = OpenEngine(replica.now_ms), Feed(replica.now_ms, lambda: replica.applied_index)
     replica.listeners.append(feed.note)
     served = Served(folder / "api.sock", "", replica, chores, engine, feed, FakeLookups(), ca_pem())
-    shown = Shown()
+    shown = ActiveCertificate()
     show(shown, folder, "127.0.0.1")
     ready, moments = threading.Event(), itertools.count(1)
     handles: list[tuple[trio.lowlevel.TrioToken, trio.Event]] = []
@@ -222,7 +222,7 @@ def serving(folder: Path) -> Iterator[Served]:
         served.url = f"http://127.0.0.1:{tcp[0].socket.getsockname()[1]}"
         audit_writer = AuditWriter(ME, replica)
         link = LoopbackLink(ME)
-        volumes = Volumes(replica, engine, link)
+        volumes = VolumeInventory(replica, engine, link)
         streams = Streams(ME, replica, engine, NoLink(), connect_orchestrator=lambda name: engine.connect())
         finder = ManualBuildFinder(ME, replica, engine, link)
         images = LocalImages(ME, replica, engine.local_images, link, streams.open, lambda: next(moments), finder.find)
@@ -244,7 +244,7 @@ def serving(folder: Path) -> Iterator[Served]:
             audit=audit_writer.note,
         )
         sockets = {
-            "subscribe": SocketRoute(subscribing(feed)),
+            "subscribe": SocketRoute(subscribe_handler(feed)),
             **stream_routes(streams, replica),
         }
         api = Api(context, sockets)

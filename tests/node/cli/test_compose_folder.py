@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from node.cli.compose.packing import look_at
+from node.cli.compose.packing import read_local_path
 from node.commands import ReportHost
 from node.model import Container, ContainerStatus, LaunchConfig
 from node.model.folder_archives import MAX_ENTRIES, read_archive, write_archive
@@ -196,13 +196,13 @@ def test_folder_travels_with_modes_and_without_history_or_links_that_lead_out(tm
         (root / name).symlink_to(target)
     os.mkfifo(root / "pipe")
     warnings = list[str]()
-    archive = write_archive(look_at(str(root), warnings.append).entries)
+    archive = write_archive(read_local_path(str(root), warnings.append).entries)
     assert [(each.path, each.mode) for each in read_archive(archive)[1:]] == [("run", 0o755), ("same", 0o755)]
     assert "without loop, out, pipe" in warnings[0]
     os.utime(root / "run", (1, 1))
-    assert write_archive(look_at(str(root), warnings.append).entries) == archive
+    assert write_archive(read_local_path(str(root), warnings.append).entries) == archive
     put({f"{root}/{number}": "" for number in range(MAX_ENTRIES)})
-    assert look_at(str(root), warnings.append).obstacle == "has more than 1000 files"
+    assert read_local_path(str(root), warnings.append).obstacle == "has more than 1000 files"
 
 
 def test_stack_stays_on_its_host_until_it_is_let_go(compose: Compose, served: Served) -> None:

@@ -13,7 +13,7 @@ from node.config import Folders
 def test_long_wait_says_once_where_to_look(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    monkeypatch.setattr(detaching, "TELL_AFTER", 0.0)
+    monkeypatch.setattr(detaching, "HINT_DELAY", 0.0)
     tell = "s = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM); s.connect('\\0' + os.environ['NOTIFY_SOCKET'][1:])"
     program = f"import os, socket; {tell}; s.send(b'STATUS=waits'); s.send(b'STATUS=waits')"
     with pytest.raises(CliError, match="has ended"):

@@ -4,7 +4,7 @@ import pytest
 
 from node.cli.commands.dns import expand_name
 from node.cli.errors import CliError
-from node.cli.finding import check_offers
+from node.cli.finding import require_action
 from node.cli.names import candidates_of
 from node.network.names.resolvers import ResolvConf
 from tests.node.cli.conftest import Typed
@@ -97,5 +97,5 @@ def test_service_asks_through_one_of_its_containers(typed: Typed) -> None:
 )
 def test_remedy_fits_the_state_of_a_container_that_does_not_run(state: str, remedy: str) -> None:
     with pytest.raises(CliError) as caught:
-        check_offers(candidates_of([{"id": "1i1", "name": "box", "state": state}])[0], "lookup", "box cannot ask")
+        require_action(candidates_of([{"id": "1i1", "name": "box", "state": state}])[0], "lookup", "box cannot ask")
     assert remedy in str(caught.value.try_)

@@ -5,7 +5,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from node.cli.commands.domains import with_targets
+from node.cli.commands.domains import with_target_health
 from node.commands import Observation, ReportContainers
 from node.model import ContainerStatus, SealedSecret
 from tests.fakes.sealed import certificate, give_key
@@ -58,11 +58,11 @@ def test_domain_is_degraded_by_its_own_targets_that_are_down(typed: Typed) -> No
     row = only_domain(typed)
     down = {"serviceId": row["serviceId"], "instanceName": "shop_web_1", "target": "10.42.0.2:81", "state": "down"}
     others = [{**down, "serviceId": "1s99"}, {**down, "target": "10.42.0.2:8081"}, {**down, "state": "up"}]
-    assert with_targets(row, others) == row
-    shown = with_targets(row, [down, *others])
+    assert with_target_health(row, others) == row
+    shown = with_target_health(row, [down, *others])
     assert shown["state"] == "degraded"
     assert "1 of 2 targets are down, such as shop_web_1: does it answer on port 81?" in shown["transitioningMessage"]
-    both = with_targets({**row, "state": "degraded", "transitioningMessage": "h2 is lost"}, [down])
+    both = with_target_health({**row, "state": "degraded", "transitioningMessage": "h2 is lost"}, [down])
     assert both["transitioningMessage"].endswith("port 81?; h2 is lost")
 
 

@@ -11,8 +11,8 @@ from pathlib import Path
 
 import pytest
 
-from node.cli.commands.events import line_of
-from node.cli.commands.stats import stats_of
+from node.cli.commands.events import render_event
+from node.cli.commands.stats import render_stats_row
 from node.cli.reach import Target
 from node.cli.sockets import _authorization
 from node.commands import MarkHostDown
@@ -105,7 +105,7 @@ def test_hosts_show_what_they_use_themselves(served: Served, typed: Typed) -> No
 def test_event_is_a_line_that_steers_no_terminal() -> None:
     resource = {"name": "web\x1b[2J", "state": "active", "transitioningMessage": None}
     event = {"time": 0, "resourceType": "service", "resourceId": "1s1", "data": {"resource": resource}}
-    assert line_of(event) == "1970-01-01T00:00:00Z  service  1s1  web\ufffd[2J  active"
+    assert render_event(event) == "1970-01-01T00:00:00Z  service  1s1  web\ufffd[2J  active"
 
 
 def test_stats_once_show_shares_and_sizes(served: Served, typed: Typed) -> None:
@@ -162,11 +162,11 @@ def test_stats_of_what_does_not_run_are_an_error(typed: Typed) -> None:
 def test_share_of_a_processor_is_what_was_used_between_two_looks(used: int, shown: str) -> None:
     before = {"timestamp": "2016-04-12T06:00:00.000000000Z", "cpu": {"usage": {"total": 10}}}
     now = {"timestamp": "2016-04-12T06:00:01.000000000Z", "cpu": {"usage": {"total": 10 + used}}}
-    assert stats_of("box", now, before)["CPU"] == shown
+    assert render_stats_row("box", now, before)["CPU"] == shown
 
 
 def test_container_without_a_look_shows_no_figures() -> None:
-    assert set(stats_of("box", None, None).values()) == {"box", "--"}
+    assert set(render_stats_row("box", None, None).values()) == {"box", "--"}
 
 
 @pytest.mark.parametrize(

@@ -3,7 +3,7 @@
 import pytest
 
 from node.cli.errors import CliError
-from node.cli.names import NoSuch, candidates_of, pick, pick_serving, service_candidates
+from node.cli.names import NameNotFound, candidates_of, pick, pick_serving, service_candidates
 
 STACKS = [{"id": "1e1", "name": "web"}, {"id": "1e2", "name": "shop"}]
 SERVICES = [
@@ -78,19 +78,19 @@ def test_id_goes_before_a_name_that_looks_like_one() -> None:
 
 
 def test_removed_rows_answer_to_nothing() -> None:
-    with pytest.raises(NoSuch):
+    with pytest.raises(NameNotFound):
         pick(FOUND, "shop/old", "service")
 
 
 @pytest.mark.parametrize("text", ["", "nothing-like-it"])
 def test_unknown_name_tells_what_there_is(text: str) -> None:
-    with pytest.raises(NoSuch) as caught:
+    with pytest.raises(NameNotFound) as caught:
         pick(FOUND, text, "service", " in environment dev")
     assert "in environment dev" in caught.value.message
     assert "web/nginx, shop/redis" in (caught.value.why or "")
 
 
 def test_unknown_name_among_none_says_that_there_is_none() -> None:
-    with pytest.raises(NoSuch) as caught:
+    with pytest.raises(NameNotFound) as caught:
         pick([], "web", "stack")
     assert caught.value.why == "there is no stack yet"

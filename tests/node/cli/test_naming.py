@@ -6,7 +6,7 @@ import pytest
 
 from node.cli.output import Column, render_table
 from node.cli.root import ENTRIES
-from node.config import renamed
+from node.config import replace_program_name
 from tests.node.cli.conftest import Typed
 
 
@@ -19,7 +19,7 @@ from tests.node.cli.conftest import Typed
     ],
 )
 def test_only_quoted_commands_are_renamed(text: str, shown: str) -> None:
-    assert renamed(text, "corral") == shown
+    assert replace_program_name(text, "corral") == shown
 
 
 def test_help_errors_and_tables_have_the_typed_name(away: Typed, monkeypatch: pytest.MonkeyPatch) -> None:

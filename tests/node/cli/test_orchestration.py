@@ -84,7 +84,7 @@ def test_dead_manager_is_no_copy_of_the_data_since_it_may_have_been_demoted(swar
 
 def test_one_of_three_managers_leaves_at_once(swarm: Typed, served: Served, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("node.cli.orchestration.HAND_OVER_SECONDS", 0.0)
-    monkeypatch.setattr("node.cli.commands.leave._daemon_behind", lambda path: None)
+    monkeypatch.setattr("node.cli.commands.leave._open_daemon_stat", lambda path: None)
     report(served, 2, **CONTROL)
     report(served, 3, **CONTROL)
     assert (swarm("leave", "--yes").code, served.chores.left) == (0, [False])
@@ -114,7 +114,7 @@ def test_manager_leaves_only_after_it_has_handed_over(
     swarm: Typed, served: Served, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("node.cli.orchestration.HAND_OVER_SECONDS", 0.0)
-    monkeypatch.setattr("node.cli.commands.leave._daemon_behind", lambda path: None)  # It is this process.
+    monkeypatch.setattr("node.cli.commands.leave._open_daemon_stat", lambda path: None)  # It is this process.
     waited = swarm("leave", "--yes")
     assert (waited.code, served.chores.left, served.replica.state.hosts[1].state) == (3, [], "inactive")
     assert "h1 hands its control role to another host" in waited.err

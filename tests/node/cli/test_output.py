@@ -3,7 +3,7 @@
 import click
 import pytest
 
-from node.cli.output import Column, fold, parse_span, pluck, render_age, render_span, render_table
+from node.cli.output import Column, parse_span, pluck, render_age, render_span, render_table, wrap_message
 
 ROW = {"id": "1s1", "name": "web", "state": "active", "labels": {"io.x/y": "1"}, "deep": {"er": [1]}, "none": None}
 COLUMNS = [Column("ID", lambda row: row["id"]), Column("STATE", lambda row: row["state"], is_state=True)]
@@ -54,7 +54,7 @@ def test_table_shortens_its_widest_column_first() -> None:
 
 
 def test_message_ends_its_lines_between_words_but_keeps_commands_whole() -> None:
-    lines = fold("  try: stop the service with `node service stop web/nginx` first", 40)
+    lines = wrap_message("  try: stop the service with `node service stop web/nginx` first", 40)
     assert lines == ["  try: stop the service with", "    `node service stop web/nginx` first"]
 
 

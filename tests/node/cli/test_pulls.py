@@ -23,12 +23,12 @@ def host_ends(served: Served, monkeypatch: pytest.MonkeyPatch, **errors: str | R
         report = error if isinstance(error, ReportPull) else ReportPull(node=host.node, id=1, error=error)
         served.replica.apply(msgspec.structs.replace(report, node=host.node))
 
-    watch = pulls.watch
+    watch = pulls.wait_for_pull
 
     def watching(*args: Any) -> Any:
         return watch(*args, sleep=sleep)
 
-    monkeypatch.setattr(pulls, "watch", watching)
+    monkeypatch.setattr(pulls, "wait_for_pull", watching)
 
 
 def test_pull_shows_each_host_and_ends_well(served: Served, typed: Typed, monkeypatch: pytest.MonkeyPatch) -> None:

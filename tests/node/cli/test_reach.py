@@ -2,12 +2,12 @@
 
 import pytest
 
-from node.cli.contexts import Context, Saved
+from node.cli.contexts import Context, SavedContexts
 from node.cli.errors import CliError
 from node.cli.reach import SOCKET, ApiUrl, parse_url, pick_target
 from node.cli.settings import Settings
 
-SAVED = Saved((Context("lab", "http://lab:8080", "CA", "CS", "dev"), Context("other", "h9")), current="lab")
+SAVED = SavedContexts((Context("lab", "http://lab:8080", "CA", "CS", "dev"), Context("other", "h9")), current="lab")
 
 
 @pytest.mark.parametrize(
@@ -53,7 +53,7 @@ def test_url_of_another_kind_is_refused_with_what_to_try(text: str) -> None:
 
 
 def test_socket_is_the_last_resort() -> None:
-    assert pick_target(Settings(), {}, Saved()).socket == SOCKET
+    assert pick_target(Settings(), {}, SavedContexts()).socket == SOCKET
 
 
 def test_context_goes_before_the_socket_and_brings_its_key_and_environment() -> None:
@@ -95,8 +95,8 @@ def test_half_of_a_key_is_an_error_that_names_the_other_half(
 
 def test_key_for_the_socket_is_refused_because_nothing_checks_it_there() -> None:
     with pytest.raises(CliError, match="a key is for a URL"):
-        pick_target(Settings(access_key="A", secret_key="S"), {}, Saved())
-    assert pick_target(Settings(), {"CORRAL_ACCESS_KEY": "A"}, Saved()).socket == SOCKET
+        pick_target(Settings(access_key="A", secret_key="S"), {}, SavedContexts())
+    assert pick_target(Settings(), {"CORRAL_ACCESS_KEY": "A"}, SavedContexts()).socket == SOCKET
 
 
 def test_variables_go_before_the_context_and_do_not_borrow_its_key() -> None:
@@ -106,7 +106,7 @@ def test_variables_go_before_the_context_and_do_not_borrow_its_key() -> None:
 
 def test_own_variables_go_before_those_of_rancher() -> None:
     variables = {"RANCHER_URL": "r", "CORRAL_URL": "c", "RANCHER_ACCESS_KEY": "ra", "RANCHER_SECRET_KEY": "rs"}
-    target = pick_target(Settings(), variables, Saved())
+    target = pick_target(Settings(), variables, SavedContexts())
     assert (target.base, target.access_key, target.secret_key) == ("http://c:8080", "ra", "rs")
 
 
@@ -123,8 +123,10 @@ def test_named_context_goes_before_variables() -> None:
 
 def test_environment_of_the_variable_goes_before_that_of_the_context_and_of_the_url() -> None:
     assert pick_target(Settings(), {"CORRAL_ENV": "test"}, SAVED).environment == "test"
-    assert pick_target(Settings(url="h1/v1/projects/1a7"), {}, Saved()).environment == "1a7"
+    assert pick_target(Settings(url="h1/v1/projects/1a7"), {}, SavedContexts()).environment == "1a7"
 
 
 def test_secrets_stay_out_of_a_targets_text() -> None:
-    assert "S3CRET" not in repr(pick_target(Settings(url="h1", access_key="A", secret_key="S3CRET"), {}, Saved()))
+    assert "S3CRET" not in repr(
+        pick_target(Settings(url="h1", access_key="A", secret_key="S3CRET"), {}, SavedContexts())
+    )

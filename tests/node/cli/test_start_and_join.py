@@ -15,7 +15,7 @@ import pytest
 from node.cli.commands import start
 from node.cli.commands.join import read_token
 from node.cli.errors import CliError
-from node.cli.hosting import DaemonSettings, daemon_argv, daemon_variables, held_folder, with_kept
+from node.cli.hosting import DaemonSettings, daemon_argv, daemon_variables, locked_data_folder, merge_unit_options
 from node.cli.welcome import ClusterWelcome, render_joined, render_welcome
 from node.config import Folders, api_url
 from node.installation.unit import SYSTEMD, options_of, render_unit
@@ -222,7 +222,7 @@ def place(folder: Path, **more: object) -> DaemonSettings:
 
 def test_folder_that_was_held_for_nothing_goes_again(tmp_path: Path) -> None:
     where = place(tmp_path)
-    with held_folder(where):
+    with locked_data_folder(where):
         assert where.folders.data.exists()
     assert not where.folders.data.exists()
 
@@ -230,7 +230,7 @@ def test_folder_that_was_held_for_nothing_goes_again(tmp_path: Path) -> None:
 def test_folder_that_was_there_stays(tmp_path: Path) -> None:
     where = place(tmp_path)
     where.folders.data.mkdir()
-    with held_folder(where):
+    with locked_data_folder(where):
         pass
     assert where.folders.data.exists()
 
@@ -296,7 +296,7 @@ def test_options_of_the_unit_stay_unless_they_are_typed_again() -> None:
     assert kept == words
     typed = start.command.make_context("start", ["--detach", "--log-level", "info", "--voters", "5"])
     stays = {"bind": "10.0.0.1", "run_dir": Path("/run/a b%$"), "dns_listen": ("a:1", "b:1")}
-    assert with_kept(typed, kept) == typed.params | stays
+    assert merge_unit_options(typed, kept) == typed.params | stays
 
 
 def test_install_prints_the_unit_and_refuses_where_systemd_does_not_run(away: Typed) -> None:

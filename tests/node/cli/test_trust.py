@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from node.cli.client import Client, fetch_join_info
-from node.cli.contexts import Context, Saved
+from node.cli.contexts import Context, SavedContexts
 from node.cli.errors import CliError
 from node.cli.reach import Target, pick_target
 from node.cli.settings import Settings
@@ -115,7 +115,7 @@ def test_authority_behind_the_one_with_the_digest_is_not_trusted(cluster: str) -
 
 
 def test_authority_comes_from_flags_then_variables_then_the_context() -> None:
-    saved = Saved((Context("lab", "https://lab:8080", ca="of the context"),), current="lab")
+    saved = SavedContexts((Context("lab", "https://lab:8080", ca="of the context"),), current="lab")
     variables = {"CORRAL_CA": "of the variable"}
     assert pick_target(Settings(authority="of the flag"), variables, saved).authority == "of the flag"
     assert pick_target(Settings(), variables, saved).authority == "of the variable"

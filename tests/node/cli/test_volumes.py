@@ -13,7 +13,7 @@ from tests.node.plan.leader.placement.test_volume_homes import written
 @pytest.fixture
 def db(typed: Typed, served: Served, monkeypatch: pytest.MonkeyPatch) -> Typed:
     """The service shop/db runs on h1 with the volume `data`."""
-    monkeypatch.setattr("node.capabilities.volumes.inventory.FRESH", 0.0)
+    monkeypatch.setattr("node.capabilities.volumes.inventory.CACHE_TTL", 0.0)
     monkeypatch.setattr("node.capabilities.volumes.inventory.PAUSE_FACTOR", 0)
     served.replica.round_ms = 1000
     assert typed("service", "create", "shop/db", "db", "--create-stack", "-v", "data:/data").code == 0

@@ -6,11 +6,11 @@ from typing import Any, cast
 
 import pytest
 
-from node.cli.crashes import CRASH_TIMEOUT, START_TIMEOUT, CrashWatch, describe_end, is_ended
+from node.cli.crashes import CRASH_TIMEOUT, START_TIMEOUT, CrashWatch, describe_exit, has_exited_unexpectedly
 from node.cli.errors import CliError, NotConverged
 from node.cli.following import POLL_SECONDS
 from node.cli.session import ApiSession
-from node.cli.waiting import COUNT_EVERY, STEADY, Goal, look, progress_of, wait_for
+from node.cli.waiting import COUNT_EVERY, MIN_UPTIME, Goal, poll_goal, progress_of, wait_for
 
 GOAL = Goal("service", "shop/web", "1s1")
 
@@ -111,12 +111,12 @@ def test_crashes_count_once_an_upgrade_can_no_longer_roll_back_by_itself(
 ) -> None:
     failed = {"id": "1i1", "state": "stopped", "exitCause": "exited", "exitCode": 4}
     seen = progress_of(
-        replace(GOAL, undoes_itself=True), {"state": state, "upgradeFailure": failure, "instances": [failed]}
+        replace(GOAL, auto_rollback=True), {"state": state, "upgradeFailure": failure, "instances": [failed]}
     )
     assert seen.containers == ((failed,) if counts else ())
 
 
-def session_of(node: Node, timeout: float = 60.0, steady: float = STEADY) -> ApiSession:
+def session_of(node: Node, timeout: float = 60.0, steady: float = MIN_UPTIME) -> ApiSession:
     settings = SimpleNamespace(
         wait=True, wait_timeout=timeout, progress="plain", quiet=False, json=False, steady=steady
     )
@@ -153,12 +153,12 @@ def test_wait_fails_at_once_for_a_container_that_ended_for_good() -> None:
 
 
 def test_wait_lets_a_container_try_again_until_what_it_needs_is_there() -> None:
-    assert STEADY < wait(Crashing(0, crashes=2), replace(GOAL, is_new=True)) < 3 * STEADY
+    assert MIN_UPTIME < wait(Crashing(0, crashes=2), replace(GOAL, is_new=True)) < 3 * MIN_UPTIME
 
 
 def test_wait_takes_no_longer_when_nothing_had_to_start() -> None:
     assert wait(Crashing(0, crashes=0)) == 0
-    assert wait(Crashing(0, crashes=0), replace(GOAL, is_new=True)) >= STEADY
+    assert wait(Crashing(0, crashes=0), replace(GOAL, is_new=True)) >= MIN_UPTIME
     assert wait(Crashing(0, crashes=0), replace(GOAL, is_new=True), steady=0) == 0
 
 
@@ -237,18 +237,18 @@ def test_failure_names_the_way_back_that_loses_nothing(
     ],
 )
 def test_end_of_a_job_or_by_request_is_no_crash(state: str, code: int | None, ended: bool) -> None:
-    assert is_ended({"state": state, **({} if code is None else exited(code))}) == ended
+    assert has_exited_unexpectedly({"state": state, **({} if code is None else exited(code))}) == ended
 
 
 def test_end_for_lack_of_memory_is_named() -> None:
     row = {"name": "box", "state": "starting", "startCount": 2, "exitCause": "out-of-memory", "exitCode": 137}
-    assert describe_end(row) == "box exited with code 137: out of memory, after 2 starts"
+    assert describe_exit(row) == "box exited with code 137: out of memory, after 2 starts"
 
 
 @pytest.mark.parametrize(("check", "code", "is_named"), [(["true"], 0, True), (["true"], 3, False), (None, 0, False)])
 def test_end_as_on_a_signal_points_to_the_health_check(check: list[str] | None, code: int, is_named: bool) -> None:
     row = {"name": "db", "state": "starting", "healthCmd": check, **exited(code)}
-    assert ("health check" in describe_end(row)) == is_named
+    assert ("health check" in describe_exit(row)) == is_named
 
 
 def test_wait_counts_containers_once_a_second_and_at_the_end(capsys: pytest.CaptureFixture[str]) -> None:
@@ -286,10 +286,10 @@ def test_global_service_has_no_wanted_number() -> None:
     node = Node(active_at=0.0)
     answer = node.get
     node.get = lambda path, **params: {**answer(path, **params), "launchConfig": labels}  # type: ignore[method-assign]
-    assert look(session_of(node), GOAL).text == "active, 30 containers run"
+    assert poll_goal(session_of(node), GOAL).text == "active, 30 containers run"
     one = {"launchConfig": labels, "currentScale": 1}
     node.get = lambda path, **params: {**answer(path, **params), **one}  # type: ignore[method-assign]
-    assert look(session_of(node), GOAL).text == "active, 1 container runs"
+    assert poll_goal(session_of(node), GOAL).text == "active, 1 container runs"
 
 
 @pytest.mark.parametrize(("starts", "has_crashed"), [(1, False), (2, True)])

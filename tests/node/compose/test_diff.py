@@ -6,9 +6,9 @@ from typing import Any
 import msgspec
 import pytest
 
-from node.compose.diff import Difference, compare, upgraded
+from node.compose.diff import Difference, compare, merge_for_upgrade
 from node.compose.project import ComposeService
-from node.compose.write import UNSAID
+from node.compose.write import FIELDS_WITHOUT_KEY
 from node.model import LaunchConfig
 from node.state.service_kinds import NO_LAUNCH
 from tests.node.compose.projects import read
@@ -54,7 +54,7 @@ def test_another_way_to_say_the_same_is_no_change(keys: str, stored: dict[str, A
 
 def test_no_field_of_a_launch_config_changes_unseen() -> None:
     for service in (each for case in ACCEPTED for each in read(case.read_text()).services.values()):
-        for name in set(LaunchConfig.__struct_fields__) - {*UNSAID, "labels"}:
+        for name in set(LaunchConfig.__struct_fields__) - {*FIELDS_WITHOUT_KEY, "labels"}:
             if service.config.balancer is not None and name in ("image_uuid", "is_balancer"):
                 continue  # The kind stands for them.
             without = launching(service, **{name: getattr(NO_LAUNCH, name)})
@@ -62,5 +62,5 @@ def test_no_field_of_a_launch_config_changes_unseen() -> None:
 
 
 def test_upgrade_keeps_what_files_cannot_say() -> None:
-    launch = upgraded(launching(web(), requested_host_id=2, user="old").config, web().config).launch
+    launch = merge_for_upgrade(launching(web(), requested_host_id=2, user="old").config, web().config).launch
     assert (launch.requested_host_id, launch.user) == (2, None)

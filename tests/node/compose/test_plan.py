@@ -8,10 +8,10 @@ import msgspec
 import pytest
 from hypothesis import given, settings, strategies as st
 
-from node.compose.plan import PlanError, Planned, PlanOptions, RunningService, RunningStack, plan_project
+from node.compose.plan import PlanEntry, PlanError, PlanOptions, RunningService, RunningStack, plan_project
 from node.compose.project import ComposeService, UpgradeStrategy
 from node.compose.syntax import render_yaml
-from node.state.service_states import STAGES
+from node.state.service_states import STATE_TRAITS
 from tests.node.compose.projects import read
 
 SHOP = "web: {image: a, links: [db]}\ndb: {image: a}\n"
@@ -28,7 +28,7 @@ def changed(service: ComposeService, **fields: Any) -> ComposeService:
 
 
 def in_state(service: ComposeService, state: Any) -> RunningService:
-    return RunningService(service, state, {"update", *STAGES[state].moves})
+    return RunningService(service, state, {"update", *STATE_TRAITS[state].moves})
 
 
 def running(text: str, state: str = "active", *, is_hashed: bool = True, **more: Any) -> RunningStack:
@@ -38,11 +38,11 @@ def running(text: str, state: str = "active", *, is_hashed: bool = True, **more:
     return RunningStack({name.lower(): in_state(each, state) for name, each in services.items()}, **more)
 
 
-def plan(text: str, stack: RunningStack, options: PlanOptions) -> list[Planned]:
+def plan(text: str, stack: RunningStack, options: PlanOptions) -> list[PlanEntry]:
     return plan_project(read(text, name="shop"), stack, options)
 
 
-def summary(planned: Sequence[Planned]) -> str:
+def summary(planned: Sequence[PlanEntry]) -> str:
     words = {each.name: [*each.steps, *(["warn"] if each.warning else [])] for each in planned}
     return "; ".join(f"{name}: {' '.join(own)}" for name, own in words.items() if own)
 
@@ -150,7 +150,7 @@ def test_links_order_services_and_dependencies_order_upgrades(b: str, options: P
     assert {each.name: each.after for each in plan(text, running(text), options)} == after
 
 
-def carried_out(stack: RunningStack, planned: Sequence[Planned]) -> RunningStack:
+def carried_out(stack: RunningStack, planned: Sequence[PlanEntry]) -> RunningStack:
     """Each step changes only what its request or command changes."""
     services, secrets = dict(stack.services), dict(stack.secrets)
     fields = {

@@ -11,7 +11,7 @@ from node.compose.diff import compare
 from node.compose.document import ComposeError
 from node.compose.project import ComposeFiles, Project
 from node.compose.syntax import render_yaml
-from node.compose.write import UNSAID, resolved
+from node.compose.write import FIELDS_WITHOUT_KEY, merged_config
 from node.model import LaunchConfig
 from node.state.service_kinds import NO_LAUNCH
 from node.state.units import launches_of
@@ -60,7 +60,7 @@ ENTRIES = st.builds(
 
 def assert_comes_back(project: Project) -> None:
     services = project.services.values()
-    for files in (export(project.name, services), ComposeFiles(render_yaml(resolved(project.name, services)))):
+    for files in (export(project.name, services), ComposeFiles(render_yaml(merged_config(project.name, services)))):
         again = read_back(project.name, files).services
         assert {name: plain(each) for name, each in again.items()} == {
             each.config.name: plain(each) for each in services
@@ -146,5 +146,5 @@ def test_every_field_of_a_launch_config_is_set_by_a_case_or_is_named_as_having_n
     launches = [launch for each in configs for launch in launches_of(each.launch, each.sidekicks)]
     fields = LaunchConfig.__struct_fields__
     assert {name for name in fields if all(getattr(each, name) == getattr(NO_LAUNCH, name) for each in launches)} == {
-        *UNSAID
+        *FIELDS_WITHOUT_KEY
     }

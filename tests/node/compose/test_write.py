@@ -6,7 +6,7 @@ import pytest
 import yaml
 
 from node.commands import SetServiceLinks
-from node.compose.project import HASH, ComposeFiles, described
+from node.compose.project import HASH, ComposeFiles, to_compose_service
 from node.model import HealthCheck, Quorum, Sidekick, State, WantedLink
 from node.state.units import PRIMARY_LAUNCH_CONFIG
 from tests.fakes.states import done, grown, launch, with_service, with_stack
@@ -19,7 +19,7 @@ def shop(**fields: Any) -> State:
 
 
 def written(state: State, together: tuple[int, ...] = (1,)) -> ComposeFiles:
-    return export("shop", (described(state, state.services[each]) for each in together))
+    return export("shop", (to_compose_service(state, state.services[each]) for each in together))
 
 
 def test_files_have_a_later_version_only_if_a_service_needs_it() -> None:

@@ -5,10 +5,10 @@ import trio
 from trio.testing import MockClock
 
 from node.commands import CreateStack
-from node.consensus.clocks import APART_MS, VALID_FOR, Clocks, with_time
+from node.consensus.clocks import MAX_SKEW_MS, SAMPLE_TTL, VoterClocks, with_time
 from node.model import DEFAULT_ENVIRONMENT_ID
 from protocol.ids import Index, NodeId, Term
-from protocol.raft.messages import LARGEST, AppendReply, RaftMessage, TimeoutNow, VoteReply
+from protocol.raft.messages import MAX_INT64, AppendReply, RaftMessage, TimeoutNow, VoteReply
 from tests.fakes.consensus import Voter, leading_alone, make_consensus, now_ms, running, two_voters
 from tests.fakes.replica import START
 
@@ -17,25 +17,25 @@ B, C, D, E = (NodeId(letter * 32) for letter in "bcde")
 VOTERS = (B, C, D, E)
 
 
-def heard(now: float = 0.0, **clocks: int) -> Clocks:
+def heard(now: float = 0.0, **clocks: int) -> VoterClocks:
     """The times that voters told at the loop's time `now`."""
-    told = Clocks()
+    told = VoterClocks()
     for name, clock in clocks.items():
         told.note(NodeId(name * 32), with_time(VoteReply(Term(1), True, False), clock), now)
     return told
 
 
-@pytest.mark.parametrize("wrong", [-TEN_YEARS_MS, -APART_MS - 1, APART_MS + 1, TEN_YEARS_MS])
+@pytest.mark.parametrize("wrong", [-TEN_YEARS_MS, -MAX_SKEW_MS - 1, MAX_SKEW_MS + 1, TEN_YEARS_MS])
 def test_leader_whose_clock_is_far_from_those_of_a_majority_goes_by_theirs(wrong: int) -> None:
     right = 2 * TEN_YEARS_MS
     assert heard(b=right, c=right).time(right + wrong, 0.0, VOTERS, right) == right
 
 
 def test_clocks_that_differ_a_little_leave_the_leader_its_own() -> None:
-    assert heard(b=START - APART_MS, c=START + 20_000).time(START, 0.0, VOTERS, START) == START
+    assert heard(b=START - MAX_SKEW_MS, c=START + 20_000).time(START, 0.0, VOTERS, START) == START
 
 
-@pytest.mark.parametrize("lie", [1, START + TEN_YEARS_MS, LARGEST])
+@pytest.mark.parametrize("lie", [1, START + TEN_YEARS_MS, MAX_INT64])
 def test_minority_that_lies_moves_no_time(lie: int) -> None:
     assert heard(b=lie, c=START).time(START, 0.0, VOTERS, START) == START
     assert heard(b=lie, c=lie, d=START, e=START).time(START, 0.0, VOTERS, START) == START
@@ -55,7 +55,7 @@ def test_clock_that_jumps_while_its_host_leads_is_noticed_at_once() -> None:
 def test_time_of_those_who_do_not_vote_or_fell_silent_does_not_count() -> None:
     told = heard(b=START, c=START)
     assert told.time(TEN_YEARS_MS, 0.0, (), START) == TEN_YEARS_MS
-    assert told.time(TEN_YEARS_MS, VALID_FOR, VOTERS, START) == TEN_YEARS_MS
+    assert told.time(TEN_YEARS_MS, SAMPLE_TTL, VOTERS, START) == TEN_YEARS_MS
 
 
 def test_alarm_names_the_host_whose_clock_is_wrong() -> None:

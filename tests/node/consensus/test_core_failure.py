@@ -4,7 +4,7 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from node.consensus.core_failure import FIRST_IGNORED, FIRST_PAUSE, LAST_IGNORED, LAST_PAUSE, CoreFailure
+from node.consensus.core_failure import FIRST_IGNORED, FIRST_PAUSE, LAST_IGNORED, LAST_PAUSE, CoreFailureTracker
 from protocol.ids import Index, NodeId, Term
 from protocol.raft.core import Raft
 from protocol.raft.messages import AppendRequest, RaftMessage, TimeoutNow, encode_message
@@ -113,7 +113,7 @@ async def test_commit_that_another_member_claims_keeps_no_node_from_being_curren
 
 
 def test_member_that_breaks_the_core_again_is_ignored_for_longer_up_to_an_hour() -> None:
-    failure, now = CoreFailure(), 5.0
+    failure, now = CoreFailureTracker(), 5.0
     spans = []
     for _ in range(9):
         failure.note_message(OTHER, now)
@@ -127,7 +127,7 @@ def test_member_that_breaks_the_core_again_is_ignored_for_longer_up_to_an_hour()
 
 
 def test_pause_starts_over_once_a_core_has_worked_for_a_while() -> None:
-    failure = CoreFailure()
+    failure = CoreFailureTracker()
     failure.note_other(0.0)
     failure.note_other(1.0)
     assert failure.pause == 2 * FIRST_PAUSE

@@ -11,8 +11,8 @@ from trio.testing import MockClock
 from node.commands import Batch, CreateStack, RaiseFeatureLevel
 from node.config import FEATURE_LEVEL
 from node.consensus.crash_loop import (
-    MAX_ENDS,
-    NOTHING,
+    EMPTY_RECORD,
+    MAX_CRASHES,
     RECORD_BYTES,
     CrashLoopError,
     CrashLoopGuard,
@@ -61,7 +61,7 @@ def live(memory: memoryview, entries: Sequence[Entry], piece: int, fatal: int, r
 
 
 def test_clear_record_is_no_reason_for_care() -> None:
-    assert find_suspect(NOTHING, OURS) is None
+    assert find_suspect(EMPTY_RECORD, OURS) is None
 
 
 def test_start_knows_what_the_run_before_it_did_not_survive() -> None:
@@ -70,14 +70,14 @@ def test_start_knows_what_the_run_before_it_did_not_survive() -> None:
 
 
 def test_another_release_counts_from_the_start_and_is_still_careful() -> None:
-    found = find_suspect(encode_suspect(suspect(150, 150, MAX_ENDS), OURS), NEXT)
+    found = find_suspect(encode_suspect(suspect(150, 150, MAX_CRASHES), OURS), NEXT)
     assert found == suspect(150, 150, 0)
     assert not found.is_barred
 
 
 @pytest.mark.parametrize("place", range(RECORD_BYTES))
 def test_altered_record_is_ignored(place: int) -> None:
-    record = bytearray(encode_suspect(suspect(150, 150, MAX_ENDS), OURS))
+    record = bytearray(encode_suspect(suspect(150, 150, MAX_CRASHES), OURS))
     record[place] ^= 0x10
     assert find_suspect(bytes(record), OURS) is None
 
@@ -89,7 +89,7 @@ def test_odd_content_is_ignored(content: bytes) -> None:
 
 @pytest.mark.parametrize(("first", "last"), [(0, 0), (0, 5), (6, 5)])
 def test_record_that_names_no_entry_is_ignored(first: int, last: int) -> None:
-    assert find_suspect(encode_suspect(suspect(first, last, MAX_ENDS), OURS), OURS) is None
+    assert find_suspect(encode_suspect(suspect(first, last, MAX_CRASHES), OURS), OURS) is None
 
 
 # Runs
@@ -98,13 +98,13 @@ def test_record_that_names_no_entry_is_ignored(first: int, last: int) -> None:
 @given(st.integers(1, 60), st.integers(1, 20), st.data())
 def test_third_end_at_an_entry_is_the_last_and_names_it(length: int, piece: int, data: st.DataObject) -> None:
     memory, entries, fatal = new_memory(), log_of(length), data.draw(st.integers(1, length))
-    for _ in range(MAX_ENDS):
+    for _ in range(MAX_CRASHES):
         assert live(memory, entries, piece, fatal) is None
     for _ in range(3):  # However often it is started.
         assert live(memory, entries, piece, fatal) == fatal - 1
-        assert CrashLoopGuard(memory, release=OURS).barred == suspect(fatal, fatal, MAX_ENDS)
+        assert CrashLoopGuard(memory, release=OURS).barred == suspect(fatal, fatal, MAX_CRASHES)
     assert live(memory, entries, piece, fatal=0, release=NEXT) == length
-    assert bytes(memory) == NOTHING
+    assert bytes(memory) == EMPTY_RECORD
 
 
 @given(st.integers(1, 60), st.integers(1, 20), st.lists(st.integers(1, 60)))
@@ -113,7 +113,7 @@ def test_ends_at_an_entry_that_went_well_in_between_do_not_count(length: int, pi
     for kill in kills:
         live(memory, entries, piece, fatal=kill)
         assert live(memory, entries, piece, fatal=0) == length
-        assert bytes(memory) == NOTHING
+        assert bytes(memory) == EMPTY_RECORD
 
 
 def test_end_between_pieces_leaves_the_count_as_it_was() -> None:
@@ -127,16 +127,16 @@ def test_end_between_pieces_leaves_the_count_as_it_was() -> None:
 
 def test_state_from_a_snapshot_beyond_the_entry_ends_the_care() -> None:
     memory = new_memory()
-    memory[:] = encode_suspect(suspect(7, 7, MAX_ENDS), OURS)
+    memory[:] = encode_suspect(suspect(7, 7, MAX_CRASHES), OURS)
     guard = CrashLoopGuard(memory, release=OURS)
     guard.note_applied(Index(7))
     assert guard.barred is None
-    assert bytes(memory) == NOTHING
+    assert bytes(memory) == EMPTY_RECORD
 
 
 def test_snapshot_that_ends_each_run_is_left_alone() -> None:
     memory = new_memory()
-    for _ in range(MAX_ENDS):
+    for _ in range(MAX_CRASHES):
         with pytest.raises(MemoryError), CrashLoopGuard(memory, release=OURS).reading_snapshot(Index(40)):
             raise MemoryError
     guard = CrashLoopGuard(memory, release=OURS, where="/data/applying")
@@ -148,7 +148,7 @@ def test_snapshot_that_cannot_be_read_is_no_end() -> None:
     memory = new_memory()
     with pytest.raises(ValueError, match="odd"), CrashLoopGuard(memory).reading_snapshot(Index(40)):
         raise ValueError("odd")
-    assert bytes(memory) == NOTHING
+    assert bytes(memory) == EMPTY_RECORD
 
 
 # The driver
@@ -183,7 +183,7 @@ def doomed(disk: SimDisk, memory: memoryview, transport: FakeTransport | None = 
 
 
 async def end_as_often_as_allowed(disk: SimDisk, memory: memoryview) -> None:
-    for _ in range(MAX_ENDS):
+    for _ in range(MAX_CRASHES):
         with pytest.RaisesGroup(MemoryError, flatten_subgroups=True):
             async with running(doomed(disk, memory)):
                 await trio.sleep(10)
@@ -219,12 +219,12 @@ async def test_member_goes_on_with_another_release(autojump_clock: MockClock) ->
         await consensus.submit(stack("new"))
         assert names(consensus) == ["before", "fatal", "after", "new"]
         assert consensus.alarms == ()
-    assert bytes(memory) == NOTHING
+    assert bytes(memory) == EMPTY_RECORD
 
 
 async def test_member_ends_with_the_reason_when_there_is_no_earlier_state(autojump_clock: MockClock) -> None:
     memory = new_memory()
-    memory[:] = encode_suspect(suspect(1, 1, MAX_ENDS), OURS)
+    memory[:] = encode_suspect(suspect(1, 1, MAX_CRASHES), OURS)
     with pytest.RaisesGroup(pytest.RaisesExc(CrashLoopError, match="no state from before it"), flatten_subgroups=True):
         async with running(doomed(disk_with(), memory)):
             pass

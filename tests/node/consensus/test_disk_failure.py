@@ -7,7 +7,7 @@ import trio
 from trio.testing import MockClock
 
 from node.commands import CreateStack, RemoveStack, ReportHost
-from node.consensus.disk_failure import FIRST_RETRY, LAST_RETRY, STEADY, DiskFailure
+from node.consensus.disk_failure import BACKOFF_RESET_AFTER, FIRST_RETRY, LAST_RETRY, DiskFailureTracker
 from node.consensus.driver import Consensus
 from node.model import DEFAULT_ENVIRONMENT_ID, RefusedError
 from node.plan.leader.quotas.log_limit import LAST_RETRY as LAST_SNAPSHOT_RETRY
@@ -248,7 +248,7 @@ async def test_state_is_not_taken_back_by_an_older_snapshot_when_the_disk_is_loa
 
 
 def test_disk_that_goes_on_failing_is_tried_ever_less_often() -> None:
-    trouble = DiskFailure()
+    trouble = DiskFailureTracker()
     trouble.note_failed(FULL, now=1.0)
     waits = []
     for _ in range(10):
@@ -259,9 +259,9 @@ def test_disk_that_goes_on_failing_is_tried_ever_less_often() -> None:
 
 
 def test_disk_that_fails_again_soon_is_left_alone_for_longer_than_one_that_worked_for_a_while() -> None:
-    trouble = DiskFailure()
+    trouble = DiskFailureTracker()
     for now, expected in ((1.0, FIRST_RETRY), (3.0, FIRST_RETRY * 2), (5.0, FIRST_RETRY * 4), (500.0, FIRST_RETRY)):
         trouble.note_failed(FULL, now=now)
         assert trouble.retry_in == expected
         trouble.note_mended(now + 1)
-    assert STEADY <= 500.0 - 6.0
+    assert BACKOFF_RESET_AFTER <= 500.0 - 6.0

@@ -20,7 +20,7 @@ from node.commands import (
     encode_proposal,
 )
 from node.config import FEATURE_LEVEL
-from node.consensus.commit_notifier import HOLD
+from node.consensus.commit_notifier import MAX_NOTICE_DELAY
 from node.consensus.driver import Consensus
 from node.consensus.keepalives import DISK_TIMEOUT
 from node.consensus.proposals import MAX_PROPOSED_BYTES, SUBMIT
@@ -618,16 +618,16 @@ async def test_follower_is_told_of_a_commit_at_once_where_a_client_waits_for_it(
         with trio.fail_after(10):
             while not consensus.leads_currently:
                 await trio.sleep(0.01)
-        await trio.sleep(HOLD)
+        await trio.sleep(MAX_NOTICE_DELAY)
 
         await consensus.submit(stack("here"))
         applied = trio.current_time()
-        await trio.sleep(2 * HOLD)
-        assert applied < voter.told[consensus.applied_index] <= applied + HOLD
+        await trio.sleep(2 * MAX_NOTICE_DELAY)
+        assert applied < voter.told[consensus.applied_index] <= applied + MAX_NOTICE_DELAY
 
         began = trio.current_time()
         await consensus.handlers[Kind.SUBMIT](PeerCaller(OTHER, "192.0.2.2"), submit_of(stack("there")))
-        await trio.sleep(2 * HOLD)
+        await trio.sleep(2 * MAX_NOTICE_DELAY)
         assert voter.told[consensus.applied_index] == began
 
         await consensus.submit(stack("read"))

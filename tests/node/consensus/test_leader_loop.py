@@ -18,7 +18,7 @@ from node.commands import (
     UpgradeService,
 )
 from node.consensus.driver import Consensus
-from node.consensus.leader_loop import AT_LEAST_EVERY, AT_REST_EVERY, SILENT, LeaderLoop, missed_since
+from node.consensus.leader_loop import BUSY_INTERVAL, IDLE_INTERVAL, SILENCE_TIMEOUT, LeaderLoop, missed_since
 from node.model import DEFAULT_ENVIRONMENT_ID, Done, RefusedError
 from node.plan.leader.builder import Steps
 from node.plan.leader.hosts import LOST_AFTER
@@ -110,7 +110,7 @@ def peer(match: int, heard_at: float) -> PeerStatus:
 
 def test_member_that_has_not_answered_this_leader_or_not_lately_is_not_counted_on() -> None:
     a, b, c, d = (NodeId(letter * 32) for letter in "abcd")
-    peers = {a: peer(7, 9.9), b: peer(0, 9.9), c: peer(7, 10.0 - SILENT), d: peer(0, 1.0)}
+    peers = {a: peer(7, 9.9), b: peer(0, 9.9), c: peer(7, 10.0 - SILENCE_TIMEOUT), d: peer(0, 1.0)}
     assert missed_since(peers, {d: 3.0}, 10.0) == {b: 10.0, c: 10.0, d: 3.0}
 
 
@@ -224,7 +224,7 @@ async def test_leader_plans_rarely_only_while_nothing_waits_for_a_time(autojump_
         nursery.start_soon(loop.run)
         await trio.sleep(30)
         nursery.cancel_scope.cancel()
-    assert rounds[-1] - rounds[-2] == pytest.approx(AT_LEAST_EVERY if problem == "dead host" else AT_REST_EVERY)
+    assert rounds[-1] - rounds[-2] == pytest.approx(BUSY_INTERVAL if problem == "dead host" else IDLE_INTERVAL)
 
 
 async def test_host_of_a_large_cluster_that_gossip_does_not_know_yet_is_up_while_raft_hears_it(
@@ -251,13 +251,13 @@ async def test_leader_of_a_large_cluster_reads_its_members_for_a_new_host_but_no
     async with running(consensus):
         await until(lambda: consensus.leads_currently)
         with trio.fail_after(30):
-            while await loop._plan_once() != AT_REST_EVERY:
+            while await loop._plan_once() != IDLE_INTERVAL:
                 await trio.sleep(1)
-        until_then = loop._rests_until
+        until_then = loop._idle_until
         await trio.sleep(1)
         await consensus.submit(CreateStack(uuid="stack", environment_id=5, name="web"))
         await loop._plan_once()
-        assert loop._rests_until == until_then
+        assert loop._idle_until == until_then
         await consensus.submit(admit(3))
         await loop._plan_once()
         await trio.sleep(0.1)

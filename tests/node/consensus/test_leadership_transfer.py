@@ -7,7 +7,7 @@ import trio
 from trio.testing import MockClock
 
 from node.commands import RemoveHost, SealCaKey, SetHostState
-from node.consensus.leader_loop import AT_REST_EVERY, LeaderLoop
+from node.consensus.leader_loop import IDLE_INTERVAL, LeaderLoop
 from node.consensus.leadership_transfer import TRANSFER
 from node.model import RefusedError, host_of_node
 from node.peers.rpc import PeerCaller
@@ -164,6 +164,6 @@ async def test_removed_leader_leaves_although_gossip_shuts_it_out(
         assert consensus.is_leader, "it alone has the CA key"
         assert consensus.state.hosts[2].up
         await consensus.submit(SealCaKey(node=OTHER, sealed=b"key"))
-        await trio.sleep(2 * AT_REST_EVERY)
+        await trio.sleep(2 * IDLE_INTERVAL)
         assert consensus.raft.config.members == (OTHER,)
         nursery.cancel_scope.cancel()

@@ -7,8 +7,14 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from node.consensus.driver import beside
-from node.consensus.output_order import APPLY_BYTES_PER_STEP, APPLY_PER_STEP, cut_piece, durable_before, split_sends
+from node.consensus.driver import write_concurrently
+from node.consensus.output_order import (
+    APPLY_BYTES_PER_STEP,
+    APPLY_PER_STEP,
+    durable_before,
+    next_apply_batch,
+    split_sends,
+)
 from node.consensus.ports import StoreFailedError
 from protocol.ids import Index, Term
 from protocol.raft.messages import AppendRequest, Entry, EntryKind, SnapshotMeta, VoteReply, make_config
@@ -65,9 +71,9 @@ def test_nothing_is_applied_meanwhile_when_there_is_nothing_to_write_or_a_snapsh
 
 
 def test_piece_is_bounded_by_entries_and_by_bytes() -> None:
-    assert len(cut_piece(entries(*range(1, APPLY_PER_STEP * 2)))) == APPLY_PER_STEP
-    assert len(cut_piece(entries(1, 2, 3, 4, size=APPLY_BYTES_PER_STEP // 2))) == 2
-    assert len(cut_piece(entries(1, 2, size=APPLY_BYTES_PER_STEP * 2))) == 1
+    assert len(next_apply_batch(entries(*range(1, APPLY_PER_STEP * 2)))) == APPLY_PER_STEP
+    assert len(next_apply_batch(entries(1, 2, 3, 4, size=APPLY_BYTES_PER_STEP // 2))) == 2
+    assert len(next_apply_batch(entries(1, 2, size=APPLY_BYTES_PER_STEP * 2))) == 1
 
 
 async def test_both_are_done_and_the_disks_error_comes_bare_and_last(autojump_clock: MockClock) -> None:
@@ -82,11 +88,11 @@ async def test_both_are_done_and_the_disks_error_comes_bare_and_last(autojump_cl
         done.append("applied")
 
     with pytest.raises(StoreFailedError, match="no room"):
-        await beside(write, work)
+        await write_concurrently(write, work)
     assert done == ["applied"]
 
 
 async def test_both_run_at_the_same_time(autojump_clock: MockClock) -> None:
     start = trio.current_time()
-    await beside(lambda: trio.sleep(2), lambda: trio.sleep(2))
+    await write_concurrently(lambda: trio.sleep(2), lambda: trio.sleep(2))
     assert trio.current_time() - start == 2

@@ -10,7 +10,7 @@ import trio
 from trio.testing import MockClock, wait_all_tasks_blocked
 
 from node.commands import AnyCommand, CreateStack, RemoveStack, encode_command
-from node.consensus.proposals import SUBMIT, Offered, Proposals, encode_result
+from node.consensus.proposals import SUBMIT, Proposals, QueuedProposal, encode_result
 from node.model import DEFAULT_ENVIRONMENT_ID, Done, Refused, RefusedError, State
 from node.peers.rpc import LinkDownError, PeerCaller
 from node.ports import OutcomeUnknown, Unavailable
@@ -99,8 +99,8 @@ def test_core_takes_as_much_as_it_has_room_for_and_the_rest_is_refused() -> None
         A, FakeTransport(), lambda: A, lambda: None, wake=lambda: None, rng=Random(1), retry_interval=0.1
     )
     count = DEFAULT_LIMITS.uncommitted_entries + 1000
-    settled: list[Offered] = []
-    proposals.offered = [Offered(f"{n:032x}", stack(f"s{n}"), 100, settled.append) for n in range(count)]
+    settled: list[QueuedProposal] = []
+    proposals.offered = [QueuedProposal(f"{n:032x}", stack(f"s{n}"), 100, settled.append) for n in range(count)]
     while proposals.offered:
         proposals.propose(raft, 1, 2.0)
     assert [offered.proposal for offered in settled] == [f"{n:032x}" for n in range(count)]
@@ -123,13 +123,13 @@ def test_leader_tries_only_so_much_in_one_step() -> None:
     )
     raft, sizes = make_leader(1), [100] * 600 + [100_000] * 5 + [1_000_000] * 2
     for number, size in enumerate(sizes):
-        proposals._put(Offered(f"{number:032x}", stack(f"s{number}"), size, lambda _: None))
+        proposals._put(QueuedProposal(f"{number:032x}", stack(f"s{number}"), size, lambda _: None))
     while proposals.offered:
         proposals.propose(raft, 1, 2.0)
     assert tried == [512, 90, 2, 1, 1, 1]
     tried.clear()
     for number, command in enumerate[AnyCommand]([stack("a"), RemoveStack(id=1), RemoveStack(id=2), stack("b")], 1000):
-        proposals._put(Offered(f"{number:032x}", command, 100, lambda _: None))
+        proposals._put(QueuedProposal(f"{number:032x}", command, 100, lambda _: None))
     while proposals.offered:
         proposals.propose(raft, 1, 2.0)
     assert tried == [2, 1, 1], "a small command that works on all services ends its step"

@@ -8,7 +8,7 @@ import trio.testing
 from node.commands import CreateContainer, CreateStack, UpdateStack
 from node.consensus.quota_watch import COUNT_AFTER, QuotaWatch
 from node.model import State
-from node.plan.leader.quotas.usage import PIECE_ROWS, QuotaUsage
+from node.plan.leader.quotas.usage import ROWS_PER_STEP, QuotaUsage
 from node.state import apply
 from tests.fakes.consensus import leading_alone
 from tests.fakes.states import done, grown, launch, with_stack
@@ -26,13 +26,13 @@ async def test_large_state_is_counted_while_others_have_their_turn() -> None:
     watch = QuotaWatch()
     async with trio.open_nursery() as nursery:
         nursery.start_soon(watch.run)
-        watch.note(crowded(5 * PIECE_ROWS), ())
+        watch.note(crowded(5 * ROWS_PER_STEP), ())
         turns = 0
         while watch.usage.is_behind:
             await trio.lowlevel.checkpoint()
             turns += 1
         assert turns >= 4
-        assert watch.usage.share(5).rows["containers"] == 5 * PIECE_ROWS
+        assert watch.usage.share(5).rows["containers"] == 5 * ROWS_PER_STEP
         nursery.cancel_scope.cancel()
 
 

@@ -26,11 +26,11 @@ async def test_read_on_a_leader_passes_at_once_when_it_is_the_only_voter(autojum
 
 async def test_many_reads_are_one_question_to_the_core(autojump_clock: MockClock) -> None:
     async with leading_alone() as consensus:
-        before = consensus.raft._asked_reads
+        before = consensus.raft._read_count
         async with trio.open_nursery() as nursery:
             for _ in range(50):
                 nursery.start_soon(consensus.linearizable_read, 1.0)
-        assert consensus.raft._asked_reads == before + 1
+        assert consensus.raft._read_count == before + 1
 
 
 async def test_leader_answers_another_node_up_to_what_is_committed(autojump_clock: MockClock) -> None:

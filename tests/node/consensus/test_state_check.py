@@ -6,7 +6,7 @@ from trio.testing import MockClock
 
 from node.commands import CreateStack
 from node.consensus.driver import Consensus
-from node.consensus.state_check import ANSWER_TIMEOUT, EVERY, LEARNERS_AT_ONCE, LOOK_EVERY, pick_diverged
+from node.consensus.state_check import COMPARE_INTERVAL, DIGEST_TIMEOUT, LEARNERS_AT_ONCE, POLL_INTERVAL, pick_diverged
 from node.model import DEFAULT_ENVIRONMENT_ID
 from node.peers.rpc import PeerCaller
 from node.state import state_digest
@@ -74,11 +74,11 @@ async def test_digest_at_an_entry_that_does_not_come_times_out(autojump_clock: M
         start = trio.current_time()
         ahead = Index(consensus.raft.last_index + 9)
         assert await consensus.handlers[Kind.DIGEST](CALLER, encode_index(ahead)) == b""
-        assert trio.current_time() - start == pytest.approx(ANSWER_TIMEOUT, abs=0.1)
+        assert trio.current_time() - start == pytest.approx(DIGEST_TIMEOUT, abs=0.1)
 
 
 async def wait_for_comparison(consensus: Consensus) -> None:
-    await trio.sleep(EVERY + LOOK_EVERY + 1)
+    await trio.sleep(COMPARE_INTERVAL + POLL_INTERVAL + 1)
 
 
 async def test_leader_compares_after_a_while_and_then_only_when_something_has_changed(

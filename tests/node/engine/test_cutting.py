@@ -4,7 +4,7 @@ from random import Random
 
 import pytest
 
-from node.engine.cutting import MAX_LINE_BYTES, Demultiplexer, LogCutter
+from node.engine.cutting import MAX_LINE_BYTES, Demultiplexer, LogSplitter
 from node.peers.log_lines import LineJoiner
 from node.ports import BOTH, ERR, OUT, UNFINISHED, LogLine
 
@@ -20,7 +20,7 @@ def stamped(text: bytes) -> bytes:
 
 
 def cut(data: bytes, *, step: int, has_terminal: bool = False) -> list[LogLine]:
-    cutter = LogCutter(has_terminal=has_terminal)
+    cutter = LogSplitter(has_terminal=has_terminal)
     found = [line for at in range(0, len(data), step) for line in cutter.feed(data[at : at + step])]
     return found + cutter.end()
 

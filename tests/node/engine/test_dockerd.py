@@ -18,7 +18,7 @@ from docker.constants import DEFAULT_DOCKER_API_VERSION as NEWEST
 from msgspec.structs import FieldInfo
 
 from node.engine.dockerd import DockerEngine, choose_api
-from node.engine.inspecting import never_started
+from node.engine.inspecting import parse_created_container
 from node.engine.networks import MTU_OPTION
 from node.model import DeviceRequest, LaunchConfig, PortBinding, Ulimit
 from node.ports import ContainerSpec, EngineContainer, EngineError, NetworkSpec
@@ -147,7 +147,7 @@ def test_created_container_is_read_from_its_row_alone() -> None:
         },
         "State": "created",
     }
-    assert never_started(row) == EngineContainer(
+    assert parse_created_container(row) == EngineContainer(
         external_id="f" * 64,
         uuid="uuid-1",
         name="r-web_nginx_1",
@@ -160,7 +160,7 @@ def test_created_container_is_read_from_its_row_alone() -> None:
 
 
 def test_created_container_without_labels_has_no_uuid() -> None:
-    assert never_started({"Id": "a", "Names": ["/a"], "Labels": None, "State": "created"}).uuid == ""
+    assert parse_created_container({"Id": "a", "Names": ["/a"], "Labels": None, "State": "created"}).uuid == ""
 
 
 @pytest.mark.parametrize(

@@ -15,7 +15,7 @@ from node.consensus.driver import Consensus
 from node.engine.memory import MemoryEngine
 from node.host.host_reporter import HostReporter
 from node.membership.address_tracker import AddressTracker
-from node.membership.admission import Admission, Renewal
+from node.membership.admission import Admission, RenewalRequest
 from node.membership.certificate_renewal import CertificateRenewal
 from node.membership.local_identity import LocalIdentity
 from node.peers.credentials import TlsContexts
@@ -175,4 +175,4 @@ def view(node: NodeId, status: str) -> MemberView:
 
 
 def decode_renewal(payload: bytes) -> bytes:
-    return msgspec.msgpack.decode(payload, type=Renewal).csr
+    return msgspec.msgpack.decode(payload, type=RenewalRequest).csr

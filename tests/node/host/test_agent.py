@@ -20,9 +20,9 @@ from node.commands import (
 from node.consensus.driver import Consensus
 from node.consensus.leader_loop import LeaderLoop
 from node.engine.memory import NAME_LABEL, MemoryEngine
-from node.host.agent import ENGINE_RETRY, STEPS_AT_ONCE, Agent
+from node.host.agent import ENGINE_RETRY, MAX_PARALLEL_STEPS, Agent
 from node.model import DEFAULT_ENVIRONMENT_ID, Container, LaunchConfig
-from node.plan.host.agent import MAX_UNDER_WAY
+from node.plan.host.agent import MAX_PENDING_STEPS
 from node.plan.host.spec import UUID_LABEL
 from node.ports import ContainerSpec, EngineContainer, EngineError, Login
 from tests.fakes.consensus import ME, leading_alone, now_ms
@@ -200,7 +200,7 @@ async def test_agent_uses_an_image_as_soon_as_it_arrives_by_another_way_than_a_p
 async def test_slow_pulls_delay_no_other_containers(autojump_clock: MockClock) -> None:
     async with one_host() as host:
         host.engine.images, host.engine.pull_takes = {launch().image}, inf
-        for number in range(2 * STEPS_AT_ONCE):
+        for number in range(2 * MAX_PARALLEL_STEPS):
             await host.create_service(name=f"slow{number}", launch=launch(image_uuid=f"docker:slow:{number}"))
         await trio.sleep(60)
         await host.create_service(name="fast")
@@ -446,7 +446,7 @@ async def test_long_stops_get_their_time_and_delay_no_other_container(autojump_c
 
 
 async def test_kill_ends_one_of_many_day_long_stops_and_they_delay_nothing(autojump_clock: MockClock) -> None:
-    many = MAX_UNDER_WAY + 2
+    many = MAX_PENDING_STEPS + 2
     async with one_host() as host:
         host.engine.ignores_signals = True
         await host.create_service(many, launch=launch(stop_timeout=86400))

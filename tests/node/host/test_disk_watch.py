@@ -11,9 +11,9 @@ from trio.testing import MockClock
 from node.commands import CreateContainer, FinishUpgrade, RemoveService, ReportHost, UpgradeService
 from node.consensus.driver import Consensus
 from node.engine.memory import MemoryEngine
-from node.host.disk_watch import IMAGES_EVERY, SPACE_EVERY, DiskWatch
+from node.host.disk_watch import IMAGE_CLEANUP_INTERVAL, SPACE_CHECK_INTERVAL, DiskWatch
 from node.model import State
-from node.plan.host.disk import KEPT_FOR, KEPT_WHEN_FULL, find_unneeded, is_nearly_full
+from node.plan.host.disk import IMAGE_RETENTION, IMAGE_RETENTION_WHEN_FULL, find_unneeded, is_nearly_full
 from node.plan.leader.builder import finish
 from node.ports import DiskSpace, PulledImage
 from tests.fakes.states import done, grown, launch, node_id
@@ -46,14 +46,14 @@ async def watched(state: State) -> AsyncIterator[tuple[Replica, MemoryEngine]]:
     [(1000, 2, False, False), (100, 0.9, False, True), (100, 1.2, True, True), (10, 0.6, False, False)],
 )
 def test_disk_is_nearly_full_below_a_gibibyte_or_a_twentieth(total: int, free: float, was: bool, is_full: bool) -> None:
-    assert is_nearly_full(DiskSpace(total_bytes=total * GIB, free_bytes=int(free * GIB)), was=was) == is_full
+    assert is_nearly_full(DiskSpace(total_bytes=total * GIB, free_bytes=int(free * GIB)), was_full=was) == is_full
 
 
 async def test_cluster_hears_of_a_full_disk_and_of_its_end(autojump_clock: MockClock) -> None:
     async with watched(grown(1)) as (replica, engine):
         for space in (FULL, DiskSpace(total_bytes=100 * GIB, free_bytes=2 * GIB)):
             engine.space = space
-            await trio.sleep(2 * SPACE_EVERY)
+            await trio.sleep(2 * SPACE_CHECK_INTERVAL)
             assert replica.state.hosts[1].disk_is_full == (space == FULL)
 
 
@@ -64,7 +64,7 @@ def test_full_host_gets_no_new_containers() -> None:
     assert "with a nearly full disk" in (state.services[1].message or "")
 
 
-@pytest.mark.parametrize(("space", "kept_for"), [(None, KEPT_FOR), (FULL, KEPT_WHEN_FULL)])
+@pytest.mark.parametrize(("space", "kept_for"), [(None, IMAGE_RETENTION), (FULL, IMAGE_RETENTION_WHEN_FULL)])
 async def test_only_pulled_images_that_nothing_needs_go_after_a_while(
     autojump_clock: MockClock, space: DiskSpace | None, kept_for: float
 ) -> None:
@@ -73,14 +73,14 @@ async def test_only_pulled_images_that_nothing_needs_go_after_a_while(
         engine.space = space
         await trio.sleep(kept_for - 1)
         assert await engine.has_image("old:1")
-        await trio.sleep(2 * IMAGES_EVERY)
+        await trio.sleep(2 * IMAGE_CLEANUP_INTERVAL)
         assert engine.images == {"own:1", "used:1"}
 
 
 async def test_host_with_an_old_state_removes_nothing(autojump_clock: MockClock) -> None:
     async with watched(grown(1)) as (replica, engine):
         replica.is_current, engine.space = False, FULL
-        await trio.sleep(KEPT_WHEN_FULL + 2 * IMAGES_EVERY)
+        await trio.sleep(IMAGE_RETENTION_WHEN_FULL + 2 * IMAGE_CLEANUP_INTERVAL)
         assert await engine.has_image("old:1")
 
 

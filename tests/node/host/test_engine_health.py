@@ -9,13 +9,13 @@ import trio
 from trio.testing import MockClock
 
 from node.commands import AnyCommand, ReportHost
-from node.host.engine_health import ASK_EVERY, HANGS_AFTER, LISTING_TIMEOUT, RULES_EVERY, EngineHealth
+from node.host.engine_health import LISTING_TIMEOUT, PING_INTERVAL, PING_TIMEOUT, RULES_CHECK_INTERVAL, EngineHealth
 from node.model import Done, EngineProblem, RefusedError
 from node.plan.engine_health import GRACE
 from tests.fakes.consensus import ME
 from tests.node.host.test_agent import OneHost, one_host, until
 
-SOON = ASK_EVERY + HANGS_AFTER + 1
+SOON = PING_INTERVAL + PING_TIMEOUT + 1
 
 
 @dataclass(eq=False)
@@ -52,7 +52,7 @@ async def test_cluster_hears_of_trouble_and_of_its_end(autojump_clock: MockClock
         it.host.engine.is_up = problem != "down"
         it.host.engine.hanging = frozenset({"ping"} if problem == "hangs" else ())
         it.rules_are_gone = problem == "no-rules"
-        await until(lambda: it.is_told(problem), seconds=RULES_EVERY + SOON if problem == "no-rules" else SOON)
+        await until(lambda: it.is_told(problem), seconds=RULES_CHECK_INTERVAL + SOON if problem == "no-rules" else SOON)
         it.host.engine.is_up, it.host.engine.hanging, it.rules_are_gone = True, frozenset(), False
         await until(lambda: it.is_told(""), seconds=SOON)
 
@@ -68,7 +68,7 @@ async def test_rules_that_a_starting_docker_has_not_made_yet_are_no_trouble(auto
 
         it.has_lost_rules = has_lost_rules  # type: ignore[method-assign]
         before = it.host.consensus.consensus.applied_index
-        await trio.sleep(10 * RULES_EVERY)
+        await trio.sleep(10 * RULES_CHECK_INTERVAL)
         assert it.host.consensus.consensus.applied_index == before
 
 

@@ -9,7 +9,7 @@ import trio
 from trio.testing import MockClock
 
 from node.consensus.driver import Consensus
-from node.host.health_checks import COMPARE_EVERY, MAX_AT_ONCE, HealthChecks, check_health
+from node.host.health_checks import MAX_CONCURRENT_CHECKS, RESYNC_INTERVAL, HealthChecks, check_health
 from node.model import HealthCheck
 from node.network.dialing import dial_any
 from node.state.tables.health import container_health
@@ -121,11 +121,11 @@ async def test_report_that_found_no_leader_is_sent_again(autojump_clock: MockClo
 
 
 async def test_connections_of_a_host_have_a_limit(autojump_clock: MockClock) -> None:
-    async with ward(MAX_AT_ONCE * 2, hosts=1) as it:
+    async with ward(MAX_CONCURRENT_CHECKS * 2, hosts=1) as it:
         await trio.sleep(20)
         watched = sum(1 in observers(it.replica.state, row) for row in it.replica.state.containers)
-        assert watched > MAX_AT_ONCE
-        assert it.most_open == MAX_AT_ONCE
+        assert watched > MAX_CONCURRENT_CHECKS
+        assert it.most_open == MAX_CONCURRENT_CHECKS
 
 
 async def test_containers_that_flap_cost_each_host_one_command_in_ten_seconds(autojump_clock: MockClock) -> None:
@@ -143,5 +143,5 @@ async def test_containers_that_flap_cost_each_host_one_command_in_ten_seconds(au
         await flap(3)
         submitted = len(it.replica.submitted)
         await flap(5)
-        assert 0 < len(it.replica.submitted) - submitted <= 4 * (5 * 18 / COMPARE_EVERY + 1)
-        await until(lambda: it.health() == ["healthy"] * 3, seconds=2 * COMPARE_EVERY)
+        assert 0 < len(it.replica.submitted) - submitted <= 4 * (5 * 18 / RESYNC_INTERVAL + 1)
+        await until(lambda: it.health() == ["healthy"] * 3, seconds=2 * RESYNC_INTERVAL)

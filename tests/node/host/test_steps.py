@@ -14,12 +14,12 @@ import trio
 from msgspec.structs import replace
 from trio.testing import MockClock
 
-from node.api.audit.writer import MAX_REFUSED, MAX_STRANGERS, MAX_WAITING, REFUSED_EVERY, AuditWriter
+from node.api.audit.writer import MAX_ANONYMOUS_REFUSED, MAX_REFUSED, MAX_WAITING, REFUSAL_REPORT_INTERVAL, AuditWriter
 from node.capabilities.images.puller import ImagePuller
-from node.capabilities.monitoring.usage import USAGE, Usages
-from node.consensus.state_check import EVERY, LOOK_EVERY
+from node.capabilities.monitoring.usage import USAGE, HostUsageCache
+from node.consensus.state_check import COMPARE_INTERVAL, POLL_INTERVAL
 from node.engine.memory import MemoryEngine
-from node.membership.address_tracker import SEEDS_EVERY
+from node.membership.address_tracker import SEEDS_SAVE_INTERVAL
 from node.model import AuditRow, HostPull, PullTask, State
 from node.state import DIGEST_FORMAT, state_digest
 from node.state.tables.audit import MAX_ROWS, MAX_TEXT
@@ -127,7 +127,7 @@ async def test_reporter_renewal_and_addresses(
     with cluster.clock.measuring("reporter, renewal, addresses"):
         await nursery.start(host.run)
         await until(host.reporter.is_reported.is_set)
-        await until(lambda: bool(host.saved.seeds), seconds=2 * SEEDS_EVERY)
+        await until(lambda: bool(host.saved.seeds), seconds=2 * SEEDS_SAVE_INTERVAL)
 
 
 async def test_auditing(cluster: Cluster, autojump_clock: MockClock, nursery: trio.Nursery) -> None:
@@ -138,8 +138,8 @@ async def test_auditing(cluster: Cluster, autojump_clock: MockClock, nursery: tr
         for number in range(MAX_WAITING):
             audit_writer.note(long)
             audit_writer.note(replace(long, code=403, who=f"{number % MAX_REFUSED}"))
-            audit_writer.note(replace(long, code=401, auth_type=None, client=f"{number % MAX_STRANGERS}"))
-        await trio.sleep(REFUSED_EVERY)
+            audit_writer.note(replace(long, code=401, auth_type=None, client=f"{number % MAX_ANONYMOUS_REFUSED}"))
+        await trio.sleep(REFUSAL_REPORT_INTERVAL)
 
 
 async def test_pulling(cluster: Cluster, autojump_clock: MockClock, nursery: trio.Nursery) -> None:
@@ -152,7 +152,7 @@ async def test_pulling(cluster: Cluster, autojump_clock: MockClock, nursery: tri
 
 
 async def test_usage(cluster: Cluster, autojump_clock: MockClock) -> None:
-    usages = Usages(MachineHere(), cluster.hosts, now_ms)
+    usages = HostUsageCache(MachineHere(), cluster.hosts, now_ms)
     with cluster.clock.measuring("usage"):
         for _ in range(11):
             await usages.refresh(list(cluster.consensus.state.hosts.values()))
@@ -168,9 +168,9 @@ async def test_digests(cluster: Cluster, autojump_clock: MockClock, differ: int)
     right = state_digest(consensus.state)
     wrong = {node: f"{DIGEST_FORMAT}:{'0' * 64}" for node in sorted(OTHERS)[:differ]}
     cluster.hosts.digests = dict.fromkeys(OTHERS, right) | wrong
-    check._compared_at = -EVERY
+    check._compared_at = -COMPARE_INTERVAL
     with cluster.clock.measuring("digests"):
-        await trio.sleep(LOOK_EVERY + 1)
+        await trio.sleep(POLL_INTERVAL + 1)
     assert (check.compared > 0) == (differ == 0)
     assert bool(check.alarms) == bool(differ)
     # One round asks only some learners; tests/node/consensus/test_state_check.py shows that each gets its turn.

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from node.config import Folders
-from node.installation.container import missing_options, on_host, read_host_labels, run_line
+from node.installation.container import docker_run_command, missing_options, on_host, read_host_labels
 
 DATA = "-v /var/lib/corral:/var/lib/corral"
 
@@ -41,7 +41,7 @@ def test_container_is_told_each_option_that_it_lacks(container: dict[str, Any], 
 
 
 def test_line_mounts_the_chosen_folders_and_quotes_what_a_shell_would_read() -> None:
-    words = shlex.split(run_line(["start", "--label", "a=b c"], Folders(Path("/my data")), "c:1", ["X=a&b"]))
+    words = shlex.split(docker_run_command(["start", "--label", "a=b c"], Folders(Path("/my data")), "c:1", ["X=a&b"]))
     assert "/my data:/my data" in words
     assert words[-6:] == ["-e", "X=a&b", "c:1", "start", "--label", "a=b c"]
 
@@ -66,5 +66,5 @@ def test_labels_are_read_as_the_join_script_reads_them() -> None:
 
 
 def test_no_registry_can_answer_for_the_image_of_the_line() -> None:
-    registry, _, _ = shlex.split(run_line(["start"], Folders()))[-2].partition("/")
+    registry, _, _ = shlex.split(docker_run_command(["start"], Folders()))[-2].partition("/")
     assert registry.endswith(".invalid"), "Docker asks its hub for a name without a registry"

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from node.config import VERSION
-from node.installation.layout import InstallDir, find_place, installed_by
+from node.installation.layout import InstallDir, find_install_dir, installed_by
 from node.installation.releases import InstallError, install_release
 from node.installation.wheels import make_wheel, pack_dependencies
 
@@ -24,9 +24,9 @@ def test_wheel_is_installed_once_with_the_dependencies_that_run_here(tmp_path: P
     wheel.write_bytes(make_wheel())
     release = install_release(place, wheel)
     assert (place.releases(), place.current_release()) == ([release], None)
-    assert (installed_by(release), installed_by(tmp_path), find_place(tmp_path)) == ("installer", "other", None)
+    assert (installed_by(release), installed_by(tmp_path), find_install_dir(tmp_path)) == ("installer", "other", None)
     place.make_current(release)
-    assert (place.current_release(), find_place(place.current)) == (release, place)
+    assert (place.current_release(), find_install_dir(place.current)) == (release, place)
     assert subprocess.check_output([place.program, "--version"], text=True) == f"Corral {VERSION}\n"
     subprocess.run([release / "bin" / "python", "-I", "-c", "import node.daemon, node.engine.dockerd"], check=True)
     assert dict(pack_dependencies(release)) == dict(pack_dependencies()), "it can hand them on"

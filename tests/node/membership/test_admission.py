@@ -10,7 +10,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.x509.oid import NameOID
 
 from node.commands import CreateEnvironment
-from node.membership.admission import CA_CONTEXT, Admission, Renewal, seal_ca_key
+from node.membership.admission import CA_CONTEXT, Admission, RenewalRequest, seal_ca_key
 from node.model import State
 from protocol.errors import AuthenticityError
 from protocol.ids import NodeId
@@ -82,11 +82,11 @@ def test_certificate_of_an_api_takes_its_names_from_the_state() -> None:
         .sign(new_key(), hashes.SHA256())
         .public_bytes(serialization.Encoding.DER)
     )
-    made = certificate_from_der(leader.renew(Renewal(greedy, for_api=True), B))
+    made = certificate_from_der(leader.renew(RenewalRequest(greedy, for_api=True), B))
     assert names_of(made)[-2:] == ("h2", "192.0.2.2")
     assert "h1" not in names_of(made)
     with pytest.raises(AuthenticityError):
-        leader.renew(Renewal(greedy, for_api=True), node_id(9))
+        leader.renew(RenewalRequest(greedy, for_api=True), node_id(9))
 
 
 def test_renewed_certificate_says_where_the_host_is() -> None:
@@ -98,7 +98,7 @@ def test_renewed_certificate_says_where_the_host_is() -> None:
     leader.now = NOW.timestamp
     for number, where in ((2, "1a5"), (4, "1a7")):
         node = node_id(number)
-        assert environment_of(leader.renew(Renewal(new_csr(node, new_key())), node)) == where
+        assert environment_of(leader.renew(RenewalRequest(new_csr(node, new_key())), node)) == where
 
 
 def test_each_voter_without_a_copy_gets_one_that_only_it_can_open() -> None:

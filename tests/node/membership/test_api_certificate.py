@@ -11,13 +11,13 @@ import trio
 from cryptography.hazmat.primitives import serialization
 from trio.testing import MockClock
 
-from node.membership.admission import Renewal
+from node.membership.admission import RenewalRequest
 from node.membership.api_certificate import (
     FIRST_RETRY,
     RETRY,
-    OwnFiles,
-    SignedByCluster,
-    UnusableError,
+    CertificateFilesError,
+    ClusterCertificateSource,
+    FileCertificateSource,
     check_files,
     load_files,
 )
@@ -49,7 +49,7 @@ class Leader:
     def now(self) -> float:
         return NOW.timestamp() + self.later
 
-    async def ask(self, renewal: Renewal) -> bytes:
+    async def ask(self, renewal: RenewalRequest) -> bytes:
         self.asked += 1
         assert renewal.for_api
         if self.problem is not None:
@@ -57,12 +57,12 @@ class Leader:
         return certificate_to_der(sign(renewal.csr, self.names, later=self.later, cluster=self.cluster))
 
 
-def make(folder: Path, leader: Leader) -> SignedByCluster:
-    return SignedByCluster(folder / "api.pem", ME, ca_pem, lambda: leader.names, leader.ask, leader.now)
+def make(folder: Path, leader: Leader) -> ClusterCertificateSource:
+    return ClusterCertificateSource(folder / "api.pem", ME, ca_pem, lambda: leader.names, leader.ask, leader.now)
 
 
 @asynccontextmanager
-async def kept(part: SignedByCluster | OwnFiles) -> AsyncIterator[None]:
+async def kept(part: ClusterCertificateSource | FileCertificateSource) -> AsyncIterator[None]:
     async with trio.open_nursery() as nursery:
         await nursery.start(part.run)
         yield
@@ -76,7 +76,7 @@ async def until(condition: Callable[[], bool], within: float = 10.0) -> None:
             await trio.sleep(0.01)
 
 
-def shown_serial(part: SignedByCluster | OwnFiles) -> int | None:
+def shown_serial(part: ClusterCertificateSource | FileCertificateSource) -> int | None:
     return part.shown.certificate.serial_number if part.shown.certificate else None
 
 
@@ -191,7 +191,7 @@ def files(tmp_path: Path) -> Files:
 
 
 def refusal(files: Files, *, later: float = 0.0) -> str:
-    with pytest.raises(UnusableError) as refused:
+    with pytest.raises(CertificateFilesError) as refused:
         check_files(files.certificate, files.key, NOW.timestamp() + later)
     assert refused.value.try_
     return str(refused.value)
@@ -239,7 +239,7 @@ def test_key_with_a_password_is_refused_without_asking_for_it(files: Files) -> N
 
 @pytest.mark.tier(2)
 async def test_new_files_are_shown_and_broken_ones_are_not(files: Files, caplog: pytest.LogCaptureFixture) -> None:
-    part = OwnFiles(files.certificate, files.key, NOW.timestamp, look_every=0.01)
+    part = FileCertificateSource(files.certificate, files.key, NOW.timestamp, look_every=0.01)
     async with kept(part):
         first = await part.shown.current()
         files.write(key_too=False)
@@ -258,7 +258,7 @@ async def test_new_files_are_shown_and_broken_ones_are_not(files: Files, caplog:
 async def test_end_of_a_certificate_is_warned_of_once_a_day(
     files: Files, caplog: pytest.LogCaptureFixture, days: int, level: str, said: int
 ) -> None:
-    part = OwnFiles(files.certificate, files.key, lambda: NOW.timestamp() + days * DAY, look_every=0.001)
+    part = FileCertificateSource(files.certificate, files.key, lambda: NOW.timestamp() + days * DAY, look_every=0.001)
     async with kept(part):
         await trio.sleep(0.05)
     assert part.shown.check(part.now()).level == level

@@ -7,9 +7,9 @@ from typing import Any
 import pytest
 
 from node.membership import claims
-from node.membership.claims import Claims, Place, Starts, find_place, read_starts
+from node.membership.claims import Claims, LocationFingerprint, StartRecord, fingerprint_location, read_starts
 from node.model import RefusedError
-from node.plan.host.claims import judge_replies, remember
+from node.plan.host.claims import judge_replies, remember_start
 from protocol.claim import MAX_KNOWN, Claim, ClaimReply
 from tests.fakes.consensus import ME
 from tests.fakes.states import grown, only_host
@@ -25,7 +25,7 @@ def make_claims(folder: Path, consensus: Any) -> Claims:
 
     identity: Any = SimpleNamespace(current=SimpleNamespace(node=ME, name="h1", address="192.0.2.1"))
     link: Any = SimpleNamespace(ask_apart=ask_apart)
-    return Claims(identity, consensus, link, "s1", Place("machine", "folder"), folder / "starts")
+    return Claims(identity, consensus, link, "s1", LocationFingerprint("machine", "folder"), folder / "starts")
 
 
 @pytest.mark.parametrize(
@@ -53,7 +53,7 @@ def test_only_host_of_a_cluster_waits_for_no_one() -> None:
 def test_last_granted_start_is_never_forgotten() -> None:
     known: tuple[str, ...] = ("granted",)
     for number in range(3 * MAX_KNOWN):
-        known = remember(known, f"s{number}")
+        known = remember_start(known, f"s{number}")
     assert len(known) == MAX_KNOWN
     assert (known[0], known[-1]) == ("granted", f"s{number}")
 
@@ -67,21 +67,21 @@ def test_copy_of_a_folder_is_another_place(tmp_path: Path, monkeypatch: pytest.M
     monkeypatch.setattr(claims, "SYSTEM_ID", system)
     hardware.write_text("one\n")
     system.write_text("template\n")
-    here = find_place(one)
-    assert find_place(one) == here
-    assert find_place(other).folder != here.folder
+    here = fingerprint_location(one)
+    assert fingerprint_location(one) == here
+    assert fingerprint_location(other).folder != here.folder
     system.write_text("reinstalled\n")
-    assert find_place(one).machine == here.machine
+    assert fingerprint_location(one).machine == here.machine
     hardware.write_text("other\n")
     system.write_text("template\n")
-    assert find_place(one).machine != here.machine
+    assert fingerprint_location(one).machine != here.machine
 
 
 def test_damaged_file_says_nothing(tmp_path: Path) -> None:
     path = tmp_path / "starts"
-    assert read_starts(path) == Starts()
+    assert read_starts(path) == StartRecord()
     path.write_bytes(b"nonsense")
-    assert read_starts(path) == Starts()
+    assert read_starts(path) == StartRecord()
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,7 @@ from node.capabilities.orchestrators.checks import check_for, check_swarm
 from node.capabilities.orchestrators.kubernetes import layout
 from node.capabilities.orchestrators.swarm import membership, model
 from node.commands import UpdateEnvironment
-from node.membership.admission import describe_choice
+from node.membership.admission import orchestration_findings
 from node.plan.host import firewall_advice
 from tests.fakes.states import done, grown
 
@@ -17,8 +17,8 @@ pytestmark = pytest.mark.tier(2)
 
 
 async def test_host_without_kubelet_is_told_what_to_install(monkeypatch: pytest.MonkeyPatch) -> None:
-    assert not describe_choice(grown(1), 5)
-    (choice,) = describe_choice(done(grown(1), UpdateEnvironment(id=5, orchestration="kubernetes")), 5)
+    assert not orchestration_findings(grown(1), 5)
+    (choice,) = orchestration_findings(done(grown(1), UpdateEnvironment(id=5, orchestration="kubernetes")), 5)
     monkeypatch.setenv("PATH", "")
     failed = {each.check: each.try_ for each in await check_for(choice.detail, "10.42.0.0/16") if not each.ok}
     assert "Kubernetes 1.34" in failed["kubelet"]

@@ -10,7 +10,7 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from dns.control import ServerOptions, end_server, ensure_server
+from dns.control import ServerOptions, ensure_server, terminate_server
 from node.membership import preflight
 from node.membership.probes import ProbeListener
 from node.ports import EngineError, EngineVersion
@@ -34,8 +34,8 @@ async def good_version() -> EngineVersion:
     return version()
 
 
-def local(folder: Path, **ports: int) -> preflight.Local:
-    return preflight.Local(
+def local(folder: Path, **ports: int) -> preflight.LocalRequirements:
+    return preflight.LocalRequirements(
         data_dir=folder,
         api_port=ports.get("api", 0),
         peer_port=ports.get("peer", 0),
@@ -79,7 +79,7 @@ async def test_program_that_has_the_port_of_names_is_found_before_the_join(tmp_p
     assert (found.check, found.level) == (f"DNS port {port}", "fail")
     assert "169.254.169.250 cannot be used: Address already in use" in found.detail
     assert f"ss -lntup 'sport = :{port}'" in found.try_
-    assert (await preflight.check_names(listen, None)).ok
+    assert (await preflight.check_dns_port(listen, None)).ok
 
 
 async def test_dns_server_of_an_earlier_run_does_not_stop_a_join(tmp_path: Path) -> None:
@@ -88,9 +88,9 @@ async def test_dns_server_of_an_earlier_run_does_not_stop_a_join(tmp_path: Path)
         with trio.fail_after(10):
             while not (await client.status()).listening:
                 await trio.sleep(0.02)
-        found = await preflight.check_names(options.listen[0], options.control)
-        other = await preflight.check_names(options.listen[0], tmp_path / "other.sock")
-    await end_server(options.control)
+        found = await preflight.check_dns_port(options.listen[0], options.control)
+        other = await preflight.check_dns_port(options.listen[0], tmp_path / "other.sock")
+    await terminate_server(options.control)
     assert found.ok
     assert "DNS server already" in found.detail
     assert not other.ok
@@ -141,7 +141,7 @@ async def test_docker_that_answers_gives_its_version() -> None:
 
 @pytest.mark.parametrize(("free", "level"), [(0, "fail"), (100 * 2**20, "warn"), (2**31, "ok")])
 def test_space_is_enough_scarce_or_gone(free: int, level: str) -> None:
-    assert preflight.judge_space("/var/lib/corral", free).level == level
+    assert preflight.check_free_space("/var/lib/corral", free).level == level
 
 
 def test_data_folder_below_a_file_is_refused(tmp_path: Path) -> None:
@@ -168,7 +168,7 @@ async def test_good_pair_is_well_on_every_port_and_tells_its_mtu(nursery: trio.N
     report = await preflight.probe_pair("h1", target, KEY)
     assert [finding.level for finding in report.findings] == ["ok"] * 4
     assert report.path_mtu == 1500
-    assert preflight.render_findings(preflight.merge_ways(report.findings, report.findings)) == (
+    assert preflight.render_findings(preflight.merge_directions(report.findings, report.findings)) == (
         f"ok    peer port TCP {target.peer_port} both ways",
         f"ok    peer port UDP {target.peer_port} both ways",
         f"ok    overlay port UDP {target.overlay_port} both ways",
@@ -212,17 +212,19 @@ def test_joining_host_is_probed_where_it_says_it_is() -> None:
     ("found", "level"), [(None, "fail"), (1279, "fail"), (1280, "warn"), (1499, "warn"), (1500, "ok")]
 )
 def test_path_is_wide_enough_bearable_or_too_narrow(found: int | None, level: str) -> None:
-    assert preflight.judge_mtu("h1", "h2", found, 1500).level == level
+    assert preflight.check_path_mtu("h1", "h2", found, 1500).level == level
 
 
 def test_pair_with_one_bad_way_shows_each_way_and_keeps_what_only_one_side_checked() -> None:
     there = (Finding("peer port TCP 8090", "ok", "h1 → h2"), Finding("only there", "ok"))
     back = (Finding("peer port TCP 8090", "fail", "h2 gets no answer from h1"), Finding("only back", "warn", "w"))
-    assert preflight.merge_ways(there, back) == (there[0], back[0], there[1], back[1])
+    assert preflight.merge_directions(there, back) == (there[0], back[0], there[1], back[1])
 
 
 def test_pair_with_two_sizes_shows_both() -> None:
-    merged = preflight.merge_ways([Finding("path MTU", "ok", "1500 bytes")], [Finding("path MTU", "ok", "9000 bytes")])
+    merged = preflight.merge_directions(
+        [Finding("path MTU", "ok", "1500 bytes")], [Finding("path MTU", "ok", "9000 bytes")]
+    )
     assert merged == (Finding("path MTU", "ok", "1500 bytes there, 9000 bytes back"),)
 
 
@@ -253,7 +255,7 @@ async def test_joining_host_and_member_see_each_other_both_ways(nursery: trio.Nu
         await nursery.start(ProbeListener(keys, peer_port=peer_port, overlay_port=overlay_port, address=address).run)
     there = await preflight.probe_pair("h1", preflight.target_of(facts), KEY)
     back = await preflight.probe_pair("h2", preflight.ProbeTarget("h1", MEMBER, peer_port, overlay_port), KEY)
-    merged = preflight.merge_ways((Finding("clock", "ok", "0.0 s"), *there.findings), back.findings)
+    merged = preflight.merge_directions((Finding("clock", "ok", "0.0 s"), *there.findings), back.findings)
     assert [finding.level for finding in merged] == ["ok"] * 5
     assert [finding.detail for finding in merged] == ["0.0 s", *["both ways"] * 3, "1500 bytes both ways"]
 

@@ -8,7 +8,14 @@ import trio
 from trio.testing import MockClock
 
 from node.membership import probes
-from protocol.probe import ANSWER_BYTES, ProbeAnswer, ProbeKeys, decode_answer, derive_probe_key, encode_question
+from protocol.probe import (
+    RESPONSE_BYTES,
+    ProbeKeys,
+    ProbeResponse,
+    decode_probe_response,
+    derive_probe_key,
+    encode_probe_request,
+)
 
 pytestmark = pytest.mark.tier(2)
 
@@ -81,8 +88,8 @@ async def test_silence_ends_with_the_deadline_and_is_no_error(autojump_clock: Mo
             mute.bind((HERE, 0))
         tcp.listen(1)
         start = trio.current_time()
-        assert await probes.probe_udp(HERE, udp.getsockname()[1], KEY, timeout=2) == probes.Reached(None)
-        assert await probes.probe_tcp(HERE, tcp.getsockname()[1], KEY, timeout=2) == probes.Reached(None)
+        assert await probes.probe_udp(HERE, udp.getsockname()[1], KEY, timeout=2) == probes.PortProbeResult(None)
+        assert await probes.probe_tcp(HERE, tcp.getsockname()[1], KEY, timeout=2) == probes.PortProbeResult(None)
         assert await probes.probe_path_mtu(HERE, udp.getsockname()[1], KEY, mtu=1500, timeout=1) is None
         assert trio.current_time() - start == pytest.approx(5)
 
@@ -99,21 +106,21 @@ async def test_noise_gets_no_answer_and_does_not_stop_the_listener(nursery: trio
     listener = await start_listener(nursery)
     with trio.socket.socket(type=socket.SOCK_DGRAM) as sock:
         await sock.connect((HERE, listener.peer_port))
-        for noise in (b"", b"x", b"x" * 1400, encode_question(OTHER, 1)):
+        for noise in (b"", b"x", b"x" * 1400, encode_probe_request(OTHER, 1)):
             await sock.send(noise)
-        await sock.send(encode_question(KEY, 7))
+        await sock.send(encode_probe_request(KEY, 7))
         first = await sock.recv(100)
-    assert decode_answer(KEY, first) == ProbeAnswer(7, ANSWER_BYTES)
+    assert decode_probe_response(KEY, first) == ProbeResponse(7, RESPONSE_BYTES)
     assert (await probes.probe_udp(HERE, listener.peer_port, KEY)).ok
     async with await trio.open_tcp_stream(HERE, listener.peer_port) as stream:
-        await stream.send_all(b"GET / HTTP/1.1\r\n".ljust(ANSWER_BYTES))
+        await stream.send_all(b"GET / HTTP/1.1\r\n".ljust(RESPONSE_BYTES))
         assert await stream.receive_some(100) == b""
 
 
 async def test_service_answers_for_a_key_while_it_lasts(autojump_clock: MockClock, nursery: trio.Nursery) -> None:
     service = probes.ProbeService(overlay_port=None)
     await nursery.start(service.run)
-    question = encode_question(KEY, 1)
+    question = encode_probe_request(KEY, 1)
     for _ in range(2):
         assert service.keys.answer(question, trio.current_time()) is None
         assert service.expect(KEY, 10)

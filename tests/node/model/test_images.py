@@ -2,7 +2,7 @@
 
 import pytest
 
-from node.model.images import find_fault, read_registry, registry_of
+from node.model.images import image_name_error, read_registry, registry_of
 
 
 @pytest.mark.parametrize(
@@ -71,7 +71,7 @@ HEX = "0123456789abcdef" * 4
     ],
 )
 def test_names_that_engines_take_have_no_fault(image: str) -> None:
-    assert find_fault(image) is None
+    assert image_name_error(image) is None
 
 
 @pytest.mark.parametrize(
@@ -108,4 +108,4 @@ def test_names_that_engines_take_have_no_fault(image: str) -> None:
     ],
 )
 def test_names_that_no_engine_takes_come_with_advice(image: str, advice: str) -> None:
-    assert advice in (find_fault(image) or "")
+    assert advice in (image_name_error(image) or "")

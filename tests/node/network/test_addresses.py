@@ -3,8 +3,8 @@
 import pytest
 
 from node.network.addresses import (
-    AddressUnclear,
-    Chosen,
+    AdvertiseAddress,
+    AdvertiseAddressError,
     HostInterface,
     KernelRoute,
     find_overlaps,
@@ -28,16 +28,16 @@ ROUTES = (
 )
 
 
-def pick(*interfaces: HostInterface, wanted: str | None = None) -> Chosen:
+def pick(*interfaces: HostInterface, wanted: str | None = None) -> AdvertiseAddress:
     return pick_advertise_address(interfaces, wanted, overlay_network=OVERLAY)
 
 
 def test_only_address_is_chosen_with_its_mtu() -> None:
-    assert pick(LO, DOCKER, ETH0) == Chosen("10.0.0.2", 1400)
+    assert pick(LO, DOCKER, ETH0) == AdvertiseAddress("10.0.0.2", 1400)
 
 
 def test_several_addresses_are_listed_and_none_is_chosen() -> None:
-    with pytest.raises(AddressUnclear) as caught:
+    with pytest.raises(AdvertiseAddressError) as caught:
         pick(LO, ETH0, ETH1)
     assert "10.0.0.2 (eth0, default route), 192.168.7.2 (eth1)" in str(caught.value)
     assert "--advertise" in str(caught.value)
@@ -45,32 +45,32 @@ def test_several_addresses_are_listed_and_none_is_chosen() -> None:
 
 @pytest.mark.parametrize("wanted", ["192.168.7.2", "eth1"])
 def test_wanted_address_or_interface_decides(wanted: str) -> None:
-    assert pick(ETH0, ETH1, wanted=wanted) == Chosen("192.168.7.2", 9000)
+    assert pick(ETH0, ETH1, wanted=wanted) == AdvertiseAddress("192.168.7.2", 9000)
 
 
 def test_bridge_of_docker_is_taken_only_when_wanted() -> None:
-    assert pick(DOCKER, wanted="docker0") == Chosen("172.17.0.1", 1500)
-    with pytest.raises(AddressUnclear, match="no address that others could reach"):
+    assert pick(DOCKER, wanted="docker0") == AdvertiseAddress("172.17.0.1", 1500)
+    with pytest.raises(AdvertiseAddressError, match="no address that others could reach"):
         pick(LO, DOCKER)
 
 
 def test_address_of_the_overlay_is_no_candidate() -> None:
-    assert pick(ETH0, HostInterface("x0", ("10.42.1.1",))) == Chosen("10.0.0.2", 1400)
+    assert pick(ETH0, HostInterface("x0", ("10.42.1.1",))) == AdvertiseAddress("10.0.0.2", 1400)
 
 
 def test_ipv6_address_is_chosen_where_there_is_no_other() -> None:
-    assert pick(LO, HostInterface("eth0", ("fe80::1", "2001:db8::1"))) == Chosen("2001:db8::1", 1500)
-    assert pick(HostInterface("eth0", ("2001:db8::1", "10.0.0.2"))) == Chosen("10.0.0.2", 1500)
+    assert pick(LO, HostInterface("eth0", ("fe80::1", "2001:db8::1"))) == AdvertiseAddress("2001:db8::1", 1500)
+    assert pick(HostInterface("eth0", ("2001:db8::1", "10.0.0.2"))) == AdvertiseAddress("10.0.0.2", 1500)
 
 
 def test_wanted_address_behind_nat_is_taken_as_told() -> None:
-    assert pick(ETH0, wanted="198.51.100.7") == Chosen("198.51.100.7", ETH0.mtu)
+    assert pick(ETH0, wanted="198.51.100.7") == AdvertiseAddress("198.51.100.7", ETH0.mtu)
 
 
 def test_wanted_name_that_is_nothing_here_is_refused_with_what_there_is() -> None:
-    with pytest.raises(AddressUnclear, match=r"neither an IP address nor an interface .*eth0, eth1"):
+    with pytest.raises(AdvertiseAddressError, match=r"neither an IP address nor an interface .*eth0, eth1"):
         pick(ETH0, ETH1, wanted="eth7")
-    with pytest.raises(AddressUnclear, match="no address"):
+    with pytest.raises(AdvertiseAddressError, match="no address"):
         pick(HostInterface("eth7", ("fe80::1",)), wanted="eth7")
 
 

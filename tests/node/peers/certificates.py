@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 from functools import cache
 from pathlib import Path
 
-from node.membership.api_certificate import Shown, new_context
+from node.membership.api_certificate import ActiveCertificate, new_context
 from node.peers.credentials import TlsContexts
 from protocol.ids import NodeId
 from protocol.pki import (
@@ -48,7 +48,7 @@ def credentials_of(
     return TlsContexts(key_and_certificate=path, ca_pem=ca_pem(cluster))
 
 
-def show(shown: Shown, folder: Path, *names: str) -> None:
+def show(shown: ActiveCertificate, folder: Path, *names: str) -> None:
     """Use a certificate with these names for new connections."""
     (ca, ca_key), key = authority("c" * 32), new_key()
     node = NodeId("a" * 32)

@@ -15,7 +15,7 @@ from node.peers.datagrams import UdpDatagrams
 from node.peers.gossip import Gossip
 from node.plan.host.problems import LABEL
 from protocol.ids import Incarnation, NodeId
-from protocol.probe import ProbeKeys, decode_answer, encode_question
+from protocol.probe import ProbeKeys, decode_probe_response, encode_probe_request
 from protocol.seal import NONCE_BYTES, Keyring, seal_datagram
 from protocol.swim.core import Swim
 from protocol.swim.events import Event, MemberDied, MemberJoined, MemberUpdated
@@ -158,7 +158,7 @@ async def test_datagram_that_breaks_anything_is_lost_alone(autojump_clock: MockC
 
         a.keys.answer = broken  # type: ignore[method-assign]
         with await loopback() as stranger:
-            await stranger.sendto(encode_question(bytes(32), 1), a.address)
+            await stranger.sendto(encode_probe_request(bytes(32), 1), a.address)
         await until(lambda: knows(a, B, "alive") and knows(b, A, "alive"))
 
 
@@ -173,10 +173,10 @@ async def test_probe_of_an_expected_host_is_answered_from_the_same_port(autojump
     async with pair() as (a, _):
         a.keys.expect(key, trio.current_time(), trio.current_time() + 60)
         with await loopback() as stranger, trio.fail_after(5):
-            await stranger.sendto(encode_question(key, 7, 300), a.address)
+            await stranger.sendto(encode_probe_request(key, 7, 300), a.address)
             data, source = await stranger.recvfrom(2000)
         assert source == a.address
-        answer = decode_answer(key, data)
+        answer = decode_probe_response(key, data)
         assert answer is not None
         assert (answer.sequence, answer.arrived_bytes) == (7, 300)
 
@@ -184,7 +184,7 @@ async def test_probe_of_an_expected_host_is_answered_from_the_same_port(autojump
 async def test_probe_that_nobody_expects_is_not_answered(autojump_clock: MockClock) -> None:
     async with pair() as (a, _):
         with await loopback() as stranger, trio.move_on_after(5) as waiting:
-            await stranger.sendto(encode_question(bytes(32), 7), a.address)
+            await stranger.sendto(encode_probe_request(bytes(32), 7), a.address)
             await stranger.recvfrom(2000)
         assert waiting.cancelled_caught
 

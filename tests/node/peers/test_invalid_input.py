@@ -13,7 +13,7 @@ import pytest
 import trio
 
 from node.peers.credentials import server_name, stranger_context
-from node.peers.invalid_input import WARN_EVERY, InvalidInput, InvalidInputLog
+from node.peers.invalid_input import WARN_INTERVAL, InvalidInput, InvalidInputLog
 from node.peers.rpc import RequestFailedError
 from protocol.errors import DecodeError
 from protocol.messages import SINCE, Kind
@@ -202,9 +202,9 @@ def test_same_bad_input_is_said_once_in_a_while_and_always_counted(caplog: pytes
         invalid_inputs.note(InvalidInput.DATAGRAM, "192.0.2.1", "altered", now=number * 0.1)
     assert invalid_inputs.counts == {InvalidInput.DATAGRAM.value: 100}
     assert len(warnings_of(caplog)) == 1
-    invalid_inputs.note(InvalidInput.DATAGRAM, "192.0.2.1", "altered", now=10 + WARN_EVERY)
-    invalid_inputs.note(InvalidInput.DATAGRAM, "192.0.2.2", "altered", now=10 + WARN_EVERY)
-    invalid_inputs.note(InvalidInput.FRAME, "192.0.2.2", "too long", now=10 + WARN_EVERY)
+    invalid_inputs.note(InvalidInput.DATAGRAM, "192.0.2.1", "altered", now=10 + WARN_INTERVAL)
+    invalid_inputs.note(InvalidInput.DATAGRAM, "192.0.2.2", "altered", now=10 + WARN_INTERVAL)
+    invalid_inputs.note(InvalidInput.FRAME, "192.0.2.2", "too long", now=10 + WARN_INTERVAL)
     assert len(warnings_of(caplog)) == 4
 
 

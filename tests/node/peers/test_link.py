@@ -14,7 +14,7 @@ import trio
 from trio.testing import MockClock, wait_all_tasks_blocked
 
 from node.peers.credentials import TlsContexts, stranger_context
-from node.peers.link import HANDSHAKE_TIMEOUT, IDLE_TIMEOUT, REQUESTS_AT_ONCE, Link, LinkHooks
+from node.peers.link import HANDSHAKE_TIMEOUT, IDLE_TIMEOUT, MAX_CONCURRENT_REQUESTS, Link, LinkHooks
 from node.peers.rpc import LinkDownError, PeerCaller, RequestFailedError, RpcHandler, Senders
 from protocol.errors import DecodeError
 from protocol.ids import NodeId
@@ -189,11 +189,11 @@ async def test_connection_with_too_many_unanswered_requests_is_read_no_further(t
 
     async with pair(tmp_path) as (a, b), trio.open_nursery() as nursery:
         b.handlers[Kind.SUBMIT] = RpcHandler(wait)
-        for _ in range(REQUESTS_AT_ONCE + 10):
+        for _ in range(MAX_CONCURRENT_REQUESTS + 10):
             nursery.start_soon(lambda: a.link.request(B, Kind.SUBMIT, b"x", timeout=PATIENCE))
-        await until(lambda: len(waiting) >= REQUESTS_AT_ONCE)
+        await until(lambda: len(waiting) >= MAX_CONCURRENT_REQUESTS)
         await trio.sleep(0.05)
-        assert len(waiting) == REQUESTS_AT_ONCE
+        assert len(waiting) == MAX_CONCURRENT_REQUESTS
         released.set()
 
 

@@ -24,7 +24,7 @@ from node.commands import (
 )
 from node.config import FEATURE_LEVEL
 from node.model import JoinToken, Refused, State
-from node.plan.tokens import Maker, maker_of, new_token_uuid, refuse_token
+from node.plan.tokens import TokenCreator, creator_of, new_token_uuid, why_token_refused
 from node.state import apply
 from protocol.join import TokenProof
 from protocol.tokens import token_secret_hash
@@ -46,14 +46,17 @@ def made(uuid: str) -> State:
 
 
 def made_by(kind: str, number: int = 0) -> State:
-    return made(new_token_uuid(Maker(kind, number), Random(1)))  # type: ignore[arg-type]
+    return made(new_token_uuid(TokenCreator(kind, number), Random(1)))  # type: ignore[arg-type]
 
 
-@given(st.sampled_from([Maker(), Maker("account", 1), Maker("key", 2**48 - 1)]), st.randoms(use_true_random=False))
-def test_token_says_who_made_it(maker: Maker, rng: Random) -> None:
+@given(
+    st.sampled_from([TokenCreator(), TokenCreator("account", 1), TokenCreator("key", 2**48 - 1)]),
+    st.randoms(use_true_random=False),
+)
+def test_token_says_who_made_it(maker: TokenCreator, rng: Random) -> None:
     uuid = new_token_uuid(maker, rng)
     row = JoinToken(id=1, uuid=uuid, created=0, environment_id=5, token_id="abc", secret_hash=b"")
-    assert maker_of(row) == maker
+    assert creator_of(row) == maker
     assert uuid[14] == "8"
     assert uuid[19] in "89ab"
 
@@ -63,8 +66,8 @@ ROOT, ANN, ANNS_KEY = ("root", 0), ("account", ADMIN), ("key", KEY)
 
 @pytest.mark.parametrize("maker", [ROOT, ANN, ANNS_KEY, ("account", 1)])
 def test_token_of_an_administrator_is_good_until_its_time_is_over(maker: tuple[str, int]) -> None:
-    assert refuse_token(made_by(*maker), PROOF, 8.9) is None
-    refused = refuse_token(made_by(*maker), PROOF, 9.0)
+    assert why_token_refused(made_by(*maker), PROOF, 8.9) is None
+    refused = why_token_refused(made_by(*maker), PROOF, 9.0)
     assert refused is not None
     assert "expired" in refused.message
 
@@ -82,7 +85,7 @@ def test_token_of_an_administrator_is_good_until_its_time_is_over(maker: tuple[s
     ],
 )
 def test_token_ends_with_what_it_rests_on(maker: tuple[str, int], change: AnyCommand, why: str) -> None:
-    refused = refuse_token(done(made_by(*maker), change), PROOF, 2.0)
+    refused = why_token_refused(done(made_by(*maker), change), PROOF, 2.0)
     assert refused is not None
     assert why in refused.message
     assert "node token create" in refused.try_
@@ -92,20 +95,20 @@ def test_token_ends_with_what_it_rests_on(maker: tuple[str, int], change: AnyCom
     "uuid", ["", "abc", "0d2a4c9c-96a6-4c9c-8a70-6f3a4bb1c9d1", "ffffffff-ffff-8fff-bfff-ffffffffffff"]
 )
 def test_token_without_a_known_maker_is_refused(uuid: str) -> None:
-    refused = refuse_token(made(uuid), PROOF, 2.0)
+    refused = why_token_refused(made(uuid), PROOF, 2.0)
     assert refused is not None
     assert "does not say who made it" in refused.message
 
 
 def test_who_has_not_the_secret_learns_nothing_of_the_maker() -> None:
     state = done(made_by(*ANN), SetAccountState(id=ADMIN, state="inactive"))
-    refused = refuse_token(state, TokenProof("1a7", "abc", "guess"), 2.0)
+    refused = why_token_refused(state, TokenProof("1a7", "abc", "guess"), 2.0)
     assert refused is not None
     assert refused.code == "token_unknown"
 
 
 def limited(uses: int) -> State:
-    uuid, hashed = new_token_uuid(Maker(), Random(1)), token_secret_hash("secret")
+    uuid, hashed = new_token_uuid(TokenCreator(), Random(1)), token_secret_hash("secret")
     state = done(grown(1), CreateEnvironment(uuid="e", name="test"))
     return done(state, CreateToken(uuid=uuid, environment_id=7, token_id="abc", secret_hash=hashed, uses_left=uses))
 
@@ -116,12 +119,12 @@ def joining(number: int) -> AdmitHost:
 
 def test_only_one_of_two_hosts_gets_the_last_use() -> None:
     """Both have passed the check of the token before either is admitted."""
-    assert refuse_token(limited(1), PROOF, 0.0) is None
+    assert why_token_refused(limited(1), PROOF, 0.0) is None
     state = done(limited(1), joining(2))
     [second] = apply(state, joining(3), at=0).results
     assert isinstance(second, Refused)
     assert "used up" in second.message
-    refused = refuse_token(state, PROOF, 0.0)
+    refused = why_token_refused(state, PROOF, 0.0)
     assert refused is not None
     assert "used up" in refused.message
 

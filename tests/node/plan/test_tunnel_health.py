@@ -6,7 +6,7 @@ import pytest
 
 from node.commands import ReportHost, SetHostState
 from node.model import HostFacts, State
-from node.plan.tunnel_health import pick_probed
+from node.plan.tunnel_health import pick_probe_targets
 from tests.fakes.states import done, grown, node_id
 from tests.node.plan.leader.services.test_lifecycle import live, settled, shop
 
@@ -39,5 +39,5 @@ def test_living_hosts_with_a_working_tunnel_are_probed_first() -> None:
     for number in range(1, 7):
         state = done(state, ReportHost(node=node_id(number), facts=HostFacts(mtu=1420)))
     alive = {node_id(number) for number in (1, 2, 3, 4, 5, 7)}
-    first, *others = (host.id for host in pick_probed(state, state.hosts[1], alive, Random(1)))
+    first, *others = (host.id for host in pick_probe_targets(state, state.hosts[1], alive, Random(1)))
     assert (first, len({2, 3, 4} & {*others})) == (5, 2)

@@ -7,7 +7,7 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from node.runtime.alarm import Alarm
+from node.runtime.alarm import DeadlineTimer
 
 
 @pytest.mark.parametrize(
@@ -25,7 +25,7 @@ async def test_alarm_rings_when_it_was_set_to_last(
     settings: list[tuple[float, float]], rings: list[float], autojump_clock: MockClock
 ) -> None:
     start, rung = trio.current_time(), list[float]()
-    alarm = Alarm(lambda: rung.append(round(trio.current_time() - start, 3)))
+    alarm = DeadlineTimer(lambda: rung.append(round(trio.current_time() - start, 3)))
     async with trio.open_nursery() as nursery:
         nursery.start_soon(alarm.run)
         for at, due in settings:
@@ -47,7 +47,7 @@ class Steps(trio.abc.Instrument):
 
 
 async def test_alarm_that_is_put_off_all_the_time_never_wakes(autojump_clock: MockClock) -> None:
-    steps, alarm = Steps(), Alarm(lambda: None)
+    steps, alarm = Steps(), DeadlineTimer(lambda: None)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(alarm.run, name="alarm")
         trio.lowlevel.add_instrument(steps)
@@ -59,7 +59,7 @@ async def test_alarm_that_is_put_off_all_the_time_never_wakes(autojump_clock: Mo
 
 
 async def test_alarm_that_is_put_off_by_each_heartbeat_never_wakes(autojump_clock: MockClock) -> None:
-    steps, alarm = Steps(), Alarm(lambda: None)
+    steps, alarm = Steps(), DeadlineTimer(lambda: None)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(alarm.run, name="alarm")
         trio.lowlevel.add_instrument(steps)

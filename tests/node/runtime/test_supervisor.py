@@ -8,7 +8,7 @@ import trio
 from trio.testing import MockClock
 
 from node.runtime.errors import CannotRunError
-from node.runtime.supervisor import LAST_WAIT, STEADY, Supervisor
+from node.runtime.supervisor import LAST_WAIT, STABLE_AFTER, Supervisor
 from node.store.errors import StoreFailedError
 
 
@@ -50,10 +50,10 @@ async def test_part_begins_again_later_each_time_and_is_an_alarm_meanwhile(
 
 
 async def test_part_that_has_worked_for_long_begins_again_soon(autojump_clock: MockClock) -> None:
-    supervisor, part = Supervisor(), Part(KeyError("odd"), 5, lasts=STEADY)
+    supervisor, part = Supervisor(), Part(KeyError("odd"), 5, lasts=STABLE_AFTER)
     async with trio.open_nursery() as nursery:
         await nursery.start(supervisor.run, "names", part.run)
-        await trio.sleep(5 * (STEADY + 1) + 1)
+        await trio.sleep(5 * (STABLE_AFTER + 1) + 1)
         assert len(part.begun) == 6
         assert "has failed once" in supervisor.alarms[0]
         nursery.cancel_scope.cancel()

@@ -2,11 +2,11 @@
 
 import trio
 
-from node.runtime.turns import Turns
+from node.runtime.turns import BurstLimiter
 
 
 async def test_a_few_tasks_go_on_each_time_the_loop_comes_round() -> None:
-    turns, done = Turns(4), []
+    turns, done = BurstLimiter(4), []
 
     async def work(number: int) -> None:
         await turns.take()
@@ -25,7 +25,7 @@ async def test_a_few_tasks_go_on_each_time_the_loop_comes_round() -> None:
 
 
 async def test_turn_of_a_task_that_is_cancelled_goes_to_the_next() -> None:
-    turns, done = Turns(1), []
+    turns, done = BurstLimiter(1), []
 
     async def work(number: int, scope: trio.CancelScope) -> None:
         with scope:

@@ -6,7 +6,7 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from node.runtime.watchdog import LOUD_STEP, SLOW_STEP, WARN_EVERY, Watchdog
+from node.runtime.watchdog import SLOW_STEP, WARN_EVERY, WARN_STEP, Watchdog
 
 
 @pytest.fixture
@@ -33,9 +33,9 @@ async def test_step_is_slow_when_it_takes_longer_than_the_limit(clock: MockClock
 async def test_very_slow_step_names_its_task(clock: MockClock, caplog: pytest.LogCaptureFixture) -> None:
     watchdog = Watchdog(trio.current_time)
     with caplog.at_level(logging.WARNING, "corral.watchdog"):
-        await step(watchdog, clock, LOUD_STEP / 2)
+        await step(watchdog, clock, WARN_STEP / 2)
         assert not caplog.records
-        await step(watchdog, clock, LOUD_STEP * 2)
+        await step(watchdog, clock, WARN_STEP * 2)
     assert trio.lowlevel.current_task().name in caplog.text
     assert "500 ms" in caplog.text
 
@@ -46,10 +46,10 @@ async def test_slow_host_gets_few_warnings_that_count_the_rest(
     watchdog = Watchdog(trio.current_time)
     with caplog.at_level(logging.WARNING, "corral.watchdog"):
         for _ in range(100):
-            await step(watchdog, clock, LOUD_STEP * 2)
+            await step(watchdog, clock, WARN_STEP * 2)
         assert len(caplog.records) == 1
         clock.jump(WARN_EVERY)
-        await step(watchdog, clock, LOUD_STEP * 2)
+        await step(watchdog, clock, WARN_STEP * 2)
     assert len(caplog.records) == 2
     assert "99 more were slow" in caplog.text
 

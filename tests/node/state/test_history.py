@@ -6,7 +6,7 @@ import msgspec
 import pytest
 from hypothesis import given, settings, strategies as st
 
-from node.api.derived.histories import Told, describe
+from node.api.derived.histories import HistoryEventRow, describe
 from node.commands import (
     AddContainer,
     AnyCommand,
@@ -29,16 +29,16 @@ from node.commands import (
 from node.model import ContainerStatus, HistoryEvent, HistoryKind, State, history_id
 from node.state import apply, encode_state
 from node.state.history import (
-    AGAIN_MS,
     DAY_MS,
-    FEW,
-    KEPT_MS,
-    KEPT_REMOVED_MS,
     MAX_BYTES,
     MAX_EVENTS,
     MAX_SLOTS,
-    cut,
+    MIN_EVENTS,
+    REMOVED_RETENTION_MS,
+    REPEAT_WINDOW_MS,
+    RETENTION_MS,
     shortened,
+    truncate_field,
     with_event,
 )
 from node.state.history_events import note_history
@@ -119,7 +119,7 @@ def test_exit_code_stands_once_in_its_line(stored: str) -> None:
     last = events(state)[-1]
     assert (last.detail, last.why) == ("code 137", "out of memory")
     last = msgspec.structs.replace(last, why=stored)
-    line = describe(Told(state.histories[history_id("service", 1)], last), state)
+    line = describe(HistoryEventRow(state.histories[history_id("service", 1)], last), state)
     assert line.endswith("_1 exited with code 137: out of memory")
 
 
@@ -158,8 +158,8 @@ def test_removed_object_keeps_its_history_for_a_while() -> None:
     assert not state.services
     kept = state.histories[history_id("service", 1)]
     assert (kept.name, kept.removed, told(state)[-1]) == ("shop/web", 3000, "bob remove")
-    assert history_id("service", 1) in done(state, gone, at=KEPT_REMOVED_MS).histories
-    assert history_id("service", 1) not in done(state, gone, at=KEPT_REMOVED_MS + 4000).histories
+    assert history_id("service", 1) in done(state, gone, at=REMOVED_RETENTION_MS).histories
+    assert history_id("service", 1) not in done(state, gone, at=REMOVED_RETENTION_MS + 4000).histories
 
 
 def test_large_command_may_write_as_much_as_before() -> None:
@@ -167,7 +167,7 @@ def test_large_command_may_write_as_much_as_before() -> None:
     state = with_stack(grown(1))
     txn = Txn(state, 2000)
     txn.bound_writes(1)
-    txn.put_beside(msgspec.structs.replace(state.histories[history_id("stack", 1)], name="other"))
+    txn.put_uncounted(msgspec.structs.replace(state.histories[history_id("stack", 1)], name="other"))
     txn.put(msgspec.structs.replace(state.stacks[1], name="other"))
 
 
@@ -175,7 +175,7 @@ EVENTS = st.lists(
     st.builds(
         HistoryEvent,
         id=st.just(0),
-        at=st.integers(1, 3 * AGAIN_MS),
+        at=st.integers(1, 3 * REPEAT_WINDOW_MS),
         what=st.sampled_from(["exit", "create", "stop", "upgrade"]),
         who=st.sampled_from(["", "", "", "alice", "bob"]),
         detail=st.sampled_from(["", "code 1", "code 2"]),
@@ -187,7 +187,7 @@ EVENTS = st.lists(
 
 
 @settings(max_examples=150, deadline=None)
-@given(happened=EVENTS, room=st.integers(FEW, MAX_EVENTS))
+@given(happened=EVENTS, room=st.integers(MIN_EVENTS, MAX_EVENTS))
 def test_any_history_is_short_and_keeps_the_latest_of_each_kind(happened: list[HistoryEvent], room: int) -> None:
     kept: tuple[HistoryEvent, ...] = ()
     happened = [
@@ -206,13 +206,13 @@ def test_any_history_is_short_and_keeps_the_latest_of_each_kind(happened: list[H
 
 def test_events_of_the_past_go_with_time() -> None:
     old = HistoryEvent(id=1, at=0, what="stop")
-    assert shortened((old,), MAX_EVENTS, KEPT_MS) == (old,)
-    assert shortened((old,), MAX_EVENTS, KEPT_MS + DAY_MS) == ()
+    assert shortened((old,), MAX_EVENTS, RETENTION_MS) == (old,)
+    assert shortened((old,), MAX_EVENTS, RETENTION_MS + DAY_MS) == ()
 
 
 @given(text=st.text(max_size=300))
 def test_texts_are_cut_by_their_bytes(text: str) -> None:
-    short = cut(text, "detail")
+    short = truncate_field(text, "detail")
     assert len(short.encode(errors="replace")) <= MAX_BYTES["detail"]
     assert short == text or short.endswith("…")
 

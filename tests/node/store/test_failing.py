@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from node.store.database import Database
-from node.store.errors import CorruptStoreError, NoRoomError, StoreFailedError
+from node.store.errors import CorruptStoreError, DiskSpaceError, StoreFailedError
 from node.store.log import LogStore
 from protocol.ids import Index, Term
 from protocol.raft.vocabulary import HardState, SavedState
@@ -115,7 +115,7 @@ def test_snapshot_that_the_disk_has_no_room_for_is_not_begun_and_the_store_goes_
     store = LogStore(tmp_path / "state.db", free_bytes=lambda path: free)
     store.save_snapshot(snapshot(1, b"o" * 30 * MIB))
     free = 40 * MIB
-    with pytest.raises(NoRoomError) as refused:
+    with pytest.raises(DiskSpaceError) as refused:
         store.save_snapshot(snapshot(2, b"n" * 30 * MIB))
     assert refused.value.needed > 40 * MIB == refused.value.free
     store.write(output(entry(1), entry(2), entry(3)), Index(1))
@@ -135,7 +135,7 @@ def test_snapshot_takes_the_room_that_an_earlier_one_left_in_the_file(tmp_path: 
     free = 20 * MIB
     store.check_snapshot_room(snapshot(3, b"n" * 30 * MIB))
     free = 0
-    with pytest.raises(NoRoomError):
+    with pytest.raises(DiskSpaceError):
         store.check_snapshot_room(snapshot(3, b"n" * 30 * MIB))
     store.close()
 

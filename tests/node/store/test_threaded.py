@@ -12,7 +12,7 @@ import trio.testing
 from msgspec.structs import replace
 
 from node.store.log import LogStore
-from node.store.threaded import SLOW_FOR, ThreadedStore
+from node.store.threaded import MAX_SKIPPED_WAITS, ThreadedStore
 from protocol.ids import Index, Term
 from protocol.raft.messages import Entry, EntryKind, SnapshotMeta, make_config
 from protocol.raft.vocabulary import HardState, Output, SavedState, Snapshot
@@ -122,25 +122,25 @@ async def test_loop_goes_on_while_a_small_write_is_slow(store: ThreadedStore) ->
     async with trio.open_nursery() as nursery:
         nursery.start_soon(let_end)
         # The loop has to come round for this to end: a moment at the most is it kept in place.
-        assert await store._call(may_end.wait, 60.0, in_place=True)
+        assert await store._call(may_end.wait, 60.0, inline=True)
 
 
 async def test_loop_waits_in_place_for_a_disk_the_less_the_longer_it_has_been_slow(store: ThreadedStore) -> None:
     passed_over = []
     for _ in range(9):
         passed_over.append(0)
-        while store._slow_for:
-            assert not store._is_done_in_a_moment()
+        while store._waits_to_skip:
+            assert not store._wait_inline()
             passed_over[-1] += 1
-        assert not store._is_done_in_a_moment()  # Nothing was asked for, so nothing is done.
-    assert passed_over == [0, 1, 2, 4, 8, 16, 32, SLOW_FOR, SLOW_FOR]
+        assert not store._wait_inline()  # Nothing was asked for, so nothing is done.
+    assert passed_over == [0, 1, 2, 4, 8, 16, 32, MAX_SKIPPED_WAITS, MAX_SKIPPED_WAITS]
     while store._slow_calls:
-        await store._call(lambda: 1, in_place=True)
-    assert not store._is_done_in_a_moment()
-    assert store._slow_for == 1
+        await store._call(lambda: 1, inline=True)
+    assert not store._wait_inline()
+    assert store._waits_to_skip == 1
 
 
 async def test_write_that_is_waited_for_in_place_raises_what_went_wrong(store: ThreadedStore) -> None:
     with pytest.raises(ZeroDivisionError):
-        await store._call(lambda: 1 // 0, in_place=True)
-    assert await store._call(lambda: 1, in_place=True) == 1
+        await store._call(lambda: 1 // 0, inline=True)
+    assert await store._call(lambda: 1, inline=True) == 1

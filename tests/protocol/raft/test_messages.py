@@ -7,10 +7,10 @@ from hypothesis import given, settings, strategies as st
 from protocol.errors import DecodeError
 from protocol.ids import Index, NodeId, Term
 from protocol.raft.messages import (
-    LARGEST,
     MAX_BATCH_ENTRIES,
     MAX_CHUNK_BYTES,
     MAX_ENTRY_BYTES,
+    MAX_INT64,
     MAX_MESSAGE_BYTES,
     AppendReply,
     AppendRequest,
@@ -34,9 +34,9 @@ from protocol.raft.messages import (
 
 A, B, C = (NodeId(letter * 32) for letter in "abc")
 
-terms = st.integers(1, LARGEST).map(Term)
+terms = st.integers(1, MAX_INT64).map(Term)
 indexes = st.integers(1, 1 << 61).map(Index)
-numbers = st.integers(0, LARGEST)
+numbers = st.integers(0, MAX_INT64)
 configs = st.lists(st.sampled_from([A, B, C]), unique=True, min_size=1).map(lambda n: make_config(n[:1], n[1:]))
 metas = st.builds(SnapshotMeta, indexes, terms, configs)
 

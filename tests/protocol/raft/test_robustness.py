@@ -8,7 +8,7 @@ from protocol.errors import ProtocolError
 from protocol.ids import Index, NodeId, Term
 from protocol.raft.core import Raft
 from protocol.raft.messages import (
-    LARGEST,
+    MAX_INT64,
     AppendReply,
     AppendRequest,
     Entry,
@@ -30,7 +30,7 @@ from protocol.raft.snapshots import OutgoingSnapshot
 from protocol.raft.vocabulary import Limits, SavedState, Snapshot
 from tests.protocol.raft.members import ABC, A, B, C, D, make_leader, make_raft
 
-extremes = st.sampled_from([1 << 31, 1 << 53, (1 << 62) - 1, 1 << 62, (1 << 62) + 1, LARGEST - 1, LARGEST])
+extremes = st.sampled_from([1 << 31, 1 << 53, (1 << 62) - 1, 1 << 62, (1 << 62) + 1, MAX_INT64 - 1, MAX_INT64])
 terms = (st.integers(0, 5) | extremes).map(Term)
 indexes = (st.integers(0, 8) | extremes).map(Index)
 seqs = st.integers(0, 9) | extremes
@@ -87,8 +87,8 @@ def test_core_stays_whole_whatever_it_is_told(kind: str, told: list[tuple[NodeId
         except ProtocolError:
             continue
         output = raft.take_output()
-        assert all(entry.index <= LARGEST for entry in output.append)
-        assert output.hard is None or output.hard.term <= LARGEST
+        assert all(entry.index <= MAX_INT64 for entry in output.append)
+        assert output.hard is None or output.hard.term <= MAX_INT64
         assert raft.applied_index == raft.commit_index <= raft.last_index
         assert raft.commit_index >= applied
         applied = raft.commit_index

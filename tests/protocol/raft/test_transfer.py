@@ -5,7 +5,7 @@ import pytest
 from protocol.ids import Index, Term
 from protocol.raft.core import Raft
 from protocol.raft.messages import AppendRequest, TimeoutNow, VoteRequest, make_config
-from protocol.raft.vocabulary import HandingOver, HardState, NotLeader, Output, Role, TransferRefused
+from protocol.raft.vocabulary import HardState, NotLeader, Output, Role, TransferInProgress, TransferRefused
 from tests.protocol.raft.members import (
     TIMING,
     A,
@@ -46,9 +46,9 @@ def test_leader_takes_no_proposals_while_it_hands_over_3_10() -> None:
     raft = make_leader(1)
     commit_first(raft)
     raft.transfer(B, 2.0)
-    with pytest.raises(HandingOver):
+    with pytest.raises(TransferInProgress):
         raft.propose((b"x",), 2.1)
-    with pytest.raises(HandingOver):
+    with pytest.raises(TransferInProgress):
         raft.propose_config(make_config([A, B]), 2.1)
 
 

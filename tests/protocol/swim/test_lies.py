@@ -5,7 +5,7 @@ import pytest
 
 from protocol.ids import Incarnation, NodeId
 from protocol.swim import MemberState
-from protocol.swim.claims import MAX_STRANGERS
+from protocol.swim.claims import MAX_UNKNOWN_MEMBERS
 from protocol.swim.messages import MAX_INCARNATION, Alive, Claim, Dead, Left, Record, Suspect, SyncReply
 from tests.protocol.swim.builders import ME, B, C, D, address, datagram, membership, meta, node, swim
 from tests.sim.swim_cluster import SwimCluster
@@ -74,7 +74,7 @@ def test_invented_members_leave_room_for_hosts() -> None:
     group.is_host = hosts.__contains__
     for number in range(100, 5000):
         group.handle(Alive(node(number), Incarnation(1), meta()), 0.0)
-    assert len(group.table.rows) == 1 + MAX_STRANGERS
+    assert len(group.table.rows) == 1 + MAX_UNKNOWN_MEMBERS
     group.handle(Alive(B, Incarnation(1), meta(2)), 0.0)
     assert B in group.table.rows
 

@@ -1,1 +1,1 @@
-"""From the state to what the HAProxy of a load balancer is told: its layout, its targets, its files, its commands."""
+"""Pure planners that derive a load balancer's HAProxy layout, targets, files and runtime commands from the state."""

@@ -1,8 +1,8 @@
-"""HAProxy's configuration for a layout and its targets, for versions from 2.6 on.
+"""Renders the HAProxy configuration (2.6 and later) for a load balancer's layout and targets.
 
-A text of a user gets into a line only through `_word`, and into a map only if it is `_PLAIN`.  The custom sections are
-the exception: they are a privilege.  Files are named by their contents, so a new configuration never changes what the
-old one reads.  Pure.
+User input enters a line only through `_escape`, and a map only if it matches `_PLAIN`. The exception is the custom
+sections, which require a privilege. Files are named by content hash, so a new configuration never changes what the old
+one reads. Pure.
 """
 
 import re
@@ -64,11 +64,11 @@ _PATH = """\
     acl is_trick var(txn.path) -m end /.. /.
     acl is_trick path -m sub %00
     http-request deny deny_status 400 if !is_path || is_trick"""
-"""Targets read paths in many ways.  So rules see a path as `comparable_path` has it, and dot segments are refused."""
+"""Normalizes paths like `comparable_path` and rejects dot segments, since targets interpret paths in many ways."""
 _EDGE = """\
     http-request del-header '^(x.forwarded.|x.real.ip$|forwarded$)' -m reg
     http-request set-header X-Forwarded-For %[src]"""
-"""Applications believe these headers, and some read `_` as `-`."""
+"""Strips forwarding headers sent by clients: applications trust them, and some read `_` as `-`."""
 _CHALLENGE = (
     '    http-request return status 200 content-type text/plain lf-string "%[path,field(4,/)].{}"'
     " if METH_GET {{ path_reg '^/\\.well-known/acme-challenge/[A-Za-z0-9_-]+$' }}"
@@ -85,7 +85,7 @@ class HaproxyConfig(msgspec.Struct, frozen=True):
     maps: dict[str, str]
     certificates: dict[str, ServedCertificate]
     digest: str
-    """Of all but the containers; a worker tells it as its description."""
+    """Hash of everything but the container targets; a running worker reports it as its `description`."""
 
 
 def render_config(layout: BalancerLayout, targets: BalancerTargets) -> HaproxyConfig:
@@ -118,8 +118,8 @@ def server_arguments(server: ContainerServer) -> str:
     return f"{server.name} send-proxy" if server.send_proxy else server.name
 
 
-def _word(text: str) -> str:
-    """Return a text as one word of a line, in which no character has a meaning."""
+def _escape(text: str) -> str:
+    """Escape text as a single configuration word without special characters."""
     return "".join(each if _PLAIN.fullmatch(each) else f"\\x{ord(each) & 0xFF or 0x20:02x}" for each in text) or '""'
 
 
@@ -158,7 +158,7 @@ def _add_file(maps: dict[str, str], lines: Sequence[str], kind: str) -> str:
 
 
 def _routing(routes: Sequence[HostRoute], maps: dict[str, str]) -> Iterator[str]:
-    """Yield the lines that choose a backend; neighbours with whole host names cost one look into a map together."""
+    """Yield the lines that choose a backend; consecutive routes with exact host names share one map lookup."""
     chosen = list(takewhile(lambda route: route.hostname or route.path, routes))
     has_paths = any(route.path for route in chosen)
     if has_paths:
@@ -184,8 +184,8 @@ def _fits_map(route: HostRoute) -> bool:
 def _condition(route: HostRoute) -> str:
     name = route.hostname
     method = "end" if name.startswith("*") else "beg" if name.endswith("*") else "str"
-    host = f"{{ {_HOST} -m {method} -- {_word(name.strip('*'))} }}" if name else ""
-    path = f"{{ var(txn.path) -m beg -- {_word(route.path)} }}" if route.path else ""
+    host = f"{{ {_HOST} -m {method} -- {_escape(name.strip('*'))} }}" if name else ""
+    path = f"{{ var(txn.path) -m beg -- {_escape(route.path)} }}" if route.path else ""
     return f"{host} {path}".strip()
 
 
@@ -229,19 +229,19 @@ def _external(server: ExternalServer) -> str:
 
 
 def _http_check(servers: Sequence[ExternalServer]) -> Iterator[str]:
-    """A backend has one request for all its checks: if they differ, it is enough that their ports accept."""
+    """Yield a backend's health check lines. It has one HTTP check, so differing checks fall back to TCP."""
     checks: list[HealthCheck] = [server.health_check for server in servers if server.health_check is not None]
     if not checks:
         return
-    yield f"    timeout check {round(max(check.answers_within for check in checks) * 1000)}"
+    yield f"    timeout check {round(max(check.response_timeout_seconds for check in checks) * 1000)}"
     lines = {check.request_line for check in checks}
     if len(lines) > 1 or (request := read_request_line(lines.pop())) is None:
         return
     headers = {"host": servers[0].address} if request.version == "HTTP/1.1" or len(servers) == 1 else {}
     headers |= {name.lower(): value.strip() for name, _, value in (each.partition(":") for each in request.headers)}
-    words = [f"meth {request.method} uri {_word(request.path)} ver {request.version}"]
+    words = [f"meth {request.method} uri {_escape(request.path)} ver {request.version}"]
     # HAProxy reads the value as a log format.
     pairs = ((name, value.replace("%", "%%")) for name, value in headers.items() if _TOKEN.fullmatch(name) and value)
-    words += [f"hdr {name} {_word(value)}" for name, value in pairs][:10]
+    words += [f"hdr {name} {_escape(value)}" for name, value in pairs][:10]
     yield "    option httpchk"
     yield f"    http-check send {' '.join(words)}"

@@ -1,7 +1,7 @@
-"""The layout of a load balancer: its listeners, the order of their routes, and its backends.
+"""Plans the layout of a load balancer: its listeners, the order of their routes, and its backends.
 
-It has all that needs a reload when it changes; containers as targets are not in it.  Texts of users are checked here
-once more, whatever the state has let through: a rule with a name that is none is left out.  Pure.
+The layout is everything whose change needs an HAProxy reload, so it excludes the target containers. User input is
+validated again here, whatever the state has accepted: a rule with an invalid name is skipped. Pure.
 """
 
 import hashlib
@@ -48,6 +48,7 @@ class Frontend(msgspec.Struct, frozen=True):
     port: int
     is_http: bool
     ends_tls: bool
+    """Whether the balancer terminates TLS on this port."""
     routes: tuple[HostRoute, ...]
     """The first that matches counts."""
 
@@ -74,6 +75,7 @@ class BalancerLayout(msgspec.Struct, frozen=True, kw_only=True):
     custom_defaults: str = ""
     is_built_in: bool = False
     thumbprint: str = ""
+    """The ACME account thumbprint with which the built-in balancer answers HTTP challenges."""
     health_port: int = HEALTH_PORT
 
 
@@ -113,7 +115,7 @@ def plan_targets(layout: BalancerLayout, finder: TargetFinder) -> BalancerTarget
 
 
 def digest_of(value: object) -> str:
-    """Return a name for a value."""
+    """Return a short content hash of a value, for use in names."""
     return hashlib.sha256(msgspec.msgpack.encode(value)).hexdigest()[:24]
 
 

@@ -1,6 +1,6 @@
-"""What HAProxy says of its servers, and the commands that make them the wanted ones without a reload.
+"""HAProxy's runtime API: parses its statistics, and plans the commands that update servers without a reload.
 
-Its answers come from a container, so they may be anything.  Pure.
+Responses come from a container, so they are untrusted. Pure.
 """
 
 import re
@@ -13,7 +13,7 @@ from node.capabilities.balancers.plan.layout import BalancerLayout
 from node.capabilities.balancers.plan.status import BalancerStatus, TargetState, TargetStatus, sums_of
 from node.capabilities.balancers.plan.targets import BalancerTargets
 
-MAX_COMPLAINT = 300
+MAX_ERROR_CHARS = 300
 _NAME = re.compile(r"[A-Za-z0-9_.:-]{1,400}")
 _ALERT = re.compile(r"^\[ALERT\][^:]*:(?: config :)?(?: parsing)?(?: \[[^\]]*\] ?:)? *(.*)", re.MULTILINE)
 
@@ -23,27 +23,27 @@ class ProxyStats(msgspec.Struct, frozen=True):
 
     status: str
     connections: int = 0
-    """Those that are open."""
+    """Currently open connections."""
     requests: int = 0
-    """Connections, in the mode TCP."""
+    """Total requests; in TCP mode, total connections."""
     errors: int = 0
-    """Answers with 5xx; of a server, also connections that have failed."""
+    """Responses with status 5xx; for a server, also failed connections."""
     status_age: int = 0
-    """Seconds."""
+    """Seconds since the status last changed."""
 
 
-ShownStats = Mapping[str, Mapping[str, ProxyStats]]
+StatsByProxy = Mapping[str, Mapping[str, ProxyStats]]
 """By proxy, then by server; the proxy's own line is FRONTEND or BACKEND."""
 
 
-def parse_description(answer: str) -> str | None:
-    """Return the digest of a worker's configuration; None if this is no answer of a worker."""
-    found = re.search(r"^description: (\w{1,64})$", answer, re.MULTILINE)
+def parse_description(response: str) -> str | None:
+    """Return the configuration digest in a worker's `show info` output, or None if there is none."""
+    found = re.search(r"^description: (\w{1,64})$", response, re.MULTILINE)
     return None if found is None else found[1]
 
 
-def parse_stats(answer: str) -> ShownStats:
-    head, *lines = answer.removeprefix("# ").split("\n")
+def parse_stats(response: str) -> StatsByProxy:
+    head, *lines = response.removeprefix("# ").split("\n")
     columns = head.split(",")[:100]
     found: dict[str, dict[str, ProxyStats]] = {}
     for line in lines:
@@ -65,7 +65,7 @@ def _stats_of(row: Mapping[str, str]) -> ProxyStats:
     return ProxyStats(row.get("status", "")[:20], count("scur"), requests, errors, count("lastchg"))
 
 
-def plan_commands(wanted: BalancerTargets, shown: ShownStats) -> list[str]:
+def plan_commands(wanted: BalancerTargets, shown: StatsByProxy) -> list[str]:
     """Return the commands that bring new servers in, and then drain the others; those on lost hosts are cut off.
 
     HAProxy deletes a server only when its connections have ended, so there are commands until then.
@@ -94,13 +94,13 @@ def _removal(server: str, stats: ProxyStats, *, is_lost: bool) -> Iterator[str]:
         yield f"shutdown sessions server {server}"
 
 
-def lacks_servers(wanted: BalancerTargets, shown: ShownStats) -> bool:
+def lacks_servers(wanted: BalancerTargets, shown: StatsByProxy) -> bool:
     return any(
         each.name not in shown.get(backend, {}) for backend, servers in wanted.servers.items() for each in servers
     )
 
 
-def read_status(shown: ShownStats, layout: BalancerLayout | None, targets: BalancerTargets) -> BalancerStatus:
+def read_status(shown: StatsByProxy, layout: BalancerLayout | None, targets: BalancerTargets) -> BalancerStatus:
     """Return the status of one container; a target of several backends is there several times."""
     if not shown or layout is None:
         return BalancerStatus()
@@ -128,8 +128,8 @@ def _target_status(stats: ProxyStats, target: str, service_id: int, container_id
     )
 
 
-def complaint_in(output: str) -> str:
+def first_error_in(output: str) -> str:
     """Return the first error in what HAProxy has printed."""
     found = _ALERT.search(output)
     text = " ".join((output if found is None else found[1]).split())
-    return "".join(filter(str.isprintable, text[:MAX_COMPLAINT])) or "it gives no reason"
+    return "".join(filter(str.isprintable, text[:MAX_ERROR_CHARS])) or "it gives no reason"

@@ -6,38 +6,38 @@ from typing import Any, Literal
 import msgspec
 
 MAX_TARGETS = 1000
-"""That a status lists."""
+"""Maximum number of targets listed in a status."""
 TargetState = Literal["down", "draining", "up"]
 """`down` fails its health check, or has had nothing but errors; `draining` gets no new requests."""
 
 
 class Counts(msgspec.Struct, frozen=True, kw_only=True):
-    """Since the last reload."""
+    """Traffic counters since HAProxy's last reload."""
 
     requests: int = 0
     errors: int = 0
     connections: int = 0
-    """Those that are open."""
+    """Currently open connections."""
 
 
 class TargetStatus(Counts, frozen=True, kw_only=True):
-    """An address and a port to which a balancer sends."""
+    """The state and counters of one target, an address and port to which a balancer forwards."""
 
     target: str
     state: TargetState
     service_id: int | None = None
     container_id: int | None = None
-    """Both are None while it is draining."""
+    """None while the target is draining, as is `service_id`."""
 
 
 class BalancerStatus(Counts, frozen=True, kw_only=True):
-    """What some containers of a balancer say together."""
+    """Counters and targets, summed over one or more containers of a balancer."""
 
     containers: int = 0
     targets: tuple[TargetStatus, ...] = ()
 
 
-def combined(statuses: Iterable[BalancerStatus]) -> BalancerStatus:
+def combine_statuses(statuses: Iterable[BalancerStatus]) -> BalancerStatus:
     """Return the sums; a target has the worst state that any container sees, and the worst ones come first."""
     found = list(statuses)
     same: dict[str, list[TargetStatus]] = {}
@@ -49,10 +49,10 @@ def combined(statuses: Iterable[BalancerStatus]) -> BalancerStatus:
     return BalancerStatus(containers=sum(each.containers for each in found), targets=listed, **sums_of(found))
 
 
-def judged(status: BalancerStatus) -> BalancerStatus:
-    """Return the status of all containers with those targets as down that were tried and have never answered.
+def mark_failing_targets(status: BalancerStatus) -> BalancerStatus:
+    """Return the status with targets marked `down` if they have had errors and never a response.
 
-    HAProxy does not check containers, so it takes a wrong port for up.
+    HAProxy does not health-check containers, so it reports a wrong port as up.
     """
     targets = (
         msgspec.structs.replace(each, state="down")

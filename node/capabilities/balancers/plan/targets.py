@@ -1,6 +1,6 @@
-"""The targets of port rules: the containers that DNS would name, and what external services stand for.
+"""Resolves a load balancer's port rules to targets: the containers that DNS would return, and external addresses.
 
-Only services of the balancer's environment count, if they run.  An alias stands for what it leads to.  Pure.
+Only running services of the balancer's environment count. An alias resolves to the services that it links to. Pure.
 """
 
 from collections import deque
@@ -12,19 +12,19 @@ import msgspec
 
 from dns.zone import is_address
 from node.model import Container, HealthCheck, Service, State
-from node.plan.host.names import address_of, answering
-from node.state.service_states import STAGES
+from node.plan.host.names import address_of, serving_containers
+from node.state.service_states import STATE_TRAITS
 from node.state.traffic.selectors import select
 from protocol.ids import NodeId
 
 MAX_SERVERS = 16_384
-"""Containers of one balancer, and external targets too; one that is in several backends counts for each."""
-MAX_FOLLOWED = 1024
-"""Links of aliases behind one rule."""
+"""Maximum container targets of one balancer, and likewise external ones; a target counts once per backend."""
+MAX_ALIAS_LINKS = 1024
+"""Maximum number of alias links followed for one rule."""
 
 
 class TargetSource(msgspec.Struct, frozen=True, order=True):
-    """What a port rule says of its targets."""
+    """The service or selector, and the port, to which a port rule forwards."""
 
     service_id: int
     selector: str
@@ -65,7 +65,7 @@ Server = TypeVar("Server", ContainerServer, ExternalServer)
 
 
 def share_servers(backends: Sequence[Iterator[Server]]) -> list[tuple[Server, ...]]:
-    """Return the servers of each backend, by name.  They are taken in turn, so the bound cuts only the largest."""
+    """Return each backend's servers, sorted by name; taken round-robin, so MAX_SERVERS truncates only the largest."""
     found: list[dict[str, Server]] = [{} for _ in backends]
     waiting, room = deque(zip(found, backends, strict=True)), MAX_SERVERS
     while waiting and room:
@@ -116,7 +116,7 @@ class TargetFinder:
 
     @cached_property
     def lost_addresses(self) -> frozenset[str | None]:
-        """Those of the containers on lost hosts."""
+        """The addresses of containers on lost hosts."""
         rows = self.state.containers.values() if self._lost_hosts else ()
         return frozenset(address_of(row, self.state) for row in rows if row.host_id in self._lost_hosts)
 
@@ -129,7 +129,9 @@ class TargetFinder:
     @cached_property
     def _running(self) -> dict[int, Service]:
         rows = self.state.services.values()
-        return {row.id: row for row in rows if row.environment_id == self._environment_id and STAGES[row.state].runs}
+        return {
+            row.id: row for row in rows if row.environment_id == self._environment_id and STATE_TRAITS[row.state].runs
+        }
 
     @cached_property
     def _primaries(self) -> dict[int, list[Container]]:
@@ -149,7 +151,9 @@ class TargetFinder:
         if service.id not in self._answering:
             found = sorted(self._adopted[service.selector_container]) if service.selector_container else ()
             adopted = (row for each in found if (row := self.state.containers[each]).service_id != service.id)
-            self._answering[service.id] = answering([*self._primaries.get(service.id, ()), *adopted], self._lost_hosts)
+            self._answering[service.id] = serving_containers(
+                [*self._primaries.get(service.id, ()), *adopted], self._lost_hosts
+            )
         return self._answering[service.id]
 
     def _services_behind(self, source: TargetSource) -> list[Service]:
@@ -162,7 +166,7 @@ class TargetFinder:
 
     def _follow(self, waiting: list[int]) -> Iterator[Service]:
         """Yield each service once, also if aliases lead to each other."""
-        seen, most = set[int](), len(waiting) + MAX_FOLLOWED
+        seen, most = set[int](), len(waiting) + MAX_ALIAS_LINKS
         for each in waiting:
             if each not in seen and (row := self._running.get(each)) is not None:
                 seen.add(each)

@@ -1,4 +1,4 @@
-"""Tries the versions of a catalog without a cluster: each is read and planned as a new stack."""
+"""Validates catalog templates without a cluster, by reading each version and planning it as a new stack."""
 
 import posixpath
 import re
@@ -26,17 +26,17 @@ _BY_NAME = {
     r"label": "example=true",
     r"(?<![a-z])ips?(?![a-z])": "192.0.2.1",
 }
-"""Most questions are strings, whatever they ask for."""
+"""Sample answers by a pattern in the variable's name, since most questions are typed as plain strings."""
 
 
 @dataclass(frozen=True, slots=True)
 class VersionCheck:
-    """What a launch of one version would say."""
+    """The error and warnings that launching one template version would produce."""
 
     template: str
     revision: str
     problem: str = ""
-    """What stops it; empty if it gives a plan."""
+    """The error that prevents a launch; empty if planning succeeds."""
     warnings: tuple[str, ...] = ()
 
 
@@ -66,7 +66,7 @@ def check_version(files: Files, template: Template, revision: str, now: float, r
 
 def _plan(template: Template, version: Version, now: float, rng: Random) -> tuple[str, ...]:
     questions = read_questions(version.files)
-    answers = defaults(questions) | made_up_answers(questions) | generated_defaults(questions, _STACK, now, rng)
+    answers = defaults(questions) | sample_answers(questions) | generated_defaults(questions, _STACK, now, rng)
     if template.base == "swarm":  # The rest only Docker can judge.
         files = {DOCKER_FILE: version.files.docker, RANCHER_FILE: version.files.rancher}
         return prepare_stack(_STACK, files, answers, "").warnings
@@ -83,13 +83,13 @@ def _plan(template: Template, version: Version, now: float, rng: Random) -> tupl
     return project.warnings
 
 
-def made_up_answers(questions: Iterable[Question]) -> dict[str, str]:
-    """Return answers that fit, for the questions that need one."""
-    needy = (each for each in questions if each.required and not each.default)
-    return {each.variable: _made_up(each, 8000 + number) for number, each in enumerate(needy)}
+def sample_answers(questions: Iterable[Question]) -> dict[str, str]:
+    """Return plausible answers to the required questions that have no default."""
+    unanswered = (each for each in questions if each.required and not each.default)
+    return {each.variable: _sample_answer(each, 8000 + number) for number, each in enumerate(unanswered)}
 
 
-def _made_up(question: Question, port: int) -> str:
+def _sample_answer(question: Question, port: int) -> str:
     name = question.variable.lower()
     text = next((answer or str(port) for words, answer in _BY_NAME.items() if re.search(words, name)), "example")
     if question.type == "int":

@@ -16,7 +16,7 @@ import msgspec
 
 from node.capabilities.catalog.templates.dokploy_variables import Variables, as_text, names_in
 from node.capabilities.catalog.templates.template import Files, Template, TemplateError, Version
-from node.compose.document import ComposeError, Reading, Source, Value, decode
+from node.compose.document import ComposeError, ParseContext, SourceFile, Value, decode
 from node.compose.project import DOCKER_FILE, ComposeFiles
 from node.compose.syntax import parse_yaml, render_yaml
 from node.state.traffic.domains import parse_domain
@@ -34,9 +34,12 @@ _NETWORK = "dokploy-network"
 _DATABASE_PORTS = frozenset(map(str, (1433, 2379, 3306, 5432, 5984, 6379, 7687, 8123, 9042, 9200, 11211, 26257, 27017)))
 _JOB_NAME = re.compile(r"(?:^|[-_])(?:init|setup|bootstrap|seed|migrat[a-z]*|create[a-z]*|configurator)(?:$|[-_])")
 _OWN_URL = re.compile(r"""([=:,][ "'\\\[]{0,4})http://([\w.-]*+\$\{(\w+)(?::?[-?][^{}]*+)?\})(?::80\b|(?![:\w.]))""")
-"""An address as the value of a setting.  Elsewhere, as in the files of web servers, it says where to listen."""
+"""Matches an `http://` URL with a variable host as a setting's value.
+
+Elsewhere, as in web server configurations, such a URL says where to listen.
+"""
 _SEALED_KEYS = frozenset({"environment", "command", "entrypoint", "healthcheck", "labels"})
-"""Where a password can be."""
+"""The service keys whose values may contain a sealed password."""
 
 Json = dict[str, Any]
 
@@ -101,16 +104,16 @@ def read_version(files: Files, template: Template, revision: str) -> Version:
     """Return the one version of a template.  Raises TemplateError."""
     name = dict(template.versions)[revision]
     try:
-        said = _read_toml(files[f"{template.path}/{TOML_FILE}"])
-        conversion = _Conversion(said)
-        source = Source(DOCKER_FILE, "/", {}, Reading(None, MAX_VALUES))
+        toml = _read_toml(files[f"{template.path}/{TOML_FILE}"])
+        conversion = _Conversion(toml)
+        source = SourceFile(DOCKER_FILE, "/", {}, ParseContext(None, MAX_VALUES))
         docker = conversion.convert(parse_yaml(files[f"{template.path}/{DOCKER_FILE}"], source)[0])
         catalog = {"name": template.name, "version": name, "questions": conversion.questions(docker)}
         texts = ComposeFiles(docker, render_yaml({".catalog": catalog}))
     except ComposeError as error:
         raise TemplateError(str(error)) from None
     except (ValueError, TypeError, AttributeError, LookupError, OverflowError, RecursionError) as error:
-        # Both files are a stranger's, and any value may have any type.
+        # Both files are untrusted, and any value may have any type.
         raise TemplateError(f"{TOML_FILE} or {DOCKER_FILE} has a value of an unexpected form: {error}") from None
     return Version(revision, name, texts, template.description, warnings=tuple(conversion.warnings))
 
@@ -131,12 +134,12 @@ def _read_toml(content: bytes) -> Json:
 
 
 class _Conversion:
-    """Changes the compose file of one template so that it needs nothing that Dokploy puts beside it."""
+    """Rewrites a template's compose file to be self-contained, without the files and variables that Dokploy adds."""
 
-    def __init__(self, said: Json) -> None:
-        config = said.get("config", {})
+    def __init__(self, toml: Json) -> None:
+        config = toml.get("config", {})
         self.warnings: dict[str, None] = {}
-        self._variables = Variables(said.get("variables", {}))
+        self._variables = Variables(toml.get("variables", {}))
         self._domains = self._read_domains(config.get("domains", []))
         self._variables.read_env(config.get("env", []))
         self._files = dict(self._read_files(config.get("mounts", [])))
@@ -176,8 +179,8 @@ class _Conversion:
 
     def convert(self, document: Value) -> str:
         """Return the new compose file."""
-        said = {key: each for key, each in document.entries().items() if not re.match("x-|version$|name$", key)}
-        top = self._top = {key: self._plain(each) for key, each in said.items()}
+        sections = {key: each for key, each in document.entries().items() if not re.match("x-|version$|name$", key)}
+        top = self._top = {key: self._plain(each) for key, each in sections.items()}
         for section in ("volumes", "networks", "configs", "secrets"):
             top[section] = top.get(section) or {}
         top["networks"].pop(_NETWORK, None)
@@ -185,7 +188,7 @@ class _Conversion:
         for key, each in top["volumes"].items():
             top["volumes"][key] = {name: one for name, one in (each or {}).items() if name not in ("name", "external")}
         for each in (*top["configs"].values(), *top["secrets"].values()):
-            if (path := self._beside(each.get("file", ""))) in self._files:
+            if (path := self._dokploy_path(each.get("file", ""))) in self._files:
                 each["content"] = self._variables.for_compose(self._files[path])
                 del each["file"]
             elif "environment" in each:
@@ -198,10 +201,10 @@ class _Conversion:
             self._convert_service(name, service)
         for name in sorted(self._domains.keys() - top["services"].keys()):
             self._warn(f"the template has a domain for {name}, but no such service")
-        return _OWN_URL.sub(self._secured, render_yaml({key: each for key, each in top.items() if each}))
+        return _OWN_URL.sub(self._to_https, render_yaml({key: each for key, each in top.items() if each}))
 
-    def _secured(self, url: re.Match[str]) -> str:
-        """The balancer redirects to HTTPS, and browsers refuse what a page then loads without it."""
+    def _to_https(self, url: re.Match[str]) -> str:
+        """Rewrite a domain's URL to HTTPS: the balancer redirects there, and browsers block mixed content."""
         is_domain = self._variables.questions.get(url[3], {}).get("type") == "domain"
         return f"{url[1]}https://{url[2]}" if is_domain else url[0]
 
@@ -235,7 +238,7 @@ class _Conversion:
                 if labels:
                     holder["labels"] = {key: each for key, each in labels.items() if not key.startswith("traefik.")}
         elif _JOB_NAME.search(name) and not service.keys() & {"restart", "deploy", "healthcheck"}:
-            # Here a container that ends starts again unless it says otherwise.
+            # Corral restarts an exited container by default.
             service["restart"] = "on-failure"
         for key in ("environment", "ports", "volumes", "networks", "labels"):
             if not service.get(key):
@@ -246,13 +249,13 @@ class _Conversion:
         found: Json = {}
         env, listed = self._variables.env, service.pop("env_file", None) or []
         for each in listed if isinstance(listed, list) else [listed]:
-            said = each["path"] if isinstance(each, dict) else each
-            if (path := self._beside(said)) in self._files and said.startswith("../"):
+            env_file = each["path"] if isinstance(each, dict) else each
+            if (path := self._dokploy_path(env_file)) in self._files and env_file.startswith("../"):
                 found |= self._variables.read_file(self._files[path])
-            elif posixpath.basename(said) == ".env":
+            elif posixpath.basename(env_file) == ".env":
                 found |= {key: self._variables.for_compose(env[key]) for key in self._variables.written}
             else:
-                self._warn(f"the template lacks its env_file {said}")
+                self._warn(f"the template lacks its env_file {env_file}")
         for key, value in _pairs(service.get("environment")).items():
             if value is not None or key in env:
                 found[key] = self._variables.for_compose(env[key]) if value is None else value
@@ -270,27 +273,27 @@ class _Conversion:
             return public not in ("", "0")
         return False
 
-    def _beside(self, source: str) -> str | None:
+    def _dokploy_path(self, source: str) -> str | None:
         """Return a relative path as it is called among Dokploy's files; None for other paths and for volumes."""
         path = self._variables.proposed(source)
         if not path.startswith("."):
             return None
         return re.sub(r"\A(?:\.\./)*+(?:files(?:/|\Z))?|\A\.\Z", "", posixpath.normpath(path))
 
-    def _mount(self, service: Json, said: str | Json) -> Iterator[str | Json]:
+    def _mount(self, service: Json, entry: str | Json) -> Iterator[str | Json]:
         """Yield what stands for an entry of `volumes`, and add the files in it to the service's configs."""
-        if isinstance(said, dict):
-            source, target, flags = said.get("source", ""), said["target"], "ro" if said.get("read_only") else ""
+        if isinstance(entry, dict):
+            source, target, flags = entry.get("source", ""), entry["target"], "ro" if entry.get("read_only") else ""
         else:
-            source, target, flags, *_ = *re.findall(r"(?:\$\{(?:[^{}]|\{[^{}]*+\})*+\}|[^:])++", said), "", ""
+            source, target, flags, *_ = *re.findall(r"(?:\$\{(?:[^{}]|\{[^{}]*+\})*+\}|[^:])++", entry), "", ""
         if target == "/etc/resolv.conf":
             self._warn("the mount at /etc/resolv.conf is left out: containers use the cluster's DNS")
             return
-        path = self._beside(source)
+        path = self._dokploy_path(source)
         if path is None or not target:
             if target and re.fullmatch(r"[\w.-]+", name := self._variables.proposed(source)):
                 self._top["volumes"].setdefault(name, {})
-            yield said
+            yield entry
             return
         inside = [each for each in self._files if f"{each}/".startswith(f"{path}/".lstrip("/"))]
         for each in inside:
@@ -304,16 +307,19 @@ class _Conversion:
             flags = "nocopy" if inside else "ro" if "ro" in flags.split(",") else ""
             yield f"{self._declare('volumes', path, {})}:{target}:{flags}".removesuffix(":")
 
-    def _declare(self, section: str, path: str, said: Json) -> str:
-        """Return the key of the volume or config for a path.  It depends on no other, since data must stay its own."""
+    def _declare(self, section: str, path: str, entry: Json) -> str:
+        """Declare a volume or config for a path, and return its key.
+
+        The key depends only on the path, so a volume keeps its data when the template changes.
+        """
         key = "-".join(["files", *re.findall("[A-Za-z0-9]+", path)])[:40]
         if key != f"files-{path}":
             key += f"-{hashlib.sha256(path.encode()).hexdigest()[:6]}"
-        self._top[section].setdefault(key, said)
+        self._top[section].setdefault(key, entry)
         return key
 
     def questions(self, docker: str) -> list[Json]:
-        """Return the questions whose answers the new compose file uses: domains, then what else is made up."""
+        """Return the questions that the converted compose file uses: domains first, then other required ones."""
         asked = self._variables.questions
         used = {*names_in(docker), "COMPOSE_PROFILES"}
         kinds = [asked[name].get("generate", "") for name in used & asked.keys()]
@@ -330,8 +336,8 @@ class _Conversion:
         return sorted(found, key=lambda each: (each["type"] != "domain", "required" not in each))
 
 
-def _pairs(said: Mapping[str, Any] | list[Any] | None) -> Json:
+def _pairs(entry: Mapping[str, Any] | list[Any] | None) -> Json:
     """Return a mapping, or a list of `NAME[=VALUE]`, as a mapping."""
-    if not isinstance(said, list):
-        return dict(said or {})
-    return {name: value if equals else None for name, equals, value in (str(each).partition("=") for each in said)}
+    if not isinstance(entry, list):
+        return dict(entry or {})
+    return {name: value if equals else None for name, equals, value in (str(each).partition("=") for each in entry)}

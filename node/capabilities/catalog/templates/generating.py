@@ -1,4 +1,4 @@
-"""Makes up the answers to questions that say `generate: KIND[:ARGUMENT]` (docs/catalog.md).  Pure."""
+"""Generates answers, such as passwords, to questions with `generate: KIND[:ARGUMENT]` (docs/catalog.md). Pure."""
 
 import base64
 import hmac
@@ -18,8 +18,8 @@ LENGTHS = {"password": 32, "hex": 32, "base64": 32}
 """The kinds whose argument is a length, with its default."""
 
 
-class Generated(Protocol):
-    """What is needed of a question."""
+class GeneratedQuestion(Protocol):
+    """The fields of a catalog question that are needed to generate its answer."""
 
     @property
     def variable(self) -> str: ...
@@ -29,7 +29,7 @@ class Generated(Protocol):
     def generate(self) -> str: ...
 
 
-def generated_defaults(questions: Iterable[Generated], stack: str, now: float, rng: Random) -> dict[str, str]:
+def generated_defaults(questions: Iterable[GeneratedQuestion], stack: str, now: float, rng: Random) -> dict[str, str]:
     """Return a new answer for each question with `generate`.  Raises TemplateError.
 
     `now` is in seconds since 1970.  Outside of tests `rng` must be a SystemRandom.
@@ -49,7 +49,7 @@ def generated_defaults(questions: Iterable[Generated], stack: str, now: float, r
     return {each.variable: answers[each.variable] for each in ordered if each.generate}
 
 
-def signing_variable(question: Generated) -> str:
+def signing_variable(question: GeneratedQuestion) -> str:
     """Return the variable whose default signs the token that a question generates; empty for other questions."""
     return question.generate.split(":")[1] if question.generate.startswith("jwt:") else ""
 

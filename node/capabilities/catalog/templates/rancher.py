@@ -16,7 +16,7 @@ CONFIGS = ("config.yml", "template.yml")
 DOCKER_FILES = ("docker-compose.yml.tpl", "docker-compose.yml", "compose.yml.tpl", "compose.yml")
 RANCHER_FILES = ("rancher-compose.yml.tpl", "rancher-compose.yml")
 MAX_VERSIONS = 200
-"""Of one template; the newest count."""
+"""Maximum number of versions per template; the newest are kept."""
 
 _DESCRIPTION = "template-version.yml"
 """What Rancher 1.6 also takes in the place of `.catalog`."""
@@ -42,36 +42,36 @@ def read_template(files: Files, path: str, names: Collection[str]) -> Template:
     config = find_file(files, path, CONFIGS)
     if not config:
         raise TemplateError(f"{path}/{CONFIGS[0]} is missing: it has the name and the description")
-    said, folder = read_mapping(files[config], config), posixpath.basename(path)
+    metadata, folder = read_mapping(files[config], config), posixpath.basename(path)
     revisions = {posixpath.dirname(each) for each in names if posixpath.basename(each) in DOCKER_FILES}
     newest = sorted(revisions, key=lambda each: (version_key(each), each))[-MAX_VERSIONS:]
     if not newest:
         raise TemplateError(f"{path} has no version: expected a folder such as 0 with a {DOCKER_FILES[1]}")
     versions = tuple((each, _version_name(files, path, each)) for each in newest)
-    wanted = text_of(said, "default_version") or text_of(said, "version")
+    wanted = text_of(metadata, "default_version") or text_of(metadata, "version")
     return Template(
         folder=folder,
         path=path,
-        name=text_of(said, "name") or folder,
-        description=text_of(said, "description").strip(),
-        categories=_categories(said),
-        maintainer=text_of(said, "maintainer"),
-        license=text_of(said, "license"),
-        project_url=text_of(said, "projectURL") or text_of(said, "project_url"),
+        name=text_of(metadata, "name") or folder,
+        description=text_of(metadata, "description").strip(),
+        categories=_categories(metadata),
+        maintainer=text_of(metadata, "maintainer"),
+        license=text_of(metadata, "license"),
+        project_url=text_of(metadata, "projectURL") or text_of(metadata, "project_url"),
         icon=min((f"{path}/{each}" for each in names if _ICON.fullmatch(each)), default=""),
         versions=versions,
         default_revision=next((revision for revision, name in reversed(versions) if name == wanted), newest[-1]),
     )
 
 
-def _categories(said: Mapping[str, Value]) -> tuple[str, ...]:
-    given = (said[key] for key in ("category", "categories") if key in said)
+def _categories(metadata: Mapping[str, Value]) -> tuple[str, ...]:
+    given = (metadata[key] for key in ("category", "categories") if key in metadata)
     listed = (one for each in given for one in (each.content if isinstance(each.content, list) else [each]))
     return tuple(dict.fromkeys(filter(None, (text_of({"": each}, "").strip() for each in listed))))
 
 
 def _version_name(files: Files, path: str, revision: str) -> str:
-    """A broken version stays in the list, and says why when it is opened."""
+    """Return a version's name, or its revision if it is broken; the error is reported when it is opened."""
     try:
         return text_of(find_catalog(_compose_files(files, f"{path}/{revision}")) or {}, "version") or revision
     except (ComposeError, TemplateError):
@@ -92,14 +92,14 @@ def read_version(files: Files, template: Template, revision: str) -> Version:
     folder = f"{template.path}/{revision}"
     try:
         texts = _compose_files(files, folder)
-        said = find_catalog(texts)
+        metadata = find_catalog(texts)
     except ComposeError as error:
         raise TemplateError(f"{folder}/{error}") from None
     readme = find_file(files, folder, _READMES) or find_file(files, template.path, _READMES)
     return Version(
         revision=revision,
-        name=text_of(said or {}, "version") or revision,
-        files=texts if said is not None else ComposeFiles(texts.docker, f"{texts.rancher}\n.catalog: {{}}\n"),
+        name=text_of(metadata or {}, "version") or revision,
+        files=texts if metadata is not None else ComposeFiles(texts.docker, f"{texts.rancher}\n.catalog: {{}}\n"),
         readme=files[readme].decode(errors="replace") if readme else "",
-        upgrade_from=text_of(said or {}, "upgrade_from").strip(),
+        upgrade_from=text_of(metadata or {}, "upgrade_from").strip(),
     )

@@ -1,4 +1,4 @@
-"""Reads the templates of a catalog.  The folder at its top that a template is in says which format it has."""
+"""Reads the templates of a catalog, choosing each one's format by its top-level folder."""
 
 import re
 from collections.abc import Callable, Collection, Mapping
@@ -20,22 +20,22 @@ _PATH = re.compile(r"([^/]+)/(\w[\w.+ -]{0,99})/((?:\w[\w.+-]{0,99}/)*[^/]+)", r
 """The names of the folders become parts of ids."""
 
 
-class Layout(NamedTuple):
-    """A format; each of its templates has a folder `ROOT/NAME`."""
+class TemplateFormat(NamedTuple):
+    """The reader functions of one template format; each template has a folder `ROOT/NAME`."""
 
     is_wanted: Callable[[str], bool]
-    """Takes a path below that folder."""
+    """Returns whether a file is needed, given its path relative to the template's folder."""
     read_template: Callable[[Files, str, Collection[str]], Template]
     """Takes the path of that folder, and the wanted paths below it.  Raises TemplateError and ComposeError."""
     read_version: Callable[[Files, Template, str], Version]
 
 
-LAYOUTS: Mapping[str, Layout] = {
-    rancher.ROOT: Layout(rancher.is_wanted, rancher.read_template, rancher.read_version),
-    SWARM_ROOT: Layout(rancher.is_wanted, rancher.read_template, rancher.read_version),
-    dokploy.ROOT: Layout(dokploy.is_wanted, dokploy.read_template, dokploy.read_version),
+FORMATS: Mapping[str, TemplateFormat] = {
+    rancher.ROOT: TemplateFormat(rancher.is_wanted, rancher.read_template, rancher.read_version),
+    SWARM_ROOT: TemplateFormat(rancher.is_wanted, rancher.read_template, rancher.read_version),
+    dokploy.ROOT: TemplateFormat(dokploy.is_wanted, dokploy.read_template, dokploy.read_version),
 }
-"""By ROOT."""
+"""Template formats by their top-level folder."""
 
 
 def is_wanted(path: str) -> bool:
@@ -43,7 +43,7 @@ def is_wanted(path: str) -> bool:
     match = _PATH.fullmatch(path)
     if match is None:
         return path == dokploy.META_FILE
-    return match[1] in LAYOUTS and LAYOUTS[match[1]].is_wanted(match[3])
+    return match[1] in FORMATS and FORMATS[match[1]].is_wanted(match[3])
 
 
 def read_catalog(files: Files) -> list[Template]:
@@ -56,7 +56,7 @@ def read_catalog(files: Files) -> list[Template]:
     for (root, folder), names in sorted(folders.items()):
         key = SWARM_PREFIX + folder if root == SWARM_ROOT else folder
         try:
-            found[key] = replace(LAYOUTS[root].read_template(files, f"{root}/{folder}", names), folder=key)
+            found[key] = replace(FORMATS[root].read_template(files, f"{root}/{folder}", names), folder=key)
         except (TemplateError, ComposeError) as error:
             found.setdefault(key, Template(key, f"{root}/{folder}", folder, problem=str(error)))
     return sorted(found.values(), key=lambda each: (each.folder.lower(), each.folder))
@@ -66,4 +66,4 @@ def read_version(files: Files, template: Template, revision: str) -> Version:
     """Return one version of a template.  Raises TemplateError."""
     if revision not in dict(template.versions):
         raise TemplateError(template.problem or f"{template.folder} has no version {revision[:60]}")
-    return LAYOUTS[template.path.partition("/")[0]].read_version(files, template, revision)
+    return FORMATS[template.path.partition("/")[0]].read_version(files, template, revision)

@@ -13,7 +13,7 @@ Files = Mapping[str, bytes]
 """The files of a catalog or of one template, by their relative paths with `/`.  A value may be read only when asked."""
 SWARM_ROOT = "swarm-templates"
 SWARM_PREFIX = "swarm*"
-"""Begins the name in ids of a template for Swarm, as in Rancher: one for Cattle may have the same folder."""
+"""Prefix of Swarm templates in ids, as in Rancher: a Cattle template may have the same folder name."""
 
 
 class TemplateError(Exception):
@@ -22,19 +22,19 @@ class TemplateError(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Version:
-    """What is launched."""
+    """One launchable version of a template, with its compose files."""
 
     revision: str
     """Its name in ids: the folder's name in Rancher's format."""
     name: str
-    """What people are shown, such as `1.4.2`."""
+    """The display name, such as `1.4.2`."""
     files: ComposeFiles
     readme: str = ""
-    """Markdown by a stranger."""
+    """Untrusted Markdown."""
     upgrade_from: str = ""
     """A range of the names of versions that may be upgraded to this one; empty: all earlier ones."""
     warnings: tuple[str, ...] = ()
-    """What the format has, and the files lack."""
+    """Warnings from the conversion, such as features of the original that the compose files lack."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,7 +44,7 @@ class Template:
     folder: str
     """Its name in ids."""
     path: str
-    """Of its folder in the catalog."""
+    """The path of the template's folder in the catalog."""
     name: str
     description: str = ""
     categories: tuple[str, ...] = ()
@@ -61,7 +61,7 @@ class Template:
 
     @property
     def base(self) -> str:
-        """The orchestration that it is for; that of Cattle has no name."""
+        """The template's orchestration: `swarm`, or empty for Cattle."""
         return "swarm" if self.folder.startswith(SWARM_PREFIX) else ""
 
 
@@ -71,5 +71,5 @@ class OpenCatalog:
 
     commit: str
     files: Files
-    """Reading one may wait for the disk."""
+    """The catalog's files; reading one may block on disk I/O."""
     templates: tuple[Template, ...]

@@ -4,7 +4,7 @@ import operator
 import re
 
 _PIECE = re.compile(r"[0-9]{1,18}|[a-z]+")
-_EARLY = ("alpha", "beta", "dev", "pre", "rc")
+_PRERELEASE_TAGS = ("alpha", "beta", "dev", "pre", "rc")
 _CONDITION = re.compile(r"([<>!=]{0,2}) ?([^\s,<>!=]+)")
 _OPERATORS = {"<": operator.lt, "<=": operator.le, ">": operator.gt, ">=": operator.ge}
 _OPERATORS |= {"!": operator.ne, "!=": operator.ne}
@@ -13,7 +13,9 @@ _OPERATORS |= {"!": operator.ne, "!=": operator.ne}
 def version_key(name: str) -> tuple[tuple[int, int, str], ...]:
     """Return what sorts `1.9` < `v1.10-rc1` < `1.10` < `1.10-rancher1` < `1.10.1`."""
     pieces = _PIECE.findall(name[:200].lower().removeprefix("v"))
-    keys = ((3, int(each), "") if each.isdigit() else (0 if each in _EARLY else 2, 0, each) for each in pieces)
+    keys = (
+        (3, int(each), "") if each.isdigit() else (0 if each in _PRERELEASE_TAGS else 2, 0, each) for each in pieces
+    )
     return *keys, (1, 0, "")
 
 

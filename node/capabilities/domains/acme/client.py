@@ -1,7 +1,7 @@
-"""One order at an ACME server, as a program: reads an AcmeOrder, and writes an AcmeOutcome.
+"""ACME client, run as a child process: reads an AcmeOrder from stdin and writes an AcmeOutcome to stdout.
 
-It sets up no answer to the challenge: the built-in balancer on every host answers any token with the account's
-thumbprint.  It never sees the key of the certificate.
+It does not serve the http-01 challenge: the built-in balancer on every host answers any token with the account's
+thumbprint. It never sees the certificate's private key.
 """
 
 import os
@@ -23,7 +23,7 @@ REQUEST_TIMEOUT = 30
 
 
 class OrderRun:
-    """Remembers how far an order got, and how long the server has asked to wait."""
+    """Executes one ACME order, tracking its progress and the server's Retry-After header."""
 
     def __init__(self, order: AcmeOrder, ca_file: str | None) -> None:
         self._order = order
@@ -59,7 +59,7 @@ class OrderRun:
         return str(server.finalize_order(order, deadline).fullchain_pem)
 
     def _log_in(self, server: client.ClientV2) -> None:
-        """The server finds an account by its key, so nothing of it has to be stored."""
+        """Register the account, or look it up by its key, so that no account URL has to be stored."""
         wanted = messages.NewRegistration.from_data(email=self._order.email or None, terms_of_service_agreed=True)
         try:
             server.new_account(wanted)

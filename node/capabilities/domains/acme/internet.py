@@ -1,8 +1,7 @@
-"""All that a host asks of the internet for a certificate: whether a name leads to its environment, and the order.
+"""Network access for ACME: checks that a domain points to this environment, and orders its certificate.
 
-The order runs in a process of its own (node.capabilities.domains.acme.client), so the daemon never loads the library,
-and a server that
-hangs holds no thread.
+The order runs in a child process (node.capabilities.domains.acme.client), so the daemon never loads the ACME library,
+and a hanging server blocks no thread.
 """
 
 import errno
@@ -23,12 +22,12 @@ from node.runtime.processes import ProgramLimitError, run_program
 
 CHECK_TIMEOUT = 10.0
 MAX_ADDRESSES = 32
-MAX_ANSWER_BYTES = 16 * 1024
+MAX_RESPONSE_BYTES = 16 * 1024
 ORDER_TIMEOUT = ORDER_MS / 1000 - 30
 
 
 class AcmeOrder(msgspec.Struct, frozen=True, kw_only=True):
-    """What the child process reads from its standard input."""
+    """Parameters of a certificate order, which the child process reads from stdin."""
 
     directory: str
     ca: str = ""
@@ -36,10 +35,11 @@ class AcmeOrder(msgspec.Struct, frozen=True, kw_only=True):
     email: str = ""
     account_key: str
     request: str
+    """The certificate signing request, in PEM."""
 
 
 class AcmeOutcome(msgspec.Struct, frozen=True, kw_only=True):
-    """A chain or a problem."""
+    """Result of an order: the certificate chain in PEM, or an error message."""
 
     chain: str = ""
     problem: str = ""
@@ -73,8 +73,8 @@ async def order_in_child(order: AcmeOrder) -> AcmeOutcome:
 
 
 @dataclass
-class Internet:
-    """The way out of a host; tests have another resolver and port."""
+class AcmeNetwork:
+    """The network operations that ordering a certificate needs; tests replace the resolver and the port."""
 
     resolve: Callable[[str], Awaitable[Sequence[str]]] = resolve
     order: Callable[[AcmeOrder], Awaitable[AcmeOutcome]] = order_in_child
@@ -84,7 +84,7 @@ class Internet:
         """Return for each address of a name whether it answers a made-up challenge as the environment's hosts do."""
         answers = dict.fromkeys((await self.resolve(name))[:MAX_ADDRESSES], False)
 
-        async def ask(address: str) -> None:
+        async def probe(address: str) -> None:
             try:
                 answers[address] = f"{token}.{thumbprint}".encode() in await self._fetch(address, name, token)
             except (OSError, trio.BrokenResourceError, InvalidMessage) as error:
@@ -94,7 +94,7 @@ class Internet:
         with trio.move_on_after(CHECK_TIMEOUT):
             async with trio.open_nursery() as nursery:
                 for address in answers:
-                    nursery.start_soon(ask, address)
+                    nursery.start_soon(probe, address)
         return answers
 
     async def _fetch(self, address: str, name: str, token: str) -> bytes:
@@ -104,7 +104,7 @@ class Internet:
             await stream.send_all(render_request("GET", f"/.well-known/acme-challenge/{token}", {"Host": name}))
             response = ResponseReader("GET", stream.receive_some)
             await response.read_head()
-            return await response.read_body(MAX_ANSWER_BYTES)
+            return await response.read_body(MAX_RESPONSE_BYTES)
 
 
 _NO_IPV6 = (errno.EAFNOSUPPORT, errno.ENETUNREACH, errno.EADDRNOTAVAIL)

@@ -1,6 +1,6 @@
-"""Keys and certificates for domains: an environment's own authority, its ACME account, and requests.
+"""Generates keys and X.509 objects for domains: an environment's own CA, its ACME account, and signing requests.
 
-Pure: chance and the time are arguments.  All keys are P-256, which every browser and ACME server accepts.
+Pure: randomness and time are arguments. All keys are P-256, which every browser and ACME server accepts.
 """
 
 import base64
@@ -19,7 +19,7 @@ from node.capabilities.domains.certificates import BadCertificate, check_pair, d
 AUTHORITY_LIFETIME = timedelta(days=20 * 365)
 LIFETIME = timedelta(days=90)
 BACKDATED = timedelta(hours=1)
-"""For clients whose clock is behind."""
+"""How far certificates are backdated, for clients whose clock is behind."""
 _PEM = serialization.Encoding.PEM
 _USAGES = (
     "digital_signature", "content_commitment", "key_encipherment", "data_encipherment", "key_agreement",
@@ -28,7 +28,7 @@ _USAGES = (
 
 
 class IssuerKeys(msgspec.Struct, frozen=True):
-    """The secret of a DomainIssuer, which has it as JSON; both keys are PEM."""
+    """The private keys (PEM) of an environment's CA and ACME account; a DomainIssuer stores them as sealed JSON."""
 
     authority: str
     account: str
@@ -42,7 +42,7 @@ def new_key(rng: Random) -> str:
 
 
 def load_key(pem: str) -> ec.EllipticCurvePrivateKey:
-    """Read what `new_key` has made."""
+    """Parse an elliptic-curve private key from PEM."""
     key = serialization.load_pem_private_key(pem.encode(), None)
     if not isinstance(key, ec.EllipticCurvePrivateKey):
         raise ValueError("expected a key on an elliptic curve")
@@ -73,7 +73,7 @@ def sign_domain(name: str, key: str, authority: tuple[str, str], now_ms: int, rn
     return _sign(builder, issuer, load_key(authority[1]), rng)
 
 
-def request_for(name: str, key: str) -> str:
+def make_csr(name: str, key: str) -> str:
     """Return a certificate signing request in PEM."""
     builder = x509.CertificateSigningRequestBuilder(x509.Name([]))
     builder = builder.add_extension(x509.SubjectAlternativeName([x509.DNSName(name)]), critical=True)
@@ -81,7 +81,7 @@ def request_for(name: str, key: str) -> str:
 
 
 def accept_chain(chain: str, name: str, key: str) -> str:
-    """Return a server's chain without anything between its certificates; BadCertificate if it is not what was asked."""
+    """Validate an issued chain and return it as normalized PEM; BadCertificate if it does not match name and key."""
     check_pair(chain, key, None)
     if name not in describe(chain).names:
         raise BadCertificate("cert", f"it is not for {name}")

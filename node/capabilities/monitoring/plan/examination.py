@@ -1,4 +1,4 @@
-"""Which pairs of hosts the doctor examines, and how the findings of all hosts fold into a short report.  Pure."""
+"""Planner for `node doctor`: picks the pairs of hosts to probe, and merges all findings into a short report. Pure."""
 
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
@@ -9,7 +9,7 @@ import msgspec
 from protocol.join import Finding
 
 MAX_PAIRS = 300
-"""All pairs of 25 hosts.  More hosts share as many, but each examines at least one."""
+"""Budget of pairs: enough for all pairs of 25 hosts. In a larger cluster each host still examines at least one."""
 MAX_NAMED = 3
 TUNNEL = "tunnel to "
 _LEVELS = ("fail", "warn", "ok")
@@ -18,7 +18,7 @@ T = TypeVar("T")
 Row = dict[str, Any]
 
 
-class Located(NamedTuple):
+class LocatedFinding(NamedTuple):
     """A finding about a host, or about the edge from it to another."""
 
     finding: Finding
@@ -36,23 +36,25 @@ def plan_pairs(hosts: Sequence[T]) -> dict[T, list[T]]:
     }
 
 
-def locate(host: str, findings: Iterable[Finding], names: Collection[str], silent: Collection[str]) -> list[Located]:
-    """Return what a host's own findings are about.  Tunnels to silent hosts say nothing new."""
+def locate(
+    host: str, findings: Iterable[Finding], names: Collection[str], silent: Collection[str]
+) -> list[LocatedFinding]:
+    """Attribute each of a host's findings to the host or link that it concerns; drop tunnels to `silent` hosts."""
     located = []
     for each in findings:
         other, _, part = each.check.partition(": ")
         if part and other in names:
-            located.append(Located(msgspec.structs.replace(each, check=part), other))
+            located.append(LocatedFinding(msgspec.structs.replace(each, check=part), other))
         elif not each.check.startswith(TUNNEL):
-            located.append(Located(each, host))
+            located.append(LocatedFinding(each, host))
         elif (to := each.check.removeprefix(TUNNEL)) not in silent:
-            located.append(Located(msgspec.structs.replace(each, check="tunnel"), host, to))
+            located.append(LocatedFinding(msgspec.structs.replace(each, check="tunnel"), host, to))
     return located
 
 
-def fold(found: Iterable[Located]) -> list[Row]:
-    """Return one row for equal findings, the worst first."""
-    groups: dict[tuple[object, ...], list[Located]] = defaultdict(list)
+def fold(found: Iterable[LocatedFinding]) -> list[Row]:
+    """Merge equal findings into one report row each, the worst first."""
+    groups: dict[tuple[object, ...], list[LocatedFinding]] = defaultdict(list)
     for each in dict.fromkeys(found):
         finding, is_edge = each.finding, each.to is not None
         if finding.level == "ok":
@@ -68,7 +70,7 @@ def row_of(finding: Finding, where: str, hosts: Sequence[str] = (), edges: Seque
     return {**msgspec.to_builtins(finding), "where": where, "hosts": list(hosts), "edges": list(edges)}
 
 
-def _split(group: list[Located]) -> Iterator[list[Located]]:
+def _split(group: list[LocatedFinding]) -> Iterator[list[LocatedFinding]]:
     """Split failing edges by the end that most of them share, which is where the fault is likely to be."""
     if group[0].to is None or group[0].finding.level == "ok":
         yield group
@@ -80,7 +82,7 @@ def _split(group: list[Located]) -> Iterator[list[Located]]:
         group = [each for each in group if each.host != host and each.to != to]
 
 
-def _row_of(group: Sequence[Located]) -> Row:
+def _row_of(group: Sequence[LocatedFinding]) -> Row:
     finding, hosts = group[0].finding, list(dict.fromkeys(each.host for each in group))
     if len({each.finding.check for each in group}) > 1:
         finding = msgspec.structs.replace(finding, check=_without_port(finding.check))
@@ -88,10 +90,10 @@ def _row_of(group: Sequence[Located]) -> Row:
         finding = msgspec.structs.replace(finding, detail=f"for example: {finding.detail}")
     edges = [(each.host, each.to) for each in group if each.to is not None]
     if not edges:
-        return row_of(finding, _some(hosts), hosts)
+        return row_of(finding, _abbreviate(hosts), hosts)
     if finding.level == "ok":
         return row_of(finding, f"{len(edges)} edge{'s' * (len(edges) > 1)}")
-    where = f"{_some(hosts)} → {_some(list(dict.fromkeys(to for _, to in edges)))}"
+    where = f"{_abbreviate(hosts)} → {_abbreviate(list(dict.fromkeys(to for _, to in edges)))}"
     return row_of(finding, where, edges=[{"from": host, "to": to} for host, to in edges])
 
 
@@ -99,6 +101,6 @@ def _without_port(check: str) -> str:
     return check.rstrip("0123456789").rstrip()
 
 
-def _some(names: Sequence[str]) -> str:
+def _abbreviate(names: Sequence[str]) -> str:
     more = len(names) - MAX_NAMED
     return ", ".join(names[:MAX_NAMED]) + (f" and {more} more" if more > 0 else "")

@@ -8,7 +8,7 @@ from typing import Annotated
 
 import msgspec
 
-from node.plan.host.stats import busy_time, read_memory, read_times
+from node.plan.host.stats import busy_time, parse_cpu_times, parse_meminfo
 
 MAX_FILE_SYSTEMS = 64
 MAX_NAME = 128
@@ -19,16 +19,16 @@ MEMORY = (
     "MemTotal", "MemFree", "MemAvailable", "Buffers", "Cached", "SwapCached", "Active", "Inactive", "SwapTotal",
     "SwapFree",
 )  # fmt: skip
-"""What of /proc/meminfo clients know."""
+"""The fields of /proc/meminfo that API clients know."""
 
-_OWN = frozenset({"ext2", "ext3", "ext4", "xfs", "btrfs", "f2fs", "jfs", "reiserfs", "bcachefs"})
+_LOCAL_FILE_SYSTEMS = frozenset({"ext2", "ext3", "ext4", "xfs", "btrfs", "f2fs", "jfs", "reiserfs", "bcachefs"})
 """File systems on disks of this machine.  A query to a network file system could wait for a server that is down."""
 _GIGAHERTZ = re.compile(r"(?<![0-9.])([0-9]{1,6}(?:\.[0-9]{1,6})?)\s?GHz")
 _OCTAL = re.compile(r"\\([0-7]{3})")
 
 
 class Space(msgspec.Struct, frozen=True, gc=False, array_like=True, forbid_unknown_fields=True):
-    """The bytes of one file system."""
+    """Total and free bytes of one file system."""
 
     total: int
     free: int
@@ -38,9 +38,9 @@ class Usage(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=
     """The current load of a machine."""
 
     load: tuple[float, float, float]
-    """Over the last one, five and fifteen minutes."""
+    """Load averages over the last one, five and fifteen minutes."""
     cores: Annotated[tuple[float, ...], msgspec.Meta(max_length=MAX_CORES)]
-    """Per cent of each processor."""
+    """Utilization of each CPU core, in per cent."""
     memory: Annotated[dict[str, int], msgspec.Meta(max_length=len(MEMORY))]
     """Bytes, by the names in MEMORY."""
     disks: Annotated[dict[str, Space], msgspec.Meta(max_length=MAX_FILE_SYSTEMS)]
@@ -61,24 +61,24 @@ def read_processor(cpuinfo: str) -> tuple[str, int]:
     The number in the name is preferred: the other one is the current frequency.
     """
     lines = (line.partition(":") for line in cpuinfo.partition("\n\n")[0].splitlines())
-    told = {name.strip(): value.strip() for name, _, value in lines}
-    model = told.get("model name", "")[:MAX_NAME]
+    fields = {name.strip(): value.strip() for name, _, value in lines}
+    model = fields.get("model name", "")[:MAX_NAME]
     if match := _GIGAHERTZ.search(model):
         return model, round(float(match[1]) * 1000)
     try:
-        return model, round(float(told.get("cpu MHz", "0")))
+        return model, round(float(fields.get("cpu MHz", "0")))
     except (ValueError, OverflowError):
         return model, 0
 
 
-def read_places(mounts: str) -> dict[str, str]:
+def read_mount_points(mounts: str) -> dict[str, str]:
     """Return the mount point of each file system in /proc/mounts that is on a disk of this machine, by device.
 
     A file system that is mounted in several places counts once.
     """
     places: dict[str, str] = {}
     for words in (line.split(" ") for line in mounts.splitlines()):
-        if len(words) < 3 or words[2] not in _OWN or not words[0].startswith("/dev/"):
+        if len(words) < 3 or words[2] not in _LOCAL_FILE_SYSTEMS or not words[0].startswith("/dev/"):
             continue
         device, place = _unescape(words[0]), _unescape(words[1])
         if len(device) <= MAX_NAME and len(places) < MAX_FILE_SYSTEMS:
@@ -111,7 +111,7 @@ def read_load(loadavg: str) -> tuple[float, float, float]:
 
 def busy_times(stat: str) -> tuple[int, ...]:
     """Return how many nanoseconds each processor has been busy since the start."""
-    return tuple(busy_time(times) for name, times in read_times(stat).items() if name != "cpu")
+    return tuple(busy_time(times) for name, times in parse_cpu_times(stat).items() if name != "cpu")
 
 
 def core_shares(before: tuple[int, ...], after: tuple[int, ...], seconds: float) -> tuple[float, ...]:
@@ -124,5 +124,5 @@ def core_shares(before: tuple[int, ...], after: tuple[int, ...], seconds: float)
 
 def known_memory(meminfo: str) -> dict[str, int]:
     """Return the amounts in /proc/meminfo that clients know, in bytes."""
-    memory = read_memory(meminfo)
+    memory = parse_meminfo(meminfo)
     return {name: memory[name] for name in MEMORY if name in memory}

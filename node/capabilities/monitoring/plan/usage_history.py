@@ -1,4 +1,4 @@
-"""Turns the counters of a host and its containers into samples, one for each step of a period.  Pure."""
+"""Computes the samples for resource usage charts from the cumulative counters of a host and its containers. Pure."""
 
 import struct
 from collections.abc import Iterable, Mapping, Sequence
@@ -14,8 +14,9 @@ Period = Literal["hour", "day"]
 STEPS: Mapping[Period, int] = {"hour": 60, "day": 300}
 """Seconds between two samples."""
 LENGTHS: Mapping[Period, int] = {"hour": 60, "day": 288}
+"""Number of samples in each period."""
 MAX_MEASURED = 2000
-"""Containers of one host."""
+"""Most containers that are measured on one host."""
 HOST = "host"
 """The subject that is the host itself; the others are such as `container/7` and `service/3`."""
 
@@ -23,7 +24,7 @@ _PACKED = struct.Struct("<6f")
 
 
 class UsageSample(msgspec.Struct, frozen=True, gc=False):
-    """All but memory is the mean for a second of the step that ends at `time`, in seconds since the epoch."""
+    """Resource usage in the step that ends at `time` (Unix seconds). All values but memory are per-second means."""
 
     time: int
     processors: float
@@ -46,7 +47,7 @@ class UsageReading(msgspec.Struct, frozen=True):
 
 
 def counters_of_host(row: Row) -> UsageCounters:
-    """Return the counters in what `host_row` has made."""
+    """Return the counters in what `host_sample` has made."""
     network, disks = row["network"], [each["stats"] for each in row["diskio"]["io_service_bytes"]]
     read, written = (sum(each[name] for each in disks) for name in ("Read", "Write"))
     seconds = row["cpu"]["usage"]["total"] / 1e9
@@ -78,7 +79,7 @@ def _sums(rows: Iterable[Sequence[float]]) -> list[float]:
 
 
 def unpack_sample(time: int, packed: bytes) -> UsageSample:
-    """Return a sample of `used_between`, without the digits that mean nothing; raises struct.error."""
+    """Decode and round a sample that `used_between` has packed; raises struct.error."""
     processors, *amounts = _PACKED.unpack(packed)
     return UsageSample(time, round(processors, 4), *(round(each, 0) for each in amounts))
 

@@ -1,6 +1,6 @@
-"""What Corral puts into every Kubernetes: CoreDNS, and the rights of its roles.  Pure.
+"""Manifests of the add-ons that Corral applies to every Kubernetes: CoreDNS, and RBAC for Corral's roles. Pure.
 
-The apiserver reads YAML, so the objects stay texts.
+The apiserver accepts YAML, so the manifests stay strings.
 """
 
 from node.capabilities.orchestrators.kubernetes import layout
@@ -65,7 +65,7 @@ spec:
           readOnlyRootFilesystem: true
           capabilities: {add: [NET_BIND_SERVICE], drop: [ALL]}
 """
-# Pods ask the server of their own host, so no question goes to a dead one.
+# Pods query the DNS server on their own host, so no query goes to a dead one.
 _DNS_SERVICE = f"""
 spec:
   selector: {{k8s-app: kube-dns}}
@@ -94,7 +94,7 @@ spec:
 
 
 def render_addons(image_prefix: str) -> dict[str, str]:
-    """Return the objects by their paths, in the order in which they are applied."""
+    """Return the manifests by API path, in the order in which they are applied."""
     dns_account = "{kind: ServiceAccount, name: coredns, namespace: kube-system}"
     servers = _DNS_SERVERS.replace("IMAGE", f"{image_prefix}/{DNS_IMAGE}")
     objects = (
@@ -117,7 +117,7 @@ def render_addons(image_prefix: str) -> dict[str, str]:
 
 
 def render_binding(namespace: str) -> tuple[str, str]:
-    """Return the path and the text of what lets restricted members work in a namespace."""
+    """Return API path and manifest of the RoleBinding that lets restricted members edit a namespace."""
     return _object(RBAC, "RoleBinding", BINDING, _binds("edit", _groups("restricted")), namespace)
 
 

@@ -1,6 +1,6 @@
-"""Opens the authorities of this host's environment; the first host that misses them makes them."""
+"""Loads the certificate authorities of an environment's Kubernetes; the first host to find none creates them."""
 
-from node.capabilities.orchestrators.keeper import KeeperOutside
+from node.capabilities.orchestrators.keeper import KeeperDependencies
 from node.capabilities.orchestrators.kubernetes.pki import KubeAuthorities, make_authorities, read_authorities
 from node.commands import AddControlPlane
 from node.model import Host, State, control_plane_of
@@ -12,8 +12,8 @@ from node.state.secrets import keys_of
 START_ANEW = "choose cattle for the environment and then kubernetes, which starts an empty one"
 
 
-async def open_authorities(outside: KeeperOutside, state: State, host: Host) -> KubeAuthorities | None:
-    """Return None while this host waits for them; raises OrchestratorError if they are lost."""
+async def open_authorities(outside: KeeperDependencies, state: State, host: Host) -> KubeAuthorities | None:
+    """Return the decrypted CAs, or None if they are not available yet; raises OrchestratorError if they are lost."""
     plane = control_plane_of(state, host.environment_id)
     if plane is None:
         await _make(outside, state, host)
@@ -27,7 +27,7 @@ async def open_authorities(outside: KeeperOutside, state: State, host: Host) -> 
     return read_authorities(open_bytes(private, plane.secret, plane.secret_purpose))
 
 
-async def _make(outside: KeeperOutside, state: State, host: Host) -> None:
+async def _make(outside: KeeperDependencies, state: State, host: Host) -> None:
     keys = keys_of(state, host.environment_id)
     if keys and host.seal_name in keys[-1].copies and not state.cluster.is_paused:
         uuid = f"{outside.rng.getrandbits(128):032x}"

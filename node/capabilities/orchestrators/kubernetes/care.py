@@ -1,7 +1,8 @@
-"""Looks after Kubernetes through its API.
+"""Reconciler for the Kubernetes API objects that Corral manages: Nodes, add-ons, role bindings and evictions.
 
-Each host waits for its own Node, and evicts its own pods in a drain.  One control host applies the add-ons, opens
-namespaces to restricted members, and makes all Nodes follow their hosts.  Nothing changes from a stale or paused state.
+Each host waits for its own Node, and evicts its own pods in a drain. One control host applies the add-ons, opens
+namespaces to restricted members, and syncs all Nodes with their hosts. Nothing changes while the state is stale or
+paused.
 """
 
 import logging
@@ -15,7 +16,7 @@ import msgspec
 import trio
 from msgspec.structs import replace
 
-from node.capabilities.orchestrators.keeper import KeeperOutside
+from node.capabilities.orchestrators.keeper import KeeperDependencies
 from node.capabilities.orchestrators.kubernetes import addons, care_plan
 from node.capabilities.orchestrators.kubernetes.care_plan import LeaseWatch
 from node.capabilities.orchestrators.kubernetes.client import AS_CORRAL, JsonClient, StatusError
@@ -26,17 +27,17 @@ from node.model.kubernetes_release import release_of
 from node.ports import Connection, EngineError, OrchestratorError
 
 APPLY_EVERY = 300.0
-"""Seconds after which add-ons that a person has changed are put right."""
-HURRY_FOR = 120.0
-"""Seconds of a kubelet's silence after which Kubernetes is as fast at forgetting its pods as Corral."""
+"""Seconds after which the add-ons are applied again, which reverts manual changes."""
+FORCE_DELETE_WINDOW = 120.0
+"""Seconds of a kubelet's silence during which Corral force-deletes its pods; later Kubernetes is just as fast."""
 MAX_NAMED = 5
-"""Of each kind, in `contents`."""
+"""Most objects of each kind that `contents` lists."""
 
 _MERGE = "application/merge-patch+json"
 _RACES = (404, 409)
 _ONLY_METADATA = {"Accept": "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"}
 _SYSTEM = ("kube-system", "kube-public", "kube-node-lease")
-_USERS_THINGS = (
+_USER_RESOURCES = (
     ("namespace", "/api/v1/namespaces", [f"metadata.name!={name}" for name in ("default", *_SYSTEM)]),
     *((kind, f"/apis/apps/v1/{kind}s", []) for kind in ("deployment", "statefulset", "daemonset")),
     *((kind, f"/apis/batch/v1/{kind}s", []) for kind in ("cronjob", "job")),
@@ -49,56 +50,58 @@ _USERS_THINGS = (
 log = logging.getLogger("corral.kubernetes")
 
 
-class Care:
-    """`connect` leads to any apiserver, as its front proxy."""
+class KubeObjectReconciler:
+    """Reconciles Kubernetes objects with Corral's state. `connect` connects to any apiserver as its front proxy."""
 
-    def __init__(self, outside: KeeperOutside, connect: Callable[[], AbstractAsyncContextManager[Connection]]) -> None:
+    def __init__(
+        self, outside: KeeperDependencies, connect: Callable[[], AbstractAsyncContextManager[Connection]]
+    ) -> None:
         self.left_pods: tuple[LeftPod, ...] | None = None
-        """For this host's status."""
+        """The pods that remain on this host during a drain, for its status."""
         self._outside = outside
         self._api = JsonClient("the apiserver", connect, AS_CORRAL)
         self._has_started = False
         self._applied = ("", -inf)
-        """With which prefix of images, and when."""
+        """The image prefix and the time of the last application of the add-ons."""
         self._watches: dict[int, LeaseWatch] = {}
 
     async def step(self, state: State, host: Host) -> str:
-        """Return what it waits for, or ""."""
+        """Reconcile once; return a message that says what the host is waiting for, or ""."""
         may_act = self._outside.is_current() and self._outside.replica.stale_since is None
         may_act = may_act and not state.cluster.is_paused
         before, self.left_pods = self.left_pods, None
-        # Silence counts only from step to step: an apiserver that is away is so for the kubelets too.
+        # Silence counts only across consecutive steps: while the apiserver is down, kubelets cannot renew leases.
         watches, self._watches = self._watches, {}
         try:
-            is_carer = may_act and care_plan.is_carer(state, host)
-            refusal = await self._keep_all(state, host, watches) if is_carer else ""
+            is_responsible = may_act and care_plan.is_node_reconciler(state, host)
+            refusal = await self._reconcile_cluster(state, host, watches) if is_responsible else ""
             node = await self._find(f"/api/v1/nodes/{node_name(host)}")
             if host.drain is not None:
                 self.left_pods = await self._drain(state, host, node) if may_act else before
-            return refusal or await self._lacks(host, node)
+            return refusal or await self._why_not_ready(host, node)
         except (OrchestratorError, EngineError) as error:
             return f"waits for Kubernetes: {error}"
 
     async def contents(self) -> list[str]:
-        """Name some of what users have made."""
+        """Return the names of some user-created objects of each kind."""
         found = []
-        for kind, path, fields in _USERS_THINGS:
+        for kind, path, fields in _USER_RESOURCES:
             query = {"labelSelector": f"{addons.OWN_LABEL}!=corral", "fieldSelector": ",".join(fields)}
-            found += [f"{kind} {each.title}" for each in await self._names(path, **query, limit=str(MAX_NAMED))]
+            found += [f"{kind} {each.title}" for each in await self._list_metadata(path, **query, limit=str(MAX_NAMED))]
         return found
 
-    async def _keep_all(self, state: State, host: Host, watches: dict[int, LeaseWatch]) -> str:
-        """Return what the apiserver has refused, if anything; that keeps no other duty from being done."""
+    async def _reconcile_cluster(self, state: State, host: Host, watches: dict[int, LeaseWatch]) -> str:
+        """Reconcile Nodes, add-ons and namespaces; return the first API error, which does not stop the other tasks."""
         refusal, prefix = "", release_of(state, host.environment_id).image_prefix
-        keep_nodes = partial(self._keep_nodes, state, host, watches)
-        for duty in (keep_nodes, partial(self._apply_addons, prefix), self._keep_namespaces):
+        keep_nodes = partial(self._reconcile_nodes, state, host, watches)
+        for duty in (keep_nodes, partial(self._apply_addons, prefix), self._reconcile_namespaces):
             try:
                 await duty()
             except StatusError as error:
                 refusal = refusal or f"waits for Kubernetes: {error}"
         return refusal
 
-    async def _lacks(self, host: Host, node: KubeObject | None) -> str:
+    async def _why_not_ready(self, host: Host, node: KubeObject | None) -> str:
         if node is None or not node.is_ready:
             self._has_started = False
             return "waits for its Node to be Ready" if node else "waits for the kubelet to register its Node"
@@ -117,11 +120,13 @@ class Care:
                 await self._apply(path, text)
             self._applied = (prefix, trio.current_time())
 
-    async def _keep_namespaces(self) -> None:
+    async def _reconcile_namespaces(self) -> None:
         """Give restricted members the namespaces that have the label, each only once it refuses privileged pods."""
-        chosen = await self._names("/api/v1/namespaces", labelSelector=f"{addons.OPEN_LABEL}=edit")
+        chosen = await self._list_metadata("/api/v1/namespaces", labelSelector=f"{addons.OPEN_LABEL}=edit")
         ours = {"labelSelector": f"{addons.OWN_LABEL}=corral", "fieldSelector": f"metadata.name={addons.BINDING}"}
-        bound = {each.metadata.namespace for each in await self._names(f"/apis/{addons.RBAC}/rolebindings", **ours)}
+        bound = {
+            each.metadata.namespace for each in await self._list_metadata(f"/apis/{addons.RBAC}/rolebindings", **ours)
+        }
         spaces = {
             each.metadata.name: each.metadata.labels
             for each in chosen
@@ -136,8 +141,8 @@ class Care:
             if name not in bound:
                 await self._apply(*addons.render_binding(name))
 
-    async def _keep_nodes(self, state: State, me: Host, watches: dict[int, LeaseWatch]) -> None:
-        hosts = {node_name(host): host for host in care_plan.hosts_beside(state, me)}
+    async def _reconcile_nodes(self, state: State, me: Host, watches: dict[int, LeaseWatch]) -> None:
+        hosts = {node_name(host): host for host in care_plan.hosts_in_same_environment(state, me)}
         for node in await self._list("/api/v1/nodes"):
             path = f"/api/v1/nodes/{node.metadata.name}"
             if (host := hosts.get(node.metadata.name)) is None:
@@ -149,12 +154,12 @@ class Care:
             is_patched = patch and await self._api.attempt("PATCH", path, patch, unless=_RACES, kind=_MERGE)
             if patch and is_patched and "taints" in patch["spec"]:
                 log.info("host %s is %s", host.name, "dead: its pods move" if is_out else "back: it takes pods again")
-            if is_out and trio.current_time() - self._watches[host.id].since < HURRY_FOR:
-                await self._forget_pods(host)
+            if is_out and trio.current_time() - self._watches[host.id].since < FORCE_DELETE_WINDOW:
+                await self._force_delete_pods(host)
 
-    async def _forget_pods(self, host: Host) -> None:
+    async def _force_delete_pods(self, host: Host) -> None:
         """Drop the pods that a dead kubelet is to stop, since a StatefulSet waits for that."""
-        for pod in await self._names("/api/v1/pods", fieldSelector=f"spec.nodeName={node_name(host)}"):
+        for pod in await self._list_metadata("/api/v1/pods", fieldSelector=f"spec.nodeName={node_name(host)}"):
             if pod.metadata.deletion_timestamp:
                 options = {"gracePeriodSeconds": 0, "preconditions": {"uid": pod.metadata.uid}}
                 await self._api.attempt("DELETE", _path_of(pod), options, unless=_RACES)
@@ -166,7 +171,7 @@ class Care:
         return care_plan.is_dead(state, node, self._watches[host.id], now)
 
     async def _drain(self, state: State, host: Host, node: KubeObject | None) -> tuple[LeftPod, ...] | None:
-        """Return the pods that are left, those that have yet to go first; None until no new ones can come."""
+        """Evict pods and return the remaining ones, those that will leave first; None until the Node is cordoned."""
         if node is not None and not node.spec.unschedulable:
             return None
         running = f"spec.nodeName={node_name(host)},status.phase!=Succeeded,status.phase!=Failed"
@@ -206,7 +211,7 @@ class Care:
     async def _list(self, path: str, **query: str) -> tuple[KubeObject, ...]:
         return (await self._api.call("GET", f"{path}?{urlencode(query)}", into=KubeList)).items or ()
 
-    async def _names(self, path: str, **query: str) -> tuple[KubeObject, ...]:
+    async def _list_metadata(self, path: str, **query: str) -> tuple[KubeObject, ...]:
         """Return objects without their contents, which may be large or secret."""
         found = await self._api.call("GET", f"{path}?{urlencode(query)}", into=KubeList, headers=_ONLY_METADATA)
         return found.items or ()

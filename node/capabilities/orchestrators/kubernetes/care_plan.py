@@ -1,6 +1,6 @@
-"""Decides how Nodes follow their hosts, when a host counts as dead, and which pods leave a drained one.  Pure.
+"""Planner for Kubernetes Nodes: syncs them with their hosts, detects dead hosts, and picks pods to evict. Pure.
 
-Corral marks what it has done to a Node, and takes back nothing else.
+Corral marks its own changes to a Node, and reverts no others.
 """
 
 import re
@@ -18,9 +18,9 @@ MIRRORED = "corral.labels"
 CORDONED = "corral.cordoned"
 """The annotation of a Node that Corral has cordoned."""
 MIN_SILENCE = 25.0
-"""Seconds without a new lease; a kubelet renews it every ten."""
+"""Least time without a lease renewal before a kubelet counts as dead, in seconds; it renews every ten."""
 NOTICED_AFTER = 5.0
-"""Seconds of the setting for moves that have passed when Corral begins to watch a lease."""
+"""Seconds of `move_delay` that have already passed when Corral begins to watch a lease."""
 
 _WORD = re.compile(r"[A-Za-z0-9](?:[A-Za-z0-9._-]{0,61}[A-Za-z0-9])?")
 _DNS_WORD = re.compile(r"[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?")
@@ -30,30 +30,30 @@ _KUBELETS_PREFIXES = ("kubernetes.io", "beta.kubernetes.io")
 
 @dataclass(frozen=True, slots=True)
 class LeaseWatch:
-    """What has been seen of a kubelet's lease since its host is down, without a gap.  No two clocks are compared."""
+    """Uninterrupted observation of a kubelet's Lease since its host went down. Uses only the local clock."""
 
     renewed: str | None
     since: float
     has_changed: bool = False
 
 
-def hosts_beside(state: State, host: Host) -> list[Host]:
+def hosts_in_same_environment(state: State, host: Host) -> list[Host]:
     """Return the hosts of a host's environment, itself included."""
     return [row for row in state.hosts.values() if row.environment_id == host.environment_id and row.removed is None]
 
 
-def is_carer(state: State, host: Host) -> bool:
+def is_node_reconciler(state: State, host: Host) -> bool:
     """Tell whether this is the control host that looks after all Nodes; for a moment two may, which does no harm."""
     able = [
         (status.phase == "problem", row.id)
-        for row in hosts_beside(state, host)
+        for row in hosts_in_same_environment(state, host)
         if row.up and (status := row.orchestrator) and status.is_control and status.serves_api
     ]
     return bool(able) and min(able)[1] == host.id
 
 
 def follow_lease(before: LeaseWatch | None, renewed: str | None, now: float) -> LeaseWatch:
-    """Return the watch after another look at the lease."""
+    """Return the watch, updated with the Lease's current renewal time."""
     if before is None:
         return LeaseWatch(renewed, now)
     return before if before.renewed == renewed else LeaseWatch(renewed, now, has_changed=True)
@@ -78,21 +78,24 @@ def plan_node(host: Host, node: KubeObject, *, is_out: bool) -> dict[str, Any] |
     has, wanted = node.metadata, _labels_of(host)
     gone = [name for name in has.annotations.get(MIRRORED, "").split() if name not in wanted]
     labels = _changes(has.labels, {**dict.fromkeys(gone), **wanted})
-    notes: dict[str, str | None] = {MIRRORED: " ".join(sorted(wanted))}
+    annotations: dict[str, str | None] = {MIRRORED: " ".join(sorted(wanted))}
     spec: dict[str, Any] = {}
     if host.state != "active" and not node.spec.unschedulable:
-        spec["unschedulable"], notes[CORDONED] = True, "true"
+        spec["unschedulable"], annotations[CORDONED] = True, "true"
     elif host.state == "active" and CORDONED in has.annotations:
-        spec["unschedulable"], notes[CORDONED] = None, None
+        spec["unschedulable"], annotations[CORDONED] = None, None
     taints = node.spec.taints
     if is_out and all(each.get("key") != OUT_OF_SERVICE["key"] for each in taints):
         spec["taints"] = [*taints, OUT_OF_SERVICE]
     elif not is_out and any(map(_is_ours, taints)):
         spec["taints"] = [each for each in taints if not _is_ours(each)]
-    notes = _changes(has.annotations, notes)
-    if not (labels or notes or spec):
+    annotations = _changes(has.annotations, annotations)
+    if not (labels or annotations or spec):
         return None
-    return {"metadata": {"resourceVersion": has.resource_version, "labels": labels, "annotations": notes}, "spec": spec}
+    return {
+        "metadata": {"resourceVersion": has.resource_version, "labels": labels, "annotations": annotations},
+        "spec": spec,
+    }
 
 
 def plan_pod(state: State, host: Host, pod: KubeObject) -> LeftPod | None:
@@ -104,7 +107,9 @@ def plan_pod(state: State, host: Host, pod: KubeObject) -> LeftPod | None:
         return LeftPod(name=pod.title, progress="moving", why="it stops")
     kinds = {kind for volume in pod.spec.volumes for kind in volume}
     is_over = host.drain is not None and host.drain.is_over
-    has_room = any(row.up and row.state == "active" and _is_ready(row) for row in hosts_beside(state, host))
+    has_room = any(
+        row.up and row.state == "active" and _is_ready(row) for row in hosts_in_same_environment(state, host)
+    )
     by_hand = "`kubectl delete pod` ends it"
     # A deadline stops containers and keeps their data; a pod cannot be stopped, only deleted.
     reasons = (

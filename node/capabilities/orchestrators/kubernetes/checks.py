@@ -1,4 +1,4 @@
-"""What a host lacks for Kubernetes, each with what to try; for joining, `node doctor` and the keeper.  Blocks."""
+"""Checks a host's prerequisites for Kubernetes, with advice; used by joins, `node doctor` and the keeper. Blocking."""
 
 import re
 import shutil
@@ -10,7 +10,7 @@ from node.config import KUBELET_MARK
 from node.installation.container import IS_IMAGE
 from node.installation.unit import SYSTEMD
 from node.membership.preflight import check_port
-from node.network.overlay.pods import find_users
+from node.network.overlay.pods import find_service_network_conflicts
 from node.plan.host.overlay_model import overlaps
 from node.runtime.processes import run_program_blocking
 from protocol.join import Finding
@@ -18,11 +18,11 @@ from protocol.join import Finding
 PACKAGES = {"containerd": "containerd", "runc": "runc", "iptables": "iptables", "nft": "nftables"}
 PLUGINS = ("bridge", "host-local", "loopback", "portmap")
 OLDEST_KUBELET = 30
-"""The first that reads drop-ins without being asked to."""
+"""Oldest supported minor version: the first that reads drop-in files without an opt-in."""
 MAX_SKEW = 3
 """A kubelet may be this many minor versions behind the apiserver, and none ahead."""
-OTHERS = ("/etc/kubernetes/kubelet.conf", "/var/lib/kubelet/pods", "/var/lib/k0s/kubelet")
-"""What a Kubernetes has that Corral has not made."""
+FOREIGN_KUBERNETES_PATHS = ("/etc/kubernetes/kubelet.conf", "/var/lib/kubelet/pods", "/var/lib/k0s/kubelet")
+"""Paths that reveal a Kubernetes installation that is not Corral's."""
 
 _MINOR = re.compile(r"1\.([0-9]{1,3})")
 
@@ -40,7 +40,7 @@ def check_kubernetes(version: str, overlay_network: str, *, is_set_up: bool = Fa
     return (
         check_kubelet(version),
         *_check_programs(),
-        _check_alone(),
+        _check_no_other_kubernetes(),
         _check_network(overlay_network),
         *map(_check_port, ports),
     )
@@ -60,10 +60,10 @@ def check_kubelet(version: str) -> Finding:
     )
     if shutil.which("kubelet") is None:
         return Finding("kubelet", "fail", "not installed", advice)
-    told = _output("kubelet", "--version")[:100]
-    if not max(OLDEST_KUBELET, wanted - MAX_SKEW) <= _minor_of(told) <= wanted:
-        return Finding("kubelet", "fail", f"{told or 'an unknown version'} does not fit {version}", advice)
-    return Finding("kubelet", "ok", told)
+    installed = _output("kubelet", "--version")[:100]
+    if not max(OLDEST_KUBELET, wanted - MAX_SKEW) <= _minor_of(installed) <= wanted:
+        return Finding("kubelet", "fail", f"{installed or 'an unknown version'} does not fit {version}", advice)
+    return Finding("kubelet", "ok", installed)
 
 
 def _minor_of(text: str) -> int:
@@ -80,9 +80,9 @@ def _check_programs() -> Iterator[Finding]:
             yield Finding(name, "ok", str(place))
 
 
-def _check_alone() -> Finding:
+def _check_no_other_kubernetes() -> Finding:
     check = "no other Kubernetes"
-    others = () if KUBELET_MARK.exists() else OTHERS
+    others = () if KUBELET_MARK.exists() else FOREIGN_KUBERNETES_PATHS
     if other := next((each for each in others if Path(each).is_file() or any(Path(each).glob("*"))), None):
         advice = "take it off this host with its own tool, such as `kubeadm reset`, or use another host"
         return Finding(check, "fail", f"{other} is of a Kubernetes that Corral has not made", advice)
@@ -97,7 +97,7 @@ def _check_network(overlay_network: str) -> Finding:
     if overlaps(overlay_network, layout.SERVICE_NETWORK):
         advice = "Kubernetes needs a cluster that was started with another --overlay-network"
         return Finding(check, "fail", f"the overlay has {overlay_network}", advice)
-    if users := find_users(layout.SERVICE_NETWORK):
+    if users := find_service_network_conflicts(layout.SERVICE_NETWORK):
         advice = "move that network to other addresses, or use another host"
         # Of a wider one, such as a VPN's 10.0.0.0/8, these addresses may well be unused.
         detail = ", ".join(f"{each.network} ({each.what})" for each in users[:5])

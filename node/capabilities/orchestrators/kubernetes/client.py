@@ -1,6 +1,6 @@
-"""Plain requests with JSON, to the apiserver and to etcd; bounded in time and size.
+"""Minimal JSON-over-HTTP client for the apiserver and etcd, with limits on time and response size.
 
-Each has a connection of its own and says HTTP/1.0, so an answer has no chunks and ends with the connection.
+Each request uses its own connection and HTTP/1.0, so a response is not chunked and ends with the connection.
 """
 
 from collections.abc import AsyncIterator, Callable, Collection, Mapping
@@ -17,15 +17,15 @@ from node.http.rendering import render_request
 from node.ports import Connection, OrchestratorError
 
 TIMEOUT = 10.0
-MAX_ANSWER_BYTES = 8 * 1024 * 1024
+MAX_RESPONSE_BYTES = 8 * 1024 * 1024
 AS_CORRAL = {"X-Remote-User": "system:corral", "X-Remote-Group": "system:masters"}
-"""Who the daemon is to the apiserver; the names of people begin with `corral:`."""
+"""Front-proxy headers that authenticate the daemon to the apiserver; human users' names begin with `corral:`."""
 
 _T = TypeVar("_T")
 
 
 class StatusError(OrchestratorError):
-    """The server has refused a request."""
+    """The server responded with an HTTP status of 300 or above."""
 
     def __init__(self, server: str, status: int, reason: str) -> None:
         super().__init__(f"{server} answers {status}: {reason}")
@@ -38,10 +38,10 @@ class _Refusal(msgspec.Struct):
 
 @dataclass(frozen=True, slots=True)
 class JsonClient:
-    """One server.  Each call may raise OrchestratorError, and what `connect` raises."""
+    """JSON client for one server. Each call may raise OrchestratorError, and whatever `connect` raises."""
 
     name: str
-    """For people: `etcd`, `the apiserver`."""
+    """The server's name in error messages: `etcd`, `the apiserver`."""
     connect: Callable[[], AbstractAsyncContextManager[Connection]]
     headers: Mapping[str, str] = field(default_factory=dict)
 
@@ -55,10 +55,10 @@ class JsonClient:
         headers: Mapping[str, str] | None = None,
         timeout: float = TIMEOUT,
     ) -> _T:
-        """Return the answer as a type that msgspec reads; `msgspec.Raw` takes any.  A refusal is a StatusError."""
+        """Send a request and decode the response as `into` (`msgspec.Raw` accepts any). Raises StatusError."""
         with trio.move_on_after(timeout):
             async with self.open(method, path, body, headers=headers) as response:
-                answer = await response.read_body(MAX_ANSWER_BYTES)
+                answer = await response.read_body(MAX_RESPONSE_BYTES)
             try:
                 return msgspec.json.decode(answer, type=into)
             except msgspec.DecodeError as error:
@@ -68,7 +68,7 @@ class JsonClient:
     async def attempt(
         self, method: str, path: str, body: object, *, unless: Collection[int], kind: str = "application/json"
     ) -> bool:
-        """Ask for a change, and tell whether it was made; refusals with a status in `unless` are no errors."""
+        """Send a write request and return whether it succeeded; a status in `unless` gives False, not an error."""
         try:
             await self.call(method, path, body, into=msgspec.Raw, headers={"Content-Type": kind})
         except StatusError as error:
@@ -91,7 +91,7 @@ class JsonClient:
                 if (status := (await response.read_head()).status) < 300:
                     yield response
                     return
-                refusal = await response.read_body(MAX_ANSWER_BYTES)
+                refusal = await response.read_body(MAX_RESPONSE_BYTES)
             except InvalidMessage as error:
                 if status is None:
                     raise OrchestratorError(f"{self.name} has ended the connection without an answer") from None

@@ -1,6 +1,6 @@
-"""How the programs of the control plane are started: their launch configs, and their files of settings.  Pure.
+"""Launch configs and configuration files for the containers of the Kubernetes control plane. Pure.
 
-Each has the host's network, and names its program: the entry points of the official images differ.
+Each container uses the host's network and sets its entry point, since those of the official images differ.
 """
 
 import base64
@@ -11,30 +11,30 @@ from pathlib import Path
 import msgspec
 
 from node.capabilities.orchestrators.kubernetes import layout
-from node.capabilities.orchestrators.kubernetes.layout import Component, inside
+from node.capabilities.orchestrators.kubernetes.layout import Component, container_path
 from node.model import Host, KubernetesRelease, LaunchConfig
 from node.model.kubernetes_release import image_of
 
 API_COMPONENTS: tuple[Component, ...] = ("kube-apiserver", "kube-controller-manager", "kube-scheduler")
 ETCD_FOLDER, ETCD_CONFIG, ETCD_DATA = "etcd", "config.json", "data"
-"""The first is in the keeper's folder, and has the others."""
+"""etcd's directory in the keeper's folder, and the configuration file and data directory inside it."""
 ENCRYPTION = "encryption.json"
-"""In the apiserver's folder."""
+"""Name of the EncryptionConfiguration file in the apiserver's folder."""
 _ETCD_MOUNT = "/var/lib/etcd"
-_OWN, _KUBECONFIG = inside(layout.OWN), inside(layout.KUBECONFIG)
+_OWN, _KUBECONFIG = container_path(layout.OWN), container_path(layout.KUBECONFIG)
 
 _APISERVER = {
     "secure-port": layout.API_PORT,
     "etcd-servers": f"https://127.0.0.1:{layout.ETCD_PORT}",
-    "etcd-cafile": inside(layout.ETCD_CA),
-    **dict.fromkeys(("etcd-certfile", "etcd-keyfile"), inside(layout.ETCD_CLIENT)),
+    "etcd-cafile": container_path(layout.ETCD_CA),
+    **dict.fromkeys(("etcd-certfile", "etcd-keyfile"), container_path(layout.ETCD_CLIENT)),
     **dict.fromkeys(("tls-cert-file", "tls-private-key-file"), _OWN),
-    **dict.fromkeys(("client-ca-file", "kubelet-certificate-authority"), inside(layout.CA)),
-    **dict.fromkeys(("kubelet-client-certificate", "kubelet-client-key"), inside(layout.KUBELET_CLIENT)),
-    **dict.fromkeys(("proxy-client-cert-file", "proxy-client-key-file"), inside(layout.FRONT_PROXY_CLIENT)),
+    **dict.fromkeys(("client-ca-file", "kubelet-certificate-authority"), container_path(layout.CA)),
+    **dict.fromkeys(("kubelet-client-certificate", "kubelet-client-key"), container_path(layout.KUBELET_CLIENT)),
+    **dict.fromkeys(("proxy-client-cert-file", "proxy-client-key-file"), container_path(layout.FRONT_PROXY_CLIENT)),
     "kubelet-preferred-address-types": "InternalIP",
-    "service-account-key-file": inside(layout.ACCOUNTS_PUBLIC_KEY),
-    "service-account-signing-key-file": inside(layout.ACCOUNTS_KEY),
+    "service-account-key-file": container_path(layout.ACCOUNTS_PUBLIC_KEY),
+    "service-account-signing-key-file": container_path(layout.ACCOUNTS_KEY),
     "service-account-issuer": f"https://kubernetes.default.svc.{layout.DOMAIN}",
     "service-cluster-ip-range": layout.SERVICE_NETWORK,
     "authorization-mode": "Node,RBAC",
@@ -42,8 +42,8 @@ _APISERVER = {
     "enable-admission-plugins": "NodeRestriction,DenyServiceExternalIPs",
     "shutdown-watch-termination-grace-period": "1s",
     "allow-privileged": "true",
-    "encryption-provider-config": inside(ENCRYPTION),
-    "requestheader-client-ca-file": inside(layout.FRONT_PROXY_CA),
+    "encryption-provider-config": container_path(ENCRYPTION),
+    "requestheader-client-ca-file": container_path(layout.FRONT_PROXY_CA),
     "requestheader-allowed-names": layout.FRONT_PROXY_NAME,
     "requestheader-username-headers": "X-Remote-User",
     "requestheader-group-headers": "X-Remote-Group",
@@ -54,8 +54,8 @@ _FLAGS: Mapping[Component, Mapping[str, object]] = {
     "kube-controller-manager": {
         "kubeconfig": _KUBECONFIG,
         "use-service-account-credentials": "true",
-        "service-account-private-key-file": inside(layout.ACCOUNTS_KEY),
-        "root-ca-file": inside(layout.CA),
+        "service-account-private-key-file": container_path(layout.ACCOUNTS_KEY),
+        "root-ca-file": container_path(layout.CA),
         "secure-port": 0,
     },
     "kube-scheduler": {"kubeconfig": _KUBECONFIG, "secure-port": 0},
@@ -111,7 +111,12 @@ def etcd_config(name: str, address: str, cluster: str, peers: Mapping[str, str],
 
     Without peers and `is_new`, etcd starts only if it has data.
     """
-    tls = {"cert-file": _OWN, "key-file": _OWN, "trusted-ca-file": inside(layout.ETCD_CA), "client-cert-auth": True}
+    tls = {
+        "cert-file": _OWN,
+        "key-file": _OWN,
+        "trusted-ca-file": container_path(layout.ETCD_CA),
+        "client-cert-auth": True,
+    }
     members = {**peers, name: address}
     settings = {
         "name": name,

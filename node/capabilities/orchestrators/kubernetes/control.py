@@ -1,7 +1,7 @@
-"""Keeps this host's part of the control plane, and etcd's members if etcd's leader is here.
+"""Reconciler for the Kubernetes control plane on this host; on etcd's leader it also manages etcd's membership.
 
-node.capabilities.orchestrators.kubernetes.control_plan decides.  With a stale or paused state it changes nothing but
-its own files.
+`control_plan` makes the decisions. "The record" is the ControlPlane row in Corral's state. While that state is stale or
+paused, only local files are changed.
 """
 
 import logging
@@ -13,7 +13,7 @@ import msgspec
 import trio
 from msgspec.structs import replace
 
-from node.capabilities.orchestrators.keeper import KeeperOutside
+from node.capabilities.orchestrators.keeper import KeeperDependencies
 from node.capabilities.orchestrators.kubernetes import (
     components,
     control_plan as plan,
@@ -22,7 +22,7 @@ from node.capabilities.orchestrators.kubernetes import (
     snapshots,
 )
 from node.capabilities.orchestrators.kubernetes.components import API_COMPONENTS, ETCD_CONFIG, ETCD_DATA, ETCD_FOLDER
-from node.capabilities.orchestrators.kubernetes.control_plan import VOTING, ControlPicture, MemberFile
+from node.capabilities.orchestrators.kubernetes.control_plan import VOTING, ControlPlaneView, MemberFile
 from node.capabilities.orchestrators.kubernetes.etcd import FAILURES, Etcd
 from node.capabilities.orchestrators.kubernetes.finder import ApiFinder
 from node.capabilities.orchestrators.kubernetes.restoring import DATABASE, restore_etcd
@@ -34,33 +34,37 @@ from node.state.tables.system_stacks import system_services
 from node.store.files import write_private
 
 MEMBER_FILE = "member.json"
-PATIENCE_MS = 60_000
+LEADERLESS_TIMEOUT_MS = 60_000
 """After that long an etcd without a leader is a problem."""
-SNAPSHOT_AGAIN_MS = 600_000
-RECOVER = "if that is for good, run `node kubernetes recover` (after `node recover`, if `node status` has no leader)"
+SNAPSHOT_RETRY_MS = 600_000
+RECOVERY_ADVICE = (
+    "if that is for good, run `node kubernetes recover` (after `node recover`, if `node status` has no leader)"
+)
 _FIRST = ("etcd", "kube-apiserver")
-WAY_BACK = "see The control plane in docs/orchestration.md"
+DOCS_ADVICE = "see The control plane in docs/orchestration.md"
 
 log = logging.getLogger("corral.kubernetes")
 
 
-class Control:
-    """Its `step` follows the host's own work: the files of node.capabilities.orchestrators.kubernetes.layout are there
-    by then."""
+class ControlPlaneReconciler:
+    """Runs this host's etcd member and control plane components, and takes etcd's snapshots.
 
-    def __init__(self, outside: KeeperOutside, finder: ApiFinder) -> None:
+    Call `step` after the host has written the certificate files that `layout` describes.
+    """
+
+    def __init__(self, outside: KeeperDependencies, finder: ApiFinder) -> None:
         self._outside, self._finder = outside, finder
         self._folder = outside.folder / ETCD_FOLDER
         self._accounts_key = layout.component_folder(outside.folder, "kube-apiserver") / layout.ACCOUNTS_KEY
         self._etcd = Etcd(outside.folder)
         self._silent_since: dict[str, int] = {}
-        """By the id of a member, while this host leads."""
-        self._calm = (-1, 0)
+        """When each etcd member stopped responding, by member id; tracked while this host is etcd's leader."""
+        self._stable_revision = (-1, 0)
         """The record's revision, and since when this host has led with it."""
         self._leaderless_since: int | None = None
-        self._seen: ControlPicture | None = None
-        self._taking = trio.Lock()
-        self._untaken = (0, "")
+        self._seen: ControlPlaneView | None = None
+        self._snapshot_lock = trio.Lock()
+        self._snapshot_failure = (0, "")
         """When the daily snapshot is tried again, and why it has failed."""
 
     def is_control(self, state: State, host: Host) -> bool:
@@ -71,13 +75,13 @@ class Control:
         return host.id in (each.id for each in api_hosts(state, host.environment_id)) and self._has_data()
 
     async def step(self, state: State, host: Host) -> str:
-        """Return what it waits for, or ""; raises OrchestratorError."""
+        """Reconcile once; return a message that says what the host is waiting for, or "". Raises OrchestratorError."""
         picture = self._picture(state, host)
         if picture is None or not self._accounts_key.exists():  # It is the last of the host's files.
             return "waits for the authorities"
-        file, has_data = await self._outside.offload(partial(self._look, host))
+        file, has_data = await self._outside.offload(partial(self._read_member_file, host))
         if has_data and file.plane != picture.plane.uuid:
-            raise OrchestratorError(f"{self._folder} has the data of another Kubernetes: {WAY_BACK}")
+            raise OrchestratorError(f"{self._folder} has the data of another Kubernetes: {DOCS_ADVICE}")
         self._seen = picture
         may_act = self._outside.is_current() and self._outside.replica.stale_since is None
         may_act = may_act and not state.cluster.is_paused
@@ -86,13 +90,13 @@ class Control:
         role = await self._etcd.role() if has_data else None
         if may_act:
             if role != "leader":
-                self._silent_since, self._calm = {}, (-1, 0)
-            elif await self._lead(picture):
-                return self._judge(picture, file, has_data=has_data, has_leader=True)
-            await self._keep_own(state, picture, file, has_data=has_data)
-        return self._judge(picture, file, has_data=has_data, has_leader=role is not None)
+                self._silent_since, self._stable_revision = {}, (-1, 0)
+            elif await self._reconcile_members(picture):
+                return self._check_health(picture, file, has_data=has_data, has_leader=True)
+            await self._reconcile_own_member(state, picture, file, has_data=has_data)
+        return self._check_health(picture, file, has_data=has_data, has_leader=role is not None)
 
-    async def keep_snapshot(self, state: State, host: Host) -> str:
+    async def take_daily_snapshot(self, state: State, host: Host) -> str:
         """Take the snapshot of the day, on a host that serves; raises OrchestratorError."""
         picture, now = self._seen, self._outside.now_ms()
         if picture is None or not picture.serves(host.id) or self._leaderless_since or not self._has_data():
@@ -100,23 +104,23 @@ class Control:
         names = snapshots.names_in(self._snapshots(picture))
         if not recovery_plan.is_snapshot_due(names, now, picture.plane.epoch):
             return ""
-        if now >= self._untaken[0]:
+        if now >= self._snapshot_failure[0]:
             try:
                 await self._take_snapshot(picture)
                 return ""
             except OrchestratorError as error:
-                self._untaken = (now + SNAPSHOT_AGAIN_MS, f"{error}; it is tried again within ten minutes")
-        raise OrchestratorError(self._untaken[1])
+                self._snapshot_failure = (now + SNAPSHOT_RETRY_MS, f"{error}; it is tried again within ten minutes")
+        raise OrchestratorError(self._snapshot_failure[1])
 
     async def answer(self, payload: bytes) -> bytes:
-        """Answer a question of node.capabilities.orchestrators.kubernetes.recovery_plan."""
+        """Handle an AskEtcd or TakeSnapshot request of `recovery_plan`."""
         try:
-            asked = msgspec.json.decode(payload, type=recovery_plan.AskEtcd | recovery_plan.TakeSnapshot)
+            request = msgspec.json.decode(payload, type=recovery_plan.AskEtcd | recovery_plan.TakeSnapshot)
         except (msgspec.DecodeError, ValueError):
             raise OrchestratorError("this host's Kubernetes knows no such question") from None
         if self._seen is None:
             raise OrchestratorError("this host is not ready for etcd: see `node kubernetes status`")
-        if isinstance(asked, recovery_plan.TakeSnapshot):
+        if isinstance(request, recovery_plan.TakeSnapshot):
             return (await self._take_snapshot(self._seen)).encode()
         status, database = await self._etcd.status(), self._outside.folder / DATABASE
         is_whole = self._has_data() and database.exists() and not status.is_learner
@@ -128,11 +132,11 @@ class Control:
         )
         return msgspec.json.encode(report)
 
-    def _snapshots(self, picture: ControlPicture) -> Path:
+    def _snapshots(self, picture: ControlPlaneView) -> Path:
         return snapshots.folder_of(self._outside.folder / snapshots.OWN, picture.plane.uuid)
 
-    async def _take_snapshot(self, picture: ControlPicture) -> str:
-        async with self._taking:
+    async def _take_snapshot(self, picture: ControlPlaneView) -> str:
+        async with self._snapshot_lock:
             name = recovery_plan.snapshot_name(self._outside.now_ms(), picture.me)
             try:
                 if self._epoch() < picture.plane.epoch or await self._etcd.role() is None:
@@ -146,8 +150,11 @@ class Control:
         path = self._outside.folder / layout.EPOCH
         return int(path.read_text()) if path.exists() else 0
 
-    async def _follow_recovery(self, state: State, picture: ControlPicture) -> str:
-        """The others keep their data in place until the new etcd works: a second attempt may need them."""
+    async def _follow_recovery(self, state: State, picture: ControlPlaneView) -> str:
+        """Take this host's next step in a recovery of etcd.
+
+        Hosts other than the founder leave their data in place until the new etcd works: a second attempt may need them.
+        """
         plane, host = picture.plane, picture.hosts[picture.me]
         assert plane.recovery is not None
         if known := system_services(state, host.id):
@@ -157,7 +164,7 @@ class Control:
         restored, founder = None, picture.hosts.get(plane.recovery.host_id)
         if not any(each.step in VOTING for each in plane.hosts):
             if founder is None or not founder.up:
-                raise OrchestratorError(f"the host that was to restore etcd is away: {RECOVER}")
+                raise OrchestratorError(f"the host that was to restore etcd is away: {RECOVERY_ADVICE}")
             if founder.id != host.id:
                 return f"waits for {founder.name} to restore etcd"
             if not (restored := self._folder.with_name(f"etcd-restored-{plane.epoch}")).exists():
@@ -166,7 +173,7 @@ class Control:
         await self._outside.offload(self._enter_epoch, picture, restored)
         return "follows the recovery of etcd"
 
-    def _enter_epoch(self, picture: ControlPicture, restored: Path | None) -> None:
+    def _enter_epoch(self, picture: ControlPlaneView, restored: Path | None) -> None:
         if self._folder.exists():
             aside = self._folder.rename(self._folder.with_name(f"etcd-before-{picture.now}"))
             log.warning("etcd was recovered: this host's old data are in %s", aside)
@@ -176,11 +183,11 @@ class Control:
             self._write(picture.hosts[picture.me], file, {}, is_new=False)
         write_private(self._outside.folder / layout.EPOCH, b"%d" % picture.plane.epoch)
 
-    def _picture(self, state: State, host: Host) -> ControlPicture | None:
+    def _picture(self, state: State, host: Host) -> ControlPlaneView | None:
         if (plane := control_plane_of(state, host.environment_id)) is None:
             return None
         hosts = (each for each in state.hosts.values() if each.environment_id == host.environment_id)
-        return ControlPicture(
+        return ControlPlaneView(
             plane=plane,
             hosts={each.id: each for each in hosts if each.removed is None},
             me=host.id,
@@ -192,8 +199,8 @@ class Control:
     def _has_data(self) -> bool:
         return any((self._folder / ETCD_DATA / "member" / "wal").glob("*.wal"))
 
-    def _look(self, host: Host) -> tuple[MemberFile, bool]:
-        """Return what is on the disk.  Once there are data, etcd gets settings with which it cannot start without."""
+    def _read_member_file(self, host: Host) -> tuple[MemberFile, bool]:
+        """Return the member file and whether etcd has data. If it has, configure it never to start empty again."""
         path, has_data = self._outside.folder / MEMBER_FILE, self._has_data()
         file = msgspec.json.decode(path.read_bytes(), type=MemberFile) if path.exists() else MemberFile()
         if has_data and file.token:
@@ -204,11 +211,15 @@ class Control:
     def _write(self, host: Host, file: MemberFile, peers: dict[str, str], *, is_new: bool) -> None:
         self._folder.mkdir(mode=0o700, exist_ok=True)
         name, key = plan.member_name(host.id, file.token), self._accounts_key
-        _keep(self._folder / ETCD_CONFIG, components.etcd_config(name, host.address, file.plane, peers, is_new=is_new))
-        _keep(self._outside.folder / MEMBER_FILE, msgspec.json.encode(file))
-        _keep(key.with_name(components.ENCRYPTION), components.encryption_config(key.read_bytes()))
+        _write_if_changed(
+            self._folder / ETCD_CONFIG, components.etcd_config(name, host.address, file.plane, peers, is_new=is_new)
+        )
+        _write_if_changed(self._outside.folder / MEMBER_FILE, msgspec.json.encode(file))
+        _write_if_changed(key.with_name(components.ENCRYPTION), components.encryption_config(key.read_bytes()))
 
-    async def _keep_own(self, state: State, picture: ControlPicture, file: MemberFile, *, has_data: bool) -> None:
+    async def _reconcile_own_member(
+        self, state: State, picture: ControlPlaneView, file: MemberFile, *, has_data: bool
+    ) -> None:
         host, entry = picture.hosts[picture.me], picture.entry(picture.me)
         known = system_services(state, host.id)
         has_etcd = components.service_name("etcd", host) in known
@@ -230,9 +241,9 @@ class Control:
         return None
 
     def _services(self, state: State, host: Host, entry: ControlHost | None) -> dict[str, LaunchConfig]:
-        """kube-proxy is never newer than an apiserver.
+        """Return the system services that this host should run. kube-proxy is never newer than an apiserver.
 
-        The clients of the API first start when it answers: after each failure they wait longer, up to 30 s.
+        The API's clients are first started once it responds, since they back off for up to 30 s after failures.
         """
         releases: dict[layout.Component, KubernetesRelease] = {}
         if entry is not None:
@@ -247,7 +258,7 @@ class Control:
             if (name := components.service_name(each, host)) in known or self._finder.is_ready or each in _FIRST
         }
 
-    async def _prepare(self, picture: ControlPicture, entry: ControlHost) -> None:
+    async def _prepare(self, picture: ControlPlaneView, entry: ControlHost) -> None:
         await self._pull(entry.release)
         others = (each for each in picture.plane.hosts if each.step != "gone" and each.host_id in picture.hosts)
         peers = {plan.member_name(each.host_id, each.token): picture.hosts[each.host_id].address for each in others}
@@ -255,7 +266,7 @@ class Control:
         await self._outside.offload(partial(self._write, picture.hosts[picture.me], file, peers, is_new=is_new))
 
     async def _pull(self, release: KubernetesRelease) -> None:
-        """Before anything changes, so that a wrong version or prefix ends no control plane."""
+        """Pull a release's images before any change, so that a wrong version or prefix cannot stop a control plane."""
         failures = []
 
         async def pull(image: str) -> None:
@@ -273,12 +284,12 @@ class Control:
             raise OrchestratorError(f"{min(failures)}: {try_}")
 
     def _drop(self) -> None:
-        """etcd must never find a part of its data."""
+        """Delete etcd's folder, renaming it first so that etcd never finds partial data."""
         dropped = self._folder.with_suffix(".dropped")
         shutil.rmtree(dropped, ignore_errors=True)
         shutil.rmtree(self._folder.rename(dropped))
 
-    async def _upgrade(self, state: State, picture: ControlPicture, wanted: dict[str, LaunchConfig]) -> None:
+    async def _upgrade(self, state: State, picture: ControlPlaneView, wanted: dict[str, LaunchConfig]) -> None:
         rows = (row for row in state.containers.values() if row.host_id == picture.me and row.removed is None)
         running = [row.launch for row in rows if row.launch.is_system and row.seen.status == "running"]
         is_ready = all(each in running for each in wanted.values()) and await self._finder.is_ready_at("127.0.0.1")
@@ -286,16 +297,16 @@ class Control:
             await self._pull(picture.wanted)
             await self._record(picture, action)
 
-    async def _record(self, picture: ControlPicture, action: plan.RecordHosts) -> None:
+    async def _record(self, picture: ControlPlaneView, action: plan.RecordHosts) -> None:
         plane = picture.plane
         await self._outside.replica.submit(SetControlHosts(id=plane.id, revision=plane.revision, hosts=action.hosts))
 
-    async def _lead(self, picture: ControlPicture) -> bool:
+    async def _reconcile_members(self, picture: ControlPlaneView) -> bool:
         """Return whether the record has changed.  etcd refuses changes for some seconds after each one."""
-        if self._calm[0] != picture.plane.revision:
-            self._calm = (picture.plane.revision, picture.now)
+        if self._stable_revision[0] != picture.plane.revision:
+            self._stable_revision = (picture.plane.revision, picture.now)
         try:
-            action = plan.plan_members(picture, await self._members(picture), picture.now - self._calm[1])
+            action = plan.plan_members(picture, await self._members(picture), picture.now - self._stable_revision[1])
             if isinstance(action, plan.AddLearner):
                 await self._etcd.add_learner(action.address)
                 log.info("etcd: add %s", action.address)
@@ -310,7 +321,7 @@ class Control:
             await self._record(picture, action)
         return isinstance(action, plan.RecordHosts)
 
-    async def _members(self, picture: ControlPicture) -> list[plan.EtcdMember]:
+    async def _members(self, picture: ControlPlaneView) -> list[plan.EtcdMember]:
         members, now = await self._etcd.members(), picture.now
         others = (each for each in members if not each.name.startswith(plan.member_name(picture.me, "")))
         silent = [each.id for each in others if not await self._etcd.answers_at(each.address)]
@@ -319,16 +330,16 @@ class Control:
             replace(one, silent_ms=now - self._silent_since[one.id]) if one.id in silent else one for one in members
         ]
 
-    def _judge(self, picture: ControlPicture, file: MemberFile, *, has_data: bool, has_leader: bool) -> str:
+    def _check_health(self, picture: ControlPlaneView, file: MemberFile, *, has_data: bool, has_leader: bool) -> str:
         entry = picture.entry(picture.me)
         is_leaderless = has_data and not has_leader and entry is not None and entry.step != "gone"
         self._leaderless_since = (self._leaderless_since or picture.now) if is_leaderless else None
         if not has_leader and (problem := plan.find_problem(picture, file, has_data=has_data)):
-            raise OrchestratorError(f"{problem}; {RECOVER}")
-        if picture.now - (self._leaderless_since or picture.now) > PATIENCE_MS:
+            raise OrchestratorError(f"{problem}; {RECOVERY_ADVICE}")
+        if picture.now - (self._leaderless_since or picture.now) > LEADERLESS_TIMEOUT_MS:
             name = components.service_name("etcd", picture.hosts[picture.me])
             see = f"see `node service logs kubernetes/{name}`"
-            raise OrchestratorError(f"etcd does not run or has no quorum: {see}; {RECOVER}")
+            raise OrchestratorError(f"etcd does not run or has no quorum: {see}; {RECOVERY_ADVICE}")
         return "waits for etcd" if is_leaderless else plan.waits_for(picture)
 
 
@@ -339,6 +350,6 @@ def api_hosts(state: State, environment_id: int) -> list[Host]:
     return [host for each in ids if (host := state.hosts.get(each)) is not None and host.removed is None]
 
 
-def _keep(path: Path, content: bytes) -> None:
+def _write_if_changed(path: Path, content: bytes) -> None:
     if not path.exists() or path.read_bytes() != content:
         write_private(path, content)

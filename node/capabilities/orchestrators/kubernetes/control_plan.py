@@ -1,7 +1,8 @@
-"""Which hosts run etcd: what a host does about its own part, and what the host of etcd's leader does about all.
+"""Planner for etcd's membership: each host plans its own member, and the host of etcd's leader plans the member list.
 
-Pure and level-triggered; each plan is one step.  etcd's list of members is the truth, and the record follows it.  So a
-record from a backup does no harm: a host with data enters itself, and drops its data only after etcd has removed it.
+Pure and level-triggered; each plan is one step. etcd's member list is the truth, and "the record" (the ControlPlane row
+in Corral's state) follows it. So a record from a backup does no harm: a host with data adds itself again, and drops its
+data only after etcd has removed it.
 """
 
 from collections.abc import Mapping, Sequence
@@ -12,27 +13,27 @@ import msgspec
 from msgspec.structs import replace
 
 from node.model import ControlHost, ControlPlane, ControlStep, Host, KubernetesRelease
-from node.plan.engine_health import answers
+from node.plan.engine_health import is_engine_responsive
 
 GRACE_MS = 120_000
 """How long a member may be silent before it is replaced: a reboot takes less."""
 JOIN_MS = 300_000
-"""How long a new member may take, with its pulls."""
+"""How long a new member may take to join, including its image pulls."""
 VOTING: tuple[ControlStep, ...] = ("member", "voting")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class ControlPicture:
-    """What the state says."""
+class ControlPlaneView:
+    """The planner's input: one environment's control plane and hosts, as host `me` sees them in the state."""
 
     plane: ControlPlane
     hosts: Mapping[int, Host]
-    """Those of the environment that are not removed."""
+    """The environment's hosts that are not removed, by id."""
     me: int
     wanted: KubernetesRelease
     now: int
     token: str
-    """For a new membership."""
+    """A random token that identifies the new membership, if the plan creates one."""
 
     def entry(self, host_id: int) -> ControlHost | None:
         return next((each for each in self.plane.hosts if each.host_id == host_id), None)
@@ -54,7 +55,7 @@ class MemberFile(msgspec.Struct, frozen=True):
     plane: str = ""
     token: str = ""
     has_run: bool = False
-    """Whether it has had data: then its etcd starts only with them."""
+    """Whether the member has ever had data; if so, its etcd must not start empty."""
 
 
 class EtcdMember(msgspec.Struct, frozen=True, kw_only=True):
@@ -66,7 +67,7 @@ class EtcdMember(msgspec.Struct, frozen=True, kw_only=True):
     address: str
     is_learner: bool = False
     silent_ms: int | None = None
-    """None: it answers."""
+    """How long the member has been unresponsive; None if it responds."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -111,16 +112,16 @@ def member_name(host_id: int, token: str) -> str:
 
 
 def is_fit(host: Host | None) -> bool:
-    """Whether a host can take the role."""
-    return host is not None and host.state == "active" and host.up and answers(host)
+    """Return whether a host can become a control host: it is active and up, and its Docker responds."""
+    return host is not None and host.state == "active" and host.up and is_engine_responsive(host)
 
 
-def _with(picture: ControlPicture, entry: ControlHost) -> RecordHosts:
-    """An entry keeps its place: upgrades go in that order."""
+def _with(picture: ControlPlaneView, entry: ControlHost) -> RecordHosts:
+    """Add or replace an entry of the record. It keeps its position, since upgrades go in that order."""
     return RecordHosts(tuple({each.host_id: each for each in (*picture.plane.hosts, entry)}.values()))
 
 
-def _new(picture: ControlPicture, host_id: int, step: ControlStep, token: str) -> ControlHost:
+def _new(picture: ControlPlaneView, host_id: int, step: ControlStep, token: str) -> ControlHost:
     others = [each.release for each in picture.plane.hosts if each.step != "gone"]
     return ControlHost(
         host_id=host_id, token=token, step=step, since=picture.now, release=[picture.wanted, *others][-1]
@@ -135,7 +136,7 @@ def may_start_empty(plane: ControlPlane, entry: ControlHost, file: MemberFile) -
 
 
 def plan_own(
-    picture: ControlPicture, file: MemberFile, *, has_data: bool
+    picture: ControlPlaneView, file: MemberFile, *, has_data: bool
 ) -> RecordHosts | PrepareEtcd | DropData | None:
     """Return what this host does about its own membership; its data, if any, belongs to this control plane."""
     entry = picture.entry(picture.me)
@@ -146,7 +147,7 @@ def plan_own(
             return _with(picture, replace(entry, step="started"))
         return DropData() if entry.step == "gone" else None
     if entry is None:
-        return _found(picture) if file.plane != picture.plane.uuid else None
+        return _plan_first_member(picture) if file.plane != picture.plane.uuid else None
     if entry.step == "gone":
         return RecordHosts(tuple(each for each in picture.plane.hosts if each is not entry))
     if entry.step == "founding" and entry.release != picture.wanted:
@@ -155,8 +156,8 @@ def plan_own(
     return PrepareEtcd(entry) if may_start_empty(picture.plane, entry, file) and not is_late else None
 
 
-def _found(picture: ControlPicture) -> RecordHosts | None:
-    """No apiserver runs while a host is `founding`, so another may take over from one that was removed then."""
+def _plan_first_member(picture: ControlPlaneView) -> RecordHosts | None:
+    """Plan to bootstrap etcd here. A host removed while `founding` can be replaced, as no apiserver has run yet."""
     is_first = all(each.step == "founding" and each.host_id not in picture.hosts for each in picture.plane.hosts)
     is_taken = any(host.orchestrator and host.orchestrator.is_control for host in picture.hosts.values())
     if is_first and not is_taken and is_fit(picture.hosts[picture.me]):
@@ -164,7 +165,7 @@ def _found(picture: ControlPicture) -> RecordHosts | None:
     return None
 
 
-def plan_upgrade(picture: ControlPicture, *, is_ready: bool) -> RecordHosts | None:
+def plan_upgrade(picture: ControlPlaneView, *, is_ready: bool) -> RecordHosts | None:
     """Return this host's next step towards the wanted release; `is_ready`: it serves with the one that it has."""
     entry = picture.entry(picture.me)
     if entry is None or entry.step not in VOTING:
@@ -179,8 +180,8 @@ def plan_upgrade(picture: ControlPicture, *, is_ready: bool) -> RecordHosts | No
     return None
 
 
-def find_problem(picture: ControlPicture, file: MemberFile, *, has_data: bool) -> str:
-    """Return what needs a person, as a host sees it that has no working etcd."""
+def find_problem(picture: ControlPlaneView, file: MemberFile, *, has_data: bool) -> str:
+    """Return the problem that needs an operator, or "", as seen by a host without a working etcd."""
     entry = picture.entry(picture.me)
     if entry and entry.step != "gone" and not has_data and not may_start_empty(picture.plane, entry, file):
         return "this host has lost the data of etcd, and starts no empty one: other control hosts replace it, if any"
@@ -192,7 +193,7 @@ def find_problem(picture: ControlPicture, file: MemberFile, *, has_data: bool) -
     return ""
 
 
-def waits_for(picture: ControlPicture) -> str:
+def waits_for(picture: ControlPlaneView) -> str:
     """Return what this host waits for, or ""."""
     entry = picture.entry(picture.me)
     if entry is None:
@@ -202,17 +203,17 @@ def waits_for(picture: ControlPicture) -> str:
     if entry.step != "member":
         return "gives up the control plane" if entry.step == "gone" else "starts etcd"
     living = [picture.hosts.get(each.host_id) for each in picture.plane.hosts if each.step != "gone"]
-    has_heir = picture.spares or (len(living) != 3 and any(map(is_fit, living)))
-    is_leaving = picture.hosts[picture.me].state != "active" and has_heir
+    has_successor = picture.spares or (len(living) != 3 and any(map(is_fit, living)))
+    is_leaving = picture.hosts[picture.me].state != "active" and has_successor
     return "hands the control plane to another host" if is_leaving else ""
 
 
 _Pair = tuple[EtcdMember, ControlHost | None]
-Lead = RecordHosts | AddLearner | ChangeEtcd | None
+MembershipAction = RecordHosts | AddLearner | ChangeEtcd | None
 
 
-def plan_members(picture: ControlPicture, members: Sequence[EtcdMember], calm_ms: int) -> Lead:
-    """Return the next step of the host of etcd's leader; `calm_ms` is how long the record has not changed."""
+def plan_members(picture: ControlPlaneView, members: Sequence[EtcdMember], unchanged_ms: int) -> MembershipAction:
+    """Return the next membership change, on etcd's leader; `unchanged_ms` is the time since the record last changed."""
     pairs = [(each, _entry_of(picture, each)) for each in members]
     if not any(entry and entry.host_id == picture.me for _, entry in pairs):
         return None
@@ -234,12 +235,12 @@ def plan_members(picture: ControlPicture, members: Sequence[EtcdMember], calm_ms
         return _plan_silent(picture, *silent, is_surplus=not len(voters) == wanted == 3)
     if good < size and picture.spares:
         return _add(picture)
-    if len(voters) <= size or (size < wanted and calm_ms < GRACE_MS):
+    if len(voters) <= size or (size < wanted and unchanged_ms < GRACE_MS):
         return None
     return _shrink(picture, voters, size)
 
 
-def _entry_of(picture: ControlPicture, member: EtcdMember) -> ControlHost | None:
+def _entry_of(picture: ControlPlaneView, member: EtcdMember) -> ControlHost | None:
     for entry in picture.plane.hosts:
         host = picture.hosts.get(entry.host_id)
         is_expected = not member.name and host is not None and host.address == member.address
@@ -248,15 +249,15 @@ def _entry_of(picture: ControlPicture, member: EtcdMember) -> ControlHost | None
     return None
 
 
-def _host_of(picture: ControlPicture, entry: ControlHost | None) -> Host | None:
+def _host_of(picture: ControlPlaneView, entry: ControlHost | None) -> Host | None:
     return None if entry is None else picture.hosts.get(entry.host_id)
 
 
-def _is_active(picture: ControlPicture, entry: ControlHost | None) -> bool:
+def _is_active(picture: ControlPlaneView, entry: ControlHost | None) -> bool:
     return (host := _host_of(picture, entry)) is not None and host.state == "active"
 
 
-def _followed(picture: ControlPicture, pairs: Sequence[_Pair]) -> tuple[ControlHost, ...]:
+def _followed(picture: ControlPlaneView, pairs: Sequence[_Pair]) -> tuple[ControlHost, ...]:
     """Return the record as etcd has it."""
     members, hosts = {entry.host_id: member for member, entry in pairs if entry}, []
     for entry in picture.plane.hosts:
@@ -269,15 +270,19 @@ def _followed(picture: ControlPicture, pairs: Sequence[_Pair]) -> tuple[ControlH
     return tuple(hosts)
 
 
-def _plan_learner(picture: ControlPicture, member: EtcdMember, entry: ControlHost | None, *, is_needed: bool) -> Lead:
+def _plan_learner(
+    picture: ControlPlaneView, member: EtcdMember, entry: ControlHost | None, *, is_needed: bool
+) -> MembershipAction:
     if entry is None or not is_needed or not is_fit(_host_of(picture, entry)) or picture.now - entry.since > JOIN_MS:
         return ChangeEtcd("remove", member, "it is not needed, or has not come")
     is_there = entry.step != "learning" and member.silent_ms is None
     return ChangeEtcd("promote", member, "it has started") if is_there else None
 
 
-def _plan_silent(picture: ControlPicture, member: EtcdMember, entry: ControlHost | None, *, is_surplus: bool) -> Lead:
-    """etcd adds no member while one is silent.  A host that is fit can take its own place, with new data."""
+def _plan_silent(
+    picture: ControlPlaneView, member: EtcdMember, entry: ControlHost | None, *, is_surplus: bool
+) -> MembershipAction:
+    """Plan the removal of an unresponsive member, which blocks additions. A fit host may rejoin with new data."""
     host = _host_of(picture, entry)
     if entry is not None and host is None:
         return ChangeEtcd("remove", member, "its host was removed")
@@ -286,8 +291,8 @@ def _plan_silent(picture: ControlPicture, member: EtcdMember, entry: ControlHost
     return None
 
 
-def _add(picture: ControlPicture) -> AddLearner:
-    """Other zones come first; among equals each attempt begins elsewhere, since a host may fail every time."""
+def _add(picture: ControlPlaneView) -> AddLearner:
+    """Pick a host to add, preferring unused zones. Ties are broken at random, since one host may fail every time."""
     members = (picture.hosts.get(each.host_id) for each in picture.plane.hosts if each.step != "gone")
     zones = {host.zone for host in members if host and host.zone and host.state == "active"}
     best = [host for host in picture.spares if host.zone not in zones] or picture.spares
@@ -295,7 +300,7 @@ def _add(picture: ControlPicture) -> AddLearner:
     return AddLearner(host.address, _with(picture, _new(picture, host.id, "learning", picture.token)))
 
 
-def _shrink(picture: ControlPicture, voters: Sequence[_Pair], size: int) -> Lead:
+def _shrink(picture: ControlPlaneView, voters: Sequence[_Pair], size: int) -> MembershipAction:
     """Remove one of the voters, which all answer, once those that stay serve the API."""
 
     def is_coming(entry: ControlHost | None) -> bool:

@@ -1,4 +1,4 @@
-"""Asks the etcd of this host, through its JSON gateway; only with paths that etcd 3.4 and 3.6 both have."""
+"""Client for the JSON gateway of this host's etcd; uses only endpoints that both etcd 3.4 and 3.6 have."""
 
 from contextlib import suppress
 from functools import partial
@@ -43,21 +43,21 @@ class _List(msgspec.Struct):
 
 
 class Etcd:
-    """Each call but the first three may raise one of FAILURES."""
+    """Client for the local etcd member. `members`, `add_learner` and `change` may raise one of FAILURES."""
 
     def __init__(self, folder: Path) -> None:
         self._dialer = TlsDialer(folder, layout.ETCD_CA, layout.ETCD_CLIENT, "localhost", title="etcd")
         self.client = self._client("127.0.0.1", layout.ETCD_PORT)
 
     async def status(self) -> _Status:
-        """Return an empty one if it does not answer."""
+        """Return the member's status, or an empty status if it does not respond."""
         try:
             return await self.client.call("POST", "/v3/maintenance/status", {}, into=_Status, timeout=TIMEOUT)
         except FAILURES:
             return _Status(_Header())
 
     async def role(self) -> Literal["leader", "follower"] | None:
-        """Return None if it does not answer, or knows no leader."""
+        """Return the member's Raft role, or None if it does not respond or knows no leader."""
         status = await self.status()
         return None if status.leader == "0" else "leader" if status.leader == status.header.member_id else "follower"
 
@@ -69,7 +69,7 @@ class Etcd:
         return False
 
     async def members(self) -> list[EtcdMember]:
-        """The list is a local one: a read that needs the quorum brings it up to date first."""
+        """Return etcd's members. The list is served locally, so a quorum read first brings it up to date."""
         await self.client.call("POST", "/v3/kv/range", {"key": "AA=="}, into=msgspec.Raw, timeout=TIMEOUT)
         listed = await self.client.call("POST", "/v3/cluster/member/list", {}, into=_List, timeout=TIMEOUT)
         return [

@@ -1,4 +1,4 @@
-"""The settings of a host's containerd, kubelet and CNI plugins, as texts.  Pure; JSON is also YAML."""
+"""Renders the configuration files of containerd, the kubelet and the CNI plugins. Pure; YAML is written as JSON."""
 
 import json
 from dataclasses import dataclass
@@ -13,7 +13,7 @@ MAX_PODS = 110
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class HostSetup:
-    """All that the settings depend on."""
+    """The host-specific inputs of the configuration files."""
 
     folder: Path
     subnet: str
@@ -107,5 +107,5 @@ def render_kubeconfig(server: str) -> str:
 
 
 def _literal(value: object) -> str:
-    """TOML writes texts and truth values as JSON does."""
+    """Return a value as JSON, which for strings and booleans is also valid TOML."""
     return json.dumps(value, indent=1, default=str, ensure_ascii=False)

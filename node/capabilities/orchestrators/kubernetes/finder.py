@@ -1,4 +1,7 @@
-"""Finds a living apiserver by asking, so also while Corral has no leader, and connects to it as the front proxy."""
+"""Finds a ready Kubernetes apiserver and connects to it as the front proxy.
+
+It probes the apiservers directly, so it also works while Corral has no leader.
+"""
 
 import ssl
 from collections.abc import AsyncIterator, Sequence
@@ -50,7 +53,7 @@ class TlsDialer:
 
     @asynccontextmanager
     async def connect(self, address: str, port: int) -> AsyncIterator[Connection]:
-        """Raises OrchestratorError."""
+        """Open a mutual-TLS connection; raises OrchestratorError."""
         with trio.socket.socket() as sock:
             try:
                 with trio.fail_after(CONNECT_TIMEOUT):
@@ -75,17 +78,17 @@ class TlsDialer:
 
 
 class ApiFinder:
-    """Keeps to one apiserver for as long as it is ready, or no other is."""
+    """Selects an apiserver, and fails over only when it is not ready and another one is."""
 
     def __init__(self, folder: Path) -> None:
         self.target = ""
-        """Its address."""
+        """The address of the selected apiserver; empty if there is none yet."""
         self.is_ready = False
         dialer = TlsDialer(folder, layout.CA, layout.FRONT_PROXY_CLIENT, layout.API_ADDRESS, title="the apiserver")
         self._connect = partial(dialer.connect, port=layout.API_PORT)
 
     async def look(self, addresses: Sequence[str]) -> None:
-        """Ask the target, and if it is not ready the others in their order."""
+        """Probe the current target, then `addresses` in order, and select the first apiserver that is ready."""
         for address in dict.fromkeys(filter(None, (self.target, *addresses))):
             if await self.is_ready_at(address):
                 self.target, self.is_ready = address, True

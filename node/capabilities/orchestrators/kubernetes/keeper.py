@@ -1,14 +1,14 @@
-"""Keeps Kubernetes on this host: first the host's own files and programs, then its part of the control plane."""
+"""The keeper (per-host reconciler) of Kubernetes: certificates, containerd and kubelet, then the control plane."""
 
 from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager
 from functools import partial
 from typing import TypeVar
 
-from node.capabilities.orchestrators.keeper import Keeper, KeeperOutside
+from node.capabilities.orchestrators.keeper import Keeper, KeeperDependencies
 from node.capabilities.orchestrators.kubernetes.authorities import open_authorities
-from node.capabilities.orchestrators.kubernetes.care import Care
-from node.capabilities.orchestrators.kubernetes.control import Control, api_hosts
+from node.capabilities.orchestrators.kubernetes.care import KubeObjectReconciler
+from node.capabilities.orchestrators.kubernetes.control import ControlPlaneReconciler, api_hosts
 from node.capabilities.orchestrators.kubernetes.finder import ApiFinder
 from node.capabilities.orchestrators.kubernetes.worker import KubeWorker, remove_worker
 from node.model import MAX_STATUS_MESSAGE, SYSTEM_STACK, Host, OrchestratorStatus, State, control_plane_of
@@ -23,21 +23,30 @@ _T = TypeVar("_T")
 
 
 class KubernetesKeeper:
-    """The Keeper of node.capabilities.orchestrators.keeper."""
+    """Runs Kubernetes on this host; implements node.capabilities.orchestrators.keeper.Keeper."""
 
-    def __init__(self, outside: KeeperOutside) -> None:
+    def __init__(self, outside: KeeperDependencies) -> None:
         self._outside = outside
         self._worker, self._finder = KubeWorker(outside.folder), ApiFinder(outside.folder)
-        self._control, self._care = Control(outside, self._finder), Care(outside, self.connect)
+        self._control, self._care = (
+            ControlPlaneReconciler(outside, self._finder),
+            KubeObjectReconciler(outside, self.connect),
+        )
 
     async def step(self, state: State, host: Host) -> OrchestratorStatus:
         if not self._worker.is_set_up and (await self._outside.engine.version()).version == "memory":
             raise OrchestratorError("a node with `--engine memory` runs no Kubernetes: start it with Docker")
         version, overlay = release_of(state, host.environment_id).version, state.cluster.overlay_network
-        lacks = await self._work(partial(self._worker.find_lacks, version, overlay))
-        problems, waits = [lacks], []
+        unmet = await self._run_blocking(partial(self._worker.check_prerequisites, version, overlay))
+        problems, waits = [unmet], []
         # Once it is set up, no failure of one part keeps the others from their work.
-        parts = (self._keep_files, self._keep_running, self._control.step, self._care.step, self._control.keep_snapshot)
+        parts = (
+            self._write_certificates,
+            self._keep_running,
+            self._control.step,
+            self._care.step,
+            self._control.take_daily_snapshot,
+        )
         for part in parts if self._worker.is_set_up else ():
             try:
                 waits.append(await part(state, host))
@@ -58,7 +67,7 @@ class KubernetesKeeper:
             for container in await self._outside.engine.list_containers():
                 if container.given_name.startswith((f"{SYSTEM_STACK}_kube-proxy-1h", f"{SYSTEM_STACK}_etcd-1h")):
                     await self._outside.engine.remove(container.external_id)
-            await self._work(remove_worker)
+            await self._run_blocking(remove_worker)
 
     async def answer(self, asker: Host, payload: bytes) -> bytes:
         return await self._control.answer(payload)
@@ -69,24 +78,24 @@ class KubernetesKeeper:
     def connect(self) -> AbstractAsyncContextManager[Connection]:
         return self._finder.connect()
 
-    async def _keep_files(self, state: State, host: Host) -> str:
+    async def _write_certificates(self, state: State, host: Host) -> str:
         if (authorities := await open_authorities(self._outside, state, host)) is None:
             return "waits for the environment's certificate authorities"
-        await self._work(partial(self._worker.write_certificates, authorities, host, self._outside.now_ms()))
+        await self._run_blocking(partial(self._worker.write_certificates, authorities, host, self._outside.now_ms()))
         return ""
 
     async def _keep_running(self, state: State, host: Host) -> str:
         hosts, finder = api_hosts(state, host.environment_id), self._finder
-        finder.target = finder.target or await self._work(pods.read_target)
+        finder.target = finder.target or await self._run_blocking(pods.read_target)
         plane = control_plane_of(state, host.environment_id)
         if plane and plane.recovery and finder.target not in (each.address for each in hosts):
             finder.target = ""  # Members that were given up may serve their old data there.
         await finder.look(sorted((each.address for each in hosts), key=host.address.__ne__))
         image = f"{release_of(state, host.environment_id).image_prefix}/{PAUSE_IMAGE}"
         keep = partial(self._worker.keep_running, host, state.cluster.overlay_network, image, finder.target)
-        return await self._work(keep) or ("" if finder.is_ready else "waits for an apiserver")
+        return await self._run_blocking(keep) or ("" if finder.is_ready else "waits for an apiserver")
 
-    async def _work(self, work: Callable[[], _T]) -> _T:
+    async def _run_blocking(self, work: Callable[[], _T]) -> _T:
         try:
             done: _T = await self._outside.offload(work)
         except FAILURES as error:
@@ -94,6 +103,6 @@ class KubernetesKeeper:
         return done
 
 
-def make_keeper(outside: KeeperOutside) -> Keeper:
+def make_keeper(outside: KeeperDependencies) -> Keeper:
     """Return the keeper of Kubernetes."""
     return KubernetesKeeper(outside)

@@ -23,7 +23,7 @@ DNS_ADDRESS = "10.43.0.10"
 DOMAIN = "cluster.local"
 
 RUNTIME = Path("/run/corral-containerd")
-"""What the second containerd must not keep over a boot."""
+"""Runtime directory of Kubernetes' own containerd; must not survive a reboot."""
 CONTAINERD_SOCKET = RUNTIME / "containerd.sock"
 KUBELET_ROOT = Path("/var/lib/kubelet")
 """Where storage drivers expect it; and users' volumes are mounted in it, so it must not be in the data folder."""
@@ -39,28 +39,28 @@ Component = Literal[
 Signer = Literal["cluster", "etcd", "front-proxy"]
 
 EPOCH = "epoch"
-"""In the keeper's folder: that of the last recovery of etcd which this host has followed."""
+"""File in the keeper's folder with the epoch of the last etcd recovery that this host has followed."""
 
 MOUNT = "/etc/kubernetes"
 CA = "ca.crt"
 ETCD_CA = "etcd-ca.crt"
 FRONT_PROXY_CA = "front-proxy-ca.crt"
 CA_FILES: dict[Signer, str] = {"cluster": CA, "etcd": ETCD_CA, "front-proxy": FRONT_PROXY_CA}
-"""In every component's folder."""
+"""File name of each CA's certificate; every component's folder has all of them."""
 OWN = "own.pem"
-"""What a component serves with, and what its KUBECONFIG names; etcd's is also for its peers."""
+"""A component's own certificate, used for serving and in its KUBECONFIG; etcd also uses it with its peers."""
 KUBECONFIG = "kubeconfig"
 ETCD_CLIENT = "etcd-client.pem"
-"""Of the apiserver and of the daemon."""
+"""Client certificate of the apiserver and the daemon for etcd."""
 KUBELET_CLIENT = "kubelet-client.pem"
-"""Of the apiserver."""
+"""Client certificate of the apiserver for kubelets."""
 FRONT_PROXY_CLIENT = "front-proxy-client.pem"
-"""Of the daemon, and of the apiserver towards extensions of the API."""
+"""Front-proxy client certificate of the daemon, and of the apiserver for extension API servers."""
 FRONT_PROXY_NAME = "front-proxy-client"
 ACCOUNTS_KEY = "service-accounts.key"
-"""Of the apiserver and the controller-manager."""
+"""Key that signs service account tokens; the apiserver and the controller-manager have it."""
 ACCOUNTS_PUBLIC_KEY = "service-accounts.pub"
-"""Of the apiserver."""
+"""Key with which the apiserver verifies service account tokens."""
 
 _LOCAL_API = f"https://127.0.0.1:{API_PORT}"
 SERVERS: dict[Component, str] = {
@@ -69,7 +69,7 @@ SERVERS: dict[Component, str] = {
     "kube-proxy": f"https://{API_ADDRESS}",
     "kubelet": f"https://{API_ADDRESS}",
 }
-"""The components that have a KUBECONFIG, and where it leads."""
+"""The apiserver URL of each component that has a KUBECONFIG."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,7 +82,7 @@ class Leaf:
     user: str
     group: str = ""
     names: tuple[str, ...] = ()
-    """The names and addresses under which it serves; without any it is only a client's."""
+    """Subject alternative names; without any it is only a client certificate."""
 
 
 def component_folder(folder: Path, component: Component) -> Path:
@@ -90,7 +90,7 @@ def component_folder(folder: Path, component: Component) -> Path:
     return folder / "pki" / component
 
 
-def inside(file: str) -> str:
+def container_path(file: str) -> str:
     """Return where a container finds one of its files."""
     return f"{MOUNT}/{file}"
 

@@ -1,4 +1,4 @@
-"""What Corral reads of the objects of Kubernetes.  Pure."""
+"""Partial schemas of Kubernetes API objects, with only the fields that Corral reads. Pure."""
 
 from typing import Any
 
@@ -6,14 +6,14 @@ import msgspec
 
 
 class KubeOwner(msgspec.Struct, frozen=True):
-    """What has made an object; a `controller` makes it again."""
+    """An entry of `ownerReferences`; an owner that is a `controller` recreates the object."""
 
     kind: str
     controller: bool = False
 
 
 class KubeMetadata(msgspec.Struct, frozen=True, rename="camel"):
-    """What all objects have."""
+    """An object's `metadata`."""
 
     name: str = ""
     namespace: str = ""
@@ -26,7 +26,7 @@ class KubeMetadata(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class KubeSpec(msgspec.Struct, frozen=True, rename="camel"):
-    """The first two are a Node's, the third a Pod's, the last a Lease's."""
+    """An object's `spec`: `unschedulable` and `taints` of a Node, `volumes` of a Pod, `renew_time` of a Lease."""
 
     unschedulable: bool = False
     taints: tuple[dict[str, Any], ...] = ()
@@ -35,7 +35,7 @@ class KubeSpec(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class KubeCondition(msgspec.Struct, frozen=True):
-    """One fact about a Node or a Pod."""
+    """An entry of a Node's or Pod's `status.conditions`."""
 
     type: str
     status: str
@@ -43,7 +43,7 @@ class KubeCondition(msgspec.Struct, frozen=True):
 
 
 class KubeStatus(msgspec.Struct, frozen=True):
-    """How an object stands."""
+    """An object's `status`."""
 
     conditions: tuple[KubeCondition, ...] = ()
 
@@ -62,11 +62,11 @@ class KubeObject(msgspec.Struct, frozen=True):
 
     @property
     def title(self) -> str:
-        """Its name, after that of its namespace."""
+        """`namespace/name`, or only the name of a cluster-scoped object."""
         return f"{self.metadata.namespace}/{self.metadata.name}".lstrip("/")
 
 
 class KubeList(msgspec.Struct, frozen=True):
-    """The answer for a collection."""
+    """The response to a list request."""
 
     items: tuple[KubeObject, ...] | None = None

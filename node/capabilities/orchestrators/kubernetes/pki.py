@@ -19,11 +19,11 @@ LEAF_VALID_FOR = timedelta(days=365)
 
 
 class KubeAuthorities(msgspec.Struct, frozen=True):
-    """What `make_authorities` returns, as JSON; all texts are PEM."""
+    """The CAs and the service account key of one Kubernetes cluster, all in PEM."""
 
     certificates: dict[str, str]
     keys: dict[str, str]
-    """Both by signer."""
+    """The CAs' private keys, by signer like `certificates`."""
     accounts_key: str
 
 
@@ -39,7 +39,7 @@ def make_authorities(now_ms: int) -> str:
 
 
 def read_authorities(text: str | bytes) -> KubeAuthorities:
-    """Read what `make_authorities` has made."""
+    """Parse the JSON that `make_authorities` returns."""
     return msgspec.json.decode(text, type=KubeAuthorities)
 
 
@@ -49,8 +49,8 @@ def public_half(key_pem: str) -> bytes:
     return pki.key_from_pem(key_pem.encode()).public_key().public_bytes(*form)
 
 
-def keep_leaf(pem: bytes, leaf: Leaf, authorities: KubeAuthorities, now: datetime) -> bytes:
-    """Return a certificate with its key: `pem` while it says what `leaf` does and is not due, or else a new one."""
+def ensure_leaf(pem: bytes, leaf: Leaf, authorities: KubeAuthorities, now: datetime) -> bytes:
+    """Return a certificate with its key: `pem` if it matches `leaf` and is not due for renewal, else a new one."""
     ca = pki.certificate_from_pem(authorities.certificates[leaf.signer].encode())
     try:
         old = pki.certificate_from_pem(pem)

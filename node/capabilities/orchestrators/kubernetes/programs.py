@@ -28,19 +28,19 @@ STOP_TIMEOUT = 10.0
 CALL_TIMEOUT = 120.0
 STEADY_AFTER = 20.0
 """Seconds that a program must run before its failure is forgotten."""
-AGAIN_AFTER = 5.0
+RESTART_DELAY = 5.0
 
 _UNIT = ("Delegate=yes", "KillMode=process", "LimitNOFILE=1048576", "TasksMax=infinity", "OOMPolicy=continue")
 
 
 @dataclass(slots=True, eq=False)
 class HostProgram:
-    """One of the two."""
+    """Supervises one detached process on the host: containerd or the kubelet."""
 
     name: str
     folder: Path
     failure: str = ""
-    """Why it has ended soon after its last start."""
+    """The error message if the process exited soon after its last start."""
     _pid: int | None = None
     _started_at: float = -inf
 
@@ -53,43 +53,43 @@ class HostProgram:
         return self.folder / f"{self.name}.log"
 
     def find(self) -> int | None:
-        """Return its process."""
+        """Return the pid, or None if the program is not running."""
         mark = f"--config={self.settings}"
-        if self._pid is None or mark not in words_of(self._pid):
+        if self._pid is None or mark not in command_line_of(self._pid):
             self._pid = min(find_processes(mark), default=None)
         return self._pid
 
     def keep(self, options: Sequence[str], inputs: Sequence[bytes]) -> None:
-        """Have it run; it is started again if its program, options or `inputs` differ from those of its start."""
+        """Ensure that the program runs; restart it if its executable, options or `inputs` have changed."""
         program, stamp_file = shutil.which(self.name) or self.name, self.folder / f"{self.name}.started"
-        words = [program, f"--config={self.settings}", *options]
-        stamp = hashlib.sha256(repr((words, inputs, os.stat(program).st_mtime_ns)).encode()).digest()
+        argv = [program, f"--config={self.settings}", *options]
+        stamp = hashlib.sha256(repr((argv, inputs, os.stat(program).st_mtime_ns)).encode()).digest()
         age = time.monotonic() - self._started_at
         self._bound_log()
         if self.find() is None:
             if age < STEADY_AFTER:
-                self.failure = f"{self.name} has ended: {last_words(self.log)} (see {self.log})"
-            if age < AGAIN_AFTER:
+                self.failure = f"{self.name} has ended: {last_log_line(self.log)} (see {self.log})"
+            if age < RESTART_DELAY:
                 return
         elif stamp_file.exists() and stamp_file.read_bytes() == stamp:
             self.failure = self.failure if age < STEADY_AFTER else ""
             return
         self.stop()
         self._started_at = time.monotonic()
-        self._start(words)
+        self._start(argv)
         write_private(stamp_file, stamp)
 
     def stop(self) -> None:
-        """End it; pods go on."""
+        """Stop the program; pods keep running."""
         if (pid := self.find()) is not None:
-            end_processes([pid])
+            terminate_processes([pid])
 
-    def _start(self, words: Sequence[str]) -> None:
+    def _start(self, argv: Sequence[str]) -> None:
         if not SYSTEMD.exists():
             with self.log.open("ab") as log:
                 quiet, variables = subprocess.DEVNULL, {"PATH": os.environ.get("PATH", os.defpath)}
                 subprocess.run(
-                    ["setsid", "--fork", *words],
+                    ["setsid", "--fork", *argv],
                     stdin=quiet,
                     stdout=log,
                     stderr=log,
@@ -101,7 +101,7 @@ class HostProgram:
         unit, properties = f"corral-{self.name}", (f"--property={each}" for each in _UNIT)
         output = f"--property=StandardOutput=append:{self.log}"
         try:
-            call([*_systemd_run(), f"--unit={unit}", "--service-type=exec", *properties, output, *words])
+            call([*_systemd_run(), f"--unit={unit}", "--service-type=exec", *properties, output, *argv])
         except OrchestratorError as error:
             # systemd keeps a unit while the shims of pods are in its cgroup.
             if "already" not in str(error):
@@ -115,7 +115,7 @@ class HostProgram:
                 os.truncate(self.log, 0)
 
 
-def last_words(log: Path) -> str:
+def last_log_line(log: Path) -> str:
     """Return the last line of a log, without the time before it."""
     lines = _tail(log, TAIL_BYTES).decode(errors="replace").strip().splitlines() if log.exists() else []
     line = lines[-1] if lines else "its log is empty"
@@ -128,27 +128,27 @@ def _tail(path: Path, size: int) -> bytes:
         return file.read(size)
 
 
-def call(words: Sequence[str], text: str = "") -> str:
-    """Return what a command prints; raises OrchestratorError."""
+def call(argv: Sequence[str], text: str = "") -> str:
+    """Run a command with `text` as its stdin and return its stdout; raises OrchestratorError."""
     try:
-        ran = run_program_blocking(words, stdin=text.encode(), timeout=CALL_TIMEOUT)
+        ran = run_program_blocking(argv, stdin=text.encode(), timeout=CALL_TIMEOUT)
     except ProgramLimitError as error:
         raise OrchestratorError(str(error)) from None
     except OSError as error:
-        raise OrchestratorError(f"{words[0]}: {error}") from None
+        raise OrchestratorError(f"{argv[0]}: {error}") from None
     if ran.returncode:
-        raise OrchestratorError(f"{words[0]}: {ran.stderr.strip()[-600:] or ran.returncode}")
+        raise OrchestratorError(f"{argv[0]}: {ran.stderr.strip()[-600:] or ran.returncode}")
     return ran.stdout
 
 
-def call_unconfined(words: Sequence[str]) -> None:
+def call_unconfined(argv: Sequence[str]) -> None:
     """Run a command outside the sandbox of Corral's unit; `--wait` and `--pipe` would need D-Bus."""
     if not SYSTEMD.exists():
-        call(words)
+        call(argv)
         return
     with tempfile.NamedTemporaryFile(dir="/run") as errors:
         try:
-            call([*_systemd_run(), "--service-type=oneshot", f"--property=StandardError=append:{errors.name}", *words])
+            call([*_systemd_run(), "--service-type=oneshot", f"--property=StandardError=append:{errors.name}", *argv])
         except OrchestratorError as error:
             raise OrchestratorError(errors.read().decode(errors="replace").strip()[-600:] or str(error)) from None
 
@@ -157,7 +157,7 @@ def _systemd_run() -> list[str]:
     return ["systemd-run", "--quiet", "--collect", f"--setenv=PATH={os.environ.get('PATH', os.defpath)}"]
 
 
-def words_of(pid: int) -> list[str]:
+def command_line_of(pid: int) -> list[str]:
     """Return a process's command line; none if it has ended."""
     try:
         with Path(f"/proc/{pid}/cmdline").open("rb") as file:
@@ -175,17 +175,17 @@ def find_processes(word: str) -> Iterator[int]:
     here = os.stat("/proc/self/ns/pid").st_ino
     for pid in all_processes():
         with suppress(OSError):
-            is_meant = word in words_of(pid) and os.stat(f"/proc/{pid}").st_uid == os.geteuid()
+            is_meant = word in command_line_of(pid) and os.stat(f"/proc/{pid}").st_uid == os.geteuid()
             if is_meant and os.stat(f"/proc/{pid}/ns/pid").st_ino == here:
                 yield pid
 
 
-def end_processes(pids: Sequence[int]) -> None:
-    """Ask processes to end, kill those that do not, and wait for that."""
+def terminate_processes(pids: Sequence[int]) -> None:
+    """Send SIGTERM, then SIGKILL after STOP_TIMEOUT, and wait for the processes to exit."""
     for how in (signal.SIGTERM, signal.SIGKILL):
         for pid in pids:
             with suppress(ProcessLookupError):
                 os.kill(pid, how)
         give_up_at = time.monotonic() + STOP_TIMEOUT
-        while (pids := [pid for pid in pids if words_of(pid)]) and time.monotonic() < give_up_at:
+        while (pids := [pid for pid in pids if command_line_of(pid)]) and time.monotonic() < give_up_at:
             time.sleep(0.05)

@@ -1,4 +1,4 @@
-"""Decides from which data an etcd goes on, by what the hosts say; and the questions about that.  Pure."""
+"""Planner for etcd's disaster recovery and snapshot retention, with the requests that hosts exchange for them. Pure."""
 
 import re
 from collections.abc import Mapping, Sequence
@@ -12,41 +12,41 @@ from node.model import ControlPlane, Host
 DAY_MS = 86_400_000
 KEPT_DAYS = 5
 KEPT_NEWEST = 2
-"""Also those that backups have asked for, which are read a moment later."""
+"""Number of newest snapshots that are always kept: a backup reads its snapshot a moment after requesting it."""
 _NAME = re.compile(r"20[0-9]{6}T[0-9]{6}Z-1h[0-9]{1,18}")
 _TIME = "%Y%m%dT%H%M%SZ"
 
 
 class TakeSnapshot(msgspec.Struct, frozen=True, tag=True):
-    """Answered with the name of a new snapshot."""
+    """A request to take a snapshot of etcd; the response is its name."""
 
 
 class AskEtcd(msgspec.Struct, frozen=True, tag=True):
-    """Answered with an EtcdReport, by a host that is able to run etcd."""
+    """A request for an EtcdReport; only hosts that can run etcd return one."""
 
 
 class EtcdReport(msgspec.Struct, frozen=True, kw_only=True):
-    """What a host has of etcd."""
+    """The condition of one host's etcd member and data."""
 
     written: int | None = None
-    """When its data were last written; None: it has none that are whole."""
+    """When the database was last written, in Unix milliseconds; None if the host has no complete data."""
     epoch: int = 0
-    """Of the last recovery that it has followed."""
+    """The epoch of the last recovery that the host has followed."""
     index: int = 0
-    """How far its log goes; 0 if its etcd does not run."""
+    """The member's Raft index; 0 if it is not running."""
     has_leader: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class EtcdRecoveryPlan:
-    """What a recovery would do."""
+    """Which host (`founder`) would restore etcd from which data, or why the recovery is refused."""
 
     snapshots: Mapping[str, Host]
-    """All that there are, with their holders; the newest first."""
+    """The host that holds each available snapshot, by name, newest first."""
     refusal: str = ""
     founder: Host | None = None
     snapshot: str = ""
-    """Empty: the founder's own data."""
+    """The snapshot to restore; empty for the founder's own data."""
     written: int | None = None
     silent: tuple[Host, ...] = ()
 
@@ -57,7 +57,7 @@ def snapshot_name(now: int, host_id: int) -> str:
 
 
 def taken_at(name: str) -> int | None:
-    """Return None if this is no name of a snapshot."""
+    """Return the time in a snapshot's name, in Unix milliseconds; None if the name is invalid."""
     try:
         at = datetime.strptime(name[:16], _TIME).replace(tzinfo=UTC)
     except ValueError:
@@ -66,39 +66,53 @@ def taken_at(name: str) -> int | None:
 
 
 def is_snapshot_due(names: Sequence[str], now: int, epoch: int) -> bool:
-    """One a day, and one after a recovery: the newest must not be of the history that was given up."""
+    """Return whether to take a snapshot: daily, and after a recovery, so the newest is not of abandoned history."""
     return not any(max(now - now % DAY_MS, epoch) <= (taken_at(name) or 0) <= now for name in names)
 
 
 def surplus_snapshots(names: Sequence[str], new: str) -> set[str]:
-    """The first of a day stays, so that many backups after a mistake do not push out what was before it."""
+    """Return the snapshots to delete.
+
+    The first of each recent day is kept, so that many backups after a mistake do not push out the state before it.
+    """
     ordered = sorted(names, reverse=True)
     first_of_day = {name[:8]: name for name in ordered}
     return {*names} - {new, *ordered[:KEPT_NEWEST], *list(first_of_day.values())[:KEPT_DAYS]}
 
 
 def plan_etcd_recovery(
-    plane: ControlPlane, hosts: Sequence[Host], said: Mapping[int, EtcdReport], held: Mapping[str, Host], named: str
+    plane: ControlPlane, hosts: Sequence[Host], reports: Mapping[int, EtcdReport], held: Mapping[str, Host], named: str
 ) -> EtcdRecoveryPlan:
-    """`hosts` are the environment's, `said` has their answers by id, and `held` the holders of snapshots by name."""
+    """Choose the host and the data from which etcd is restored.
+
+    `hosts` are the environment's, `reports` their responses by id, and `held` the holders of snapshots by name. `named`
+    is the snapshot that the user requested, if any.
+    """
     snapshots = {name: held[name] for name in sorted(held, reverse=True) if taken_at(name) is not None}
-    steps, there = {each.host_id: each.step for each in plane.hosts}, [each for each in hosts if each.id in said]
-    survivors = [each for each in there if said[each.id].written and steps.get(each.id) not in ("learning", "gone")]
+    steps, responding = (
+        {each.host_id: each.step for each in plane.hosts},
+        [each for each in hosts if each.id in reports],
+    )
+    survivors = [
+        each for each in responding if reports[each.id].written and steps.get(each.id) not in ("learning", "gone")
+    ]
     refusal = ""
     if named and named not in snapshots:
         refusal = "no host that answers has this snapshot: see `node kubernetes snapshots`"
-    elif not named and any(each.has_leader and each.epoch >= plane.epoch for each in said.values()):
+    elif not named and any(each.has_leader and each.epoch >= plane.epoch for each in reports.values()):
         refusal = "etcd has its majority, and replaces dead members by itself; to go back in time, name a snapshot"
-    elif not there:
+    elif not responding:
         refusal = "no host of the environment can run etcd now: see `node kubernetes status`"
     elif not survivors and not snapshots:
         refusal = "no host that answers has data or a snapshot of etcd: bring one back, or restore a backup"
     if refusal:
         return EtcdRecoveryPlan(snapshots=snapshots, refusal=refusal)
-    silent = tuple(each for each in hosts if each.id not in said and steps.get(each.id, "gone") != "gone")
+    silent = tuple(each for each in hosts if each.id not in reports and steps.get(each.id, "gone") != "gone")
     if survivors and not named:
-        best = max(survivors, key=lambda each: (said[each.id].epoch, said[each.id].index, said[each.id].written))
-        return EtcdRecoveryPlan(snapshots=snapshots, founder=best, written=said[best.id].written, silent=silent)
+        best = max(
+            survivors, key=lambda each: (reports[each.id].epoch, reports[each.id].index, reports[each.id].written)
+        )
+        return EtcdRecoveryPlan(snapshots=snapshots, founder=best, written=reports[best.id].written, silent=silent)
     name = named or next(iter(snapshots))
-    best = max(there, key=lambda each: (each.state == "active", each.id == snapshots[name].id, -each.id))
+    best = max(responding, key=lambda each: (each.state == "active", each.id == snapshots[name].id, -each.id))
     return EtcdRecoveryPlan(snapshots=snapshots, founder=best, snapshot=name, written=taken_at(name), silent=silent)

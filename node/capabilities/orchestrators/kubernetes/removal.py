@@ -19,9 +19,9 @@ from node.capabilities.orchestrators.kubernetes.programs import (
     HostProgram,
     all_processes,
     call,
-    end_processes,
+    command_line_of,
     find_processes,
-    words_of,
+    terminate_processes,
 )
 from node.config import KUBELET_MARK
 from node.installation.unit import SYSTEMD
@@ -34,9 +34,15 @@ _LOGS = ("/var/log/pods", "/var/log/containers")
 
 
 def remove_pods(folder: Path) -> None:
-    """Remove all but the folder's small files; raises OrchestratorError or OSError."""
+    """Stop all pods and remove their mounts, data, cgroups and iptables rules; raises OrchestratorError or OSError.
+
+    Only the small files in `folder` remain.
+    """
     kubelet = HostProgram("kubelet", folder)
-    told = [*words_of(kubelet.find() or 0), *(each.read_text() for each in layout.KUBELET_DROP_INS.glob("*.conf"))]
+    kubelet_settings = [
+        *command_line_of(kubelet.find() or 0),
+        *(each.read_text() for each in layout.KUBELET_DROP_INS.glob("*.conf")),
+    ]
     kubelet.stop()
     HostProgram("containerd", folder).stop()
     _end_shims()
@@ -45,7 +51,7 @@ def remove_pods(folder: Path) -> None:
     for result in Path("/var/lib/cni/results").glob(f"{NETWORK_NAME}-*-eth0"):
         result.with_name(f"cni-loopback-{result.name.split('-')[1]}-lo").unlink(missing_ok=True)
         result.unlink()
-    _remove_cgroups(next(iter(_CGROUP_ROOT.findall(" ".join(told))), ""))
+    _remove_cgroups(next(iter(_CGROUP_ROOT.findall(" ".join(kubelet_settings))), ""))
     for program in filter(shutil.which, ("iptables", "ip6tables")):
         with suppress(OrchestratorError):  # A kernel may lack IPv6; rules that stay lead to nothing.
             call([f"{program}-restore", "--wait", "--noflush"], undo_rules(call([f"{program}-save"])))
@@ -55,14 +61,14 @@ def remove_pods(folder: Path) -> None:
 
 
 def _end_shims() -> None:
-    shims = {pid: words_of(pid) for pid in find_processes(str(layout.CONTAINERD_SOCKET))}
+    shims = {pid: command_line_of(pid) for pid in find_processes(str(layout.CONTAINERD_SOCKET))}
     shims = {pid: words for pid, words in shims.items() if "-id" in words[:-1]}
     # First those that the shims have started, which may want to write their data; then what these have left.
-    end_processes(_children_of(list(shims)))
+    terminate_processes(_children_of(list(shims)))
     below, level = [], list(shims)
     while level := _children_of(level):
         below += level
-    end_processes([*below, *shims])
+    terminate_processes([*below, *shims])
     for words in shims.values():
         name = f"{layout.CONTAINERD_SOCKET}/k8s.io/{words[words.index('-id') + 1]}"
         Path("/run/containerd/s", hashlib.sha256(name.encode()).hexdigest()).unlink(missing_ok=True)
@@ -80,32 +86,32 @@ def _children_of(parents: Sequence[int]) -> list[int]:
 def delete_trees(tops: Sequence[Path]) -> None:
     """Unmount all that is in some folders, and then delete them."""
     tops = [top.resolve() for top in tops if not top.is_symlink()]
-    for place in sorted(_mounts_in(tops), key=lambda path: len(path.parts)):
+    for mount_point in sorted(_mounts_in(tops), key=lambda path: len(path.parts)):
         # Private first: or what is mounted inside a user's folder would be unmounted there too.
         with suppress(OrchestratorError):  # It has gone with one above it.
-            call(["mount", "--no-canonicalize", "--make-rprivate", str(place)])
-            call(["umount", "--no-canonicalize", "--internal-only", "--lazy", str(place)])
-    for place in _mounts_in(tops):
-        raise OrchestratorError(f"{place} is still mounted, so nothing is deleted: try `umount {place}`")
+            call(["mount", "--no-canonicalize", "--make-rprivate", str(mount_point)])
+            call(["umount", "--no-canonicalize", "--internal-only", "--lazy", str(mount_point)])
+    for mount_point in _mounts_in(tops):
+        raise OrchestratorError(f"{mount_point} is still mounted, so nothing is deleted: try `umount {mount_point}`")
     for top in filter(Path.exists, tops):
         (shutil.rmtree if top.is_dir() else os.unlink)(top)
 
 
 def _mounts_in(tops: Sequence[Path]) -> Iterator[Path]:
-    return (place for place, _ in _mounts() if any(place.is_relative_to(top) for top in tops))
+    return (mount_point for mount_point, _ in _mounts() if any(mount_point.is_relative_to(top) for top in tops))
 
 
 def _mounts() -> Iterator[tuple[Path, bytes]]:
     for line in Path("/proc/self/mounts").read_bytes().splitlines():
-        _, place, kind, *_ = line.split(b" ")
-        yield Path(os.fsdecode(_OCTAL.sub(lambda match: bytes([int(match[1], 8)]), place))), kind
+        _, mount_point, kind, *_ = line.split(b" ")
+        yield Path(os.fsdecode(_OCTAL.sub(lambda match: bytes([int(match[1], 8)]), mount_point))), kind
 
 
 def _remove_cgroups(root: str) -> None:
     if SYSTEMD.exists():
         with suppress(OrchestratorError):
             call(["systemctl", "stop", "kubepods.slice"])
-    for hierarchy in (place for place, kind in _mounts() if kind in (b"cgroup", b"cgroup2")):
+    for hierarchy in (mount_point for mount_point, kind in _mounts() if kind in (b"cgroup", b"cgroup2")):
         for name in ("kubepods", "kubepods.slice"):
             for group, _, _ in os.walk(hierarchy / root / name, topdown=False):
                 with suppress(OSError):

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import msgspec
 
-from node.capabilities.orchestrators.keeper import KeeperOutside
+from node.capabilities.orchestrators.keeper import KeeperDependencies
 from node.capabilities.orchestrators.kubernetes.client import JsonClient
 from node.capabilities.orchestrators.kubernetes.components import ETCD_DATA, ETCD_FOLDER, peer_url
 from node.capabilities.orchestrators.kubernetes.control_plan import member_name
@@ -22,19 +22,19 @@ from node.model.kubernetes_release import image_of
 from node.ports import ContainerSpec, EngineError, OrchestratorError
 
 DATABASE = Path(ETCD_FOLDER, ETCD_DATA, "member", "snap", "db")
-"""In the keeper's folder."""
+"""Path of etcd's database, relative to the keeper's folder."""
 CONTAINER = "corral-etcd-restore"
 RESTORE_TIMEOUT = 300.0
 _BUMP = ("--bump-revision=1000000000", "--mark-compacted")
-"""No revision comes twice, and whoever watches from an old one lists anew.  etcd 3.4 has no `etcdutl`, and not this."""
+"""Flags that prevent reuse of revisions and make old watchers list again. etcd 3.4 has neither them nor `etcdutl`."""
 
 
 class _Exit(msgspec.Struct, rename="pascal"):
     status_code: int
 
 
-async def restore_etcd(outside: KeeperOutside, state: State, host: Host, plane: ControlPlane, to: Path) -> None:
-    """Make the folder `to`, whole or not at all, as the plane's recovery says; it changes no other data."""
+async def restore_etcd(outside: KeeperDependencies, state: State, host: Host, plane: ControlPlane, to: Path) -> None:
+    """Atomically create the etcd folder `to` from the source in `plane.recovery`; no other data is changed."""
     assert plane.recovery is not None
     work, name, entry = outside.folder / "restoring", plane.recovery.snapshot, plane.hosts[0]
     await outside.offload(partial(shutil.rmtree, work, ignore_errors=True))
@@ -45,17 +45,17 @@ async def restore_etcd(outside: KeeperOutside, state: State, host: Host, plane: 
         else:
             await outside.offload(shutil.copyfile, outside.folder / DATABASE, work / "db")
         member, url = member_name(host.id, entry.token), peer_url(host.address)
-        words = (
+        argv = (
             *("snapshot", "restore", "/work/db", f"--data-dir=/work/out/{ETCD_DATA}", f"--name={member}"),
             *(f"--initial-cluster={member}={url}", f"--initial-advertise-peer-urls={url}"),
             *(f"--initial-cluster-token={plane.uuid}-{plane.epoch}", f"--skip-hash-check={not name}"),
         )
         try:
-            await _run(outside, entry, work, ("/usr/local/bin/etcdutl", *words, *_BUMP))
+            await _run(outside, entry, work, ("/usr/local/bin/etcdutl", *argv, *_BUMP))
         except EngineError as error:
             if error.code != "no-program":
                 raise
-            await _run(outside, entry, work, ("/usr/local/bin/etcdctl", *words))
+            await _run(outside, entry, work, ("/usr/local/bin/etcdctl", *argv))
         (work / "out").rename(to)
     except (OrchestratorError, EngineError, OSError, EOFError, zlib.error) as error:
         try_ = "`node kubernetes recover --snapshot NAME` tries another source"
@@ -64,7 +64,7 @@ async def restore_etcd(outside: KeeperOutside, state: State, host: Host, plane: 
         await outside.offload(partial(shutil.rmtree, work, ignore_errors=True))
 
 
-async def _fetch(outside: KeeperOutside, holder: Host | None, uuid: str, name: str, to: Path) -> None:
+async def _fetch(outside: KeeperDependencies, holder: Host | None, uuid: str, name: str, to: Path) -> None:
     if holder is None:
         raise OrchestratorError("the host that had it was removed")
     with to.with_suffix(".gz").open("w+b") as packed:
@@ -75,11 +75,11 @@ async def _fetch(outside: KeeperOutside, holder: Host | None, uuid: str, name: s
             await outside.offload(shutil.copyfileobj, gzip.GzipFile(fileobj=packed, mode="rb"), file)
 
 
-async def _run(outside: KeeperOutside, entry: ControlHost, work: Path, words: tuple[str, ...]) -> None:
-    """The container has no label of the cluster, so the agent leaves it alone."""
+async def _run(outside: KeeperDependencies, entry: ControlHost, work: Path, argv: tuple[str, ...]) -> None:
+    """Run a command in etcd's image. The container has no cluster label, so the agent ignores it."""
     engine, docker = outside.engine, JsonClient("Docker", outside.engine.connect)
     image, volumes = f"docker:{image_of(entry.release, 'etcd')}", (f"{work.absolute()}:/work",)
-    launch = LaunchConfig(image_uuid=image, entry_point=words, data_volumes=volumes, user="0", tty=True)
+    launch = LaunchConfig(image_uuid=image, entry_point=argv, data_volumes=volumes, user="0", tty=True)
     await engine.remove(CONTAINER)
     made = await engine.create(ContainerSpec(name=CONTAINER, launch=launch, network="none"))
     try:

@@ -13,30 +13,30 @@ from pathlib import Path
 import msgspec
 import trio
 
-from node.capabilities.orchestrators.keeper import ABOUT_SNAPSHOTS
+from node.capabilities.orchestrators.keeper import SNAPSHOT_REQUEST_PREFIX
 from node.capabilities.orchestrators.kubernetes import recovery_plan as plan
 from node.capabilities.orchestrators.kubernetes.client import JsonClient
 from node.model import Host, State
 from node.ports import Offload, OrchestratorError
-from node.store.files import PRIVATE, sync_directory, sync_file, write_private
+from node.store.files import PRIVATE_MODE, sync_directory, sync_file, write_private
 
 OWN, RESTORED = "snapshots", "restored-snapshots"
-"""In the keeper's folder, and beside it; each has a folder for a control plane."""
+"""Snapshot directories: OWN in the keeper's folder, RESTORED beside it. Each has a subfolder per control plane."""
 ENDING = ".db.gz"
 PIECE_BYTES = 512 * 1024
 HASH_BYTES = 32
 MAX_LINE_BYTES = 4 * 2**20
 MAX_FILE_BYTES = 4 * 2**30
 MAX_BACKUP_BYTES = 128 * 2**20
-"""Of all snapshots in one backup, which is made in memory."""
+"""Size limit of all snapshots in one backup, which is built in memory."""
 TAKE_TIMEOUT = 55.0
 BACKUP_TIMEOUT = 240.0
 
 Ask = Callable[[Host, bytes], Awaitable[bytes]]
 
 
-class _Question(msgspec.Struct, frozen=True):
-    """Answered with a piece of a file; without a name, with all names."""
+class _SnapshotRequest(msgspec.Struct, frozen=True):
+    """A request for a chunk of a snapshot or, without `name`, for the list of names."""
 
     uuid: str
     name: str = ""
@@ -52,7 +52,7 @@ class _Line(msgspec.Struct):
 
 
 class SnapshotWriter:
-    """Turns the lines of etcd's gateway into a file; blocks.  A snapshot ends with the SHA-256 of all before."""
+    """Decodes etcd's snapshot stream into a file; blocking. `check` verifies the SHA-256 that ends the snapshot."""
 
     def __init__(self, file: gzip.GzipFile) -> None:
         self._file, self._hash, self._line, self._tail = file, hashlib.sha256(), b"", b""
@@ -83,14 +83,14 @@ def names_in(folder: Path) -> list[str]:
 
 
 def folder_of(parent: Path, uuid: str) -> Path:
-    """A control plane's uuid is some host's word, and so no name for a folder."""
+    """Return a control plane's snapshot folder. The uuid is hashed, since it is untrusted input from another host."""
     return parent / hashlib.sha256(uuid.encode()).hexdigest()[:12]
 
 
 async def take_snapshot(etcd: JsonClient, folder: Path, name: str, offload: Offload) -> None:
     """Add a snapshot to a folder, and then delete those that are too many; raises as `etcd` does, or OSError."""
     folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-    (new := folder / "new").touch(PRIVATE)
+    (new := folder / "new").touch(PRIVATE_MODE)
     try:
         with trio.fail_after(TAKE_TIMEOUT), gzip.GzipFile(new, "wb", compresslevel=1) as file:
             writer = SnapshotWriter(file)
@@ -100,14 +100,14 @@ async def take_snapshot(etcd: JsonClient, folder: Path, name: str, offload: Offl
                 while received := await response.receive():
                     await offload(writer.feed, received)
             writer.check()
-        await offload(_keep, new, name)
+        await offload(_commit_and_prune, new, name)
     except trio.TooSlowError:
         raise OrchestratorError(f"etcd has not sent it within {TAKE_TIMEOUT:g} s") from None
     finally:
         new.unlink(missing_ok=True)
 
 
-def _keep(new: Path, name: str) -> None:
+def _commit_and_prune(new: Path, name: str) -> None:
     sync_file(new)
     new.replace(new.with_name(name + ENDING))
     sync_directory(new.parent)
@@ -123,40 +123,42 @@ def write_restored(data: Path, snapshots: Mapping[str, tuple[str, bytes]]) -> No
         write_private(folder / (Path(name).name + ENDING), content)
 
 
-def answer_from_disk(keepers: Path, payload: bytes) -> bytes:
-    """Answer a question that begins with ABOUT_SNAPSHOTS; `keepers` is the keeper's folder.  Blocks."""
+def handle_snapshot_request(keeper_folder: Path, payload: bytes) -> bytes:
+    """List or read local snapshots for a request that begins with SNAPSHOT_REQUEST_PREFIX. Blocking."""
     try:
-        asked = msgspec.json.decode(payload.removeprefix(ABOUT_SNAPSHOTS), type=_Question)
-        folders = (folder_of(each, asked.uuid) for each in (keepers / OWN, keepers.with_name(RESTORED)))
+        request = msgspec.json.decode(payload.removeprefix(SNAPSHOT_REQUEST_PREFIX), type=_SnapshotRequest)
+        folders = (folder_of(each, request.uuid) for each in (keeper_folder / OWN, keeper_folder.with_name(RESTORED)))
         paths = {name: folder / (name + ENDING) for folder in folders for name in names_in(folder)}
-        if not asked.name:
+        if not request.name:
             return msgspec.json.encode(list(paths))
-        with paths[asked.name].open("rb") as file:
-            return os.pread(file.fileno(), PIECE_BYTES, asked.offset)
+        with paths[request.name].open("rb") as file:
+            return os.pread(file.fileno(), PIECE_BYTES, request.offset)
     except (msgspec.DecodeError, KeyError, OSError, OverflowError, ValueError):
         raise OrchestratorError("it has no such snapshot, or cannot read it") from None
 
 
 async def list_snapshots(ask: Ask, holder: Host, uuid: str) -> list[str]:
-    """Return those that a host has of a control plane; none if it does not answer."""
+    """Return the names of a host's snapshots of a control plane; none if it does not respond."""
     with suppress(OrchestratorError, msgspec.DecodeError):
-        answer = await ask(holder, ABOUT_SNAPSHOTS + msgspec.json.encode(_Question(uuid)))
+        answer = await ask(holder, SNAPSHOT_REQUEST_PREFIX + msgspec.json.encode(_SnapshotRequest(uuid)))
         return msgspec.json.decode(answer, type=list[str])[:100]
     return []
 
 
-async def read_snapshot(ask: Ask, holder: Host, uuid: str, name: str, most: int) -> AsyncIterator[bytes]:
-    """Yield the pieces of a host's file, of at most `most` bytes; raises OrchestratorError."""
+async def read_snapshot(ask: Ask, holder: Host, uuid: str, name: str, max_bytes: int) -> AsyncIterator[bytes]:
+    """Download a snapshot from a host in chunks; raises OrchestratorError, also if it exceeds `max_bytes`."""
     offset = 0
-    while piece := await ask(holder, ABOUT_SNAPSHOTS + msgspec.json.encode(_Question(uuid, name, offset))):
-        if (offset := offset + len(piece)) > most:
-            raise OrchestratorError(f"it is larger than the {most >> 20} MiB that there is room for")
+    while piece := await ask(
+        holder, SNAPSHOT_REQUEST_PREFIX + msgspec.json.encode(_SnapshotRequest(uuid, name, offset))
+    ):
+        if (offset := offset + len(piece)) > max_bytes:
+            raise OrchestratorError(f"it is larger than the {max_bytes >> 20} MiB that there is room for")
         yield piece
 
 
 async def gather_snapshots(state: State, ask: Ask) -> tuple[dict[str, tuple[str, bytes]], tuple[str, ...]]:
-    """Return a new snapshot of each control plane for a backup, by its uuid; and in words those that it lacks."""
-    found, lacks = dict[str, tuple[str, bytes]](), []
+    """Take a snapshot of each control plane for a backup; return them by uuid, and a message for each missing one."""
+    found, missing = dict[str, tuple[str, bytes]](), []
     deadline = trio.current_time() + BACKUP_TIMEOUT
     for plane in state.control_planes.values():
         hosts = (state.hosts.get(each.host_id) for each in plane.hosts if each.step not in ("learning", "gone"))
@@ -171,5 +173,5 @@ async def gather_snapshots(state: State, ask: Ask) -> tuple[dict[str, tuple[str,
                 except OrchestratorError as error:
                     why = str(error)[:200] if host.up else why
         if plane.uuid not in found and any(each.step != "founding" for each in plane.hosts):
-            lacks.append(f"the objects of Kubernetes in {state.environments[plane.environment_id].name} ({why})")
-    return found, tuple(lacks)
+            missing.append(f"the objects of Kubernetes in {state.environments[plane.environment_id].name} ({why})")
+    return found, tuple(missing)

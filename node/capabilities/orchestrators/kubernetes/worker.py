@@ -18,7 +18,7 @@ from node.store.files import write_private
 from protocol.pki import utc
 
 CHECK_EVERY = 60.0
-"""Seconds between looks at what seldom changes, while all is well."""
+"""Seconds between checks of prerequisites and certificates, while nothing fails."""
 CHECK_AGAIN = 5.0
 CAP_SYS_RESOURCE = 24
 _RESOLVED = Path("/run/systemd/resolve/resolv.conf")
@@ -27,30 +27,33 @@ _BRIDGE_FILTER = Path("/proc/sys/net/bridge/bridge-nf-call-iptables")
 
 
 class KubeWorker:
-    """One call at a time; each may raise OrchestratorError or one of the overlay's FAILURES."""
+    """Sets this host up as a Kubernetes node and keeps it running.
+
+    Calls must not overlap; each may raise OrchestratorError or one of the overlay's FAILURES.
+    """
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
         self._containerd, self._kubelet = HostProgram("containerd", folder), HostProgram("kubelet", folder)
         self._checked = folder / "checked"
-        self._lacks = ""
+        self._unmet = ""
         self._done: dict[str, tuple[object, float]] = {}
 
     @property
     def is_set_up(self) -> bool:
         return self._checked.exists()
 
-    def find_lacks(self, version: str, overlay: str) -> str:
-        """Return what the host lacks and what to try, or ""."""
-        if self._is_due("checks", version, CHECK_AGAIN if self._lacks else CHECK_EVERY):
+    def check_prerequisites(self, version: str, overlay: str) -> str:
+        """Return the unmet prerequisites with advice, or "". The first success marks the host as set up."""
+        if self._is_due("checks", version, CHECK_AGAIN if self._unmet else CHECK_EVERY):
             found = checks.check_kubernetes(version, overlay, is_set_up=self.is_set_up)
-            self._lacks = "; ".join(f"{each.check}: {each.detail}: {each.try_}" for each in found if not each.ok)
-            if not self._lacks and not self.is_set_up:
-                remove_worker()  # What a membership has left whose data folder is lost.
+            self._unmet = "; ".join(f"{each.check}: {each.detail}: {each.try_}" for each in found if not each.ok)
+            if not self._unmet and not self.is_set_up:
+                remove_worker()  # Leftovers of an earlier membership whose data folder is lost.
                 _write(KUBELET_MARK, bytes(self._folder))
                 self._checked.touch()
-            self._note("checks", version)
-        return self._lacks
+            self._mark_done("checks", version)
+        return self._unmet
 
     def write_certificates(self, opened: pki.KubeAuthorities, host: Host, now_ms: int) -> None:
         """Write each component's folder, and renew what is due or names another address."""
@@ -60,25 +63,28 @@ class KubeWorker:
             own = layout.component_folder(self._folder, leaf.component)
             for signer, name in layout.CA_FILES.items():
                 _write(own / name, opened.certificates[signer].encode())
-            _write(own / leaf.file, pki.keep_leaf(_read(own / leaf.file), leaf, opened, utc(now_ms / 1000)))
+            _write(own / leaf.file, pki.ensure_leaf(_read(own / leaf.file), leaf, opened, utc(now_ms / 1000)))
             if server := layout.SERVERS.get(leaf.component):
                 _write(own / layout.KUBECONFIG, files.render_kubeconfig(server).encode())
         apiserver = layout.component_folder(self._folder, "kube-apiserver")
         _write(apiserver / layout.ACCOUNTS_PUBLIC_KEY, pki.public_half(opened.accounts_key))
         for own in (apiserver, layout.component_folder(self._folder, "kube-controller-manager")):
             _write(own / layout.ACCOUNTS_KEY, opened.accounts_key.encode())
-        self._note("certificates", (opened, host.address))
+        self._mark_done("certificates", (opened, host.address))
 
     def keep_running(self, host: Host, overlay: str, pause_image: str, target: str) -> str:
-        """Keep the network and both programs; `target` has an apiserver, or is "".  Return what it waits for."""
+        """Reconcile the pod network, containerd and the kubelet; return what the host is waiting for, or "".
+
+        `target` is the address of an apiserver, or "".
+        """
         if not host.facts.mtu or not Path("/sys/class/net", pods.BRIDGE).exists():
             return "waits for the overlay network"
         if self._is_due("network", (host.subnet, target), CHECK_AGAIN * 2):
-            pods.open_ways(layout.SERVICE_NETWORK, overlay, gateway_of(host.subnet))
+            pods.set_up_pod_routing(layout.SERVICE_NETWORK, overlay, gateway_of(host.subnet))
             if target and pods.read_target() != target:
-                pods.lead_to(layout.API_ADDRESS, target, layout.API_PORT)
+                pods.redirect_api_address(layout.API_ADDRESS, target, layout.API_PORT)
             _filter_bridges()
-            self._note("network", (host.subnet, target))
+            self._mark_done("network", (host.subnet, target))
         setup = self._setup(host, pause_image)
         _write(self._folder / "cni" / "10-corral.conflist", files.render_network(setup).encode())
         self._containerd.keep((), [_write(self._containerd.settings, files.render_containerd(setup).encode())])
@@ -120,19 +126,19 @@ class KubeWorker:
         before, at = self._done.get(work, (None, -inf))
         return inputs != before or time.monotonic() >= at + every
 
-    def _note(self, work: str, inputs: object) -> None:
+    def _mark_done(self, work: str, inputs: object) -> None:
         self._done[work] = inputs, time.monotonic()
 
 
 def remove_worker() -> None:
-    """Take all of it off the host, if Corral has made it."""
+    """Remove the kubelet's processes, pods and network rules from this host, if Corral has set them up."""
     if KUBELET_MARK.exists():
-        pods.close_ways(layout.SERVICE_NETWORK)
+        pods.tear_down_pod_routing(layout.SERVICE_NETWORK)
         call_unconfined([sys.executable, "-P", "-m", "node.capabilities.orchestrators.kubernetes.removal"])
 
 
 def _filter_bridges() -> None:
-    """Answers between pods of one host must pass iptables, to get their Service's address back."""
+    """Enable br_netfilter: replies between pods of one host must pass iptables to get their Service's address back."""
     if _read(_BRIDGE_FILTER).strip() != b"1":
         with suppress(OrchestratorError):  # It may be built in.
             call_unconfined(["modprobe", "br_netfilter"])

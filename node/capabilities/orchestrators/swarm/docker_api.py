@@ -1,6 +1,7 @@
-"""Docker's calls for swarms (Engine API 1.40 and later).
+"""Client for the Swarm endpoints of the Docker Engine API (1.40 and later).
 
-They go over the engine's socket on the event loop: without a majority of managers they hang, and must take no thread.
+Requests use the engine's socket on the event loop: without a majority of managers they hang, and must not block a
+thread.
 """
 
 import json
@@ -62,6 +63,7 @@ class DockerSwarm:
         )
 
     async def found(self, address: str, mark: str, pool: str, data_port: int) -> None:
+        """Create a new swarm, as `docker swarm init` does."""
         networks = {"DefaultAddrPool": [pool], "SubnetSize": 24, "DataPathPort": data_port}
         spec = {"Labels": {MARK_LABEL: mark}}
         await self._call("POST", "/swarm/init", {**_addresses(address), **networks, "Spec": spec})
@@ -127,18 +129,18 @@ class DockerSwarm:
                     await connection.send(render_request(method, target, headers, content))
                     response = ResponseReader(method, connection.receive)
                     status = (await response.read_head()).status
-                    said = json.loads((await response.read_body(MAX_RESPONSE_BYTES)).strip() or b"null")
+                    decoded = json.loads((await response.read_body(MAX_RESPONSE_BYTES)).strip() or b"null")
         except (trio.TooSlowError, InvalidMessage, ValueError) as error:
             why = "in time" if isinstance(error, trio.TooSlowError) else "in full"
             raise EngineError("unavailable", f"Docker did not answer {why}: `systemctl status docker`") from None
         if status >= 300:
-            message = without_ids(said["message"] if said else f"status {status}")[:800]
+            message = without_ids(decoded["message"] if decoded else f"status {status}")[:800]
             raise EngineError("not-found" if status == 404 else "failed", f"Docker says: {message}")
-        return said
+        return decoded
 
 
 def _addresses(address: str) -> dict[str, str]:
-    """Behind one-to-one NAT Docker must listen on another address than it tells: the one that leads there."""
+    """Return the listen and advertise addresses. Behind one-to-one NAT, listen on the one that routes to `address`."""
     own = address
     family = socket.AF_INET6 if ":" in address else socket.AF_INET
     with suppress(OSError), socket.socket(family, socket.SOCK_DGRAM) as probe:

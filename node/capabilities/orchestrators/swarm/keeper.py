@@ -1,6 +1,7 @@
-"""Keeps this host in its environment's swarm and, on one manager, the list of nodes as the hosts are.
+"""The keeper (per-host reconciler) of Docker Swarm: keeps this host in its environment's swarm.
 
-Carries out what `membership` and `nodes` decide.  Join tokens pass from a manager to a host, and are stored nowhere.
+On one manager it also syncs the swarm's nodes with the hosts. The modules `membership` and `nodes` make the decisions.
+Join tokens pass from a manager to a host, and are never stored.
 """
 
 import logging
@@ -12,17 +13,17 @@ import msgspec
 import trio
 from msgspec.structs import replace
 
-from node.capabilities.orchestrators.keeper import Keeper, KeeperOutside
+from node.capabilities.orchestrators.keeper import Keeper, KeeperDependencies
 from node.capabilities.orchestrators.swarm import membership, nodes
 from node.capabilities.orchestrators.swarm.docker_api import DockerSwarm
-from node.capabilities.orchestrators.swarm.membership import Move, hosts_of, status_of
+from node.capabilities.orchestrators.swarm.membership import SwarmAction, hosts_of, status_of
 from node.capabilities.orchestrators.swarm.model import (
     AskStanding,
     AskSurvival,
     LocalSwarm,
-    Note,
-    Standing,
-    Survival,
+    MembershipNote,
+    StandingResponse,
+    SurvivalReport,
     with_port,
 )
 from node.capabilities.orchestrators.swarm.stack_messages import StackRequest
@@ -34,8 +35,8 @@ from node.store.files import write_private
 
 ASK_TIMEOUT = 10.0
 ASK_EVERY_MS = 10_000
-SPARE_MS = 3600_000
-PATIENCE_MS = 30_000
+PROMOTION_COOLDOWN_MS = 3600_000
+LEADER_TIMEOUT_MS = 30_000
 """How long it may take to elect a leader, or to reach one, before that is a problem."""
 
 FOREIGN = (
@@ -47,28 +48,32 @@ NO_MAJORITY = (
     "no manager with a majority answers; running tasks go on. Bring the managers back. If they are lost for good, run "
     "`node swarm recover`; if `node status` shows no leader either, `node recover` comes first"
 )
-ASTRAY = "Swarm keeps this manager's old address, {}, so no other host can become one: give the host that address back"
-UNHEARD = "the managers do not hear this host: open TCP 2377 between the hosts, and see Docker's log"
+STALE_ADDRESS = (
+    "Swarm keeps this manager's old address, {}, so no other host can become one: give the host that address back"
+)
+UNREACHABLE = "the managers do not hear this host: open TCP 2377 between the hosts, and see Docker's log"
 
 log = logging.getLogger("corral.swarm")
 
 
-def make_keeper(outside: KeeperOutside) -> Keeper:
+def make_keeper(outside: KeeperDependencies) -> Keeper:
     return SwarmKeeper(outside, DockerSwarm(outside.engine.connect))
 
 
 class SwarmKeeper:
-    """The Keeper of Swarm."""
+    """Runs Docker Swarm on this host; implements node.capabilities.orchestrators.keeper.Keeper."""
 
-    def __init__(self, outside: KeeperOutside, docker: DockerSwarm) -> None:
+    def __init__(self, outside: KeeperDependencies, docker: DockerSwarm) -> None:
         self._outside = outside
         self._docker = docker
         self._stacks = SwarmStacks(outside)
         self._file = outside.folder / "swarm.json"
         self._made_bridge = outside.folder / "made-bridge"
-        self._note = msgspec.json.decode(self._file.read_bytes(), type=Note | None) if self._file.exists() else None
-        self._ailing: dict[str, int] = {}
-        """Since when each node is."""
+        self._note = (
+            msgspec.json.decode(self._file.read_bytes(), type=MembershipNote | None) if self._file.exists() else None
+        )
+        self._unhealthy_since: dict[str, int] = {}
+        """When each unhealthy node's grace period began, by node id."""
         self._promoted: dict[int, int] = {}
         """When each host was promoted, until it is a voter."""
         self._waits_since: int | None = None
@@ -79,7 +84,7 @@ class SwarmKeeper:
     async def step(self, state: State, host: Host) -> OrchestratorStatus:
         environment = state.environments[host.environment_id]
         try:
-            local, note = await self._look(state, host)
+            local, note = await self._inspect(state, host)
             if local.state != "inactive" and note is not None:
                 await self._write(note)
             move = membership.next_move(local, note, environment.swarm, host, hosts_of(state, environment.id))
@@ -108,23 +113,23 @@ class SwarmKeeper:
 
     async def answer(self, asker: Host, payload: bytes) -> bytes:
         try:
-            asked = msgspec.json.decode(payload, type=AskStanding | AskSurvival | StackRequest)
+            request = msgspec.json.decode(payload, type=AskStanding | AskSurvival | StackRequest)
         except (ValueError, RecursionError):
             raise OrchestratorError("the keeper of Swarm does not know this question") from None
-        if isinstance(asked, StackRequest):
-            return msgspec.json.encode(await self._stacks.answer(asked))
+        if isinstance(request, StackRequest):
+            return msgspec.json.encode(await self._stacks.answer(request))
         state, me = self._outside.replica.state, self._outside.replica.consensus.node
         host = next((each for each in state.hosts.values() if each.node == me and each.removed is None), None)
-        if host is not None and isinstance(asked, AskSurvival):
-            return msgspec.json.encode(await self._survival(state, host))
-        if host is None or isinstance(asked, AskSurvival) or asker.environment_id != host.environment_id:
+        if host is not None and isinstance(request, AskSurvival):
+            return msgspec.json.encode(await self._recovery_report(state, host))
+        if host is None or isinstance(request, AskSurvival) or asker.environment_id != host.environment_id:
             raise OrchestratorError("a swarm answers only the hosts of its environment")
-        note = (await self._look(state, host))[1]
-        if note is None or note.epoch != asked.epoch:
+        note = (await self._inspect(state, host))[1]
+        if note is None or note.epoch != request.epoch:
             raise OrchestratorError("this host does not manage that swarm")
-        if not asked.node_id:
-            return msgspec.json.encode(Standing(token=await self._docker.worker_token()))
-        return msgspec.json.encode(Standing(node=next(iter(await self._docker.nodes(asked.node_id)), None)))
+        if not request.node_id:
+            return msgspec.json.encode(StandingResponse(token=await self._docker.worker_token()))
+        return msgspec.json.encode(StandingResponse(node=next(iter(await self._docker.nodes(request.node_id)), None)))
 
     async def contents(self) -> list[str]:
         return await self._docker.contents()
@@ -139,18 +144,18 @@ class SwarmKeeper:
         replica = self._outside.replica
         return self._outside.is_current() and replica.stale_since is None and not replica.state.cluster.is_paused
 
-    async def _look(self, state: State, host: Host) -> tuple[LocalSwarm, Note | None]:
+    async def _inspect(self, state: State, host: Host) -> tuple[LocalSwarm, MembershipNote | None]:
         environment, local = state.environments[host.environment_id], await self._docker.local()
         hosts = hosts_of(state, environment.id)
         return local, membership.recognise(local, self._note, _choice(environment), environment.swarm, hosts)
 
-    async def _write(self, note: Note | None) -> None:
+    async def _write(self, note: MembershipNote | None) -> None:
         if note != self._note:
             await self._outside.offload(partial(write_private, self._file, msgspec.json.encode(note)))
             self._note = note
 
     def _status(self, phase: Literal["starting", "ready", "problem"], message: str = "") -> OrchestratorStatus:
-        note = self._note or Note(choice="", epoch=0)
+        note = self._note or MembershipNote(choice="", epoch=0)
         if phase == "ready":
             self._waits_since = None
         return OrchestratorStatus(
@@ -165,13 +170,13 @@ class SwarmKeeper:
     def _waiting(self, message: str, problem: str) -> OrchestratorStatus:
         now = self._outside.now_ms()
         self._waits_since = self._waits_since or now
-        is_late = now - self._waits_since > PATIENCE_MS
+        is_late = now - self._waits_since > LEADER_TIMEOUT_MS
         return self._status("problem", problem) if is_late else self._status("starting", message)
 
-    async def _move(self, move: Move, state: State, host: Host) -> OrchestratorStatus:
+    async def _move(self, move: SwarmAction, state: State, host: Host) -> OrchestratorStatus:
         environment = state.environments[host.environment_id]
         record = environment.swarm or SwarmRecord(epoch=0, founder=host.node)
-        note = Note(choice=_choice(environment), epoch=record.epoch, swarm_id=record.id)
+        note = MembershipNote(choice=_choice(environment), epoch=record.epoch, swarm_id=record.id)
         submit, chosen_at = self._outside.replica.submit, environment.chosen_at
         if move in ("found", "join"):
             await self._write(None)
@@ -199,12 +204,12 @@ class SwarmKeeper:
         self._waits_since = None
         return self._status("starting", "joins the swarm")
 
-    async def _prepare(self, note: Note) -> None:
+    async def _prepare(self, note: MembershipNote) -> None:
         if not await self._docker.has_bridge():
             await self._outside.offload(self._made_bridge.touch)
         await self._write(note)
 
-    async def _join(self, state: State, host: Host, note: Note) -> OrchestratorStatus:
+    async def _join(self, state: State, host: Host, note: MembershipNote) -> OrchestratorStatus:
         if (answered := await self._ask_managers(state, host, AskStanding(note.epoch))) is None:
             return self._waiting("waits for a manager", NO_MAJORITY)
         manager, standing = answered
@@ -219,12 +224,14 @@ class SwarmKeeper:
         await self._write(None)
         self._confirmed_at = 0
 
-    async def _ask_managers(self, state: State, host: Host, asked: AskStanding) -> tuple[Host, Standing] | None:
+    async def _ask_managers(
+        self, state: State, host: Host, request: AskStanding
+    ) -> tuple[Host, StandingResponse] | None:
         others = (each for each in hosts_of(state, host.environment_id) if each.id != host.id and each.up)
         for other in (each for each in others if status_of(each).serves_api):
             with trio.move_on_after(ASK_TIMEOUT), suppress(OrchestratorError, msgspec.DecodeError):
-                answer = await self._outside.ask(other, msgspec.json.encode(asked))
-                return other, msgspec.json.decode(answer, type=Standing)
+                answer = await self._outside.ask(other, msgspec.json.encode(request))
+                return other, msgspec.json.decode(answer, type=StandingResponse)
         return None
 
     async def _stay(self, state: State, host: Host, local: LocalSwarm) -> OrchestratorStatus:
@@ -241,7 +248,7 @@ class SwarmKeeper:
         if node is not None and node.is_ready and not (note.is_manager or has_moved) and local.state == "active":
             self._confirmed_at = now
             return self._status("ready")
-        status = self._waiting("waits for the managers", f"{UNHEARD} {local.error}".strip())
+        status = self._waiting("waits for the managers", f"{UNREACHABLE} {local.error}".strip())
         # The managers have a majority without this node, so nothing is lost with it.
         is_stuck = status.phase == "problem" and (note.is_manager or local.state == "error" or not knows_manager)
         is_out = bool(note.node_id) or is_stuck if node is None else not node.is_voter and (has_moved or is_stuck)
@@ -250,31 +257,39 @@ class SwarmKeeper:
             await self._leave()
         return status
 
-    async def _as_manager(self, state: State, host: Host, note: Note, has_moved: bool) -> OrchestratorStatus:
+    async def _as_manager(self, state: State, host: Host, note: MembershipNote, has_moved: bool) -> OrchestratorStatus:
         listed, hosts = await self._docker.nodes(), hosts_of(state, host.environment_id)
         self._majority_at = self._outside.now_ms()
         addresses = [each.address for each in listed if each.is_voter]
         if has_moved and len(addresses) == 1 and self._may_change:
             await self._docker.force_new(host.address)
             return self._status("starting", "tells its new address")
-        is_astray = len(addresses) == 1 and addresses != [with_port(host.address)]
-        roster = nodes.make_roster(listed, hosts, note.epoch, [h.id for h in hosts] if is_astray else self._promoted)
+        has_stale_address = len(addresses) == 1 and addresses != [with_port(host.address)]
+        roster = nodes.make_roster(
+            listed, hosts, note.epoch, [h.id for h in hosts] if has_stale_address else self._promoted
+        )
         if self._may_change and nodes.is_in_charge(roster, note.node_id):
             await self._manage(roster)
         else:
-            self._ailing = {}
+            self._unhealthy_since = {}
         status = self._status("ready")
-        return replace(status, phase="problem", message=ASTRAY.format(addresses[0])) if is_astray else status
+        return (
+            replace(status, phase="problem", message=STALE_ADDRESS.format(addresses[0]))
+            if has_stale_address
+            else status
+        )
 
     async def _manage(self, roster: nodes.Roster) -> None:
         now = self._outside.now_ms()
-        self._ailing = {node: self._ailing.get(node, now) for node in roster.ailing}
-        overdue = {node for node, since in self._ailing.items() if now - since >= nodes.GRACE_MS}
+        self._unhealthy_since = {node: self._unhealthy_since.get(node, now) for node in roster.unhealthy}
+        overdue = {node for node, since in self._unhealthy_since.items() if now - since >= nodes.GRACE_MS}
         voters = {each.id for each in roster.nodes if each.is_voter}
         tried = {host.id for node, host in roster.hosts.items() if node in voters or not host.up}
-        self._promoted = {host: at for host, at in self._promoted.items() if host not in tried and now - at < SPARE_MS}
+        self._promoted = {
+            host: at for host, at in self._promoted.items() if host not in tried and now - at < PROMOTION_COOLDOWN_MS
+        }
         try:
-            changed = {each.id: each for each in nodes.mirror(roster)}
+            changed = {each.id: each for each in nodes.plan_node_updates(roster)}
             if (node := nodes.next_role(roster, overdue)) is not None:
                 log.info("the swarm's node %s becomes a %s", node.id, node.role)
                 await self._docker.update_node(replace(changed.pop(node.id, node), role=node.role))
@@ -288,12 +303,14 @@ class SwarmKeeper:
         except EngineError as error:  # Mostly a node has changed since it was listed.
             log.info("a change of the swarm's nodes is repeated: %s", error)
 
-    async def _survival(self, state: State, host: Host) -> Survival:
-        local, note = await self._look(state, host)
+    async def _recovery_report(self, state: State, host: Host) -> SurvivalReport:
+        local, note = await self._inspect(state, host)
         record = state.environments[host.environment_id].swarm
         if note is None or record is None or note.swarm_id != record.id:
-            return Survival(can_found=(note is not None or local.state == "inactive") and not local.has_live_restore)
-        return Survival(
+            return SurvivalReport(
+                can_found=(note is not None or local.state == "inactive") and not local.has_live_restore
+            )
+        return SurvivalReport(
             has_data=note.is_manager,
             has_majority=local.is_manager and bool(local.swarm_id),
             is_locked=local.state == "locked",

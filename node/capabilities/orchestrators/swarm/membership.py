@@ -10,16 +10,16 @@ from typing import Literal
 
 from msgspec.structs import replace
 
-from node.capabilities.orchestrators.swarm.model import LocalSwarm, Note
+from node.capabilities.orchestrators.swarm.model import LocalSwarm, MembershipNote
 from node.model import Host, OrchestratorStatus, State, SwarmRecord
 
 FIRST_DATA_PORT = 4790
 """Swarm's own default, 4789, is that of Corral's VXLAN."""
 POOLS = tuple(f"10.{second}.0.0/16" for second in range(200, 250))
 LAST_POOL = "172.30.0.0/16"
-"""For an overlay that takes all of 10.0.0.0/8."""
+"""Fallback address pool, for an overlay that takes all of 10.0.0.0/8."""
 
-Move = Literal["claim", "found", "force", "record", "join", "follow", "leave", "wait", "stay", "foreign"]
+SwarmAction = Literal["claim", "found", "force", "record", "join", "follow", "leave", "wait", "stay", "foreign"]
 
 
 def hosts_of(state: State, environment_id: int) -> list[Host]:
@@ -33,9 +33,9 @@ def status_of(host: Host) -> OrchestratorStatus:
 
 
 def recognise(
-    local: LocalSwarm, note: Note | None, choice: str, record: SwarmRecord | None, hosts: Sequence[Host]
-) -> Note | None:
-    """Return the note for the swarm that Docker is in; None if it is in none, or in one that Corral has not made."""
+    local: LocalSwarm, note: MembershipNote | None, choice: str, record: SwarmRecord | None, hosts: Sequence[Host]
+) -> MembershipNote | None:
+    """Return the updated membership note for Docker's swarm; None if it is in none, or in one that is not Corral's."""
     if local.state == "inactive":
         return None
     if note is None or not _is_noted(local, note):
@@ -43,21 +43,21 @@ def recognise(
         known = {status_of(each).swarm_node for each in hosts} - {""}
         if record is None or not record.id or not (local.swarm_id == record.id or known & {*local.managers.values()}):
             return None
-        note = Note(choice=choice, epoch=record.epoch, swarm_id=record.id)
+        note = MembershipNote(choice=choice, epoch=record.epoch, swarm_id=record.id)
     is_manager = local.is_manager or (note.is_manager and local.state != "active")
     swarm_id = note.swarm_id or local.swarm_id
     return replace(note, node_id=local.node_id or note.node_id, swarm_id=swarm_id, is_manager=is_manager)
 
 
-def _is_noted(local: LocalSwarm, note: Note) -> bool:
+def _is_noted(local: LocalSwarm, note: MembershipNote) -> bool:
     if note.node_id:
         return local.node_id in ("", note.node_id)  # A node that is locked, or cannot start, has no id.
     return note.via in local.managers or local.mark == note.mark
 
 
 def next_move(
-    local: LocalSwarm, note: Note | None, record: SwarmRecord | None, me: Host, hosts: Sequence[Host]
-) -> Move:
+    local: LocalSwarm, note: MembershipNote | None, record: SwarmRecord | None, me: Host, hosts: Sequence[Host]
+) -> SwarmAction:
     """Return what this host does next; `note` is from `recognise`."""
     if note is None and local.state != "inactive":
         return "foreign"
@@ -74,7 +74,7 @@ def next_move(
     return "stay" if note.epoch == record.epoch else "follow"
 
 
-def _while_founding(note: Note | None, record: SwarmRecord, me: Host, hosts: Sequence[Host]) -> Move:
+def _while_founding(note: MembershipNote | None, record: SwarmRecord, me: Host, hosts: Sequence[Host]) -> SwarmAction:
     if record.founder != me.node:
         is_there = any(each.node == record.founder and each.up and not each.engine_trouble for each in hosts)
         return "wait" if is_there or record.id or note is not None else "claim"

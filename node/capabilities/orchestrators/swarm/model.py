@@ -1,4 +1,4 @@
-"""What Docker says about a swarm, what a host notes about its part in it, and what keepers ask each other."""
+"""Data types for Docker Swarm: Docker's view of it, a host's membership note, and the messages between hosts."""
 
 from collections.abc import Mapping
 from typing import Literal
@@ -7,7 +7,7 @@ import msgspec
 
 MANAGER_PORT = 2377
 MARK_LABEL = "io.corral.swarm"
-"""On the swarm: `Note.mark` of its founder."""
+"""Swarm label with the `MembershipNote.mark` of the host that created the swarm."""
 HOST_LABEL = "io.corral.host"
 """On a node: the uuid of its host."""
 MIRRORED_LABEL = "io.corral.labels"
@@ -40,7 +40,7 @@ class SwarmNode(msgspec.Struct, frozen=True, kw_only=True):
     version: int = 0
     name: str = ""
     role: Literal["worker", "manager"] = "worker"
-    """The wanted one; `is_voter` follows it."""
+    """The desired role; `is_voter` follows it."""
     availability: Availability = "active"
     labels: Mapping[str, str] = {}
     is_ready: bool = True
@@ -49,11 +49,14 @@ class SwarmNode(msgspec.Struct, frozen=True, kw_only=True):
     """Whether it is a voter that the leader hears."""
     is_leader: bool = False
     address: str = ""
-    """Of a voter, with its port."""
+    """The manager address with its port; voters only."""
 
 
-class Note(msgspec.Struct, frozen=True, kw_only=True):
-    """Written before this host founds or joins, since a worker's Docker does not say which swarm it is in."""
+class MembershipNote(msgspec.Struct, frozen=True, kw_only=True):
+    """This host's on-disk record of which swarm it is in.
+
+    It is written before creating or joining the swarm, since a worker's Docker does not report the swarm's id.
+    """
 
     choice: str
     """The environment's uuid and `chosen_at`."""
@@ -70,25 +73,25 @@ class Note(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class AskStanding(msgspec.Struct, frozen=True, tag=True):
-    """Asks a manager for its Standing; without a node, for a token to join with."""
+    """A request to a manager for its entry of node `node_id` or, without one, for a join token."""
 
     epoch: int
     node_id: str = ""
 
 
 class AskSurvival(msgspec.Struct, frozen=True, tag=True):
-    """Asks any host for its Survival."""
+    """A request to any host for its SurvivalReport."""
 
 
-class Standing(msgspec.Struct, frozen=True, kw_only=True):
-    """The answer of a manager that has a majority."""
+class StandingResponse(msgspec.Struct, frozen=True, kw_only=True):
+    """The response to AskStanding, from a manager with a majority: the node if it is listed, or a join token."""
 
     node: SwarmNode | None = None
     token: str = ""
 
 
-class Survival(msgspec.Struct, frozen=True, kw_only=True):
-    """What a host has of the environment's swarm."""
+class SurvivalReport(msgspec.Struct, frozen=True, kw_only=True):
+    """What remains of the environment's swarm on one host; the input for planning a recovery."""
 
     has_data: bool = False
     has_majority: bool = False

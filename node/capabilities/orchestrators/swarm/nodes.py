@@ -1,7 +1,7 @@
-"""Decides what a manager changes in the list of nodes: who manages, labels, availability, and who is removed.
+"""Planner for a swarm's nodes: promotions, demotions, labels, availability and removals.
 
-Roles change one at a time, and only if the managers that are reachable now are a majority afterwards, too; so a dead
-manager is demoted before another is promoted.  Nodes that Corral does not know count, and are never changed.
+Roles change one at a time, and only if the managers that are reachable now remain a majority; so a dead manager is
+demoted before another is promoted. Nodes unknown to Corral are counted, but never changed.
 """
 
 import json
@@ -17,7 +17,7 @@ from node.capabilities.orchestrators.swarm.model import HOST_LABEL, MIRRORED_LAB
 from node.model import Host
 
 GRACE_MS = 60_000
-"""For a manager to restart, or to take up its role; and for the node of a removed host to leave by itself."""
+"""Time allowed for a manager to restart or take up its role, and for a removed host's node to leave by itself."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,16 +26,16 @@ class Roster:
 
     nodes: Sequence[SwarmNode]
     hosts: Mapping[str, Host]
-    """By the id of their node."""
+    """The hosts, by the id of their swarm node."""
     gone: frozenset[str]
-    """Nodes that Corral has made, and that no host is any more."""
+    """Ids of the nodes that Corral has added, and that no longer belong to a host."""
     epoch: int
     spared: Collection[int] = ()
-    """Hosts that have not taken up the role of manager lately: another try would restart their tasks again."""
+    """Ids of hosts not to promote, as a recent promotion failed: another try would restart their tasks again."""
 
     @property
-    def ailing(self) -> set[str]:
-        """The nodes for which the grace period runs."""
+    def unhealthy(self) -> set[str]:
+        """Ids of the nodes for which the grace period runs: unreachable managers, and nodes without a host."""
         return {each.id for each in self.nodes if each.role == "manager" and not each.is_reachable} | self.gone
 
 
@@ -58,7 +58,7 @@ def availability_of(host: Host) -> Availability:
     return "drain" if host.drain is not None else "active" if host.state == "active" else "pause"
 
 
-def mirror(roster: Roster) -> list[SwarmNode]:
+def plan_node_updates(roster: Roster) -> list[SwarmNode]:
     """Return the nodes whose labels or availability must change, as they should be."""
     wanted = []
     for node in roster.nodes:
@@ -78,7 +78,7 @@ def _labels(node: SwarmNode, host: Host) -> dict[str, str]:
 
 
 def to_remove(roster: Roster, overdue: Collection[str]) -> list[SwarmNode]:
-    """Return the nodes to take off the list; `overdue` are those that have been ailing for GRACE_MS."""
+    """Return the nodes to remove from the swarm; `overdue` have been unhealthy for GRACE_MS."""
     # Docker does not demote a manager that is no voter, as after a recovery or a promotion that has failed.
     ours = (each for each in roster.nodes if not each.is_voter and (each.id in roster.hosts or each.id in roster.gone))
     return [each for each in ours if each.id in overdue or (each.id in roster.gone and not each.is_ready)]

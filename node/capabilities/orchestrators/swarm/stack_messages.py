@@ -1,41 +1,41 @@
-"""What the API asks a manager about the stacks of Swarm, and what it answers."""
+"""Request and response types with which the API manages Swarm stacks on a manager host."""
 
 from typing import Annotated, Literal
 
 import msgspec
 
 NAME = r"\A[A-Za-z0-9][A-Za-z0-9_.-]{0,62}\Z"
-"""Docker's program must not take a name for an option."""
+"""Pattern of a stack name; the Docker CLI must not mistake one for an option."""
 StackVerb = Literal["list", "create", "update", "remove"]
 
 
 class StackRequest(msgspec.Struct, frozen=True, tag="stacks"):
-    """A question about all stacks, or a change of one."""
+    """A request to list all stacks, or to create, update or remove one."""
 
     verb: StackVerb
     name: Annotated[str, msgspec.Meta(pattern=NAME)] | None = None
     templates: dict[str, str] = {}
     answers: dict[str, str] = {}
     external_id: str | None = None
-    """None keeps it."""
+    """The new external id; None keeps the current one."""
 
     def __repr__(self) -> str:
         return f"StackRequest({self.verb}, {self.name})"
 
 
 class SwarmStack(msgspec.Struct, frozen=True):
-    """All that has one name in Docker's label for stacks."""
+    """A Swarm stack: all objects that share one value of Docker's stack label."""
 
     name: str
     service_count: int = 0
     external_id: str = ""
     warnings: tuple[str, ...] = ()
-    """Of the deployment that is being answered."""
+    """Warnings from the deployment that this response reports."""
     is_removed: bool = False
 
 
-class StackAnswer(msgspec.Struct, frozen=True):
-    """The stacks, or the one that was changed, or a refusal as the API words it."""
+class StackResponse(msgspec.Struct, frozen=True):
+    """The listed stacks, the changed stack, or an API error (`code`, `detail`, `field`)."""
 
     stacks: tuple[SwarmStack, ...] = ()
     code: str = ""

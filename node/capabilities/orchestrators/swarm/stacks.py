@@ -7,8 +7,8 @@ import trio
 from msgspec.structs import replace
 
 from node.capabilities.images.local_images import open_logins
-from node.capabilities.orchestrators.keeper import KeeperOutside
-from node.capabilities.orchestrators.swarm.stack_messages import StackAnswer, StackRequest, SwarmStack
+from node.capabilities.orchestrators.keeper import KeeperDependencies
+from node.capabilities.orchestrators.swarm.stack_messages import StackRequest, StackResponse, SwarmStack
 from node.compose.document import ComposeError
 from node.compose.project import DOCKER_FILE
 from node.compose.questions import AnswerError
@@ -18,7 +18,7 @@ from node.ports import STACK_LABEL, OrchestratorError
 
 DEPLOY_TIMEOUT = 40.0
 REMOVE_TIMEOUT = 15.0
-"""Both together are less than an asker waits."""
+"""Seconds; together with DEPLOY_TIMEOUT less than the caller's timeout."""
 MAX_BUSY = 4
 MAX_DETAIL = 2000
 
@@ -29,22 +29,22 @@ _PROGRESS = ("Creating ", "Updating ", "Removing ", "Since --detach", "In a futu
 class SwarmStacks:
     """The stacks of the swarm that this host manages."""
 
-    outside: KeeperOutside
+    outside: KeeperDependencies
     _busy: set[str] = field(default_factory=set)
 
-    async def answer(self, request: StackRequest) -> StackAnswer:
+    async def answer(self, request: StackRequest) -> StackResponse:
         """Carry out a request; raises EngineError and OrchestratorError."""
         if request.verb == "list" or request.name is None:
-            return StackAnswer(tuple((await self._find()).values()))
+            return StackResponse(tuple((await self._find()).values()))
         if self.outside.replica.state.cluster.is_paused:
-            return StackAnswer(code="Conflict", detail="the cluster is paused: see `node status`")
+            return StackResponse(code="Conflict", detail="the cluster is paused: see `node status`")
         if request.name in self._busy or len(self._busy) >= MAX_BUSY:
-            return StackAnswer(code="Conflict", detail="another change of stacks is under way: try again in a moment")
+            return StackResponse(code="Conflict", detail="another change of stacks is under way: try again in a moment")
         self._busy.add(request.name)
         try:
-            return StackAnswer((await self._change(request.name, request),))
+            return StackResponse((await self._change(request.name, request),))
         except RefusedError as error:
-            return StackAnswer(code=error.code, detail=str(error), field=error.field)
+            return StackResponse(code=error.code, detail=str(error), field=error.field)
         finally:
             self._busy.remove(request.name)
 
@@ -79,20 +79,22 @@ class SwarmStacks:
         return found
 
     async def _deploy(self, name: str, files: SwarmFiles) -> list[str]:
-        """Return Docker's warnings."""
+        """Run `docker stack deploy` and return its warnings."""
         outside, words = self.outside, ["deploy", "--prune", "--with-registry-auth", "-c", DOCKER_FILE, name]
         host = host_of_node(outside.replica.state, outside.replica.consensus.node)
         logins = {} if host is None else open_logins(outside.replica.state, host, outside.seal_private)
         with trio.move_on_after(DEPLOY_TIMEOUT):
             is_done, output = await outside.engine.stacks.run(words, files.files, files.variables, logins)
-            said = _messages(output)
+            messages = _messages(output)
             if is_done:
-                return said
-            raise RefusedError("InvalidFormat", f"Docker says: {'; '.join(said)[-MAX_DETAIL:]}", "templates")
+                return messages
+            raise RefusedError("InvalidFormat", f"Docker says: {'; '.join(messages)[-MAX_DETAIL:]}", "templates")
         raise OrchestratorError(f"Docker has not deployed {name} in time: check that its registries answer")
 
     async def _remove(self, name: str) -> None:
-        """A network stays until its containers have stopped, and a stack of this name would fail on it."""
+        """Remove a stack and wait: its networks stay until its containers stop, and would break a new stack of this
+        name.
+        """
         is_done, output = False, "it does not answer"
         with trio.move_on_after(REMOVE_TIMEOUT):
             while name in await self._find():

@@ -1,7 +1,7 @@
-"""A view of a folder in which the kernel follows no symbolic link.  It blocks.
+"""Confines restic to a folder with a read-only `nosymfollow` mount, a "view". Blocking.
 
-Restic reads as root, and by paths.  A container that swaps a folder for a link meanwhile would lead it to the files of
-the host.  The view is a mount that is attached nowhere (open_tree(2)), so it ends with its last descriptor.
+Restic reads as root, and by path. A container that swaps a folder for a symbolic link meanwhile could lead it to the
+host's files. The mount is detached (open_tree(2)), so it disappears with its last descriptor.
 """
 
 import ctypes
@@ -27,7 +27,7 @@ def open_without_links(folder: Path, root: Path = HOST_ROOT) -> int:
 
 
 def _open_view_of_host(folder: Path, root: Path) -> int:
-    """Only the mounts of one's own namespace can be cloned."""
+    """Enter the host's mount namespace and open the view there: only mounts of the own namespace can be cloned."""
     libc = ctypes.CDLL(None, use_errno=True)
     with (root.parent / "ns/mnt").open("rb") as namespace:
         _checked(libc.unshare(_CLONE_FS))

@@ -1,4 +1,4 @@
-"""One backup or restore, from its first step to its last."""
+"""Executes one volume task: a backup of volumes to a restic repository, or a restore from it."""
 
 import os
 from collections.abc import Awaitable, Callable
@@ -19,19 +19,19 @@ from node.model import State, TaskVolume, VolumeTask
 from node.model.volume_backups import REPLACING
 from node.ports import EngineError, ExecSpec, Offload, StreamingEngine, VolumeFiles
 from node.state.resources.volumes import is_folder
-from node.state.rules.backups import KEPT, MAX_KEPT_NAME
+from node.state.rules.backups import MAX_KEPT_NAME, PRE_RESTORE_INFIX
 
 COPY_TIMEOUT = 24 * 3600.0
 HELD_TIMEOUT = 3600.0
-"""For a volume whose containers are paused or stopped meanwhile."""
+"""Time limit for backing up a volume while its containers are paused or stopped, in seconds."""
 STEP_TIMEOUT = 3600.0
-"""For the command, for old snapshots, and for a lock that another host has."""
+"""Time limit in seconds for the pre-backup command, for pruning, and for waiting on another host's lock."""
 INCOMPLETE = 3
 """Restic's exit status if it has saved a snapshot without some files."""
 SCHEDULED, PARTIAL = "scheduled", "incomplete"
 """The tags of two series of scheduled snapshots.  Each is thinned by itself, so that snapshots which lack files never
 push out complete ones."""
-MAX_SAID = 300
+MAX_OUTPUT_TAIL_BYTES = 300
 NOT_LIVE = "use the mode paused or stopped; live needs Linux 5.14, root, and the unit that `node install` writes now"
 
 
@@ -51,8 +51,8 @@ def _read_line(line: bytes) -> _ResticLine:
 
 
 @dataclass(slots=True, eq=False)
-class VolumeCopy:
-    """Its steps raise ResticError, EngineError or OSError, with a text for people."""
+class VolumeTaskRun:
+    """One running backup or restore. Its steps raise ResticError, EngineError or OSError with user-facing messages."""
 
     task: VolumeTask
     state: State
@@ -61,19 +61,19 @@ class VolumeCopy:
     files: VolumeFiles
     quiescer: Quiescer
     offload: Offload
-    tell: Callable[[str], Awaitable[None]]
-    """Returns once the cluster has this message, and so still wants the task."""
+    report_progress: Callable[[str], Awaitable[None]]
+    """Returns once the cluster has accepted the message, which proves that the task is not canceled."""
     progress: str = ""
-    _said: list[str] = field(default_factory=list)
+    _results: list[str] = field(default_factory=list)
 
     async def run(self) -> str:
-        """Return what was done."""
+        """Run the task and return a summary of what was done."""
         self.progress = "opening the repository"
         # This takes a lock: containers are not stopped for a repository that is away, or that another host prunes.
         await self.restic.check()
         await self.restic.run("list", "keys", timeout=STEP_TIMEOUT)
         await (self._back_up() if self.task.operation == "backup" else self._restore())
-        return "; ".join(self._said)
+        return "; ".join(self._results)
 
     async def _back_up(self) -> None:
         volumes = self.task.volumes
@@ -86,17 +86,17 @@ class VolumeCopy:
             await self._forget_old(volume, tag)
 
     async def _run_command(self) -> None:
-        self.progress, row, said = "running the command", self.state.containers.get(self.task.container_id), b""
+        self.progress, row, output_tail = "running the command", self.state.containers.get(self.task.container_id), b""
         if row is None or row.host_id != self.task.host_id or row.seen.status != "running" or not row.seen.external_id:
             raise EngineError("failed", "no container runs in which the command could run")
         with trio.move_on_after(STEP_TIMEOUT):
             async with self.engine.exec(row.seen.external_id, ExecSpec(command=("sh", "-c", self.task.command))) as run:
                 while (output := await run.receive()) is not None:
-                    said = (said + output[1])[-MAX_SAID:]
+                    output_tail = (output_tail + output[1])[-MAX_OUTPUT_TAIL_BYTES:]
                 code = await run.exit_code()
             if code == 0:
                 return
-            last = said.decode(errors="replace").strip().rpartition("\n")[2]
+            last = output_tail.decode(errors="replace").strip().rpartition("\n")[2]
             raise EngineError("failed", f"the command has ended with {code} in {row.title}: {last}")
         raise EngineError("failed", f"the command has not ended in {STEP_TIMEOUT:.0f} s")
 
@@ -108,7 +108,7 @@ class VolumeCopy:
         return "--host", self.state.hosts[self.task.host_id].name, "--tag", ",".join(tags)
 
     async def _save(self, volume: TaskVolume, place: Path) -> str:
-        """Return the series of the new snapshot."""
+        """Back up one volume and return the snapshot's series tag."""
         saved, is_live, warning = _ResticLine(), self.task.mode == "live", ""
 
         def note(text: bytes) -> None:
@@ -134,7 +134,7 @@ class VolumeCopy:
         # Restic gives a snapshot with other tags another id.
         is_set_apart = bool(warning and self.task.keep)
         name = "a snapshot" if is_set_apart else f"snapshot {saved.snapshot_id[:8]}"
-        self._said.append(f"{volume.title}: {name}, {saved.total_bytes_processed} bytes{warning}")
+        self._results.append(f"{volume.title}: {name}, {saved.total_bytes_processed} bytes{warning}")
         if is_set_apart:
             with suppress(ResticError):  # A repository that refuses this refuses to forget, too.
                 words = ("tag", "--remove", SCHEDULED, "--add", PARTIAL, saved.snapshot_id)
@@ -142,7 +142,7 @@ class VolumeCopy:
         return PARTIAL if is_set_apart else SCHEDULED
 
     def _open(self, folder: Path) -> int:
-        """Restic follows no link there; on a host that cannot see to that, no container may run meanwhile."""
+        """Open a folder so that restic follows no symlink; if the host cannot enforce that, refuse live backups."""
         try:
             return open_without_links(folder)
         except OSError as error:
@@ -157,7 +157,7 @@ class VolumeCopy:
         try:
             await self.restic.run(*words, timeout=STEP_TIMEOUT)
         except ResticError as error:  # As in a repository that allows no deletions.
-            self._said.append(f"old snapshots stay: {error}")
+            self._results.append(f"old snapshots stay: {error}")
 
     async def _restore(self) -> None:
         stagings, moves = list[Path](), list[tuple[Path, Path]]()
@@ -172,7 +172,7 @@ class VolumeCopy:
                 await self.restic.run(*words, timeout=COPY_TIMEOUT)
                 moves.append((await self.offload(restored_in, staging), live))
             self.progress = REPLACING
-            await self.tell(REPLACING)
+            await self.report_progress(REPLACING)
             await self._replace(moves)
         finally:
             with trio.CancelScope(shield=True):
@@ -195,7 +195,7 @@ class VolumeCopy:
         for volume, name, place in zip(volumes, names, kept, strict=True):
             has_none = await self._drop_if_empty(name, place)
             old = "" if has_none else f", and what it had is in {name}"
-            self._said.append(f"{volume.title} is restored from {volume.snapshot[:8]}{old}")
+            self._results.append(f"{volume.title} is restored from {volume.snapshot[:8]}{old}")
 
     async def _drop_if_empty(self, name: str, place: Path) -> bool:
         with suppress(EngineError, OSError):
@@ -207,4 +207,4 @@ class VolumeCopy:
 
 def kept_suffix(task: VolumeTask) -> str:
     """Return what is added to the name of the data that a restore replaces."""
-    return f"{KEPT}{task.uuid[:8]}"
+    return f"{PRE_RESTORE_INFIX}{task.uuid[:8]}"

@@ -1,6 +1,7 @@
-"""Carries out the backups and restores of this host, one after the other, and asks for those that are due.
+"""Runs this host's volume backups and restores one at a time, and creates the tasks for scheduled backups.
 
-A task is begun once: one that an earlier daemon has begun fails, since containers may have written to the data since.
+A task is started only once: one that an earlier daemon started fails, since containers may have written to the data
+since.
 """
 
 import logging
@@ -15,7 +16,7 @@ from typing import Literal
 import trio
 from msgspec.structs import replace
 
-from node.capabilities.volumes.backups.copying import VolumeCopy, kept_suffix
+from node.capabilities.volumes.backups.copying import VolumeTaskRun, kept_suffix
 from node.capabilities.volumes.backups.quiescing import Quiescer
 from node.capabilities.volumes.backups.restic import ResticError, open_repository
 from node.capabilities.volumes.plan.backups import next_backup
@@ -26,14 +27,14 @@ from node.parts import Part
 from node.ports import EngineError, Offload, Replica, StreamingEngine, Unavailable
 from node.runtime.wakeup import Wakeup
 from node.state.tables.backup_repositories import repository_of
-from node.state.tables.volume_backups import MAX_TOLD
+from node.state.tables.volume_backups import MAX_MESSAGE_CHARS
 from protocol.ids import NodeId
 
-LOOK_EVERY = 60.0
-"""Seconds between two looks at the schedules, in an environment with a repository."""
+SCHEDULE_POLL_INTERVAL = 60.0
+"""Seconds between two checks of the schedules, in an environment with a repository."""
 IDLE = 3600.0
 RETRY = 2.0
-TELL_EVERY = 3.0
+PROGRESS_INTERVAL = 3.0
 STALE_MS = 3_600_000
 """A restore that could not begin for so long is not wanted any more."""
 
@@ -42,13 +43,13 @@ log = logging.getLogger("corral.backups")
 
 @dataclass(slots=True, eq=False)
 class VolumeBackups:
-    """The loop."""
+    """The loop that executes and schedules this host's volume tasks."""
 
     me: NodeId
     replica: Replica
     engine: StreamingEngine
     quiescer: Quiescer | None
-    """None if containers have no files."""
+    """None if the host runs no Docker, so that its volumes have no files."""
     seal_private: bytes = field(repr=False)
     cache: Path
     is_current: Callable[[], bool]
@@ -57,7 +58,7 @@ class VolumeBackups:
     offload: Offload
     wakeup: Wakeup = field(default_factory=Wakeup)
     _outcome: ReportVolumeTask | None = None
-    """Of the last task; it is sent until the cluster has it."""
+    """The result of the last task; it is resubmitted until the cluster has it."""
 
     @property
     def part(self) -> Part:
@@ -68,20 +69,20 @@ class VolumeBackups:
         task_status.started()
         while True:
             try:
-                wait = await self._look()
+                wait = await self._reconcile()
             except (EngineError, OSError, Unavailable) as error:
                 log.debug("backups have to wait: %s", error)
                 wait = RETRY
             except RefusedError as error:
                 log.info("the cluster refuses a step of a backup: %s", error)
-                wait = LOOK_EVERY
+                wait = SCHEDULE_POLL_INTERVAL
             await self.wakeup.wait(at_most=wait)
 
-    async def _look(self) -> float:
+    async def _reconcile(self) -> float:
         """Do the next thing; return how long to wait if nothing changes."""
-        if self.quiescer is not None and self.quiescer.has_some:
+        if self.quiescer is not None and self.quiescer.has_quiesced:
             await self.quiescer.release(may_start=self.is_current())
-            if self.quiescer.has_some:
+            if self.quiescer.has_quiesced:
                 return RETRY
         state = self.replica.state
         host = host_of_node(state, self.me) if state.backup_repositories or state.volume_tasks else None
@@ -101,32 +102,34 @@ class VolumeBackups:
         now = self.now_ms()
         due_at, command = next_backup(self.replica.state, host, now) or (0, None)
         if command is None or due_at > now:
-            return LOOK_EVERY if command is None else min(LOOK_EVERY, (due_at - now) / 1000)
+            return SCHEDULE_POLL_INTERVAL if command is None else min(SCHEDULE_POLL_INTERVAL, (due_at - now) / 1000)
         await self.replica.submit(replace(command, uuid=f"{self.rng.getrandbits(128):032x}"))
         return 0.0
 
     def _report(self, task: VolumeTask, state: Literal["running", "done", "failed"], message: str) -> ReportVolumeTask:
-        return ReportVolumeTask(node=self.me, id=task.id, state=state, message=message[:MAX_TOLD])
+        return ReportVolumeTask(node=self.me, id=task.id, state=state, message=message[:MAX_MESSAGE_CHARS])
 
-    async def _tell(self, task: VolumeTask, message: str) -> None:
+    async def _report_progress(self, task: VolumeTask, message: str) -> None:
         await self.replica.submit(self._report(task, "running", message))
 
     async def _carry_out(self, task: VolumeTask) -> ReportVolumeTask:
         if task.started is not None:
             either = f"; the data may be replaced, and then the old is in *{kept_suffix(task)}"
-            said = f"it was interrupted{either if task.is_replacing else ''}: run it again"
-            return self._report(task, "failed", said)
+            message = f"it was interrupted{either if task.is_replacing else ''}: run it again"
+            return self._report(task, "failed", message)
         if task.operation == "restore" and self.now_ms() - task.created > STALE_MS:
             return self._report(task, "failed", "it could not begin within an hour: run it again")
         if (quiescer := self.quiescer) is None:
             return self._report(task, "failed", "this host runs no Docker, so its volumes have no files")
-        await self._tell(task, "beginning")
+        await self._report_progress(task, "beginning")
         outcome, state = self._report(task, "failed", "it was canceled"), self.replica.state
         async with trio.open_nursery() as nursery:
             try:
                 restic = open_repository(state, task.environment_id, self.seal_private, self.cache)
-                tell = partial(self._tell, task)
-                copy = VolumeCopy(task, state, restic, self.engine, quiescer.files, quiescer, self.offload, tell)
+                report_progress = partial(self._report_progress, task)
+                copy = VolumeTaskRun(
+                    task, state, restic, self.engine, quiescer.files, quiescer, self.offload, report_progress
+                )
                 nursery.start_soon(self._watch, copy, nursery.cancel_scope)
                 outcome = self._report(task, "done", await copy.run())
             except (ResticError, EngineError, OSError, RefusedError, Unavailable) as error:
@@ -135,13 +138,13 @@ class VolumeBackups:
         log.log(logging.INFO if outcome.state == "done" else logging.WARNING, "%s: %s", task.operation, outcome.message)
         return outcome
 
-    async def _watch(self, copy: VolumeCopy, scope: trio.CancelScope) -> None:
+    async def _watch(self, copy: VolumeTaskRun, scope: trio.CancelScope) -> None:
         """Report the progress, and end a task that was canceled."""
         while True:
-            await trio.sleep(TELL_EVERY)
+            await trio.sleep(PROGRESS_INTERVAL)
             row = self.replica.state.volume_tasks.get(copy.task.id)
             if row is None or row.finished is not None:
                 scope.cancel()
             elif copy.progress not in (row.message, REPLACING):
                 with suppress(RefusedError, Unavailable):
-                    await self._tell(row, copy.progress)
+                    await self._report_progress(row, copy.progress)

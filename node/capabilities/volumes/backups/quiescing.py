@@ -1,6 +1,6 @@
-"""Pauses or stops the containers of some volumes for a while.
+"""Quiesces volumes for a backup or restore, by pausing or stopping the containers that use them.
 
-Each container is noted in a file first.  So a daemon that was killed lets it go on at its next start.
+Each container is recorded in a file first, so that a daemon that was killed resumes it at its next start.
 """
 
 import logging
@@ -14,12 +14,12 @@ import trio
 
 from node.capabilities.volumes.plan.backups import uses_any
 from node.model import BackupMode, Container, State
-from node.plan.host.agent_steps import time_to_stop
+from node.plan.host.agent_steps import stop_timeout_of
 from node.ports import Engine, EngineContainer, EngineError, Offload, VolumeFiles
 from node.store.files import write_private
 
 RELEASE_TIMEOUT = 10.0
-"""For a task that is cancelled, as when the daemon stops; the file has the rest."""
+"""Seconds allowed for resuming containers, even on cancellation; the remaining ones stay recorded in the file."""
 
 log = logging.getLogger("corral.backups")
 
@@ -29,7 +29,7 @@ class _Quiesced(msgspec.Struct):
 
     paused: list[str] = []
     stopped: dict[str, int | None] = {}
-    """Each with the start of the run that was to end."""
+    """The start time of each stopped container, which identifies the run that was to be stopped."""
 
 
 @dataclass(slots=True, eq=False)
@@ -50,7 +50,7 @@ class Quiescer:
             self._noted = msgspec.json.decode(self.file.read_bytes(), type=_Quiesced)
 
     @property
-    def has_some(self) -> bool:
+    def has_quiesced(self) -> bool:
         """Whether containers wait for `release`."""
         return bool(self._noted.paused or self._noted.stopped)
 
@@ -64,7 +64,7 @@ class Quiescer:
 
     @asynccontextmanager
     async def holding(self, names: Collection[str], mode: BackupMode, *, readers: bool = False) -> AsyncIterator[None]:
-        """In the block no container writes to these volumes, nor has them at all if `readers` count too."""
+        """Quiesce the containers that write to these volumes during the block; with `readers`, all that mount them."""
         if mode == "live":
             yield
             return
@@ -88,48 +88,50 @@ class Quiescer:
         if others := [each.name for each in found if each.external_id not in ours]:
             raise EngineError("invalid", f"{others[0]} has the data, and is no container of the cluster: stop it first")
         for each in found:
-            there = ours[each.external_id]
+            container = ours[each.external_id]
             if mode == "stopped":
-                self._noted.stopped[there.external_id] = there.started
+                self._noted.stopped[container.external_id] = container.started
                 await self._save()
-                await self.engine.stop(there.external_id, time_to_stop(there))
+                await self.engine.stop(container.external_id, stop_timeout_of(container))
             elif not each.is_paused:
-                self._noted.paused.append(there.external_id)
+                self._noted.paused.append(container.external_id)
                 await self._save()
-                await self.offload(self.files.pause, there.external_id)
+                await self.offload(self.files.pause, container.external_id)
 
     async def release(self, *, may_start: bool) -> None:
-        """Let the noted containers go on; EngineError if Docker does not answer."""
+        """Unpause the recorded containers and, if `may_start`, start stopped ones; EngineError if Docker is down."""
         for external_id in self._noted.paused:
             await self.offload(self.files.unpause, external_id)
         self._noted.paused = []
         if may_start and self._noted.stopped:
             rows = {row.uuid: row for row in self.state().containers.values()}
-            for there in await self.engine.list_containers():
-                if there.external_id in self._noted.stopped and _is_to_run(rows.get(there.uuid), there):
-                    await self._start(there)
+            for container in await self.engine.list_containers():
+                if container.external_id in self._noted.stopped and _is_to_run(rows.get(container.uuid), container):
+                    await self._start(container)
             self._noted.stopped = {}
         await self._save()
 
-    async def _start(self, there: EngineContainer) -> None:
+    async def _start(self, container: EngineContainer) -> None:
         try:
-            if there.status == "running" and there.started == self._noted.stopped[there.external_id]:
-                await self.engine.stop(there.external_id, time_to_stop(there))  # Docker may still be stopping it.
-            await self.engine.start(there.external_id)
+            if container.status == "running" and container.started == self._noted.stopped[container.external_id]:
+                await self.engine.stop(
+                    container.external_id, stop_timeout_of(container)
+                )  # Docker may still be stopping it.
+            await self.engine.start(container.external_id)
         except EngineError as error:
             if error.code == "unavailable":
                 raise
-            log.warning("%s does not start again: %s", there.name, error)
+            log.warning("%s does not start again: %s", container.name, error)
 
     async def _save(self) -> None:
-        if self.has_some:
+        if self.has_quiesced:
             await self.offload(write_private, self.file, msgspec.json.encode(self._noted))
         else:
             self.file.unlink(missing_ok=True)
 
 
-def _is_to_run(row: Container | None, there: EngineContainer) -> bool:
-    """One whose secrets were lost in a reboot is left to the agent."""
+def _is_to_run(row: Container | None, container: EngineContainer) -> bool:
+    """Return whether to start a container again. One whose secrets were lost in a reboot is left to the agent."""
     if row is None or row.removed is not None:
         return False
-    return row.desired == "running" and (not row.launch.secrets or there.secrets_version > 0)
+    return row.desired == "running" and (not row.launch.secrets or container.secrets_version > 0)

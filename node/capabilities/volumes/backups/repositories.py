@@ -1,4 +1,4 @@
-"""Looks into a repository for the API: on this host if that can open its password, else on one that can."""
+"""Queries restic repositories for the API: on this host if it can decrypt the password, else on a host that can."""
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
@@ -13,20 +13,23 @@ from node.capabilities.volumes.plan.snapshots import TAG, VolumeSnapshot, newest
 from node.model import RefusedError, SealedSecret, State, host_of_node
 from node.parts import Part
 from node.peers.rpc import PeerCaller, PeerClient, Rpc, msgpack_codec
-from node.plan.host.secret_keys import hosts_to_ask
+from node.plan.host.secret_keys import hosts_that_can_unseal
 from node.ports import Offload, Unavailable
 from node.state.tables.backup_repositories import check_location
 from protocol.ids import NodeId
 from protocol.messages import Kind
 
 MAX_ASKED = 3
-AT_ONCE = 2
-"""Runs of restic for questions: each takes a core and 100 MB for a moment."""
+MAX_CONCURRENT_QUERIES = 2
+"""Each query runs restic, which takes a core and 100 MB for a moment."""
 TIMEOUT = 2 * CHECK_TIMEOUT
 
 
-class RepositoryQuestion(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """Has the sealed keys itself: a repository is tried before the state gets it."""
+class RepositoryRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+    """A request to list a repository's snapshots or, with `may_create`, to check or initialize it.
+
+    It carries the sealed credentials, because a repository is tested before it is stored in the state.
+    """
 
     location: str
     secret: SealedSecret | None
@@ -35,8 +38,8 @@ class RepositoryQuestion(msgspec.Struct, frozen=True, forbid_unknown_fields=True
     """Empty: the snapshots of all volumes."""
 
 
-class RepositoryAnswer(msgspec.Struct, frozen=True):
-    """Snapshots or a problem."""
+class RepositoryResponse(msgspec.Struct, frozen=True):
+    """The listed snapshots, or an error message."""
 
     snapshots: Sequence[VolumeSnapshot] = ()
     problem: str = ""
@@ -44,8 +47,8 @@ class RepositoryAnswer(msgspec.Struct, frozen=True):
 
 QUERY_REPOSITORY = Rpc(
     Kind.SNAPSHOTS,
-    msgpack_codec(RepositoryQuestion),
-    msgpack_codec(RepositoryAnswer),
+    msgpack_codec(RepositoryRequest),
+    msgpack_codec(RepositoryResponse),
     timeout=TIMEOUT + 2,
     errors=(RefusedError,),
 )
@@ -62,7 +65,7 @@ class _ListedSnapshot(msgspec.Struct, frozen=True):
 
 @dataclass(slots=True, eq=False)
 class Repositories:
-    """Asks for this node's API, and answers other hosts."""
+    """Runs repository queries for this node's API and for other hosts."""
 
     me: NodeId
     seal_private: bytes = field(repr=False)
@@ -70,50 +73,48 @@ class Repositories:
     link: PeerClient
     cache: Path
     offload: Offload
-    _limit: trio.CapacityLimiter = field(default_factory=lambda: trio.CapacityLimiter(AT_ONCE))
+    _limit: trio.CapacityLimiter = field(default_factory=lambda: trio.CapacityLimiter(MAX_CONCURRENT_QUERIES))
 
     @property
     def part(self) -> Part:
-        return Part("repositories", handlers=QUERY_REPOSITORY.serve(self._handle_question))
+        return Part("repositories", handlers=QUERY_REPOSITORY.serve(self._handle_request))
 
     async def look(
         self, location: str, secret: SealedSecret | None, *, may_create: bool = False, volume: str = ""
     ) -> Sequence[VolumeSnapshot]:
         """Return the snapshots; RefusedError if restic fails, Unavailable if no host can be asked."""
-        question, state = RepositoryQuestion(location, secret, may_create, volume), self.state()
+        request, state = RepositoryRequest(location, secret, may_create, volume), self.state()
         key, host = state.environment_keys.get(secret.key_id if secret else 0), host_of_node(state, self.me)
         is_here = key is None or (host is not None and host.seal_name in key.copies)
-        answer = await (self._look_here(question) if is_here else self._ask_others(question))
+        answer = await (self._query_locally(request) if is_here else self._ask_others(request))
         if answer.problem:
             raise RefusedError("Conflict", answer.problem)
         return answer.snapshots
 
-    async def _handle_question(self, caller: PeerCaller, question: RepositoryQuestion) -> RepositoryAnswer:
-        check_location(question.location)
-        return await self._look_here(question)
+    async def _handle_request(self, caller: PeerCaller, request: RepositoryRequest) -> RepositoryResponse:
+        check_location(request.location)
+        return await self._query_locally(request)
 
-    async def _ask_others(self, question: RepositoryQuestion) -> RepositoryAnswer:
-        hosts = hosts_to_ask(self.state(), question.secret, self.me)[:MAX_ASKED]
-        if (answer := await QUERY_REPOSITORY.first(self.link, hosts, question)) is None:
+    async def _ask_others(self, request: RepositoryRequest) -> RepositoryResponse:
+        hosts = hosts_that_can_unseal(self.state(), request.secret, self.me)[:MAX_ASKED]
+        if (answer := await QUERY_REPOSITORY.first(self.link, hosts, request)) is None:
             raise Unavailable("no host of the environment answers: see `node host ls`", 2.0)
         return answer
 
-    async def _look_here(self, question: RepositoryQuestion) -> RepositoryAnswer:
+    async def _query_locally(self, request: RepositoryRequest) -> RepositoryResponse:
         state, problem = self.state(), "restic is busy: try again"
         with trio.move_on_after(TIMEOUT):
             try:
-                restic = open_sealed_repository(
-                    state, question.location, question.secret, self.seal_private, self.cache
-                )
+                restic = open_sealed_repository(state, request.location, request.secret, self.seal_private, self.cache)
                 async with self._limit:
-                    if question.may_create:
+                    if request.may_create:
                         await restic.check(may_create=True)
-                        return RepositoryAnswer()
-                    return RepositoryAnswer(await list_snapshots(restic, question.volume, self.offload))
+                        return RepositoryResponse()
+                    return RepositoryResponse(await list_snapshots(restic, request.volume, self.offload))
             except ResticError as error:
                 problem = str(error)
         host = host_of_node(state, self.me)
-        return RepositoryAnswer(problem=f"{host.name}: {problem}" if host else problem)
+        return RepositoryResponse(problem=f"{host.name}: {problem}" if host else problem)
 
 
 async def list_snapshots(restic: Restic, volume: str, offload: Offload) -> Sequence[VolumeSnapshot]:

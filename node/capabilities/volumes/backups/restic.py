@@ -37,7 +37,7 @@ _INHERITED = ("PATH", "HOME", "TMPDIR", "SSL_CERT_FILE", "SSL_CERT_DIR", "HTTPS_
 
 
 class ResticError(Exception):
-    """Restic has failed or cannot run; the text is for people."""
+    """Restic has failed or cannot run; the message is user-facing, and `status` is restic's exit status."""
 
     def __init__(self, message: str, status: int | None = None) -> None:
         super().__init__(message)
@@ -45,7 +45,7 @@ class ResticError(Exception):
 
 
 class RepositoryKeys(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The secret of a BackupRepository, which has it as JSON."""
+    """The credentials of a repository; a BackupRepository stores them as sealed JSON."""
 
     password: str
     access_key: str = ""
@@ -60,7 +60,7 @@ class RepositoryKeys(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=Tr
 
 @dataclass(frozen=True, slots=True)
 class WorkFolder:
-    """An open folder in which restic runs, and what snapshots call it."""
+    """Restic's working directory: an open descriptor, and the path that snapshots record for it."""
 
     path: Path
     descriptor: int
@@ -68,14 +68,14 @@ class WorkFolder:
 
 @dataclass(frozen=True, slots=True)
 class Restic:
-    """A repository, and how to get into it."""
+    """Runs restic commands on one repository."""
 
     location: str
     keys: RepositoryKeys = field(repr=False)
     cache: Path | None = None
 
     async def check(self, *, may_create: bool = False) -> None:
-        """Return if the repository can be opened; `may_create` makes one where there is none."""
+        """Raise ResticError unless the repository can be opened; with `may_create`, initialize a missing one."""
         try:
             await self.run("--no-lock", "cat", "config", timeout=CHECK_TIMEOUT)
         except ResticError as error:
@@ -92,7 +92,7 @@ class Restic:
         on_line: Callable[[bytes], None] | None = None,
         most_bytes: int = MAX_OUTPUT,
     ) -> bytes:
-        """Return the output, or give it to `on_line`; raises ResticError.  It waits while another one has the lock."""
+        """Run a command and return its output, or stream it to `on_line`. Waits for locks; raises ResticError."""
         with trio.move_on_after(timeout):
             while True:
                 output = ProgramOutput(on_line, most_bytes)
@@ -172,8 +172,8 @@ def _in_memory(text: str, files: ExitStack) -> str:
 def _reason(errors: bytes) -> str:
     """Return the lines that say what went wrong, without the trace of Go's stack."""
     lines = [_RETRY_PREFIX.sub("", each) for each in errors.decode(errors="replace").splitlines() if each.strip()]
-    told = [each for each in lines if not each.startswith(("\t", "github.com/", "main.", "runtime."))]
-    return "; ".join(dict.fromkeys(told[-4:]))[:MAX_REASON]
+    relevant = [each for each in lines if not each.startswith(("\t", "github.com/", "main.", "runtime."))]
+    return "; ".join(dict.fromkeys(relevant[-4:]))[:MAX_REASON]
 
 
 def open_sealed_repository(

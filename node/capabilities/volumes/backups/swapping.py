@@ -1,4 +1,4 @@
-"""The files of a restore: they are written beside the data, and change places with it in one step.  All of it blocks.
+"""File operations of a volume restore: stages the files beside the live data, then swaps them atomically. Blocking.
 
 Only the staging folder is ever deleted, and the old data never gets into it.
 """
@@ -15,7 +15,7 @@ from node.store.files import sync_directory
 
 STAGING = ".corral-restore-"
 RESERVE_BYTES = 256 * 1024 * 1024
-"""Stay free for the containers that run meanwhile."""
+"""Disk space that must stay free for running containers."""
 _AT_FDCWD, _RENAME_EXCHANGE = -100, 2
 
 
@@ -35,7 +35,7 @@ def make_staging(live: Path, mark: str, size: int) -> Path:
 
 
 def _has_mounts(live: Path) -> bool:
-    """A disk that is mounted in a folder would go with it, and be taken for old data."""
+    """Return whether a folder is or contains a mount point, which would move with it and be taken for old data."""
     folder = "/" / live.relative_to(HOST_ROOT)
     lines = Path(f"/proc/{1 if IS_IMAGE else 'self'}/mounts").read_bytes().splitlines()
     points = (re.sub(rb"\\([0-7]{3})", lambda found: bytes([int(found[1], 8)]), each.split(b" ")[1]) for each in lines)
@@ -43,12 +43,12 @@ def _has_mounts(live: Path) -> bool:
 
 
 def remove_staging(staging: Path) -> None:
-    """Delete what was not put into use."""
+    """Delete a staging folder with whatever was not swapped in."""
     shutil.rmtree(staging, ignore_errors=True)
 
 
 def restored_in(staging: Path) -> Path:
-    """Return the one folder or file of a snapshot, once it is on the disk."""
+    """Sync the staging folder to disk, and return the single folder or file that was restored into it."""
     found = list(staging.iterdir())
     if len(found) != 1 or found[0].is_symlink():
         raise OSError("this is not the snapshot of a volume: see `node volume snapshots`")
@@ -61,7 +61,7 @@ def restored_in(staging: Path) -> Path:
 
 
 def swap_all(moves: Sequence[tuple[Path, Path, Path]]) -> None:
-    """For each (restored, live, kept): what is live becomes kept, and the restored live.  After an error none is."""
+    """For each (restored, live, kept), move `live` to `kept` and `restored` to `live`. An error undoes all swaps."""
     done = []
     try:
         for restored, live, kept in moves:

@@ -1,4 +1,4 @@
-"""What backups call the volumes of hosts, when a backup is due, and which schedules are in trouble.  Pure."""
+"""Planner for volume backups: how volumes are named in backups, when one is due, and which schedules fail. Pure."""
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 
@@ -12,7 +12,7 @@ from node.state.resources.slot_volumes import slot_number
 from node.state.resources.volumes import anonymous_data, local_data, overlap, sources_of
 from node.state.rules.backups import BACKUP_LABEL, BackupSchedule, read_schedule
 from node.state.tables.backup_repositories import NO_REPOSITORY, repository_of
-from node.state.tables.volume_backups import Subject, subject_of
+from node.state.tables.volume_backups import BackupKey, backup_key
 
 FIRST_MS = 3_600_000
 """A new container is backed up after at most this long.  Not at once: its empty volume may still get a restore, and
@@ -51,7 +51,7 @@ def _of_slot(state: State, service_id: int, number: int, sidekick: str, path: st
 
 
 def volumes_in(state: State, environment_id: int) -> Steps[list[HostVolume]]:
-    """Return the data of an environment, also what containers have left."""
+    """Return all volumes of an environment that can be backed up, including those that containers have left behind."""
     hosts = {key: row for key, row in state.hosts.items() if row.environment_id == environment_id and not row.removed}
     found: dict[tuple[int, str], HostVolume] = {}
     for host in hosts.values():
@@ -84,25 +84,25 @@ class _Scheduled(msgspec.Struct, frozen=True):
 
     row: Container
     schedule: BackupSchedule | str
-    """Or what is wrong with its labels."""
+    """The schedule, or the error message for invalid labels."""
     volumes: tuple[TaskVolume, ...]
     last: VolumeTask | None
     last_good: VolumeTask | None
 
 
 def _scheduled(state: State, is_wanted: Callable[[Container], bool]) -> Iterator[_Scheduled]:
-    """Stopped containers are included, but not those that an upgrade has replaced."""
+    """Yield the containers with a backup schedule: also stopped ones, but none that an upgrade has replaced."""
     rows = [row for row in state.containers.values() if BACKUP_LABEL in row.launch.labels]
-    tasks: dict[Subject, list[VolumeTask]] = {}
+    tasks: dict[BackupKey, list[VolumeTask]] = {}
     for task in state.volume_tasks.values() if rows else ():
         if task.keep:
-            tasks.setdefault(subject_of(task.host_id, task.volumes), []).append(task)
+            tasks.setdefault(backup_key(task.host_id, task.volumes), []).append(task)
     seen = set[object]()
     for row in reversed(rows):
         if row.host_id is None or row.desired == "removed" or row.removed is not None or not is_wanted(row):
             continue
         volumes = volumes_of_container(state, row)
-        subject, slot = subject_of(row.host_id, volumes), (row.service_id or -row.id, row.number, row.sidekick)
+        subject, slot = backup_key(row.host_id, volumes), (row.service_id or -row.id, row.number, row.sidekick)
         if slot not in seen and not (volumes and subject in seen):
             own = sorted(tasks.get(subject, ()), key=lambda each: -each.id)
             good = next((each for each in own if each.finished is not None and not each.has_failed), None)

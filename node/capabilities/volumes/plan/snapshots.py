@@ -1,4 +1,4 @@
-"""The tags by which snapshots of volumes are found.  They need no state, so they also serve another cluster."""
+"""Restic snapshots of volumes, and the tags that identify them without the state, so also in another cluster."""
 
 from collections.abc import Iterable
 from urllib.parse import quote, unquote
@@ -6,9 +6,9 @@ from urllib.parse import quote, unquote
 import msgspec
 
 TAG = "corral-volume"
-"""On each snapshot of a volume; the repository may have others."""
+"""The tag on every volume snapshot; the repository may hold other snapshots too."""
 MAX_SNAPSHOTS = 1000
-"""In one answer: the newest of each volume, and then the newest of all."""
+"""Most snapshots in one response."""
 
 
 class VolumeSnapshot(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
@@ -26,7 +26,7 @@ class VolumeSnapshot(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 def tag_of(name: str, value: str) -> str:
-    """Return a tag; restic splits its options at commas."""
+    """Return a `name=value` tag, percent-encoded because restic splits its options at commas."""
     return f"{name}={quote(value, safe='/:')}"
 
 
@@ -36,7 +36,7 @@ def read_tags(tags: Iterable[str]) -> dict[str, str]:
 
 
 def newest_first(snapshots: Iterable[VolumeSnapshot]) -> list[VolumeSnapshot]:
-    """Return as many as an answer holds."""
+    """Return at most MAX_SNAPSHOTS snapshots, newest first; the latest of each volume has priority."""
     ordered = sorted(snapshots, key=lambda each: -each.time)
     latest = {(each.volume, each.host): each.id for each in reversed(ordered)}
     kept = sorted(ordered, key=lambda each: latest[each.volume, each.host] != each.id)[:MAX_SNAPSHOTS]

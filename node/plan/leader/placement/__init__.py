@@ -1,1 +1,1 @@
-"""On which host a container runs, and why."""
+"""The scheduler: chooses a host for each container, and explains the choice."""

@@ -1,7 +1,7 @@
-"""Explains where the containers of a service are, and where one more would go: by the scheduler itself, on any host.
+"""Explains the placement of a service's containers, and where one more would go, by a dry run of the scheduler.
 
-Nothing is kept of earlier decisions.  For each container the scheduler looks for a place again, as if that container
-were not there.  So the answer tells what holds now, for instance that another host has become the better one.
+Earlier decisions are not recorded: each container is scheduled again as if it did not exist. So the explanation
+reflects the present, for instance that another host has become the better one. Runs on any host.
 """
 
 from collections.abc import Iterator, Sequence
@@ -13,14 +13,14 @@ import msgspec
 
 from node.model import Container, Host, Service, Sidekick, State
 from node.plan.leader.builder import Steps
-from node.plan.leader.placement.ranking import Load
-from node.plan.leader.placement.scheduler import NoPlace, Scheduler, Search
+from node.plan.leader.placement.ranking import HostScore
+from node.plan.leader.placement.scheduler import PlacementSearch, Scheduler, Unschedulable
 from node.state import Allocations
 
 MAX_EXPLAINED = 100
-"""Containers of one service that are explained; the reasons repeat."""
-ROWS_AT_ONCE = 100
-"""Read between two pauses: a container may have hundreds of ports, volumes and labels."""
+"""Maximum number of containers explained per service; the reasons repeat."""
+ITEMS_PER_STEP = 100
+"""Containers, ports, volumes and labels read between two yields; one container may have hundreds."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,9 +28,9 @@ class Candidate:
     """A host, and how it suits the next container."""
 
     host: Host
-    load: Load
+    load: HostScore
     against: tuple[str, ...]
-    """What excludes it; empty if it fits."""
+    """The reasons that exclude the host; empty if it fits."""
 
 
 class Placed(msgspec.Struct, frozen=True):
@@ -44,14 +44,14 @@ class Explanation(msgspec.Struct, frozen=True):
     """Where the containers of a service are, and where one more would go."""
 
     placed: tuple[Placed, ...]
-    """The first MAX_EXPLAINED."""
+    """The first MAX_EXPLAINED containers that have a host."""
     count: int
-    """How many have a host."""
+    """The total number of containers that have a host."""
     candidates: tuple[Candidate, ...]
     """All hosts of the environment, the best first, then those that are excluded."""
     next_host: Host | None
     why: str
-    """Why one more goes there, or nowhere."""
+    """Why the next container would go to `next_host`, or why no host fits."""
 
 
 def allocations_of(state: State, environment_id: int) -> Steps[Allocations]:
@@ -62,25 +62,25 @@ def allocations_of(state: State, environment_id: int) -> Steps[Allocations]:
         if row.environment_id == environment_id:
             allocations.add(row)
             since_pause += len(row.ports) + len(row.launch.data_volumes) + len(row.launch.labels)
-        if since_pause >= ROWS_AT_ONCE:
+        if since_pause >= ITEMS_PER_STEP:
             since_pause = 0
             yield
     return allocations
 
 
 def explain(state: State, service: Service) -> Steps[Explanation]:
-    """Explain the places of a service."""
+    """Explain the placement of a service's containers."""
     allocations = yield from allocations_of(state, service.environment_id)
     scheduler = Scheduler(state, allocations)
     search = scheduler.search_for(service)
     fitting = []
     for host in search.fitting():
-        fitting.append(Candidate(host, search.load_of(host), ()))
+        fitting.append(Candidate(host, search.score_of(host), ()))
         yield
     fits, excluded = {each.host.id for each in fitting}, []
     for host in scheduler.members(service.environment_id):
         if host.id not in fits:
-            excluded.append(Candidate(host, search.load_of(host), search.against(host)))
+            excluded.append(Candidate(host, search.score_of(host), search.against(host)))
             yield
     next_host, why = _explain_next(service, allocations, scheduler)
     rows = allocations.by_service.get(service.id, {}).values()
@@ -101,7 +101,7 @@ def _explain_next(service: Service, allocations: Allocations, scheduler: Schedul
     retained = service.retained.get(str(number))
     search = scheduler.search_for(service)
     placement = search.place_in(service, number)
-    if isinstance(placement, NoPlace):
+    if isinstance(placement, Unschedulable):
         return None, placement.why
     host = next(each for each in scheduler.members(service.environment_id) if each.id == placement.host_id)
     if retained is not None and placement.address == retained:
@@ -114,7 +114,7 @@ def _why_there(allocations: Allocations, scheduler: Scheduler, row: Container, o
     parts = allocations.unit_of(row)
     primary = next((each for each in parts if not each.sidekick), row)
     sidekicks = [Sidekick(name=each.sidekick, launch=each.launch) for each in parts if each is not primary]
-    with without(allocations, parts):
+    with without_containers(allocations, parts):
         search = scheduler.search(row.environment_id, primary.launch, row.service_id, sidekicks)
         if against := search.against(own):
             return f"would not go there now: {'; '.join(against)}"
@@ -125,8 +125,8 @@ def _why_there(allocations: Allocations, scheduler: Scheduler, row: Container, o
 
 
 @contextmanager
-def without(allocations: Allocations, rows: Sequence[Container]) -> Iterator[None]:
-    """Treat these containers as gone, but not their images."""
+def without_containers(allocations: Allocations, rows: Sequence[Container]) -> Iterator[None]:
+    """Temporarily remove containers from `allocations`; their images still count as present."""
     images = [(row.host_id, row.launch.image_uuid) for row in rows if row.host_id is not None and row.seen.external_id]
     for row in rows:
         allocations.discard(row)
@@ -141,12 +141,12 @@ def without(allocations: Allocations, rows: Sequence[Container]) -> Iterator[Non
             allocations.add(row)
 
 
-def compare(search: Search, better: Host, other: Host | None, which: str = "") -> str:
+def compare(search: PlacementSearch, better: Host, other: Host | None, which: str = "") -> str:
     """Name the first score in which two hosts differ."""
     if other is None:
         return "no other host fits"
-    mine, its = search.load_of(better), search.load_of(other)
-    name, has, had = next(each for each in zip(Load._fields, mine, its, strict=True) if each[1] != each[2])
+    mine, its = search.score_of(better), search.score_of(other)
+    name, has, had = next(each for each in zip(HostScore._fields, mine, its, strict=True) if each[1] != each[2])
     what = {
         "unmet": "unmet wishes",
         "in_zone": f"{which}containers of the service{' in its zone' if better.zone or other.zone else ''}",

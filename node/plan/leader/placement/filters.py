@@ -1,7 +1,7 @@
-"""What a container needs of its host: each filter says which hosts it excludes, why, and what to do about it.
+"""Scheduler filters: the constraints that exclude hosts for a container, each with a reason and a remedy.
 
-A filter is a value: containers with equal filters fit on the same hosts and get the same refusal.  A host that is
-excluded stays excluded while more containers are placed.
+A filter is a value: containers with equal filters fit on the same hosts and get the same refusal. An excluded host
+stays excluded while more containers are placed.
 """
 
 from collections import Counter
@@ -11,7 +11,7 @@ from functools import cached_property
 from typing import ClassVar
 
 from node.model import Host, LaunchConfig, PortBinding
-from node.plan.engine_health import answers
+from node.plan.engine_health import is_engine_responsive
 from node.state import Allocations
 from node.state.resources.addresses import Subnet, container_subnet
 from node.state.resources.ports import (
@@ -23,7 +23,7 @@ from node.state.resources.ports import (
     lowest_port,
     port_bit,
 )
-from node.state.resources.reservations import NOTHING, Amounts, amounts_of, reserved_by, reserved_on
+from node.state.resources.reservations import NOTHING, ResourceAmounts, capacity_of, reserved_by, reserved_on
 from node.state.rules.published import (
     PortSpec,
     has_address,
@@ -34,24 +34,25 @@ from node.state.rules.published import (
 from node.state.units import join_ports
 
 MAX_ON_HOST = 4096
-"""Containers of one host.  When the host is removed they all are, in one step of every daemon."""
+"""Maximum containers per host: removing the host removes them all, in one step on every daemon."""
 GPU_DRIVERS = ("nvidia", "amd")
 MAX_NAME = 64
-"""Characters of a name in a message that names several."""
+"""Maximum characters of a name in a message that lists several."""
 
 
-def brief(name: str) -> str:
+def shorten_name(name: str) -> str:
     """Return a name, shortened if it is long."""
     return name if len(name) <= MAX_NAME else f"{name[: MAX_NAME - 1]}…"
 
 
 @dataclass(frozen=True)
 class Filter:
-    """Hosts that are excluded for the same reason are counted together."""
+    """A condition that a host must meet.  Messages group the hosts that are excluded for the same reason."""
 
     remedy: ClassVar[str]
+    """Advice to the user if this filter leaves no host."""
     remedy_is_safe: ClassVar[bool] = True
-    """Remedies that leave data behind are named last."""
+    """False if the remedy leaves data behind; such remedies are listed last."""
 
     def excludes(self, allocations: Allocations, host: Host) -> str | None:
         """Return why `host` cannot have the container, None if it can."""
@@ -59,7 +60,7 @@ class Filter:
 
     def detail(self, allocations: Allocations, host: Host) -> str:
         """Return the name of an excluded host, with details."""
-        return brief(host.name)
+        return shorten_name(host.name)
 
 
 @dataclass(frozen=True)
@@ -112,7 +113,7 @@ class WorkingEngine(Filter):
     publishes: bool
 
     def excludes(self, allocations: Allocations, host: Host) -> str | None:
-        if not answers(host):
+        if not is_engine_responsive(host):
             return "without a working Docker"
         return "without Docker's firewall rules" if self.publishes and host.engine_trouble else None
 
@@ -138,8 +139,8 @@ class WorkingTunnel(Filter):
 
 
 @dataclass(frozen=True)
-class Room(Filter):
-    """The host has no more containers than one may have."""
+class BelowContainerLimit(Filter):
+    """The host has fewer than MAX_ON_HOST containers."""
 
     remedy = "remove containers or add a host"
 
@@ -152,11 +153,11 @@ class Room(Filter):
 
 
 @dataclass(frozen=True)
-class Unreserved(Filter):
-    """The host has as much memory and as many processors as all its containers reserve, with the new ones."""
+class EnoughResources(Filter):
+    """The host has enough unreserved memory and CPU for the new containers."""
 
     remedy = "reserve less, remove containers or add a host"
-    amounts: Amounts
+    amounts: ResourceAmounts
     replaced: str | None = None
     """The unit whose place the new one takes: it does not count."""
 
@@ -166,23 +167,23 @@ class Unreserved(Filter):
 
     def detail(self, allocations: Allocations, host: Host) -> str:
         lacks = self._lacks(allocations, host)
-        return brief(host.name) if lacks is None else f"{brief(host.name)}: {lacks[1]}"
+        return shorten_name(host.name) if lacks is None else f"{shorten_name(host.name)}: {lacks[1]}"
 
     def _lacks(self, allocations: Allocations, host: Host) -> tuple[str, str] | None:
         """Return what the host lacks, and how much of it is reserved."""
         rows = allocations.rows_on_host.get(host.id, {}).values()
-        has, held = amounts_of(host), reserved_on(row for row in rows if row.deployment_unit != self.replaced)
-        if self.amounts.memory and held.memory + self.amounts.memory > has.memory:
-            told = f"{memory_text(held.memory)} of {memory_text(has.memory)} reserved"
-            return f"{memory_text(self.amounts.memory)} of unreserved memory", told
-        if self.amounts.milli_cpu and held.milli_cpu + self.amounts.milli_cpu > has.milli_cpu:
-            told = f"{cpu_text(held.milli_cpu)} of {cpu_text(has.milli_cpu)} reserved"
-            return f"{cpu_text(self.amounts.milli_cpu)} unreserved CPUs", told
+        capacity, held = capacity_of(host), reserved_on(row for row in rows if row.deployment_unit != self.replaced)
+        if self.amounts.memory and held.memory + self.amounts.memory > capacity.memory:
+            usage = f"{memory_text(held.memory)} of {memory_text(capacity.memory)} reserved"
+            return f"{memory_text(self.amounts.memory)} of unreserved memory", usage
+        if self.amounts.milli_cpu and held.milli_cpu + self.amounts.milli_cpu > capacity.milli_cpu:
+            usage = f"{cpu_text(held.milli_cpu)} of {cpu_text(capacity.milli_cpu)} reserved"
+            return f"{cpu_text(self.amounts.milli_cpu)} unreserved CPUs", usage
         return None
 
 
 def memory_text(size: int) -> str:
-    """Return an amount of memory as people say it."""
+    """Format a number of bytes as MiB or GiB."""
     return f"{size / 2**30:.1f} GiB" if size >= 2**30 else f"{size / 2**20:.0f} MiB"
 
 
@@ -193,11 +194,11 @@ def cpu_text(milli_cpu: int) -> str:
 
 @dataclass(frozen=True)
 class HasGpus(Filter):
-    """The host has so many graphics cards; containers share them."""
+    """The host has at least `count` GPUs; containers share them."""
 
     remedy = "add a host with such a card and its driver, or ask for none"
     driver: str
-    """Empty: any."""
+    """The required GPU driver; empty for any."""
     count: int
 
     def excludes(self, allocations: Allocations, host: Host) -> str | None:
@@ -208,7 +209,7 @@ class HasGpus(Filter):
 
 
 def gpu_filters(launches: Sequence[LaunchConfig]) -> Iterator[HasGpus]:
-    """Yield what the device requests need; hosts report nothing about the devices of other drivers."""
+    """Yield the filters for the GPU requests; hosts report nothing about the devices of other drivers."""
     for each in (request for launch in launches for request in launch.device_requests):
         if each.driver == "cdi":
             yield from (HasGpus(name, 1) for name in GPU_DRIVERS if f"{name}.com/gpu=" in " ".join(each.device_ids))
@@ -278,7 +279,7 @@ class FreePorts(Filter):
         spec = self._conflict(held, own_ports(host))
         holder = None if spec is None else held.holder(spec.protocol, spec.public or 0, spec.bind)
         row = None if holder is None else allocations.rows_on_host[host.id].get(holder)
-        return brief(host.name) if row is None else f"{brief(row.title)} on {brief(host.name)}"
+        return shorten_name(host.name) if row is None else f"{shorten_name(row.title)} on {shorten_name(host.name)}"
 
     def bind(self, allocations: Allocations, host: Host) -> tuple[PortBinding, ...] | None:
         """Return the public side of each port, chosen from FIRST_CHOSEN_PORT up; None if there are not enough free
@@ -329,7 +330,7 @@ class FreeAddress(Filter):
         holders = allocations.addresses.get(host.id, {}).values()
         stopped = sum(holder.desired == "stopped" for holder in holders)
         places = self.subnet_of(host).places
-        return f"subnet of {brief(host.name)}: {len(holders)} of {places} used, {stopped} by stopped containers"
+        return f"subnet of {shorten_name(host.name)}: {len(holders)} of {places} used, {stopped} by stopped containers"
 
 
 def filters_of(
@@ -341,9 +342,9 @@ def filters_of(
     """
     joined = join_ports(launches)
     specs = wanted_ports(joined)
-    filters: list[Filter] = [Active(), Up(), WorkingEngine(publishes=bool(specs)), FreeDisk(), Room()]
+    filters: list[Filter] = [Active(), Up(), WorkingEngine(publishes=bool(specs)), FreeDisk(), BelowContainerLimit()]
     if (amounts := reserved_by(launches)) != NOTHING:
-        filters.append(Unreserved(amounts))
+        filters.append(EnoughResources(amounts))
     requested = dict.fromkeys(each.requested_host_id for each in launches if each.requested_host_id is not None)
     filters[:0] = [*map(RequestedHost, requested), *gpu_filters(launches)]
     filters += [HasAddress(bind) for bind in sorted({spec.bind for spec in specs} - ANY_ADDRESS)]

@@ -14,11 +14,11 @@ from node.plan.leader.placement.filters import Filter
 from node.state import Allocations
 
 
-class Load(NamedTuple):
-    """How little a host suits: the scores in their order, and the host's id, which decides between equal ones."""
+class HostScore(NamedTuple):
+    """A host's scores in order of priority; lower is better, and the host's id breaks ties."""
 
     unmet: int
-    """Wishes that the host does not meet: rules that hold only if possible."""
+    """Number of preferences (soft rules) that the host does not meet."""
     in_zone: int
     """Containers of the service in the host's zone."""
     of_service: int
@@ -36,7 +36,7 @@ class Load(NamedTuple):
 
 
 _Scores = tuple[int, int, int, int, int, int]
-"""A Load as a plain tuple, which takes half the time to make: each search makes one for each host."""
+"""A HostScore as a plain tuple, which is twice as fast to create: each search creates one per host."""
 
 
 @dataclass(slots=True)
@@ -44,12 +44,12 @@ class _Zone:
     hosts: tuple[int, ...]
     """Empty for the hosts that are a zone each: they are kept together, since there may be many."""
     queue: list[_Scores]
-    """Those that may suit, the best first; `in_zone` is 0, since it is the same for all of them."""
+    """Heap of the candidate hosts' scores; `in_zone` is 0, since it is the same for all of them."""
     in_zone: int = 0
 
 
 class Ranking:
-    """Hosts, the best first.  They only become fuller meanwhile, so only the first ones are looked at again."""
+    """A priority queue of hosts, the best first.  Hosts only get fuller, so only the top ones are rescored."""
 
     def __init__(
         self,
@@ -75,7 +75,7 @@ class Ranking:
         heapify(self._queue)
 
     def _zone(self, hosts: list[int], *, is_shared: bool) -> _Zone:
-        queue = list(map(self._load, hosts))
+        queue = list(map(self._score, hosts))
         heapify(queue)
         return _Zone(tuple(hosts) if is_shared else (), queue, sum(of_service for _, _, of_service, *_ in queue))
 
@@ -86,7 +86,7 @@ class Ranking:
             zone = self._zones[name]
             if not zone.queue:
                 heappop(self._queue)
-            elif (first := self._load(zone.queue[0][-1])) != zone.queue[0]:
+            elif (first := self._score(zone.queue[0][-1])) != zone.queue[0]:
                 heapreplace(zone.queue, first)
             elif (first := self._add_zone(first, zone)) != load:
                 heapreplace(self._queue, (first, name))
@@ -98,20 +98,20 @@ class Ranking:
         """Leave out the host that `best` has returned."""
         heappop(self._zones[self._queue[0][1]].queue)
 
-    def count_again(self, host: Host) -> None:
+    def recount_zone(self, host: Host) -> None:
         """Count the containers in the zone of a host on which one was placed."""
         zone = self._zones[host.zone]
         zone.in_zone = sum(map(self._of_service, zone.hosts))
 
-    def load_of(self, host: Host) -> Load:
+    def score_of(self, host: Host) -> HostScore:
         """Return the scores of a host."""
-        return Load(*self._add_zone(self._load(host.id), self._zones[host.zone]))
+        return HostScore(*self._add_zone(self._score(host.id), self._zones[host.zone]))
 
     def _add_zone(self, load: _Scores, zone: _Zone) -> _Scores:
         unmet, _, of_service, containers, to_pull, host_id = load
         return (unmet, zone.in_zone if zone.hosts else of_service, of_service, containers, to_pull, host_id)
 
-    def _load(self, host_id: int) -> _Scores:
+    def _score(self, host_id: int) -> _Scores:
         preferences, host = self._preferences, self.hosts[host_id]
         unmet = sum(each.excludes(self._allocations, host) is not None for each in preferences) if preferences else 0
         to_pull = len(self._images.difference(self._allocations.images.get(host_id, ())))

@@ -1,7 +1,7 @@
-"""Rules in a container's labels that say beside which labels and containers it runs: Rancher's scheduler labels.
+"""Affinity and anti-affinity rules: turns Rancher's scheduler labels into scheduler filters.
 
-`io.rancher.scheduler.affinity:KIND` with `_ne` (not there) and `_soft` (only if possible).  KIND is `host_label`,
-`container_label` or `container`; each entry of a list must hold, and case does not count (docs/services.md).
+The labels are `io.rancher.scheduler.affinity:KIND`, with `_ne` (negated) and `_soft` (only if possible). KIND is
+`host_label`, `container_label` or `container`. Each entry of a list must hold; case is ignored (docs/services.md).
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -10,7 +10,7 @@ from functools import cached_property
 from typing import ClassVar, Literal, get_args
 
 from node.model import Host, LaunchConfig, State
-from node.plan.leader.placement.filters import Filter, brief
+from node.plan.leader.placement.filters import Filter, shorten_name
 from node.state import Allocations
 from node.state.resources.neighbours import SERVICE_LABELS, STACK_LABEL, key_of, path_of
 from node.state.rules.affinity import ON_HOST, RULE_PREFIX, is_global
@@ -29,10 +29,14 @@ class HostLabels(Filter):
 
     def excludes(self, allocations: Allocations, host: Host) -> str | None:
         have = {f"{name}={value}".lower() for name, value in host.rule_labels.items()}
-        odd = next((pair for pair in self.pairs if (pair in have) != self.are_wanted), None)
-        if odd is not None and odd.startswith(ON_HOST):
-            return f"{'not ' if self.are_wanted else ''}called {brief(odd.removeprefix(ON_HOST))}"
-        return None if odd is None else f"{'without' if self.are_wanted else 'with'} the label {brief(odd)}"
+        violated = next((pair for pair in self.pairs if (pair in have) != self.are_wanted), None)
+        if violated is not None and violated.startswith(ON_HOST):
+            return f"{'not ' if self.are_wanted else ''}called {shorten_name(violated.removeprefix(ON_HOST))}"
+        return (
+            None
+            if violated is None
+            else f"{'without' if self.are_wanted else 'with'} the label {shorten_name(violated)}"
+        )
 
 
 class HostName(HostLabels):
@@ -42,7 +46,7 @@ class HostName(HostLabels):
 
 
 @dataclass(frozen=True)
-class Neighbours(Filter):
+class ContainerAffinity(Filter):
     """Containers with each of these labels or names run on the host, or none does."""
 
     remedy: ClassVar[str] = "change the service's rules or add a host"
@@ -69,9 +73,9 @@ class Neighbours(Filter):
             found = index.find(host.id, self._keys, self.state if self._names_services else None)
         if len(found) == (len(self._keys) if self.are_wanted else 0):
             return None
-        odd = next(text for key, text in self._keys.items() if (key in found) != self.are_wanted)
+        violated = next(text for key, text in self._keys.items() if (key in found) != self.are_wanted)
         what = "a container" if self.kind == "container" else "a container with the label"
-        return f"{'without' if self.are_wanted else 'with'} {what} {brief(odd)}"
+        return f"{'without' if self.are_wanted else 'with'} {what} {shorten_name(violated)}"
 
 
 @dataclass(frozen=True)
@@ -89,7 +93,7 @@ class OnePerHost(Filter):
 def affinity_rules(
     state: State, labels: Mapping[str, str], service_id: int | None
 ) -> tuple[tuple[Filter, ...], tuple[Filter, ...]]:
-    """Return the rules that must hold and those that should."""
+    """Return the hard and the soft filters for a container's labels."""
     hard: list[Filter] = []
     soft: list[Filter] = []
     if service_id is not None and is_global(labels):
@@ -113,7 +117,7 @@ def _read_rule(kind: str, texts: tuple[str, ...], state: State) -> Filter | None
     if kind == "host_label":
         return (HostName if all(each.startswith(ON_HOST) for each in texts) else HostLabels)(texts, are_wanted)
     found = next((each for each in get_args(Kind) if each == kind), None)
-    return None if found is None else Neighbours(found, texts, are_wanted, state)
+    return None if found is None else ContainerAffinity(found, texts, are_wanted, state)
 
 
 def _split(value: str, own: str) -> tuple[str, ...]:

@@ -1,6 +1,6 @@
-"""Chooses a host for a container: the best in the ranking that no filter excludes; then address and ports there.
+"""The container scheduler: picks the best-ranked host that passes all filters, then an address and ports on it.
 
-Pure and deterministic.  `node.state.Allocations` says what is in use; the caller adds what it has placed itself.
+Pure and deterministic. `node.state.Allocations` tracks what is in use; the caller adds its own placements to it.
 """
 
 from collections import Counter
@@ -13,18 +13,18 @@ import msgspec
 from node.commands import Placement, Seat
 from node.model import Container, Host, LaunchConfig, PortBinding, Service, Sidekick, State
 from node.plan.leader.placement.filters import (
+    EnoughResources,
     Filter,
     FreeAddress,
     FreePorts,
     OtherHost,
     RequestedHost,
-    Unreserved,
     WorkingTunnel,
-    brief,
     filters_of,
+    shorten_name,
 )
-from node.plan.leader.placement.ranking import Load, Ranking
-from node.plan.leader.placement.rules import Neighbours, OnePerHost, affinity_rules
+from node.plan.leader.placement.ranking import HostScore, Ranking
+from node.plan.leader.placement.rules import ContainerAffinity, OnePerHost, affinity_rules
 from node.plan.leader.placement.volume_homes import VolumeHomes
 from node.plan.tunnel_health import has_working_tunnel
 from node.state import Allocations
@@ -37,10 +37,10 @@ from node.state.units import launches_of, split_ports
 MAX_NAMED_HOSTS = 5
 """How many excluded hosts a refusal names per reason."""
 MAX_REASONS = 5
-"""How many reasons it gives; each host may have its own."""
+"""Maximum number of reasons in a refusal; each host may have its own."""
 
 
-class NoPlace(msgspec.Struct, frozen=True):
+class Unschedulable(msgspec.Struct, frozen=True):
     """No host fits; `why` counts the excluded hosts by reason and says what to try."""
 
     why: str
@@ -56,7 +56,7 @@ class Scheduler:
         """Environment → its hosts."""
         self._service_ports: dict[int, HostPorts] = {}
         self._volumes: dict[int, VolumeHomes] = {}
-        self._refusals: dict[tuple[int, tuple[Filter, ...]], NoPlace] = {}
+        self._refusals: dict[tuple[int, tuple[Filter, ...]], Unschedulable] = {}
 
     def search(
         self,
@@ -65,7 +65,7 @@ class Scheduler:
         service_id: int | None = None,
         sidekicks: Sequence[Sidekick] = (),
         only_host: int | None = None,
-    ) -> "Search":
+    ) -> "PlacementSearch":
         """Start to search for places for equal containers, each with its sidekicks."""
         # Every account may have an environment without hosts: nothing in it is worth reading.
         launches = launches_of(launch, sidekicks) if self.members(environment_id) else (NO_LAUNCH,)
@@ -78,9 +78,9 @@ class Scheduler:
         filters += (WorkingTunnel(),) if has_working_tunnel(self.members(environment_id)) else ()
         filters += self.volumes(environment_id).without_old_copies(launches)
         soft += self.volumes(environment_id).preferences(launches)
-        return Search(self, self._allocations, environment_id, filters, service_id, soft, launches)
+        return PlacementSearch(self, self._allocations, environment_id, filters, service_id, soft, launches)
 
-    def search_for(self, service: Service) -> "Search":
+    def search_for(self, service: Service) -> "PlacementSearch":
         """Start to search for places for the next containers of a service."""
         return self.search(service.environment_id, service.launch, service.id, service.sidekicks)
 
@@ -124,19 +124,19 @@ class Scheduler:
         there = (row for row in rows if row.create_index and row.desired != "removed")
         return Counter(row.host_id for row in there if upgrade.made(row.create_index) != next_is_new)
 
-    def refusal(self, environment_id: int, filters: tuple[Filter, ...]) -> NoPlace | None:
+    def refusal(self, environment_id: int, filters: tuple[Filter, ...]) -> Unschedulable | None:
         """Return the earlier refusal of an equal container, if any."""
         return self._refusals.get((environment_id, filters))
 
-    def refuse(self, environment_id: int, filters: tuple[Filter, ...]) -> NoPlace:
-        """Say why no host fits; equal containers share the answer."""
+    def refuse(self, environment_id: int, filters: tuple[Filter, ...]) -> Unschedulable:
+        """Return why no host fits, and cache the result for containers with equal filters."""
         members = self.members(environment_id)
         why = _explain(self._allocations, members, filters) if members else _no_hosts(environment_id)
-        return self._refusals.setdefault((environment_id, filters), NoPlace(why))
+        return self._refusals.setdefault((environment_id, filters), Unschedulable(why))
 
 
-class Search:
-    """Finds one place after the other; the caller adds each to the allocations before it asks for the next."""
+class PlacementSearch:
+    """Places identical units one by one; the caller adds each to the allocations before requesting the next."""
 
     def __init__(
         self,
@@ -160,34 +160,34 @@ class Search:
         self._ranking: Ranking | None = None
         """Hosts that are not excluded yet; built on first use."""
         self._last: Host | None = None
-        """Where the last place was."""
-        self._follow_volumes()
+        """The host of the last placement."""
+        self._refresh_volume_filters()
 
     def avoid(self, host_id: int | None) -> None:
         """Prefer all other hosts to this one from now on; None: avoid none."""
-        wishes = tuple(each for each in self._preferences if not isinstance(each, OtherHost))
-        wishes += () if host_id is None else (OtherHost(host_id),)
-        if wishes != self._preferences:
-            self._preferences, self._ranking, self._last = wishes, None, None
+        preferences = tuple(each for each in self._preferences if not isinstance(each, OtherHost))
+        preferences += () if host_id is None else (OtherHost(host_id),)
+        if preferences != self._preferences:
+            self._preferences, self._ranking, self._last = preferences, None, None
 
-    def _follow_volumes(self, of_slot: tuple[Filter, ...] = ()) -> None:
+    def _refresh_volume_filters(self, of_slot: tuple[Filter, ...] = ()) -> None:
         """Each place can change where the next container must be, and bring back hosts that were excluded."""
         of_volumes = self._volumes.filters(self._launches, self._service_id, in_place=bool(of_slot))
         filters = (*of_slot, *of_volumes, *self._fixed)
         if filters != self._filters:
             self._filters, self._ranking, self._last = filters, None, None
 
-    def place_in(self, service: Service, number: int) -> Placement | NoPlace:
+    def place_in(self, service: Service, number: int) -> Placement | Unschedulable:
         """Choose the place of the next container in a free slot, with the slot's data and address."""
         home = self._volumes.slots_with_data(service).get(number)
         return self.place(service.retained.get(str(number)), () if home is None else (home,))
 
-    def place(self, retained: str | None = None, of_slot: tuple[Filter, ...] = ()) -> Placement | NoPlace:
+    def place(self, retained: str | None = None, of_slot: tuple[Filter, ...] = ()) -> Placement | Unschedulable:
         """Choose the host that suits best, and an address and ports there.
 
         With an address to retain, take that and its host if both are free: an address cannot move to another host.
         """
-        self._follow_volumes(of_slot)
+        self._refresh_volume_filters(of_slot)
         refusal = self._scheduler.refusal(self._environment_id, self._filters)
         if refusal is not None:
             return refusal
@@ -204,15 +204,17 @@ class Search:
                 yield host
             ranking.exclude_best()
 
-    def load_of(self, host: Host) -> Load:
+    def score_of(self, host: Host) -> HostScore:
         """Return the scores of a host."""
-        return self._rank().load_of(host)
+        return self._rank().score_of(host)
 
     def against(self, host: Host) -> tuple[str, ...]:
         """Return everything that excludes a host, with details."""
         found = ((each.excludes(self._allocations, host), each) for each in self._filters)
-        told = ((reason, each.detail(self._allocations, host)) for reason, each in found if reason is not None)
-        return tuple(reason if detail == brief(host.name) else f"{reason} ({detail})" for reason, detail in told)
+        details = ((reason, each.detail(self._allocations, host)) for reason, each in found if reason is not None)
+        return tuple(
+            reason if detail == shorten_name(host.name) else f"{reason} ({detail})" for reason, detail in details
+        )
 
     def _rank(self) -> Ranking:
         if self._ranking is None:
@@ -221,22 +223,24 @@ class Search:
             replaced = self._scheduler.count_replaced(self._service_id)
             self._ranking = Ranking(self._allocations, hosts, self._service_id, self._preferences, images, replaced)
         elif self._last is not None:
-            self._ranking.count_again(self._last)
+            self._ranking.recount_zone(self._last)
         return self._ranking
 
-    def place_instead(self, old: Container, retained: str | None = None) -> Placement | NoPlace:
+    def place_replacement(self, old: Container, retained: str | None = None) -> Placement | Unschedulable:
         """Return a place on the host of the container that the new one replaces, or why it cannot be there.
 
         With an address to retain, take that if it is free.
         """
         host = next(each for each in self._scheduler.members(self._environment_id) if each.id == old.host_id)
         filters = [
-            replace(each, replaced=old.deployment_unit) if isinstance(each, Neighbours | Unreserved) else each
+            replace(each, replaced=old.deployment_unit)
+            if isinstance(each, ContainerAffinity | EnoughResources)
+            else each
             for each in (*self._volumes.filters(self._launches, self._service_id, in_place=True), *self._fixed)
             if not isinstance(each, OnePerHost)
         ]
         if any(each.excludes(self._allocations, host) for each in filters):
-            return NoPlace(_explain(self._allocations, [host], filters))
+            return Unschedulable(_explain(self._allocations, [host], filters))
         return self._placement(host, None if retained in self._allocations.addresses[host.id] else retained)
 
     def _place_at(self, address: str) -> Placement | None:
@@ -268,7 +272,7 @@ class Search:
 
 def place(
     state: State, allocations: Allocations, *, environment_id: int, launch: LaunchConfig, service_id: int | None = None
-) -> Placement | NoPlace:
+) -> Placement | Unschedulable:
     """Find a place for a single container."""
     return Scheduler(state, allocations).search(environment_id, launch, service_id).place()
 
@@ -291,10 +295,11 @@ def _explain(allocations: Allocations, hosts: Sequence[Host], filters: Sequence[
                 named.append(each.detail(allocations, host) if len(named) < MAX_NAMED_HOSTS else "")
                 remedies[each.remedy] = each.remedy_is_safe
                 break
-    return f"no host fits: {_story(excluded)}: {' or '.join(sorted(remedies, key=lambda each: not remedies[each]))}"
+    advice = " or ".join(sorted(remedies, key=lambda each: not remedies[each]))
+    return f"no host fits: {_summarize_exclusions(excluded)}: {advice}"
 
 
-def _story(excluded: dict[str, list[str]]) -> str:
+def _summarize_exclusions(excluded: dict[str, list[str]]) -> str:
     total = sum(map(len, excluded.values()))
     of_all = f" of {total} {'host' if total == 1 else 'hosts'}"
     parts = []

@@ -1,10 +1,10 @@
-"""What ties a container to its host: such a container waits when its host is down.  All others move."""
+"""Decides which containers are pinned to their host, and so are not rescheduled when it is down or drained."""
 
 from collections.abc import Collection, Mapping
 from functools import cached_property
 
 from node.model import Container, Service, State
-from node.state.jobs import has_ended, is_job, is_over, may_repeat, runs_once
+from node.state.jobs import has_ended, is_finished_job, is_job, may_repeat, runs_once
 from node.state.resources.volumes import (
     MOVE_LABEL,
     START_FIRST_LABEL,
@@ -17,7 +17,7 @@ from node.state.resources.volumes import (
 from node.state.rules.affinity import is_global
 
 
-def why_it_stays(state: State, row: Container) -> str | None:
+def why_pinned(state: State, row: Container) -> str | None:
     """Return why a container must wait for its host, None if it can be replaced elsewhere."""
     if is_global(row.launch.labels):
         return "its service has one container on each host"
@@ -26,15 +26,18 @@ def why_it_stays(state: State, row: Container) -> str | None:
         return f"its label {MOVE_LABEL} is no"
     if row.launch.requested_host_id is not None:
         return "it was requested there"
-    data = _own_data(row, shared_folders(state.settings))
+    data = _local_data(row, shared_folders(state.settings))
     if data is not None and label != "always":
         return f"it has data there in {data}; the label {MOVE_LABEL}=always would start it elsewhere without"
     return None
 
 
 def why_job_waits(row: Container) -> str | None:
-    """Return why a job does not begin again on another host.  One that was not seen to start may run all the same."""
-    if is_over(row):
+    """Return why a job is not rerun on another host, or None.
+
+    A job that was not seen to start may still be running.
+    """
+    if is_finished_job(row):
         return "it is a job that has ended"
     if not is_job(row) or may_repeat(row.launch) or row.launch.labels.get(MOVE_LABEL) == "always":
         return None
@@ -42,7 +45,7 @@ def why_job_waits(row: Container) -> str | None:
 
 
 class AwaitedJobs:
-    """Which services others wait for to complete; reads the services once, at the first question."""
+    """A lazily built index of the services on which others depend with the condition `completed`."""
 
     def __init__(self, state: State) -> None:
         self.state = state
@@ -62,7 +65,7 @@ class AwaitedJobs:
         return self._waiting.get((service.stack_id, service.name.lower()))
 
 
-def why_none_moves(jobs: AwaitedJobs, service: Service | None, unit: Collection[Container]) -> str | None:
+def why_unit_pinned(jobs: AwaitedJobs, service: Service | None, unit: Collection[Container]) -> str | None:
     """Return why a container and its sidekicks stay on a host that is drained, None if they can be replaced elsewhere.
 
     Besides what keeps them on a host that is down: no other host would go on with what they have begun.
@@ -77,7 +80,7 @@ def why_none_moves(jobs: AwaitedJobs, service: Service | None, unit: Collection[
         upgrade.made(row.create_index) != upgrade.made(service.create_index + 1) for row in unit
     ):
         return f"the upgrade of {service.name} would replace it: finish that or roll it back"
-    why = next(filter(None, (why_it_stays(jobs.state, row) for row in unit)), None)
+    why = next(filter(None, (why_pinned(jobs.state, row) for row in unit)), None)
     return why or (_why_writer_stays(jobs.state, unit) if service.scale == 1 else None)
 
 
@@ -105,7 +108,7 @@ def _why_job_stays(jobs: AwaitedJobs, service: Service, row: Container) -> str |
     return None if other is None else f"it is a job that {other.name} waits for, and would begin again elsewhere"
 
 
-def _own_data(row: Container, shared: Collection[str]) -> str | None:
+def _local_data(row: Container, shared: Collection[str]) -> str | None:
     """Return a named volume, a folder or the path of an anonymous volume with data of this host only."""
     for name, writes in read_mounts(row.launch.data_volumes):
         if (writes and not is_within(name, shared)) if is_folder(name) else not is_on_network(row.launch, name):

@@ -1,10 +1,9 @@
-"""Brings containers to their data: on any other host Docker would silently create an empty volume or folder.
+"""Volume affinity: schedules containers onto the hosts with their data, where Docker would otherwise start empty.
 
-A volume's homes are the hosts where a container has it, also one of this plan, or has left it.  A volume without a home
-goes to those that some service needs together with it, or that service would fit nowhere.
-
-A folder that some container writes to counts as a volume, also for those that only read it, or a folder above or below
-it.  Anonymous volumes belong to one slot of a service.
+A volume's *homes* are the hosts where a container (even one of this plan) uses it or has left it. A volume without a
+home joins the volumes that some service needs together with it, or that service would fit nowhere. A bind-mounted
+folder that some container writes to counts as a volume, also for containers that only read it or mount a folder above
+or below it. Anonymous volumes belong to one slot of a service.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -14,11 +13,11 @@ from itertools import chain, islice
 from typing import ClassVar
 
 from node.model import Host, LaunchConfig, Service, SlotVolume, State
-from node.plan.leader.placement.filters import Filter, RequestedHost, brief, gpu_filters
+from node.plan.leader.placement.filters import Filter, RequestedHost, gpu_filters, shorten_name
 from node.plan.leader.placement.rules import HostLabels, affinity_rules
 from node.state import Allocations
 from node.state.resources.holds import is_held_volume
-from node.state.resources.slot_volumes import takes_over
+from node.state.resources.slot_volumes import inherits_volume
 from node.state.resources.volumes import (
     SHARED_SETTING,
     folder_keys,
@@ -35,7 +34,7 @@ from node.state.units import launches_of
 VOLUMES_LABEL = "corral.volumes"
 """`per-host`: the containers of a service may spread, and each host has its own volumes."""
 MAX_LINKED = 64
-"""Services that are followed from one volume to the next."""
+"""Maximum number of services visited when following shared volumes transitively."""
 
 
 @dataclass(frozen=True)
@@ -49,7 +48,7 @@ class HasVolume(Filter):
     hosts: frozenset[int]
 
     def excludes(self, allocations: Allocations, host: Host) -> str | None:
-        return None if host.id in self.hosts else f"without {self.what} {brief(self.name)}"
+        return None if host.id in self.hosts else f"without {self.what} {shorten_name(self.name)}"
 
 
 class HasFolder(HasVolume):
@@ -75,7 +74,7 @@ class NoOldCopy(Filter):
     name: str
 
     def excludes(self, allocations: Allocations, host: Host) -> str | None:
-        return f"left with an outdated copy of {brief(self.name)}" if is_held_volume(host, self.name) else None
+        return f"left with an outdated copy of {shorten_name(self.name)}" if is_held_volume(host, self.name) else None
 
 
 class VolumeHomes:
@@ -95,14 +94,14 @@ class VolumeHomes:
             parts = {"": service.launch, **{each.name: each.launch for each in service.sidekicks}}
             if not is_global(service.launch.labels) and all(each.requested_host_id is None for each in parts.values()):
                 for left, host_id in self._left_in_slots.get(service.id, ()):
-                    if left.number and takes_over(parts[left.sidekick], left.path):
+                    if left.number and inherits_volume(parts[left.sidekick], left.path):
                         found.setdefault(left.number, HasSlotData(left.path, frozenset({host_id})))
         return self._slots[service.id]
 
     def filters(
         self, launches: Sequence[LaunchConfig], service_id: int | None, *, in_place: bool = False
     ) -> tuple[Filter, ...]:
-        """Return where the next unit must be; `in_place`: it replaces another one on its host."""
+        """Return the filters that tie the next unit to its volumes; `in_place`: it replaces another on its host."""
         names = self._names(launches)
         if not names or any(each.requested_host_id is not None for each in launches):
             return ()
@@ -110,21 +109,21 @@ class VolumeHomes:
         known = {name: homes for name in names if (homes := self._homes(name))}
         if not known and not spreads:
             linked = (name for service in self._linked(names) for name in self._names(_launches(service)))
-            return tuple(islice((_has(name, homes) for name in linked if (homes := self._homes(name))), 1))
+            return tuple(islice((_volume_filter(name, homes) for name in linked if (homes := self._homes(name))), 1))
         found = []
         for name, homes in known.items():
             if not in_place and (vacant := self._vacant(name, homes, service_id)):
-                found.append(_has(name, vacant))
+                found.append(_volume_filter(name, vacant))
             elif not spreads and len(homes) == 1:  # What is on several hosts already goes on like that.
-                found.append(_has(name, homes))
+                found.append(_volume_filter(name, homes))
         return tuple(found)
 
     def without_old_copies(self, launches: Sequence[LaunchConfig]) -> tuple[Filter, ...]:
-        """Return what keeps a unit off hosts where it would be held."""
+        """Return the filters that exclude hosts with an outdated or incomplete copy of a unit's volumes."""
         return tuple(NoOldCopy(name) for each in launches for name in each.named_volumes if name in self._held)
 
     def preferences(self, launches: Sequence[LaunchConfig]) -> tuple[Filter, ...]:
-        """Return what the services that will have to follow new volumes need of their host."""
+        """Return soft filters for new volumes: the host constraints of the services that will have to follow them."""
         names = self._names(launches)
         if any(map(self._homes, names)):
             return ()
@@ -152,7 +151,10 @@ class VolumeHomes:
         return bool(self._holders(keys)) or any(key in self._users for key in keys)
 
     def _homes(self, name: str) -> frozenset[int]:
-        """A new folder goes where one above or below it is written to, or else where one of them is read."""
+        """Return a volume's homes.
+
+        A new folder goes where one above or below it is written to, or else where one of those is read.
+        """
         homes = self._holders((name,))
         if homes or not is_folder(name):
             return homes
@@ -160,12 +162,15 @@ class VolumeHomes:
 
     def _holders(self, keys: Sequence[str]) -> frozenset[int]:
         in_use = (self._allocations.volumes.get((self._environment_id, key), ()) for key in keys)
-        return frozenset[int]().union(*in_use, *(self._left.get(key, ()) for key in keys))
+        return frozenset[int]().union(*in_use, *(self._left_behind.get(key, ()) for key in keys))
 
     def _vacant(self, name: str, homes: frozenset[int], service_id: int | None) -> frozenset[int]:
         """Return the homes without a container of the service; only those that it has left itself, if there are any."""
         vacant = homes.difference(self._allocations.volumes_of_service.get((service_id or 0, name), ()))
-        return frozenset(each for each in vacant if self._left.get(name, {}).get(each) == (service_id or 0)) or vacant
+        return (
+            frozenset(each for each in vacant if self._left_behind.get(name, {}).get(each) == (service_id or 0))
+            or vacant
+        )
 
     def _linked(self, names: Iterable[str]) -> Iterable[Service]:
         """Return the services with these volumes, then those with their other volumes, and so on."""
@@ -194,7 +199,7 @@ class VolumeHomes:
         return set[str]().union(*holds, *(host.outdated_volumes for host in self._hosts))
 
     @cached_property
-    def _left(self) -> dict[str, dict[int, int]]:
+    def _left_behind(self) -> dict[str, dict[int, int]]:
         """Volume, or key of a folder → host → the service that has left it there."""
         found: dict[str, dict[int, int]] = {}
         for host in self._hosts:
@@ -231,7 +236,7 @@ def _launches(service: Service) -> tuple[LaunchConfig, ...]:
     return launches_of(service.launch, service.sidekicks)
 
 
-def _has(name: str, hosts: frozenset[int]) -> HasVolume:
+def _volume_filter(name: str, hosts: frozenset[int]) -> HasVolume:
     return HasFolder(name, hosts) if is_folder(name) else HasVolume(name, hosts)
 
 

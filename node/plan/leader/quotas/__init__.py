@@ -1,1 +1,1 @@
-"""How large the state and the log may grow."""
+"""Quotas on the size of the replicated state and of the Raft log."""

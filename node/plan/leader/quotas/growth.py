@@ -1,8 +1,8 @@
-"""An upper estimate of what each command adds to the state, made before it is applied.
+"""Estimates an upper bound on what a command adds to the state, so that quotas can be checked before it is applied.
 
-It counts the rows that the command writes and those that planners will write because of it, such as a service's scale
-times its launch config.  Commands that remove something or only change a state add nothing, and neither do rows with a
-limit of their own.
+The estimate covers the rows that the command writes and those that planners will write because of it, such as a
+service's scale times its launch config. Commands that remove something or only change a status add nothing, and neither
+do rows with a limit of their own.
 """
 
 from collections.abc import Callable, Sequence
@@ -16,8 +16,8 @@ from node.commands import SingleCommand
 from node.model import ServiceConfig, State, Table, host_of_node
 from node.plan.leader.quotas.usage import (
     FREE_TEXT,
-    LATER,
-    LATER_BYTES,
+    HEADROOM,
+    HEADROOM_BYTES,
     Growth,
     container_bytes,
     share_of,
@@ -25,21 +25,21 @@ from node.plan.leader.quotas.usage import (
     unit_bytes,
 )
 from node.plan.leader.quotas.weights import INDEXED_BYTES
-from node.state.site_access import find_external, key_of
+from node.state.site_access import find_external_account, identity_key
 from node.state.units import launches_of
 
 ROW_BYTES = 512
-"""The names of a row's fields, and values that a command leaves out."""
+"""Overhead of a row: its field names, and values that the command omits."""
 MEMBER_BYTES = 256
 LINK_BYTES = 64 + INDEXED_BYTES
 VERSION_BYTES = 64
-"""Of an earlier launch config, besides that."""
+"""Overhead of an entry in a service's launch history, besides the launch config."""
 REST_BYTES = 64
-"""An entry that is in no table, such as a setting."""
+"""Overhead of an entry that is in no table, such as a setting."""
 PUBLIC_BYTES = len("65535:")
-"""What a port gets if a service leaves its public side open."""
+"""What a port specification grows by when its public port is chosen automatically."""
 PULL_BYTES = 96
-"""Of a pull on one host, besides the host's name."""
+"""Size of one host's entry in a pull task, besides the host's name."""
 
 Estimate = Callable[[State, Any], Growth]
 NOTHING = Growth()
@@ -60,7 +60,7 @@ def growths_of(state: State, command: SingleCommand) -> Sequence[Growth]:
 
 
 def _secrets_of(environment_id: int, command: c.CreateStack | c.UpgradeStack) -> list[Growth]:
-    more = ROW_BYTES + LATER["secrets"]
+    more = ROW_BYTES + HEADROOM["secrets"]
     return [Growth(environment_id, size_of(each) + more, table="secrets", rows=1) for each in command.secrets]
 
 
@@ -71,7 +71,7 @@ def _link_bytes(links: c.StackLinks) -> int:
 def growth_of(state: State, command: SingleCommand) -> Growth:
     """Return the most that a command may add to one table, NOTHING if it cannot be applied to this state."""
     kind = type(command)
-    return (ESTIMATES.get(kind) or _usual_estimate(kind))(state, command)
+    return (ESTIMATES.get(kind) or _default_estimate(kind))(state, command)
 
 
 def _nothing(state: State, command: Any) -> Growth:
@@ -79,17 +79,17 @@ def _nothing(state: State, command: Any) -> Growth:
 
 
 def _new(table: Table) -> Estimate:
-    """A row that says which environment it belongs to."""
+    """Return the estimator for commands that create a row in `table`."""
 
     def estimate(state: State, command: Any) -> Growth:
         share = getattr(command, "environment_id", None) or getattr(command, "account_id", None) or 0
-        return Growth(share, size_of(command) + ROW_BYTES + LATER[table], table=table, rows=1)
+        return Growth(share, size_of(command) + ROW_BYTES + HEADROOM[table], table=table, rows=1)
 
     return estimate
 
 
 def _changed(table: Table) -> Estimate:
-    """New values that replace those of a row."""
+    """Return the estimator for commands that update a row of `table`."""
 
     def estimate(state: State, command: Any) -> Growth:
         row = getattr(state, table).get(command.id)
@@ -120,7 +120,7 @@ def _common_fields(row: Any, command: Any) -> tuple[str, ...]:
 
 
 def _reserved(estimate: Estimate) -> Estimate:
-    """What hosts and planners write may use the reserve."""
+    """Wrap an estimator so that its growth may use the reserve, as writes of hosts and planners may."""
 
     def reserved(state: State, command: Any) -> Growth:
         growth = estimate(state, command)
@@ -130,7 +130,7 @@ def _reserved(estimate: Estimate) -> Estimate:
     return reserved
 
 
-def _whole(state: State, command: Any) -> Growth:
+def _command_size(state: State, command: Any) -> Growth:
     """As many bytes as the command has, counted for the cluster."""
     return Growth(stored=size_of(command) + REST_BYTES)
 
@@ -178,14 +178,14 @@ def _service(state: State, command: c.CreateService) -> Growth:
 
 
 def _built_in_balancer(state: State, command: c.AddBuiltInBalancer) -> Growth:
-    """It comes with a stack."""
-    stored = 2 * (size_of(command) + ROW_BYTES + LATER_BYTES)
+    """Count the balancer's service and its stack."""
+    stored = 2 * (size_of(command) + ROW_BYTES + HEADROOM_BYTES)
     return Growth(command.environment_id, stored, unit_bytes(command.launch, ()), "services", 1, 1)
 
 
 def _service_of(environment_id: int, service: ServiceConfig) -> Growth:
     scale = max(0, service.scale)
-    stored = size_of(service) + ROW_BYTES + LATER_BYTES
+    stored = size_of(service) + ROW_BYTES + HEADROOM_BYTES
     ports = sum(len(each.ports) for each in launches_of(service.launch, service.sidekicks))
     planned = scale * (unit_bytes(service.launch, service.sidekicks) + PUBLIC_BYTES * ports)
     return Growth(environment_id, stored, planned, "services", 1, scale * (1 + len(service.sidekicks)))
@@ -244,7 +244,7 @@ def _link(state: State, command: c.AddServiceLink) -> Growth:
     return NOTHING if row is None else Growth(row.environment_id, size_of(command.link) + LINK_BYTES)
 
 
-def _led_links(state: State, command: c.UpgradeToService) -> Growth:
+def _redirected_links(state: State, command: c.UpgradeToService) -> Growth:
     """Each link to the old service is made again for its successor, and so is each port rule."""
     row = state.services.get(command.id)
     if row is None or not command.update_links:
@@ -293,7 +293,7 @@ def _delay(state: State, command: c.DelayMove) -> Growth:
     return NOTHING if row is None else Growth(row.environment_id, _beyond_free(command.why))
 
 
-def _containers_seen(state: State, command: c.ReportContainers) -> Growth:
+def _container_report(state: State, command: c.ReportContainers) -> Growth:
     texts = ((each.seen.external_id, each.seen.message) for each in command.observations)
     stored = sum(_beyond_free(external_id) + _beyond_free(message) for external_id, message in texts)
     volumes = (each.seen.anonymous_volumes for each in command.observations)
@@ -308,17 +308,17 @@ def _beyond_free(text: str | None) -> int:
 def _pull_task(state: State, command: c.CreatePullTask) -> Growth:
     hosts = [host for host in state.hosts.values() if host.environment_id == command.environment_id]
     pulls = sum(PULL_BYTES + len(host.name) for host in hosts)
-    stored = size_of(command) + ROW_BYTES + LATER["pull_tasks"] + pulls
+    stored = size_of(command) + ROW_BYTES + HEADROOM["pull_tasks"] + pulls
     return Growth(command.environment_id, stored, table="pull_tasks", rows=1)
 
 
-def _pull_seen(state: State, command: c.ReportPull | c.GiveUpPull) -> Growth:
+def _pull_report(state: State, command: c.ReportPull | c.GiveUpPull) -> Growth:
     row = state.pull_tasks.get(command.id)
     text = command.error if isinstance(command, c.ReportPull) else command.why
     return NOTHING if row is None or text is None else Growth(row.environment_id, size_of(text))
 
 
-def _volume_task_seen(state: State, command: c.ReportVolumeTask | c.CancelVolumeTask) -> Growth:
+def _volume_task_report(state: State, command: c.ReportVolumeTask | c.CancelVolumeTask) -> Growth:
     """A restore gives its volumes to a host."""
     row = state.volume_tasks.get(command.id)
     return NOTHING if row is None else Growth(row.environment_id, size_of(command) + 2 * size_of(row.volumes))
@@ -328,7 +328,7 @@ def _login(state: State, command: c.CreateRegistryCredential) -> Growth:
     registry = state.registries.get(command.registry_id)
     if registry is None:
         return NOTHING
-    stored = size_of(command) + ROW_BYTES + LATER["registry_credentials"]
+    stored = size_of(command) + ROW_BYTES + HEADROOM["registry_credentials"]
     return Growth(registry.environment_id, stored, table="registry_credentials", rows=1)
 
 
@@ -357,9 +357,9 @@ def _access_control(state: State, command: c.EnableLocalAuth) -> Growth:
 
 
 def _person(state: State, command: c.AdmitPerson) -> Growth:
-    """Who has an account can log in even if the cluster is full."""
+    """A user who already has an account can log in even if the cluster is full."""
     provider = state.login_providers.get(command.provider_id)
-    known = provider and find_external(state, provider.realm, key_of(command.identity))
+    known = provider and find_external_account(state, provider.realm, identity_key(command.identity))
     more = 2 * size_of(command) + 2 * ROW_BYTES + (len(provider.realm.encode()) if provider else 0)
     more += 2 * MEMBER_BYTES * len(state.environments) if command.sets_up else 0
     return Growth(stored=more, is_reserved=True) if known else Growth(stored=more, table="accounts", rows=1)
@@ -374,25 +374,25 @@ ESTIMATES: dict[type[Any], Estimate] = {
     c.SetMembers: _members,
     c.ChangeMember: _member,
     c.EnableLocalAuth: _reserved(_access_control),
-    c.EndSession: _reserved(_whole),
-    **dict.fromkeys((c.TrySecondFactor, c.ApproveLogin), _reserved(_whole)),
+    c.EndSession: _reserved(_command_size),
+    **dict.fromkeys((c.TrySecondFactor, c.ApproveLogin), _reserved(_command_size)),
     **dict.fromkeys((c.RemoveSecondFactor, c.UseLoginApproval), _nothing),
     c.SetPreference: _preference,
     # A setting may be what raises the limit.
     c.RecordBackup: _nothing,
-    c.SetSetting: _reserved(_whole),
+    c.SetSetting: _reserved(_command_size),
     c.AdmitHost: _reserved(_new("hosts")),
     c.ReportHost: _reserved(_host_report),
     c.ClaimHost: _reserved(_host_report),
-    c.ReportOrchestrator: _reserved(_whole),
-    **dict.fromkeys((c.ReportAlarms, c.NoteOnsets), _reserved(_whole)),
-    **dict.fromkeys((c.ClaimSwarm, c.RecordSwarm, c.RecoverSwarm), _reserved(_whole)),
+    c.ReportOrchestrator: _reserved(_command_size),
+    **dict.fromkeys((c.ReportAlarms, c.NoteOnsets), _reserved(_command_size)),
+    **dict.fromkeys((c.ClaimSwarm, c.RecordSwarm, c.RecoverSwarm), _reserved(_command_size)),
     c.CreateService: _service,
     c.AddBuiltInBalancer: _reserved(_built_in_balancer),
     c.UpdateService: _service_change,
     c.UpgradeService: _upgrade,
     c.UpgradeStack: _stack_upgrade,
-    c.UpgradeToService: _led_links,
+    c.UpgradeToService: _redirected_links,
     c.SetServiceLinks: _links,
     c.AddServiceLink: _link,
     c.SetServiceState: _reserved(_service_state),
@@ -401,21 +401,23 @@ ESTIMATES: dict[type[Any], Estimate] = {
     c.AddContainer: _reserved(_planned_container),
     c.PlaceContainer: _reserved(_placement),
     c.DelayMove: _reserved(_delay),
-    c.ReportContainers: _reserved(_containers_seen),
-    c.ReportHealth: _reserved(_whole),
+    c.ReportContainers: _reserved(_container_report),
+    c.ReportHealth: _reserved(_command_size),
     c.CreatePullTask: _pull_task,
-    c.ReportVolumeTask: _reserved(_volume_task_seen),
-    c.CancelVolumeTask: _reserved(_volume_task_seen),
-    c.ReportPull: _reserved(_pull_seen),
-    c.GiveUpPull: _reserved(_pull_seen),
-    **dict.fromkeys((c.UpgradeCluster, c.ReportHostUpgrade, c.EndClusterUpgrade), _reserved(_whole)),
+    c.ReportVolumeTask: _reserved(_volume_task_report),
+    c.CancelVolumeTask: _reserved(_volume_task_report),
+    c.ReportPull: _reserved(_pull_report),
+    c.GiveUpPull: _reserved(_pull_report),
+    **dict.fromkeys((c.UpgradeCluster, c.ReportHostUpgrade, c.EndClusterUpgrade), _reserved(_command_size)),
     **dict.fromkeys((c.AddWebhook, c.RedeployStack), _of_stack),
     c.AdvanceRedeploy: _reserved(_of_stack),
-    c.SealCaKey: _reserved(_whole),
-    **dict.fromkeys((c.InstallKeys, c.ConfirmKeyStep), _reserved(_whole)),
-    **dict.fromkeys((c.RotateCa, c.AnnounceCa, c.ReportCaStep, c.FinishCaStep, c.ReadmitHost), _reserved(_whole)),
+    c.SealCaKey: _reserved(_command_size),
+    **dict.fromkeys((c.InstallKeys, c.ConfirmKeyStep), _reserved(_command_size)),
+    **dict.fromkeys(
+        (c.RotateCa, c.AnnounceCa, c.ReportCaStep, c.FinishCaStep, c.ReadmitHost), _reserved(_command_size)
+    ),
     **dict.fromkeys((c.MoveVolume, c.CancelVolumeMove, c.ReportVolumeMove), _reserved(_volume_move)),
-    **dict.fromkeys((c.QueueAlerts, c.RecordAlertDelivery, c.ReportOutageAlert), _reserved(_whole)),
+    **dict.fromkeys((c.QueueAlerts, c.RecordAlertDelivery, c.ReportOutageAlert), _reserved(_command_size)),
     c.CreateRegistryCredential: _login,
     c.ClaimMachine: _reserved(_new("tokens")),
     c.ReportMachine: _reserved(_changed("machines")),
@@ -423,18 +425,18 @@ ESTIMATES: dict[type[Any], Estimate] = {
     c.ShareEnvironmentKey: _reserved(_key_copies),
     c.ResealSecrets: _reserved(_resealed),
     c.AddControlPlane: _reserved(_new("control_planes")),
-    **dict.fromkeys((c.SetControlHosts, c.RecoverEtcd, c.KeepSystemServices), _reserved(_whole)),
+    **dict.fromkeys((c.SetControlHosts, c.RecoverEtcd, c.KeepSystemServices), _reserved(_command_size)),
     c.AddDomainIssuer: _reserved(_new("domain_issuers")),
     c.StoreDomainCertificate: _reserved(_new("domain_certificates")),
     **dict.fromkeys((c.ClaimDomainOrder, c.ReportDomainProblem, c.RenewDomainCertificate), _reserved(_domain_step)),
     # These rows have a limit of their own.
     **dict.fromkeys((c.InitCluster, c.PurgeRows, c.RecordAudit, c.ReleaseVolumes, c.RemoveHost), _nothing),
 }
-"""Rules for commands that do more than their class says."""
+"""Estimators by command type, where the default from the command's `MAKES` or `CHANGES` does not fit."""
 
 
 @cache
-def _usual_estimate(kind: type[SingleCommand]) -> Estimate:
+def _default_estimate(kind: type[SingleCommand]) -> Estimate:
     if kind.MAKES is not None:
         return _new(kind.MAKES)
     return _nothing if kind.CHANGES is None else _changed(kind.CHANGES)

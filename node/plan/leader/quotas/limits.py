@@ -1,8 +1,8 @@
-"""How much of the cluster's state each environment may use, so that a snapshot always fits on a new host.
+"""Enforces quotas on each environment's part of the cluster's state, so that a snapshot always fits on a new host.
 
-The leader calls `why_over` before it proposes a command.  Replicas apply every log entry whatever the quotas say, so
-two releases cannot disagree about them.  Changes by API clients stop at the quota.  Reports of hosts and commands of
-planners may use a reserve.  Commands that remove something are always accepted.
+The leader calls `reserve_quota` before it proposes a command. Replicas apply every log entry regardless of quotas, so
+two releases cannot disagree about them. Changes by API clients stop at the quota; reports of hosts and commands of
+planners may use a reserve. Commands that remove something are always accepted.
 """
 
 from collections.abc import Iterable, Sequence
@@ -14,9 +14,9 @@ from node import commands as c
 from node.commands import AnyCommand, Batch, SingleCommand
 from node.model import DEFAULT_ENVIRONMENT_ID, Refused, State, Table
 from node.plan.leader.quotas.growth import growth_of, growths_of
-from node.plan.leader.quotas.usage import Growth, QuotaUsage, Share
+from node.plan.leader.quotas.usage import Growth, QuotaUsage, UsageTotals
 from node.state import MAX_RECENT
-from node.state.history import EVENT_BYTES, FEW, MAX_HISTORIES, MAX_TOTAL, NAME_BYTES
+from node.state.history import EVENT_BYTES, MAX_HISTORIES, MAX_TOTAL, MIN_EVENTS, NAME_BYTES
 from node.state.tables.audit import MAX_ROWS as MAX_AUDIT_ROWS, MAX_TEXT, MAX_WORD
 from node.state.tables.members import all_accounts
 
@@ -24,7 +24,7 @@ MIB = 1024 * 1024
 SETTING = "quota.environment.mib"
 """The setting for how much one environment may use, in MiB."""
 DEFAULT_MIB = 240
-SHOWN: dict[Table, str] = {
+TABLE_DISPLAY_NAMES: dict[Table, str] = {
     "accounts": "accounts",
     "api_keys": "API keys",
     "certificates": "certificates",
@@ -41,7 +41,7 @@ SHOWN: dict[Table, str] = {
     "stacks": "stacks",
     "tokens": "join tokens",
 }
-"""Rows that users can create and remove, and what users call them."""
+"""The user-facing names of the tables whose rows users can create and remove."""
 
 
 ROWS: dict[Table, int] = {
@@ -58,6 +58,7 @@ ROWS: dict[Table, int] = {
     "stacks": 20_000,
     "tokens": 2_000,
 }
+"""Maximum rows per table for one environment or account."""
 CLUSTER_ROWS: dict[Table, int] = {
     "accounts": 20_000,
     "containers": 200_000,
@@ -65,6 +66,7 @@ CLUSTER_ROWS: dict[Table, int] = {
     "services": 50_000,
     "stacks": 40_000,
 }
+"""Maximum rows per table for the whole cluster."""
 
 
 class Quotas(msgspec.Struct, frozen=True, kw_only=True):
@@ -73,21 +75,21 @@ class Quotas(msgspec.Struct, frozen=True, kw_only=True):
     cluster_bytes: int = 320 * MIB
     """The limit of all environments and accounts together."""
     reserve_bytes: int = 64 * MIB
-    """An addition for what hosts report and planners write."""
+    """Extra room, only for what hosts report and planners write."""
     environment_bytes: int = DEFAULT_MIB * MIB
     """The limit of one environment, unless a setting says otherwise."""
     hostless_bytes: int = 32 * MIB
     """The limit of all environments without hosts together: every user may create some."""
     hostless_account_bytes: int = 4 * MIB
-    """The part of that for the environments that one account has made."""
+    """The part of `hostless_bytes` available to the environments that one account has created."""
     account_bytes: int = 2 * MIB
     """The limit of one account: its keys, logins and preferences."""
     owned: int = 100
-    """Environments of one account that is not an administrator."""
+    """Maximum number of environments for an account that is not an administrator."""
     rows: dict[Table, int] = msgspec.field(default_factory=lambda: ROWS)
     """Rows of one environment or account, including rows that were just removed."""
     cluster_rows: dict[Table, int] = msgspec.field(default_factory=lambda: CLUSTER_ROWS)
-    """All rows together."""
+    """Maximum rows per table for the whole cluster."""
     alarm_percent: int = 70
 
 
@@ -95,33 +97,33 @@ DEFAULT_QUOTAS = Quotas()
 
 MAX_ALARMS = 20
 RESULT_BYTES = 2048
-"""The result of a proposal: an id, and a message."""
+"""Upper bound on the stored result of a proposal: an id and a message."""
 AUDIT_ROW_BYTES = 4 * (3 * MAX_TEXT + 8 * MAX_WORD) + 512
-"""Characters take up to four bytes."""
+"""Upper bound on an audit log row, at four bytes per character."""
 
 
 def largest_state(quotas: Quotas = DEFAULT_QUOTAS) -> int:
     """Return an upper limit for the bytes of an encoded state."""
     beside = MAX_AUDIT_ROWS * AUDIT_ROW_BYTES + MAX_RECENT * RESULT_BYTES + MIB
-    histories = (MAX_TOTAL + FEW * MAX_HISTORIES) * EVENT_BYTES + MAX_HISTORIES * NAME_BYTES
+    histories = (MAX_TOTAL + MIN_EVENTS * MAX_HISTORIES) * EVENT_BYTES + MAX_HISTORIES * NAME_BYTES
     return quotas.cluster_bytes + quotas.reserve_bytes + beside + histories
 
 
-def why_over(
+def reserve_quota(
     usage: QuotaUsage, state: State, command: AnyCommand, proposal: str = "", quotas: Quotas = DEFAULT_QUOTAS
 ) -> Refused | None:
-    """Return why there is no room for a command; None if there is, and then reserve it.
+    """Reserve quota for a command and return None, or return the refusal if it does not fit.
 
-    `proposal` is the command's proposal id: the usage releases the room when it sees the result.  If the same proposal
-    comes again, it still has its room whatever has happened since: its first copy may be in the log.
+    `proposal` is the command's proposal id: `usage` releases the reservation when it sees the result. A repeated
+    proposal keeps its reservation whatever has happened since, as its first copy may be in the log.
     """
     if not (needed := _needed_for(state, command)):
         usage.release(proposal)
         return None
     usage.catch_up()
-    if usage.keeps(proposal, [growth for _, growth in needed]):
+    if usage.renew_reservation(proposal, [growth for _, growth in needed]):
         return None
-    name = usage.begin_keeping(proposal)
+    name = usage.begin_reservation(proposal)
     for single, growth in needed:
         if (refused := _why_no_room(usage, state, single, growth, quotas)) is not None:
             usage.release(name)
@@ -139,12 +141,12 @@ def _needed_for(state: State, command: AnyCommand) -> Sequence[tuple[SingleComma
     return [(single, growth) for single in singles for growth in growths_of(state, single) if not growth.is_none]
 
 
-def fitting(
+def commands_within_quota(
     usage: QuotaUsage, state: State, commands: Iterable[SingleCommand], quotas: Quotas = DEFAULT_QUOTAS
 ) -> tuple[SingleCommand, ...]:
-    """Leave out commands without room: planners try again when something was removed."""
+    """Return the commands that fit the quotas; planners retry the others once something is removed."""
     usage.catch_up()
-    name = usage.begin_keeping("")
+    name = usage.begin_reservation("")
     chosen = []
     for command in commands:
         # A command of a planner adds to one table only.
@@ -170,7 +172,7 @@ def _why_no_room(
         _why_too_many_rows(usage, state, growth, quotas)
         or _why_too_many_owned(usage, state, command, quotas)
         or _why_too_large(usage, state, growth, quotas)
-        or _why_beyond_own_part(usage, state, command, growth, quotas)
+        or _why_over_hostless_quota(usage, state, command, growth, quotas)
     )
 
 
@@ -181,7 +183,7 @@ def _why_beyond_reserve(usage: QuotaUsage, state: State, growth: Growth, quotas:
     share = usage.share(growth.share)
     if growth.stored <= 0 or (share.stored + growth.stored <= limit and usage.total.stored + growth.stored <= total):
         return None
-    message = f"{_whose(state, growth.share)} has used up its reserve too: {_advice(share)}"
+    message = f"{_owner_name(state, growth.share)} has used up its reserve too: {_advice(share)}"
     return _refused(message)
 
 
@@ -195,9 +197,9 @@ def _why_too_many_rows(usage: QuotaUsage, state: State, growth: Growth, quotas: 
         shares = ((usage.share(growth.share), quotas.rows), (usage.total, quotas.cluster_rows))
         for share, limits in shares:
             if share.rows_of(table) + more > (limit := limits.get(table, share.rows_of(table) + more)):
-                whose = "the cluster" if share is usage.total else _whose(state, growth.share)
+                whose = "the cluster" if share is usage.total else _owner_name(state, growth.share)
                 message = f"{whose} has {share.rows_of(table)} of at most {limit} {_shown(table)}, and this adds {more}"
-                return _refused(f"{message}: remove some that are not needed; {_LATER}")
+                return _refused(f"{message}: remove some that are not needed; {_REMOVAL_NOTE}")
     return None
 
 
@@ -215,7 +217,7 @@ def _why_too_many_owned(usage: QuotaUsage, state: State, command: SingleCommand,
     return None
 
 
-def _why_beyond_own_part(
+def _why_over_hostless_quota(
     usage: QuotaUsage, state: State, command: SingleCommand, growth: Growth, quotas: Quotas
 ) -> Refused | None:
     """Keep one account from using up what environments without hosts share.  One without a creator counts alone."""
@@ -232,11 +234,11 @@ def _why_beyond_own_part(
     used = sum(usage.share(number).used for number in numbers if _is_hostless(usage, state, number))
     if used + growth.used <= quotas.hostless_account_bytes:
         return None
-    whose = _whose(state, growth.share if creator is None else creator)
+    whose = _owner_name(state, growth.share if creator is None else creator)
     message = (
         f"{whose} takes {_mib(used, quotas.hostless_account_bytes)} without hosts, and this adds {_mib(growth.used)}"
     )
-    return _refused(f"{message}: add a host first, or remove what is not needed ({_LATER})")
+    return _refused(f"{message}: add a host first, or remove what is not needed ({_REMOVAL_NOTE})")
 
 
 def _is_admin(state: State, external_id: str) -> bool:
@@ -245,7 +247,7 @@ def _is_admin(state: State, external_id: str) -> bool:
 
 def _why_too_large(usage: QuotaUsage, state: State, growth: Growth, quotas: Quotas) -> Refused | None:
     share, limit, more = usage.share(growth.share), _limit_of(state, growth.share, quotas), growth.used
-    whose = _whose(state, growth.share)
+    whose = _owner_name(state, growth.share)
     if share.used + more > limit:
         advice = _advice(share) if share.used > limit // 2 else "scale down or shorten texts, each container has a copy"
         return _refused(f"{whose} takes {_mib(share.used, limit)}, and this adds {_mib(more)}: {advice}")
@@ -281,18 +283,18 @@ def _is_hostless(usage: QuotaUsage, state: State, number: int) -> bool:
     return number in state.environments and not usage.share(number).rows.get("hosts")
 
 
-_LATER = "what was removed counts for some minutes longer"
+_REMOVAL_NOTE = "what was removed counts for some minutes longer"
 
 
 def _shown(table: Table) -> str:
-    return SHOWN.get(table, table.replace("_", " "))
+    return TABLE_DISPLAY_NAMES.get(table, table.replace("_", " "))
 
 
 def _refused(message: str) -> Refused:
     return Refused(code="MaxLimitExceeded", message=message)
 
 
-def _whose(state: State, number: int) -> str:
+def _owner_name(state: State, number: int) -> str:
     if number == 0:
         return "the cluster"
     environment = state.environments.get(number)
@@ -300,15 +302,15 @@ def _whose(state: State, number: int) -> str:
 
 
 def _mib(used: int, limit: int | None = None) -> str:
-    """Write bytes for people: `12.0 MiB`, or `12.0 of 240 MiB`."""
+    """Format bytes as `12.0 MiB`, or `12.0 of 240 MiB`."""
     return f"{used / MIB:.1f} MiB" if limit is None else f"{used / MIB:.1f} of {limit / MIB:g} MiB"
 
 
-def _advice(share: Share) -> str:
+def _advice(share: UsageTotals) -> str:
     """Say what to remove: the largest part."""
-    largest = max(SHOWN, key=lambda table: share.bytes_of(table))
-    most = f"most of it are {share.rows_of(largest)} {SHOWN[largest]}, {_mib(share.bytes_of(largest))}"
-    return f"{most}; remove what is not needed, or scale down ({_LATER})"
+    largest = max(TABLE_DISPLAY_NAMES, key=lambda table: share.bytes_of(table))
+    most = f"most of it are {share.rows_of(largest)} {TABLE_DISPLAY_NAMES[largest]}, {_mib(share.bytes_of(largest))}"
+    return f"{most}; remove what is not needed, or scale down ({_REMOVAL_NOTE})"
 
 
 class QuotaAlarm(NamedTuple):
@@ -329,14 +331,18 @@ def alarms(usage: QuotaUsage, quotas: Quotas = DEFAULT_QUOTAS) -> Sequence[Quota
     state = usage.state
     if state is None:
         return ()
-    found = [] if usage.total.used < _near(quotas.cluster_bytes, quotas) else [_cluster_alarm(usage, state, quotas)]
-    few_rows = _near(min(quotas.rows.values()), quotas)
+    found = (
+        []
+        if usage.total.used < _alarm_threshold(quotas.cluster_bytes, quotas)
+        else [_cluster_alarm(usage, state, quotas)]
+    )
+    few_rows = _alarm_threshold(min(quotas.rows.values()), quotas)
     for number, share in usage.shares.items():
         if len(found) >= MAX_ALARMS:
             break
         limit = _limit_of(state, number, quotas)
-        if number and share.used >= _near(limit, quotas):
-            message = f"{_whose(state, number)} takes {_mib(share.used, limit)} of the cluster's state"
+        if number and share.used >= _alarm_threshold(limit, quotas):
+            message = f"{_owner_name(state, number)} takes {_mib(share.used, limit)} of the cluster's state"
             found.append(QuotaAlarm(number, message, _advice(share)))
         elif number and sum(share.rows.values()) + share.containers >= few_rows:
             found += _row_alarms(state, number, share, quotas)
@@ -346,16 +352,16 @@ def alarms(usage: QuotaUsage, quotas: Quotas = DEFAULT_QUOTAS) -> Sequence[Quota
 def _cluster_alarm(usage: QuotaUsage, state: State, quotas: Quotas) -> QuotaAlarm:
     largest, share = max(usage.shares.items(), key=lambda item: item[1].used)
     takes = f"the cluster's state takes {_mib(usage.total.used, quotas.cluster_bytes)}"
-    whose = f"{_whose(state, largest)} takes {_mib(share.used)} of it"
+    whose = f"{_owner_name(state, largest)} takes {_mib(share.used)} of it"
     return QuotaAlarm(0, f"{takes}, and at its limit refuses what needs more", f"{whose}, {_advice(share)}")
 
 
-def _row_alarms(state: State, number: int, share: Share, quotas: Quotas) -> Iterable[QuotaAlarm]:
+def _row_alarms(state: State, number: int, share: UsageTotals, quotas: Quotas) -> Iterable[QuotaAlarm]:
     for table, limit in quotas.rows.items():
-        if share.rows_of(table) >= _near(limit, quotas):
-            message = f"{_whose(state, number)} has {share.rows_of(table)} of at most {limit} {_shown(table)}"
+        if share.rows_of(table) >= _alarm_threshold(limit, quotas):
+            message = f"{_owner_name(state, number)} has {share.rows_of(table)} of at most {limit} {_shown(table)}"
             yield QuotaAlarm(number, message, "remove some that are not needed")
 
 
-def _near(limit: int, quotas: Quotas) -> int:
+def _alarm_threshold(limit: int, quotas: Quotas) -> int:
     return limit * quotas.alarm_percent // 100

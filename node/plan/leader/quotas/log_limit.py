@@ -1,7 +1,7 @@
-"""How far the log may grow while snapshots fail, when to try again, and which changes the leader then refuses.  Pure.
+"""Limits the growth of the Raft log while snapshots fail, and sets the back-off for retrying them.  Pure.
 
-Log entries are dropped once a snapshot contains them.  Without snapshots they stay in memory and on disk.  Past the
-limit the leader refuses changes from API clients, to leave room for hosts' reports and the planners' commands.
+Log entries are dropped once a snapshot contains them; without snapshots they stay in memory and on disk. Past the limit
+the leader refuses changes from API clients, to leave room for hosts' reports and the planners' commands.
 """
 
 from dataclasses import dataclass
@@ -20,7 +20,7 @@ SLOW_BYTES = MAX_LOG_BYTES // 2
 """A log of this size is an alarm even if no snapshot has failed."""
 FIRST_RETRY, LAST_RETRY = 5.0, 60.0
 
-GOES_ON = frozenset(
+EXEMPT_COMMANDS = frozenset(
     {
         c.AdmitPerson,
         c.ConfirmPerson,
@@ -52,16 +52,19 @@ GOES_ON = frozenset(
         c.UpdateService,
     }
 )
-"""Requests that are accepted all the same: they make the state smaller, end an access, or take a host out.  Or planners
-use them as well, to stop and restart containers, to change scales and for backups: a plan is refused as a whole."""
+"""User commands that are accepted even when the log is full.
+
+They shrink the state, revoke access or take a host out. Or planners use them too (to stop and restart containers, to
+scale, for backups), and a plan is refused as a whole.
+"""
 
 
 @dataclass(slots=True, eq=False)
 class LogLimit:
-    """Why snapshots fail on this host, and what follows from it."""
+    """Tracks snapshot failures on this host, and derives the log's size limit, alarms and refusals from them."""
 
     why: str = ""
-    """Empty unless the latest attempt failed."""
+    """Why the latest snapshot failed; empty if it did not."""
     advice: str = ""
     retry_in: float = FIRST_RETRY
     is_short_of_room: bool = False
@@ -69,7 +72,7 @@ class LogLimit:
     _max_bytes: int = MAX_LOG_BYTES
 
     def note_no_room(self, needed: int, free: int) -> None:
-        """The disk is too full for a snapshot: the log may use about half of the remaining space."""
+        """Record that the disk is too full for a snapshot: the log may use about half of the remaining space."""
         self._failed_attempts = self._failed_attempts + 1 if self.is_short_of_room else 1
         self.retry_in = backoff(self._failed_attempts, FIRST_RETRY, LAST_RETRY)
         self.why = f"it takes {_mib(needed)} MiB on the disk, and {_mib(free)} MiB are free"
@@ -77,12 +80,12 @@ class LogLimit:
         self.is_short_of_room, self._max_bytes = True, min(MAX_LOG_BYTES, free)
 
     def note_failed(self, error: str) -> None:
-        """Another error, probably on every host; `error` is a type, since its text may contain a secret."""
+        """Record any other failure, likely on every host; `error` is a type name, as the text may contain a secret."""
         self.note_made()
         self.why, self.advice = f"it fails with {error}", "report it with this host's log, and upgrade the hosts"
 
     def note_made(self) -> None:
-        """A snapshot was made."""
+        """Record a successful snapshot."""
         self.why, self.advice, self.retry_in = "", "", FIRST_RETRY
         self.is_short_of_room, self._max_bytes = False, MAX_LOG_BYTES
 
@@ -118,7 +121,7 @@ class LogLimit:
 
 def _can_wait(command: AnyCommand) -> bool:
     singles = command.commands if isinstance(command, Batch) else (command,)
-    return any(each.BY == "people" and type(each) not in GOES_ON for each in singles)
+    return any(each.BY == "people" and type(each) not in EXEMPT_COMMANDS for each in singles)
 
 
 def _mib(size: int) -> int:

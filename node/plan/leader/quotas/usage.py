@@ -1,7 +1,7 @@
-"""How much of the state each environment and account uses: rows, bytes, and containers that are still to be created.
+"""Quota accounting: the rows, bytes and pending containers that each environment and account uses of the state.
 
-What a row counts for depends on that row alone.  So changes may be counted late, in any order, and in pieces, and the
-sums are still those of a full count.
+A row's cost depends on that row alone. So changes may be counted late, in any order and in batches, and the totals
+still equal those of a full count.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -31,21 +31,22 @@ from node.plan.leader.quotas.weights import FREE_BYTES, weight_of
 from node.state import count_results
 from node.state.units import launches_of
 
-PIECE_ROWS = 1024
-PIECE_BYTES = 2 * 1024 * 1024
+ROWS_PER_STEP = 1024
+BYTES_PER_STEP = 2 * 1024 * 1024
 """Rows, and their bytes, that are counted in one step of the event loop."""
 FREE_TEXT = 192
 """Bytes of a message that hosts and planners may write into a row without reserving room."""
-LATER_BYTES = 640
-"""What states, times and such messages add to a row later: room for it is reserved together with the row."""
+HEADROOM_BYTES = 640
+"""Room reserved with a row for the statuses, timestamps and messages that it gains later."""
 STAGED: tuple[Table, ...] = ("containers", "services", "stacks", "hosts")
-LATER: dict[Table, int] = {table: LATER_BYTES if table in STAGED else 64 for table in TABLES}
+"""The tables whose rows get the full HEADROOM_BYTES."""
+HEADROOM: dict[Table, int] = {table: HEADROOM_BYTES if table in STAGED else 64 for table in TABLES}
 CONTAINER_BYTES = 768
 """A container's row without its launch config, as it is first written."""
 PORT_BYTES = 64
-"""A port that a placement gives."""
-KEPT_MS = 30_000
-"""The shortest time for which room is kept for a proposal without a result."""
+"""Size of a port binding in a placement."""
+RESERVATION_MS = 30_000
+"""Minimum lifetime of a reservation for a proposal that has no result yet."""
 
 _encode = msgspec.msgpack.Encoder().encode
 
@@ -54,7 +55,7 @@ Pair = tuple[Table, Any, Any]
 
 
 def size_of(value: object) -> int:
-    """Return how many bytes a value takes in a snapshot, and its weight: the most that it can add to a row."""
+    """Return a value's size in a snapshot plus its `weight_of`: the most that it can add to a row."""
     return len(_encode(value)) + weight_of(value)
 
 
@@ -69,7 +70,7 @@ def unit_bytes(launch: LaunchConfig, sidekicks: Iterable[Sidekick] = ()) -> int:
 
 def container_bytes(launch: LaunchConfig) -> int:
     """Return the size of one container of a service, which has a copy of the launch config."""
-    return _row_bytes(launch) + PORT_BYTES * len(launch.ports) + CONTAINER_BYTES + LATER_BYTES
+    return _row_bytes(launch) + PORT_BYTES * len(launch.ports) + CONTAINER_BYTES + HEADROOM_BYTES
 
 
 class Growth(msgspec.Struct, frozen=True):
@@ -86,7 +87,7 @@ class Growth(msgspec.Struct, frozen=True):
     containers: int = 0
     """Containers that planners will make because of it."""
     is_reserved: bool = False
-    """Written for hosts and planners: it may use the reserve."""
+    """Whether the growth may use the reserve, as writes of hosts and planners may."""
 
     @property
     def used(self) -> int:
@@ -99,7 +100,7 @@ class Growth(msgspec.Struct, frozen=True):
 
 
 @dataclass(slots=True)
-class Share:
+class UsageTotals:
     """The usage of one environment or account, or of all together."""
 
     stored: int = 0
@@ -132,25 +133,25 @@ class Share:
 
 @dataclass(slots=True, eq=False)
 class QuotaUsage:
-    """The usage of a state, updated from change to change; `follow` listens to a StateMachine."""
+    """Tracks quota usage incrementally, with reservations for pending proposals; `follow` listens to a StateMachine."""
 
     state: State | None = None
-    total: Share = field(default_factory=Share)
-    shares: dict[int, Share] = field(default_factory=dict)
+    total: UsageTotals = field(default_factory=UsageTotals)
+    shares: dict[int, UsageTotals] = field(default_factory=dict)
     owned: dict[str, int] = field(default_factory=dict)
     """How many environments an account owns, by its external id."""
     _counted: State | None = None
     """The state that the sums describe, once those of `_rows` are counted too."""
     _rows: Iterator[Pair] | None = None
-    """What is being counted, up to and with the state `_counted`."""
+    """The row changes still to count in order to reach the state `_counted`."""
     _done: Sequence[str] = ()
     """Proposals whose rows are included."""
     _changed: dict[Change, None] = field(default_factory=dict)
     """Rows touched between the states `_counted` and `state`."""
-    _kept: dict[str, list[Growth]] = field(default_factory=dict)
-    """Room kept for proposals whose rows are not counted yet, by proposal id."""
-    _kept_long: dict[str, list[Growth]] = field(default_factory=dict)
-    _kept_since: int = 0
+    _reserved: dict[str, list[Growth]] = field(default_factory=dict)
+    """Reservations for proposals whose rows are not counted yet, by proposal id."""
+    _expiring: dict[str, list[Growth]] = field(default_factory=dict)
+    _rotated_at: int = 0
     _unnamed: int = 0
 
     @property
@@ -161,13 +162,13 @@ class QuotaUsage:
     @property
     def is_far_behind(self) -> bool:
         """Whether about one step's work is waiting."""
-        return self._rows is not None or len(self._changed) >= PIECE_ROWS // 2
+        return self._rows is not None or len(self._changed) >= ROWS_PER_STEP // 2
 
     def follow(self, state: State, changes: Sequence[Change]) -> None:
         """Take in the next state; `catch_up` counts it."""
         before, self.state = self.state, state
         if before is None or (not changes and _has_other_rows(before, state)):
-            self.total, self.shares, self.owned, self._kept, self._kept_long = Share(), {}, {}, {}, {}
+            self.total, self.shares, self.owned, self._reserved, self._expiring = UsageTotals(), {}, {}, {}, {}
             self._counted, self._rows, self._done, self._changed = state, _all_rows(state), (), {}
             self._count_rest(None, state)
         else:
@@ -180,7 +181,7 @@ class QuotaUsage:
             for table, old, new in self._rows or self._next_rows():
                 size += self._count(table, old, -1) + self._count(table, new, 1)
                 rows += 1
-                if rows >= PIECE_ROWS or size >= PIECE_BYTES:
+                if rows >= ROWS_PER_STEP or size >= BYTES_PER_STEP:
                     return True
             self._rows = None
             self._release_done()
@@ -194,24 +195,24 @@ class QuotaUsage:
             return iter(())
         changed, self._changed = self._changed, {}
         self._rows, self._counted = _changed_rows(before, state, changed), state
-        self._done = tuple(_new_results(before, state)) if self._kept or self._kept_long else ()
+        self._done = tuple(_new_results(before, state)) if self._reserved or self._expiring else ()
         self._count_rest(before, state)
         return self._rows
 
-    def share(self, number: int) -> Share:
-        return self.shares.get(number) or Share()
+    def share(self, number: int) -> UsageTotals:
+        return self.shares.get(number) or UsageTotals()
 
-    def keeps(self, proposal: str, needed: Sequence[Growth]) -> bool:
-        """Whether the same room is already kept for a proposal; if so, keep it for the full time again."""
-        kept = self._kept.get(proposal) or self._kept_long.get(proposal)
+    def renew_reservation(self, proposal: str, needed: Sequence[Growth]) -> bool:
+        """Renew a proposal's reservation if it equals `needed`; return whether it did."""
+        kept = self._reserved.get(proposal) or self._expiring.get(proposal)
         if kept is None or kept != needed:
             return False
-        self._kept_long.pop(proposal, None)
-        self._kept[proposal] = kept
+        self._expiring.pop(proposal, None)
+        self._reserved[proposal] = kept
         return True
 
-    def begin_keeping(self, proposal: str) -> str:
-        """Return the name under which room is kept for a proposal; release what an earlier attempt kept."""
+    def begin_reservation(self, proposal: str) -> str:
+        """Return the name for a proposal's reservation, and release that of an earlier attempt."""
         self._unnamed += not proposal
         name = proposal or f"unnamed {self._unnamed}"
         self.release(name)
@@ -219,12 +220,12 @@ class QuotaUsage:
 
     def keep(self, name: str, growth: Growth) -> None:
         """Reserve room for what a command will add."""
-        self._kept.setdefault(name, []).append(growth)
+        self._reserved.setdefault(name, []).append(growth)
         self._add(growth, 1)
 
     def release(self, proposal: str) -> None:
         """Release the room of a proposal: its rows are counted now, or will never come."""
-        for growth in self._kept.pop(proposal, ()) or self._kept_long.pop(proposal, ()):
+        for growth in self._reserved.pop(proposal, ()) or self._expiring.pop(proposal, ()):
             self._add(growth, -1)
 
     def _release_done(self) -> None:
@@ -232,10 +233,12 @@ class QuotaUsage:
         for proposal in self._done:
             self.release(proposal)
         at, self._done = 0 if self._counted is None else self._counted.last_at, ()
-        if (self._kept or self._kept_long) and not 0 <= at - self._kept_since < KEPT_MS:  # A clock may have been wrong.
-            for proposal in list(self._kept_long):
+        if (
+            self._reserved or self._expiring
+        ) and not 0 <= at - self._rotated_at < RESERVATION_MS:  # A clock may have been wrong.
+            for proposal in list(self._expiring):
                 self.release(proposal)
-            self._kept, self._kept_long, self._kept_since = {}, self._kept, at
+            self._reserved, self._expiring, self._rotated_at = {}, self._reserved, at
 
     def _count(self, table: Table, row: Any, times: int) -> int:
         """Add or subtract a row; return its size."""
@@ -251,7 +254,7 @@ class QuotaUsage:
 
     def _add(self, growth: Growth, times: int) -> None:
         self.total.add(growth, times)
-        share = self.shares.setdefault(growth.share, Share())
+        share = self.shares.setdefault(growth.share, UsageTotals())
         share.add(growth, times)
         if times < 0 and not (share.stored or share.planned or any(share.rows.values())):
             del self.shares[growth.share]
@@ -270,8 +273,8 @@ def _rest_bytes(rest: dict[str, Any]) -> int:
 
 
 def growth_of_row(table: Table, row: Any) -> Growth:
-    """Return what a row counts for."""
-    stored, planned, containers = _row_bytes(row) + LATER[table], 0, 0
+    """Return the quota usage of an existing row."""
+    stored, planned, containers = _row_bytes(row) + HEADROOM[table], 0, 0
     if isinstance(row, Service) and row.state not in ("removing", "removed"):
         planned, containers = row.scale * unit_bytes(row.launch, row.sidekicks), row.scale * (1 + len(row.sidekicks))
         if row.upgrade is not None:  # The old containers are kept beside the new ones.

@@ -1,7 +1,7 @@
-"""What the entries of lists and maps count for in quotas, besides their bytes.
+"""Quota weights: extra bytes charged for each entry of a list or map, to reflect its cost in memory and indexes.
 
-An entry may take one byte in a snapshot and seventy in memory.  Some are also put into indexes, which every daemon
-builds in one step.  So quotas of bytes alone would admit gigabytes, and steps of a minute.
+An entry may take one byte in a snapshot and seventy in memory. Some also go into indexes, which every daemon builds in
+one step. So quotas on encoded bytes alone would admit gigabytes, and steps of a minute.
 """
 
 from collections.abc import Iterable
@@ -14,10 +14,11 @@ import msgspec
 from node.model import BalancerConfig, LaunchConfig, ServiceLink, WantedLink
 
 VALUE_BYTES = 64
+"""Weight of each entry of a list or map."""
 INDEXED_BYTES = 1024
-"""In addition, for each volume, published port, secret, link, port rule and network alias."""
+"""Additional weight of each volume, published port, secret, link, port rule and network alias."""
 FREE_BYTES = 8192
-"""The weight of a row that does not count: usual services and containers have less."""
+"""The weight per row that is free of charge; typical services and containers stay below it."""
 
 _HOLDERS = frozenset({
     "balancer", "depends_on", "labels", "launch", "launch_history", "links", "metadata", "previous",

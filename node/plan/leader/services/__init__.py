@@ -1,1 +1,1 @@
-"""What happens next to a service's containers: scale, upgrade, restart, move, heal."""
+"""Planners for a service's containers: scaling, upgrades, restarts, rescheduling and self-healing."""

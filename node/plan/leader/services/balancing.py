@@ -1,7 +1,7 @@
-"""Which containers would move so that hosts and zones have equal shares: by the scores of the scheduler itself.
+"""Rebalancing: finds container moves that even out hosts and zones, by the scheduler's own scores.
 
-Each move makes the cluster more even, so moves come to an end.  Nothing moves that has data on its host, or that would
-have to wait there if the host failed.
+Each move makes the cluster more even, so rebalancing terminates. Containers that have data on their host, or are
+otherwise pinned to it, never move.
 """
 
 from collections.abc import Collection, Iterable
@@ -10,27 +10,27 @@ import msgspec
 
 from node.commands import MoveContainer
 from node.model import Container, Host, Service, State
-from node.plan.engine_health import answers
+from node.plan.engine_health import is_engine_responsive
 from node.plan.leader.builder import PlanBuilder, Steps
-from node.plan.leader.placement.explaining import compare, without
+from node.plan.leader.placement.explaining import compare, without_containers
 from node.plan.leader.placement.scheduler import Scheduler
-from node.plan.leader.placement.staying import AwaitedJobs, why_none_moves
+from node.plan.leader.placement.staying import AwaitedJobs, why_unit_pinned
 from node.state import Allocations
-from node.state.service_states import RESTING
+from node.state.service_states import STEADY_STATES
 
 BALANCE_LABEL = "corral.rebalance"
 """A service's label: `yes` has its containers move by themselves after a host has joined or returned."""
 STEADY_MS = 60_000
 """A host that returns must stay that long before containers move there by themselves."""
 RECENT_MS = 3_600_000
-"""After that time they are left where they are."""
+"""How long after joining or returning a host remains a target of automatic moves."""
 MAX_MOVES = 100
 MAX_SOURCES = 8
-"""Hosts of a service that are looked at, the fullest first: if it is no better elsewhere, the others are not worse."""
-AT_ONCE = 10
-"""Moves that begin by themselves in one plan."""
-SERVICES_AT_ONCE = 50
-"""Services that one plan looks at for that; others have their turn later."""
+"""Maximum source hosts examined per service, the fullest first: if those gain nothing, neither would the rest."""
+MOVES_PER_PLAN = 10
+"""Maximum automatic moves started in one plan."""
+SERVICES_PER_PLAN = 50
+"""Maximum services sampled for automatic moves in one plan."""
 
 
 class Move(msgspec.Struct, frozen=True):
@@ -46,19 +46,19 @@ def find_moves(
     allocations: Allocations,
     services: Iterable[Service],
     *,
-    most: int = MAX_MOVES,
+    limit: int = MAX_MOVES,
     to: Collection[int] | None = None,
 ) -> Steps[list[Move]]:
-    """Return the moves that even out these services, one after the other, each container once.
+    """Return a sequence of moves that evens out these services; no container moves twice.
 
-    With `to`, only moves to these hosts.  `allocations` are as before in the end.
+    `to` restricts the target hosts. `allocations` is restored before returning.
     """
     scheduler, moves = Scheduler(state, allocations), list[Move]()
     jobs, moved = AwaitedJobs(state), list[tuple[Container, Container]]()
     try:
         for service in services:
             yield
-            while len(moves) < most:
+            while len(moves) < limit:
                 done = {each.container.id for each in moves}
                 move = yield from _next_move(jobs, scheduler, allocations, service, done, to=to)
                 if move is None:
@@ -97,7 +97,7 @@ def _next_move(
     rows = sorted(allocations.by_service.get(service.id, {}).values(), key=fullness, reverse=True)
     # An address cannot move, and people want to keep it.
     is_busy = any(row.moves_to is not None or row.replaces in allocations.by_service[service.id] for row in rows)
-    if service.state not in RESTING or service.retain_ip or is_busy:
+    if service.state not in STEADY_STATES or service.retain_ip or is_busy:
         return None
     least = min((allocations.on_host.get(each, 0) for each in members), default=0)
     has_zones, seen = any(host.zone for host in members.values()), set[int]()
@@ -105,7 +105,7 @@ def _next_move(
         host, unit = members.get(row.host_id or 0), allocations.unit_of(row)
         if host is None or host.id in seen or row.id in done or row.sidekick or row.desired != "running":
             continue
-        if why_none_moves(jobs, service, unit) is not None:
+        if why_unit_pinned(jobs, service, unit) is not None:
             continue
         of_service, containers, _ = fullness(row)
         is_lightest = not has_zones and of_service == 1 and containers - len(unit) <= least
@@ -113,19 +113,19 @@ def _next_move(
             return None
         seen.add(host.id)
         yield
-        with without(allocations, unit):
+        with without_containers(allocations, unit):
             search = scheduler.search_for(service)
             best = next(search.fitting(), None)
             if best is None or best is host or search.against(host) or (to is not None and best.id not in to):
                 continue
             # Preferences do not count: two services that prefer different neighbours could chase each other.
-            if search.load_of(best).shares < search.load_of(host).shares:
+            if search.score_of(best).shares < search.score_of(host).shares:
                 return Move(row, best, compare(search, best, host, "other "))
     return None
 
 
 def _is_ready(host: Host) -> bool:
-    return host.removed is None and host.state == "active" and host.up and answers(host)
+    return host.removed is None and host.state == "active" and host.up and is_engine_responsive(host)
 
 
 def plan_balance(plan: PlanBuilder) -> Steps[None]:
@@ -139,9 +139,9 @@ def plan_balance(plan: PlanBuilder) -> Steps[None]:
         for row in plan.state.services.values()
         if row.environment_id in environments and row.launch.labels.get(BALANCE_LABEL, "").lower() in ("yes", "true")
     ]
-    services = plan.rng.sample(services, min(len(services), SERVICES_AT_ONCE))
+    services = plan.rng.sample(services, min(len(services), SERVICES_PER_PLAN))
     yield
-    for move in (yield from find_moves(plan.state, plan.allocations, services, most=AT_ONCE, to=fresh)):
+    for move in (yield from find_moves(plan.state, plan.allocations, services, limit=MOVES_PER_PLAN, to=fresh)):
         plan.emit(MoveContainer(id=move.container.id, host_id=move.to.id))
 
 

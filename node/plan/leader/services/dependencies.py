@@ -1,8 +1,8 @@
-"""Decides whether a service must wait for others of its stack, as its `depends_on` says.
+"""Implements `depends_on`: decides whether a service must wait for others of its stack.
 
-It waits before its first container starts, and before the first container of an upgrade.  An upgrade waits for jobs,
-and for services that are being started or upgraded; not for others, so that it can mend a service whose database is
-down.  What happens to the others later does not concern it.
+A service waits before its first container starts, and before the first container of an upgrade. An upgrade waits only
+for jobs and for services that are starting or upgrading, so that it can repair a service whose database is down. Later
+changes of the dependencies are ignored.
 """
 
 from collections.abc import Sequence
@@ -11,17 +11,17 @@ from typing import NamedTuple
 from node.commands import RollBackFailedUpgrade
 from node.model import Container, DependencyCondition, Service
 from node.plan.leader.builder import MAX_MESSAGE, PlanBuilder, Steps
-from node.plan.leader.services.steps import settle, why_unit_waits
+from node.plan.leader.services.steps import set_status, why_unit_waits
 from node.state.jobs import START_ONCE, has_ended, runs_once
 from node.state.rules.affinity import is_global
 from node.state.service_kinds import runs_containers
-from node.state.service_states import STAGES, UNFINISHED
+from node.state.service_states import OPEN_UPGRADE_STATES, STATE_TRAITS
 from node.state.tables.health import container_health
 from node.state.tables.upgrades import can_be_withdrawn
-from node.state.units import part_named
+from node.state.units import resolve_sidekick_name
 
 _GOALS = {"started": "start", "healthy": "be healthy", "completed": "complete"}
-_ON_ITS_WAY = ("upgrading", "canceling-upgrade", "canceled-upgrade")
+_MID_UPGRADE = ("upgrading", "canceling-upgrade", "canceled-upgrade")
 """States in which the containers of a service are not yet those that an upgrade of another one needs."""
 
 
@@ -29,13 +29,13 @@ class _Unmet(NamedTuple):
     """A dependency whose condition does not hold."""
 
     name: str
-    lack: str
+    problem: str
     """What is wrong; empty if it only takes time."""
-    is_in_vain: bool = False
+    is_permanent: bool = False
 
 
 def wait_for_dependencies(plan: PlanBuilder, service: Service, rows: Sequence[Container]) -> Steps[bool]:
-    """Return whether a service may start no container yet, and have it say why; a dependency in trouble comes first."""
+    """Return whether a service must still wait; if so, set its message, naming a failing dependency first."""
     upgrade = service.upgrade if service.state == "upgrading" and service.scale else None
     begins_upgrade = upgrade is not None and upgrade.after == service.create_index
     if not service.depends_on or not (begins_upgrade or service.state == "activating"):
@@ -47,41 +47,43 @@ def wait_for_dependencies(plan: PlanBuilder, service: Service, rows: Sequence[Co
     waits = list[_Unmet]()
     for name, condition in sorted(service.depends_on.items()):
         yield
-        if name not in service.skip_dependencies and (wait := _find_wait(plan, service, name, condition, runs=runs)):
+        if name not in service.skip_dependencies and (wait := _find_unmet(plan, service, name, condition, runs=runs)):
             waits.append(wait)
     if not waits:
         return False
-    wait = max(waits, key=lambda each: (each.is_in_vain, bool(each.lack)))
-    message = ": ".join(filter(None, (f"waits for {wait.name} to {_GOALS[service.depends_on[wait.name]]}", wait.lack)))
-    settle(plan, service, service.state, message, is_stuck=wait.is_in_vain)
+    wait = max(waits, key=lambda each: (each.is_permanent, bool(each.problem)))
+    message = ": ".join(
+        filter(None, (f"waits for {wait.name} to {_GOALS[service.depends_on[wait.name]]}", wait.problem))
+    )
+    set_status(plan, service, service.state, message, is_stuck=wait.is_permanent)
     if runs and upgrade is not None and (can_be_withdrawn(service, upgrade) or upgrade.roll_back_after_ms):
         _give_up(plan, service, rows, wait)
     return True
 
 
-def _find_wait(
+def _find_unmet(
     plan: PlanBuilder, service: Service, name: str, condition: DependencyCondition, *, runs: bool
 ) -> _Unmet | None:
     """Return why a service waits for one dependency; `runs` says that it has containers, and is to be upgraded."""
     other = plan.service_named(service.stack_id, name)
     has_failed = other is not None and _has_failed(plan, other, name, condition)
     if runs and not has_failed:
-        if other is not None and _is_taken_back(other, service):
-            return _Unmet(name, f"the upgrade of {other.name} is rolled back", is_in_vain=True)
-        if other is not None and other.state in _ON_ITS_WAY:
+        if other is not None and _was_rolled_back(other, service):
+            return _Unmet(name, f"the upgrade of {other.name} is rolled back", is_permanent=True)
+        if other is not None and other.state in _MID_UPGRADE:
             return _Unmet(name, ": ".join(filter(None, (f"it is {other.state}", other.message))))
         is_starting = other is not None and (other.state == "activating" or other.health == "initializing")
         if condition != "completed" and not is_starting:
             return None
-    lack = _find_lack(plan, other, name, condition)
-    return None if lack is None else _Unmet(name, lack, is_in_vain=has_failed)
+    problem = _find_problem(plan, other, name, condition)
+    return None if problem is None else _Unmet(name, problem, is_permanent=has_failed)
 
 
 def _give_up(plan: PlanBuilder, service: Service, rows: Sequence[Container], wait: _Unmet) -> None:
-    """Take an upgrade back that waits in vain, or keeps a lost container from being made again of the old version."""
+    """Roll back an upgrade whose dependency has failed, or whose wait blocks recreating a lost container."""
     lost = next((row for row in rows if plan.is_lost(row) and not why_unit_waits(plan, row)), None)
-    if wait.is_in_vain:
-        why = f"it was not upgraded, since it depends on {wait.name}: {wait.lack}"
+    if wait.is_permanent:
+        why = f"it was not upgraded, since it depends on {wait.name}: {wait.problem}"
     elif lost is not None:
         why = f"it was not upgraded: it lost {lost.title} while it waited for {wait.name}"
     else:
@@ -89,28 +91,28 @@ def _give_up(plan: PlanBuilder, service: Service, rows: Sequence[Container], wai
     plan.emit(RollBackFailedUpgrade(id=service.id, why=why[:MAX_MESSAGE]))
 
 
-def _is_taken_back(other: Service, service: Service) -> bool:
-    """Whether the upgrade of a dependency was taken back since that of a service began."""
-    is_withdrawn = bool(other.upgrade_failure) and other.state in UNFINISHED
+def _was_rolled_back(other: Service, service: Service) -> bool:
+    """Whether the upgrade of the dependency `other` was rolled back since that of `service` began."""
+    is_withdrawn = bool(other.upgrade_failure) and other.state in OPEN_UPGRADE_STATES
     return (other.state == "rolling-back" or is_withdrawn) and (other.since or 0) >= (service.since or 0)
 
 
 def _has_failed(plan: PlanBuilder, other: Service, name: str, condition: DependencyCondition) -> bool:
     """Whether the present version of a job that is to complete has ended with an error for good."""
-    parts = _parts_meant(other, name, condition) if condition == "completed" else set()
+    parts = _relevant_parts(other, name, condition) if condition == "completed" else set()
     rows = plan.allocations.by_service.get(other.id, {}).values()
     present = (row for row in rows if other.upgrade is None or other.upgrade.made(row.create_index))
     ended = (row for row in present if row.desired == "running" and row.sidekick in parts and has_ended(row))
     return other.state not in ("rolling-back", "restarting") and any(row.seen.exit_code != 0 for row in ended)
 
 
-def _find_lack(plan: PlanBuilder, other: Service | None, name: str, condition: DependencyCondition) -> str | None:
+def _find_problem(plan: PlanBuilder, other: Service | None, name: str, condition: DependencyCondition) -> str | None:
     """Return None if the condition holds, else what is wrong; that is empty if it only takes time."""
     if other is None or other.state == "removing":
         return f"the stack has no service {name}; create it, or take it out of dependsOn"
-    if not STAGES[other.state].runs:
+    if not STATE_TRAITS[other.state].runs:
         return f"it is stopped; `node service start {plan.state.stacks[other.stack_id].name}/{other.name}` starts it"
-    parts = _parts_meant(other, name, condition)
+    parts = _relevant_parts(other, name, condition)
     if not parts:
         return f"it is kept running; give it the label {START_ONCE}=true"
     rows = plan.allocations.by_service.get(other.id, {}).values()
@@ -127,10 +129,10 @@ def _find_lack(plan: PlanBuilder, other: Service | None, name: str, condition: D
     return "" if condition == "completed" and other.state in ("upgrading", "rolling-back", "restarting") else None
 
 
-def _parts_meant(other: Service, name: str, condition: DependencyCondition) -> set[str]:
+def _relevant_parts(other: Service, name: str, condition: DependencyCondition) -> set[str]:
     """Return the containers of each unit that count, by the names of sidekicks; "" is the primary."""
     launches = {"": other.launch} | {each.name: each.launch for each in other.sidekicks}
-    named = part_named(name, launches)
+    named = resolve_sidekick_name(name, launches)
     if condition != "completed":
         return {named}
     return {part for part, launch in launches.items() if runs_once(launch) and named in ("", part)}

@@ -1,8 +1,7 @@
-"""Decides when an upgrade rolls back by itself: its new containers do not run, or are not healthy, in time, or
-crash although it monitors them.
+"""Automatic rollback of a service upgrade whose new containers are not healthy in time, or crash while monitored.
 
-Only if the upgrade was to do so.  The time is counted from rows of the state, so it does not matter who leads.
-A rollback that fails is never given up by itself: the service says how to do that.
+Applies only to upgrades with `roll_back_after_ms`. Times are taken from the state, so a change of leader does not
+matter. A failing rollback is never abandoned automatically: the service's message says how to do that.
 """
 
 from collections.abc import Sequence
@@ -11,18 +10,19 @@ from node.commands import RollBackFailedUpgrade
 from node.model import Container, Service, Upgrade
 from node.plan.leader.builder import MAX_MESSAGE, PlanBuilder
 from node.plan.leader.services.steps import find_problem, has_settled, is_reachable
-from node.state.tables.health import fails as fails
+from node.state.tables.health import is_container_failing as is_container_failing
 
 STUCK_MS = 60_000
-"""A rollback may wait for ever for a container that is not ready after this time."""
+"""How long a container may be unready before a rollback that waits for it counts as stuck."""
 
 
 def roll_back_if_late(
     plan: PlanBuilder, service: Service, upgrade: Upgrade, new: Sequence[Container], *, lacks_room: bool = False
 ) -> bool:
-    """Roll an upgrade back if its time is over; `new` are the containers that it has made so far.
+    """Roll an upgrade back if it has timed out or a monitored container crashed; return whether it was.
 
-    With `lacks_room` the next ones could not be placed, and the service's message says why.
+    `new` are the containers that it has created so far. `lacks_room` means that the next ones could not be placed, and
+    the service's message says why.
     """
     rollback_after = upgrade.roll_back_after_ms
     if rollback_after is None:
@@ -34,7 +34,7 @@ def roll_back_if_late(
     late = [
         row
         for row in new
-        if plan.now >= max(begun_at, _up_since(plan, row)) + rollback_after and _is_lacking(plan, row)
+        if plan.now >= max(begun_at, _up_since(plan, row)) + rollback_after and _is_unready(plan, row)
     ]
     if late:
         why = find_problem(plan, late) or f"{late[0].title} does not run yet"
@@ -44,8 +44,8 @@ def roll_back_if_late(
         why = service.message
     else:
         return False
-    told = f"the upgrade was rolled back after {rollback_after / 1000:g} s: {why}"
-    plan.emit(RollBackFailedUpgrade(id=service.id, why=told[:MAX_MESSAGE]))
+    message = f"the upgrade was rolled back after {rollback_after / 1000:g} s: {why}"
+    plan.emit(RollBackFailedUpgrade(id=service.id, why=message[:MAX_MESSAGE]))
     return True
 
 
@@ -53,7 +53,7 @@ def _find_crash(plan: PlanBuilder, new: Sequence[Container]) -> str | None:
     """Say which container has started and did not keep running or healthy, unless its host may be the reason."""
     for row in (row for row in new if is_reachable(plan, row) and _up_since(plan, row) <= row.created):
         for part in plan.allocations.unit_of(row):
-            if _has_restarted(part) or (part.seen.starts and fails(part)):
+            if _has_restarted(part) or (part.seen.starts and is_container_failing(part)):
                 return find_problem(plan, [row]) or f"{part.title} has ended by itself"
     return None
 
@@ -62,7 +62,7 @@ def _has_restarted(row: Container) -> bool:
     return row.seen.starts > row.restarts_wanted + 1
 
 
-def why_it_monitors(plan: PlanBuilder, upgrade: Upgrade, new: Sequence[Container]) -> str | None:
+def monitoring_message(plan: PlanBuilder, upgrade: Upgrade, new: Sequence[Container]) -> str | None:
     """Say which of the `new` containers has yet to run for `monitor_ms` without a break."""
     for row in new if upgrade.monitor_ms else ():
         for part in plan.allocations.unit_of(row):
@@ -74,7 +74,7 @@ def why_it_monitors(plan: PlanBuilder, upgrade: Upgrade, new: Sequence[Container
     return None
 
 
-def _is_lacking(plan: PlanBuilder, row: Container) -> bool:
+def _is_unready(plan: PlanBuilder, row: Container) -> bool:
     """Whether a container does not run or is not healthy, and its host is not the reason."""
     return is_reachable(plan, row) and not has_settled(plan, row)
 
@@ -89,16 +89,16 @@ def _last_start(begun_at: int, new: Sequence[Container]) -> int:
     return max(begun_at, *(row.since or 0 for row in new), 0)
 
 
-def find_way_out(plan: PlanBuilder, service: Service, old: Sequence[Container] | None = None) -> str | None:
-    """Return what people can do if a rollback may wait for ever for one of the `old` containers.
+def stuck_rollback_advice(plan: PlanBuilder, service: Service, old: Sequence[Container] | None = None) -> str | None:
+    """Return advice for the user if a rollback may wait forever for one of the `old` containers.
 
-    Without `old`, the next one has no place.
+    `old` is None if the next container cannot be placed.
     """
     if service.state != "rolling-back":
         return None
     name = f"{plan.state.stacks[service.stack_id].name}/{service.name}"
     way = f"`node service upgrade {name} IMAGE` gives the rollback up"
-    failing = (row for row in old or () if _is_lacking(plan, row) and _may_never_serve(plan, row))
+    failing = (row for row in old or () if _is_unready(plan, row) and _may_never_serve(plan, row))
     if row := next(failing, None):
         return f"the rollback waits for {row.title}: `node container rm 1i{row.id}` makes it again, {way}"
     return None if old is not None and all(is_reachable(plan, row) for row in old) else way
@@ -106,4 +106,6 @@ def find_way_out(plan: PlanBuilder, service: Service, old: Sequence[Container] |
 
 def _may_never_serve(plan: PlanBuilder, row: Container) -> bool:
     unit = plan.allocations.unit_of(row)
-    return any(map(fails, unit)) or plan.now - max(part.since or part.created for part in unit) >= STUCK_MS
+    return (
+        any(map(is_container_failing, unit)) or plan.now - max(part.since or part.created for part in unit) >= STUCK_MS
+    )

@@ -9,17 +9,17 @@ from collections.abc import Sequence
 from node.commands import MoveContainer
 from node.model import Container, Service
 from node.plan.leader.builder import PlanBuilder, Steps
-from node.plan.leader.placement.staying import why_none_moves
-from node.state.service_states import RESTING
+from node.plan.leader.placement.staying import why_unit_pinned
+from node.state.service_states import STEADY_STATES
 
 GIVE_UP_AFTER_MS = 30_000
-"""Milliseconds for which a host may try."""
+"""How long a host may try to start a container before another host is tried."""
 
 
 def move_failing(plan: PlanBuilder, service: Service, rows: Sequence[Container]) -> Steps[bool]:
-    """Begin moves, and call off those that fail; return whether to look again when time has passed."""
+    """Start moves of failing containers and cancel moves that fail; return whether to plan again later."""
     failing = [row for row in rows if row.desired == "running" and _fails(plan, row)]
-    if not failing or service.state not in RESTING:
+    if not failing or service.state not in STEADY_STATES:
         return False
     yield
     replacements = {row.replaces: row for row in failing}
@@ -31,17 +31,17 @@ def move_failing(plan: PlanBuilder, service: Service, rows: Sequence[Container])
         ):
             plan.emit(MoveContainer(id=row.id, host_id=None))
     replaced = {row.replaces for row in rows}
-    waiting = [row for row in failing if row.moves_to is None and row.id not in replaced and _has_turn(plan, row)]
-    waiting = [row for row in waiting if why_none_moves(plan.jobs, service, plan.allocations.unit_of(row)) is None]
+    waiting = [row for row in failing if row.moves_to is None and row.id not in replaced and _is_attempt_due(plan, row)]
+    waiting = [row for row in waiting if why_unit_pinned(plan.jobs, service, plan.allocations.unit_of(row)) is None]
     if waiting:
         fitting = sorted(plan.scheduler.search_for(service).fitting(), key=lambda host: host.id)
         for row in waiting:
             yield
             if plan.is_full:
-                plan.was_cut = True
+                plan.was_truncated = True
                 break
             if others := [host for host in fitting if host.id != row.host_id]:
-                host = others[_turn_of(plan, row).bit_length() % len(others)]
+                host = others[_periods_failed(plan, row).bit_length() % len(others)]
                 plan.emit(MoveContainer(id=row.id, host_id=host.id))
     return True
 
@@ -55,11 +55,11 @@ def _failed_for(plan: PlanBuilder, row: Container) -> int:
     return max(0, plan.now - (row.since or row.created))
 
 
-def _turn_of(plan: PlanBuilder, row: Container) -> int:
+def _periods_failed(plan: PlanBuilder, row: Container) -> int:
     return _failed_for(plan, row) // GIVE_UP_AFTER_MS
 
 
-def _has_turn(plan: PlanBuilder, row: Container) -> bool:
+def _is_attempt_due(plan: PlanBuilder, row: Container) -> bool:
     """Whether it is time for an attempt elsewhere: after 1, 2, 4, 8, … times GIVE_UP_AFTER_MS."""
-    turn = _turn_of(plan, row)
+    turn = _periods_failed(plan, row)
     return turn > 0 and turn & (turn - 1) == 0

@@ -4,20 +4,20 @@ from node.commands import SetContainerDesired
 from node.model import Container, Host, Service
 from node.plan.leader.builder import PlanBuilder
 from node.plan.leader.placement.filters import Filter, RequestedHost, gpu_filters
-from node.plan.leader.placement.rules import HostLabels, Neighbours, affinity_rules
+from node.plan.leader.placement.rules import ContainerAffinity, HostLabels, affinity_rules
 from node.plan.leader.services.steps import removal
-from node.state.tables.drains import runs_nothing
+from node.state.tables.drains import is_past_drain_deadline
 from node.state.units import launches_of
 
 
 def keep_on_each_host(plan: PlanBuilder, service: Service, rows: list[Container]) -> tuple[int, list[Container]]:
-    """Return how many containers there should be now, and those that count.
+    """Return a global service's effective scale, and the containers that count towards it.
 
-    Containers on hosts that are down, or drained and past the deadline, do not: they return with their host.  Those on
-    hosts that the rules exclude, since someone has changed a label, are removed.  A deactivated host keeps its
-    container and gets no new one.  So does a host without the right neighbours, since they come and go.
+    Containers on hosts that are down, or drained and past the deadline, do not count: they return with their host.
+    Those on hosts that the rules now exclude, after a label change, are removed. A deactivated host keeps its container
+    and gets no new one. So does a host that fails a container affinity rule, since containers come and go.
     """
-    of_hosts, of_neighbours = _rules_of(plan, service)
+    host_rules, container_rules = _rules_of(plan, service)
 
     def is_allowed(host: Host, rules: list[Filter]) -> bool:
         return all(rule.excludes(plan.allocations, host) is None for rule in rules)
@@ -27,10 +27,10 @@ def keep_on_each_host(plan: PlanBuilder, service: Service, rows: list[Container]
         host = None if row.host_id is None else plan.state.hosts[row.host_id]
         if host is None:
             continue
-        if plan.is_lost(row) or runs_nothing(host):
+        if plan.is_lost(row) or is_past_drain_deadline(host):
             _end_upgrade(plan, service, row)
             continue
-        if row.desired != "removed" and not is_allowed(host, of_hosts):
+        if row.desired != "removed" and not is_allowed(host, host_rules):
             plan.emit(removal(row, f"the rules of {service.name} exclude {host.name}"))
             continue
         if row.desired != "removed" and host.id in hosts and service.upgrade is None:
@@ -40,7 +40,7 @@ def keep_on_each_host(plan: PlanBuilder, service: Service, rows: list[Container]
         if row.desired != "removed":
             hosts.add(host.id)
     for host in plan.scheduler.members(service.environment_id):
-        if host.state == "active" and host.up and is_allowed(host, of_hosts + of_neighbours):
+        if host.state == "active" and host.up and is_allowed(host, host_rules + container_rules):
             hosts.add(host.id)
     return len(hosts), counting
 
@@ -55,8 +55,8 @@ def _rules_of(plan: PlanBuilder, service: Service) -> tuple[list[Filter], list[F
     launches = launches_of(service.launch, service.sidekicks)
     hard = [rule for each in launches for rule in affinity_rules(plan.state, each.labels, service.id)[0]]
     requested = [RequestedHost(each.requested_host_id) for each in launches if each.requested_host_id is not None]
-    of_hosts = [*requested, *gpu_filters(launches), *(rule for rule in hard if isinstance(rule, HostLabels))]
-    return of_hosts, [rule for rule in hard if isinstance(rule, Neighbours)]
+    host_rules = [*requested, *gpu_filters(launches), *(rule for rule in hard if isinstance(rule, HostLabels))]
+    return host_rules, [rule for rule in hard if isinstance(rule, ContainerAffinity)]
 
 
 def _end_upgrade(plan: PlanBuilder, service: Service, row: Container) -> None:

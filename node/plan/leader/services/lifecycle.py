@@ -1,7 +1,7 @@
-"""Brings services to their wanted state: fill free slots, remove surplus containers, stop, finish removals.
+"""Reconciles services with their desired state: fills free slots, removes surplus containers, stops and removes.
 
-Level-triggered: the plan depends on the state alone.  Once it is applied, the next plan is empty until a host reports
-something new.  Containers of a host that is down, or whose Docker does not answer, stay there.
+Level-triggered: the plan depends on the state alone. Once it is applied, the next plan is empty until a host reports
+something new. Containers of unreachable hosts are left to `moving.py`.
 """
 
 from collections.abc import Collection
@@ -17,30 +17,30 @@ from node.commands import (
 )
 from node.model import Container, Service
 from node.plan.leader.builder import Failure, PlanBuilder, Steps
-from node.plan.leader.placement.scheduler import NoPlace
+from node.plan.leader.placement.scheduler import Unschedulable
 from node.plan.leader.services.dependencies import wait_for_dependencies
 from node.plan.leader.services.failing import move_failing
 from node.plan.leader.services.global_services import depends_on_neighbours, keep_on_each_host
 from node.plan.leader.services.migration import migrate
-from node.plan.leader.services.moving import give_up_lost
+from node.plan.leader.services.moving import reschedule_lost
 from node.plan.leader.services.recovery import replace_unhealthy
 from node.plan.leader.services.restarts import plan_restart
-from node.plan.leader.services.rotation import rotate
+from node.plan.leader.services.rotation import rotate_secrets
 from node.plan.leader.services.steps import (
     Requeue,
+    explain_unreachable,
     find_problem,
-    keep_scale,
+    reconcile_scale,
     removal,
-    settle,
+    set_status,
     units_of,
-    unreachable,
 )
 from node.plan.leader.services.system import plan_system_service
 from node.plan.leader.services.to_service_upgrades import plan_to_service_upgrade
 from node.plan.leader.services.upgrades import plan_upgrade
 from node.state.rules.affinity import is_global
 from node.state.service_kinds import runs_containers
-from node.state.service_states import STAGES
+from node.state.service_states import STATE_TRAITS
 
 CANNOT_PLAN = "cannot be planned: see the leader's log"
 
@@ -49,11 +49,13 @@ def plan_service(plan: PlanBuilder, service: Service) -> Steps[Requeue]:
     """Plan for one service; an error is reported in the service's message and does not stop the others."""
     if service.removed is not None:
         return "change"
-    told = SetServiceState(id=service.id, state=service.state, message=CANNOT_PLAN)
-    return (yield from _guard(plan, service, _plan_service(plan, service), told))
+    error_report = SetServiceState(id=service.id, state=service.state, message=CANNOT_PLAN)
+    return (yield from _guard(plan, service, _plan_service(plan, service), error_report))
 
 
-def _guard(plan: PlanBuilder, row: Service | Container, steps: Steps[Requeue], told: SingleCommand) -> Steps[Requeue]:
+def _guard(
+    plan: PlanBuilder, row: Service | Container, steps: Steps[Requeue], error_report: SingleCommand
+) -> Steps[Requeue]:
     mark = plan.mark
     try:
         requeue = yield from steps
@@ -61,9 +63,9 @@ def _guard(plan: PlanBuilder, row: Service | Container, steps: Steps[Requeue], t
         plan.drop_since(mark)
         plan.failures.append(Failure(f"{type(row).__name__.lower()} {row.name}", error))
         if row.message != CANNOT_PLAN:
-            plan.emit(told)
+            plan.emit(error_report)
         return "change"
-    return requeue if plan.mark == mark and not plan.was_cut else "next plan"
+    return requeue if plan.mark == mark and not plan.was_truncated else "next plan"
 
 
 def _plan_service(plan: PlanBuilder, service: Service) -> Steps[Requeue]:
@@ -78,28 +80,28 @@ def _plan_service(plan: PlanBuilder, service: Service) -> Steps[Requeue]:
 
 def _plan_units(plan: PlanBuilder, service: Service, rows: list[Container]) -> Steps[Requeue]:
     mark = plan.mark
-    lost = yield from give_up_lost(plan, service, rows)
+    lost = yield from reschedule_lost(plan, service, rows)
     lost = replace_unhealthy(plan, service, rows) or lost
     if plan.mark != mark:
         return "next plan"  # Their slots are free then.
-    if STAGES[service.state].runs:
+    if STATE_TRAITS[service.state].runs:
         is_failing = yield from move_failing(plan, service, rows)
         if plan.mark != mark:
             return "next plan"
         rows, delay = yield from migrate(plan, service, rows)
         lost = lost or delay or ("next plan" if is_failing else None)
-    if is_global(service.launch.labels) and STAGES[service.state].runs and runs_containers(service):
+    if is_global(service.launch.labels) and STATE_TRAITS[service.state].runs and runs_containers(service):
         scale, rows = keep_on_each_host(plan, service, rows)
         service = msgspec.structs.replace(service, scale=scale)
-    if service.upgrade is not None and STAGES[service.state].upgrades:
+    if service.upgrade is not None and STATE_TRAITS[service.state].upgrades:
         requeue = yield from plan_upgrade(plan, service, service.upgrade, rows)
-        return _rotate_beside(plan, service, rows) or lost or requeue
-    if service.succession is not None and STAGES[service.state].upgrades:
+        return _rotate_during_upgrade(plan, service, rows) or lost or requeue
+    if service.succession is not None and STATE_TRAITS[service.state].upgrades:
         requeue = yield from plan_to_service_upgrade(plan, service, service.succession, rows)
-        return _rotate_beside(plan, service, rows) or lost or requeue
+        return _rotate_during_upgrade(plan, service, rows) or lost or requeue
     if service.restart is not None and service.state == "restarting":
         return (yield from plan_restart(plan, service, service.restart, rows))
-    if STAGES[service.state].runs:
+    if STATE_TRAITS[service.state].runs:
         requeue = yield from _run(plan, service, rows)
         return lost or requeue
     if service.state == "removing":
@@ -110,7 +112,7 @@ def _plan_units(plan: PlanBuilder, service: Service, rows: list[Container]) -> S
 
 
 def plan_stacks(plan: PlanBuilder, besides: Collection[int] = ()) -> Steps[None]:
-    """Finish the removal of stacks whose services are all removed, `besides` these."""
+    """Finish the removal of stacks whose services are all removed; skip the ids in `besides`."""
     removing = [row.id for row in plan.state.stacks.values() if row.state == "removing" and row.id not in besides]
     yield
     if removing:
@@ -124,14 +126,14 @@ def plan_container(plan: PlanBuilder, row: Container) -> Steps[Requeue]:
     """Give a stand-alone container a host, or the reason why there is none."""
     if row.host_id is not None or row.removed is not None:
         return "change"
-    told = PlaceContainer(id=row.id, placement=None, why=CANNOT_PLAN)
-    return (yield from _guard(plan, row, _place(plan, row), told))
+    error_report = PlaceContainer(id=row.id, placement=None, why=CANNOT_PLAN)
+    return (yield from _guard(plan, row, _place(plan, row), error_report))
 
 
 def _place(plan: PlanBuilder, row: Container) -> Steps[Requeue]:
     yield
     placement = plan.scheduler.search(row.environment_id, row.launch).place()
-    if isinstance(placement, NoPlace):
+    if isinstance(placement, Unschedulable):
         if row.message != placement.why:
             plan.emit(PlaceContainer(id=row.id, placement=None, why=placement.why))
         return "room"
@@ -141,25 +143,27 @@ def _place(plan: PlanBuilder, row: Container) -> Steps[Requeue]:
 
 
 def _run(plan: PlanBuilder, service: Service, rows: list[Container]) -> Steps[Requeue]:
-    kept = yield from keep_scale(plan, service, rows)
-    if rotation := rotate(plan, service, kept.staying):
+    status = yield from reconcile_scale(plan, service, rows)
+    if rotation := rotate_secrets(plan, service, status.staying):
         unfinished = "updating-active" if service.state == "active" else service.state
-        settle(plan, service, unfinished, kept.problem or rotation.message)
+        set_status(plan, service, unfinished, status.problem or rotation.message)
         if rotation.requeue is not None:
             return rotation.requeue
-    elif kept.has_started:
+    elif status.has_started:
         # As in Rancher.  Its clients start the next service only then, and this one may need that one to get healthy.
-        settle(plan, service, "active", None if kept.has_settled else find_problem(plan, kept.staying))
+        set_status(plan, service, "active", None if status.has_settled else find_problem(plan, status.staying))
     else:
-        state = "updating-active" if service.state == "active" and kept.is_lacking else service.state
-        settle(plan, service, state, kept.problem or find_problem(plan, kept.staying), is_stuck=bool(kept.problem))
+        state = "updating-active" if service.state == "active" and status.is_lacking else service.state
+        set_status(
+            plan, service, state, status.problem or find_problem(plan, status.staying), is_stuck=bool(status.problem)
+        )
     may_grow = is_global(service.launch.labels) and depends_on_neighbours(plan, service)
-    return "change" if kept.problem is None and not may_grow else "room"
+    return "change" if status.problem is None and not may_grow else "room"
 
 
-def _rotate_beside(plan: PlanBuilder, service: Service, rows: list[Container]) -> Requeue | None:
-    """Rotate secrets while an upgrade waits for people; state and message stay those of the upgrade."""
-    rotation = rotate(plan, service, rows)
+def _rotate_during_upgrade(plan: PlanBuilder, service: Service, rows: list[Container]) -> Requeue | None:
+    """Rotate secrets while an upgrade waits for the user; state and message stay those of the upgrade."""
+    rotation = rotate_secrets(plan, service, rows)
     return None if rotation is None else rotation.requeue
 
 
@@ -172,9 +176,9 @@ def _stop(plan: PlanBuilder, service: Service, rows: list[Container]) -> None:
         return
     running = [row for row in rows if row.desired != "stopped" or row.seen.status in ("running", "pulling")]
     if running:
-        settle(plan, service, service.state, unreachable(plan, running))
+        set_status(plan, service, service.state, explain_unreachable(plan, running))
     else:
-        settle(plan, service, "inactive", None)
+        set_status(plan, service, "inactive", None)
 
 
 def _remove(plan: PlanBuilder, service: Service, rows: list[Container]) -> None:
@@ -182,6 +186,6 @@ def _remove(plan: PlanBuilder, service: Service, rows: list[Container]) -> None:
         if row.desired != "removed":
             plan.emit(removal(row, f"service {service.name} is removed"))
     if rows:
-        settle(plan, service, "removing", unreachable(plan, rows))
+        set_status(plan, service, "removing", explain_unreachable(plan, rows))
     else:
-        settle(plan, service, "removed", None)
+        set_status(plan, service, "removed", None)

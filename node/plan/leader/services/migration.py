@@ -1,7 +1,7 @@
-"""Moves containers to other hosts, off one that is drained or to even out the cluster: the new one starts first.
+"""Migrates containers to other hosts, for a drain or for rebalancing, by starting the replacement first.
 
-It has the slot of the old one, which goes once the new one has settled.  So a service never has fewer than its scale.
-If the move is called off before that, the old one stays and the new one goes.
+The replacement shares the old container's slot, and the old one is removed once the new one is ready. So a service
+never drops below its scale. If the move is canceled before that, the new one is removed instead.
 """
 
 from collections.abc import Iterable
@@ -9,13 +9,13 @@ from collections.abc import Iterable
 from node.commands import DelayMove, Placement
 from node.model import Container, Service
 from node.plan.leader.builder import MAX_MESSAGE, PlanBuilder, Steps
-from node.plan.leader.placement.scheduler import NoPlace
-from node.plan.leader.placement.staying import why_none_moves
-from node.plan.leader.services.recovery import SHARE
-from node.plan.leader.services.steps import Requeue, add, has_settled, is_reachable, removal
+from node.plan.leader.placement.scheduler import Unschedulable
+from node.plan.leader.placement.staying import why_unit_pinned
+from node.plan.leader.services.recovery import BATCH_DIVISOR
+from node.plan.leader.services.steps import Requeue, add_unit, has_settled, is_reachable, removal
 from node.state.jobs import has_ended
 from node.state.resources.volumes import anonymous_data
-from node.state.service_states import RESTING
+from node.state.service_states import STEADY_STATES
 from node.state.tables.drains import is_leaving
 
 
@@ -38,25 +38,25 @@ def migrate(
             del counting[old.id if is_over else new.id]
             moving |= {old.id} if is_over and _still_runs(plan, old) else set()
             continue
-        extra = _extra(plan, old, new)
+        extra = _pick_redundant(plan, old, new)
         moving.add(old.id)
         if extra is not None:
             why = f"has moved to {_host_of(plan, new)}" if extra is old else f"stays on {_host_of(plan, old)}"
             plan.emit(removal(extra, f"{extra.title} {why}"))
         del counting[old.id if extra is old else new.id]
     requeue: Requeue | None = None
-    if service.state in RESTING:
+    if service.state in STEADY_STATES:
         for row in counting.values():
-            why_not = row.moves_to and why_none_moves(plan.jobs, service, plan.allocations.unit_of(row))
+            why_not = row.moves_to and why_unit_pinned(plan.jobs, service, plan.allocations.unit_of(row))
             if why_not:
                 plan.emit(DelayMove(id=row.id, why=why_not))
         waiting = [row for row in counting.values() if row.id not in moving and _should_leave(plan, service, row)]
         if waiting:
-            requeue = yield from _begin(plan, service, waiting, max(1, service.scale // SHARE) - len(moving))
+            requeue = yield from _begin(plan, service, waiting, max(1, service.scale // BATCH_DIVISOR) - len(moving))
     return list(counting.values()), requeue
 
 
-def _extra(plan: PlanBuilder, old: Container, new: Container) -> Container | None:
+def _pick_redundant(plan: PlanBuilder, old: Container, new: Container) -> Container | None:
     """Return which of both has to go now, None while the new one has yet to settle."""
     if old.desired == "running" and has_ended(old):
         return new  # It was a job, and is done.
@@ -79,7 +79,7 @@ def _should_leave(plan: PlanBuilder, service: Service, row: Container) -> bool:
     """Whether to start a replacement; containers on a host that is down are given up instead."""
     if not is_leaving(plan.state.hosts, row) or not plan.state.hosts[row.host_id or 0].up:
         return False
-    return row.desired == "running" and why_none_moves(plan.jobs, service, plan.allocations.unit_of(row)) is None
+    return row.desired == "running" and why_unit_pinned(plan.jobs, service, plan.allocations.unit_of(row)) is None
 
 
 def _begin(plan: PlanBuilder, service: Service, rows: Iterable[Container], count: int) -> Steps[Requeue | None]:
@@ -89,10 +89,10 @@ def _begin(plan: PlanBuilder, service: Service, rows: Iterable[Container], count
     for row in rows:
         yield
         if plan.is_full:
-            plan.was_cut = True
+            plan.was_truncated = True
             return "next plan"
         placement = search.place() if row.moves_to is None else _place_on(plan, service, row.moves_to)
-        if isinstance(placement, NoPlace):
+        if isinstance(placement, Unschedulable):
             requeue = "room"
             if row.message != (why := placement.why[:MAX_MESSAGE]) or row.moves_to is not None:
                 plan.emit(DelayMove(id=row.id, why=why))
@@ -101,10 +101,10 @@ def _begin(plan: PlanBuilder, service: Service, rows: Iterable[Container], count
                 return "next plan"
             count -= 1
             why = f"{row.title} moves off {_host_of(plan, row)}"
-            add(plan, service, row.number or 1, placement, why, replaces=row.id)
+            add_unit(plan, service, row.number or 1, placement, why, replaces=row.id)
     return requeue
 
 
-def _place_on(plan: PlanBuilder, service: Service, host_id: int) -> Placement | NoPlace:
+def _place_on(plan: PlanBuilder, service: Service, host_id: int) -> Placement | Unschedulable:
     """Find a place on the host to which a container was told to move."""
     return plan.scheduler.search(service.environment_id, service.launch, service.id, service.sidekicks, host_id).place()

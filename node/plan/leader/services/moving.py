@@ -1,25 +1,23 @@
-"""Moves containers away from hosts that are down or have no Docker: the service makes new ones elsewhere.
+"""Failover: removes containers from hosts that are down or have no Docker, so that they are recreated elsewhere.
 
-The host, should it return, removes its old containers and does not start them.  While only its Docker is silent, those
-that run go on running there, so they stay: moving them would run them twice.
-
-A service that has lost half or more of its containers gets new ones at once.  The others wait a while for a dead host:
-their names leave it out already, and it may only be restarting.
+A host that returns removes its old containers without starting them. If only its Docker is unresponsive, running
+containers stay: moving them would run them twice. A service that has lost half or more of its containers fails over at
+once. Others wait for the move delay: DNS already omits the dead host, and it may only be restarting.
 """
 
 from node.model import Container, Host, Service
 from node.plan.engine_health import is_given_up
 from node.plan.leader.builder import PlanBuilder, Steps
 from node.plan.leader.move_delay import move_delay
-from node.plan.leader.placement.scheduler import NoPlace
+from node.plan.leader.placement.scheduler import Unschedulable
 from node.plan.leader.services.steps import Requeue, has_settled, removal, why_unit_waits
-from node.state.jobs import is_over
+from node.state.jobs import is_finished_job
 
 
-def give_up_lost(plan: PlanBuilder, service: Service, rows: list[Container]) -> Steps[Requeue | None]:
-    """Give up containers that their hosts cannot run; return when to look again if some have to wait, else None."""
+def reschedule_lost(plan: PlanBuilder, service: Service, rows: list[Container]) -> Steps[Requeue | None]:
+    """Remove containers that their hosts cannot run; return when to plan again if some must wait, else None."""
     _give_up_hostless(plan, rows)
-    lost = [row for row in rows if row.host_id is not None and _is_away(plan, plan.state.hosts[row.host_id])]
+    lost = [row for row in rows if row.host_id is not None and _is_unavailable(plan, plan.state.hosts[row.host_id])]
     if not lost:
         return None
     requeue: Requeue | None = None
@@ -37,7 +35,7 @@ def give_up_lost(plan: PlanBuilder, service: Service, rows: list[Container]) -> 
             continue
         elif not host.up and plan.dead_for.get(host.node, delay) < delay:
             requeue = "next plan"
-        elif isinstance(search.place(), NoPlace):
+        elif isinstance(search.place(), Unschedulable):
             requeue = requeue or "room"
         elif plan.moves.take():
             plan.emit(removal(row, f"{what}: its containers move to other hosts"))
@@ -48,7 +46,7 @@ def give_up_lost(plan: PlanBuilder, service: Service, rows: list[Container]) -> 
 
 def _give_up_hostless(plan: PlanBuilder, rows: list[Container]) -> None:
     for row in rows:
-        if row.host_id is None and row.desired == "running" and not is_over(row):
+        if row.host_id is None and row.desired == "running" and not is_finished_job(row):
             plan.emit(removal(row, f"{row.title} is to run again, and its host was removed"))
 
 
@@ -57,7 +55,7 @@ def _is_urgent(plan: PlanBuilder, service: Service, rows: list[Container]) -> bo
     return 2 * sum(row.desired == "running" and has_settled(plan, row) for row in rows) <= service.scale
 
 
-def _is_away(plan: PlanBuilder, host: Host) -> bool:
+def _is_unavailable(plan: PlanBuilder, host: Host) -> bool:
     return not host.up or is_given_up(host, plan.now)
 
 

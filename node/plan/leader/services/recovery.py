@@ -7,14 +7,14 @@ from node.model import Container, Service
 from node.plan.host.agent_steps import backoff_ms
 from node.plan.leader.builder import PlanBuilder
 from node.plan.leader.services.steps import Requeue, has_settled, is_reachable, removal, why_unit_stays
-from node.state.jobs import is_job, is_over, may_repeat
-from node.state.service_states import RESTING
-from node.state.tables.health import complaint, container_health, health_now
+from node.state.jobs import is_finished_job, is_job, may_repeat
+from node.state.service_states import STEADY_STATES
+from node.state.tables.health import container_health, health_now, unhealthy_reason
 
-SHARE = 10
-"""One of so many containers of a service may be replaced at a time, at least one."""
+BATCH_DIVISOR = 10
+"""A service's scale divided by this is how many containers may be replaced at a time; at least one."""
 STARTING_MS = 60_000
-"""A new container that is not healthy after that delays the next replacement no longer: it may never be."""
+"""How long a new container that is not healthy yet delays the next replacement: it may never become healthy."""
 
 
 def replace_unhealthy(plan: PlanBuilder, service: Service, rows: Sequence[Container]) -> Requeue | None:
@@ -23,23 +23,23 @@ def replace_unhealthy(plan: PlanBuilder, service: Service, rows: Sequence[Contai
     A container with data on its host restarts there instead.  Return when to look again if some have to wait, else
     None.
     """
-    if service.state not in RESTING:
+    if service.state not in STEADY_STATES:
         return None
     running = [row for row in rows if row.desired == "running"]
-    sick = [part for row in running if is_reachable(plan, row) for part in _sick_parts(plan, row)[:1]]
-    if not sick:
+    unhealthy = [part for row in running if is_reachable(plan, row) for part in _unhealthy_parts(plan, row)[:1]]
+    if not unhealthy:
         return None
     starting = sum(any(_is_starting(plan, part) for part in plan.allocations.unit_of(row)) for row in running)
     busy = max(0, service.scale - len(running)) + starting
     healthy = sum(has_settled(plan, row) for row in running)
-    due = [each for each in sick if _may_go(each, healthy)]
-    ripe = [each for each in due if not _is_too_soon(plan, each)]
-    for part in ripe[: max(0, max(1, service.scale // SHARE) - busy)]:
+    due = [each for each in unhealthy if _may_replace(each, healthy)]
+    replaceable = [each for each in due if not _is_too_soon(plan, each)]
+    for part in replaceable[: max(0, max(1, service.scale // BATCH_DIVISOR) - busy)]:
         if why_unit_stays(plan, part) is None:
-            plan.emit(removal(part, f"unhealthy: {complaint(part)}"))
+            plan.emit(removal(part, f"unhealthy: {unhealthy_reason(part)}"))
         else:
             plan.emit(RestartContainer(id=part.id))
-    return "next plan" if len(ripe) < len(due) else None
+    return "next plan" if len(replaceable) < len(due) else None
 
 
 def _is_too_soon(plan: PlanBuilder, row: Container) -> bool:
@@ -52,14 +52,14 @@ def _is_too_soon(plan: PlanBuilder, row: Container) -> bool:
     return 0 <= age < backoff_ms(plan.count_replaced(row) + max(0, row.seen.starts - 1))
 
 
-def _sick_parts(plan: PlanBuilder, row: Container) -> list[Container]:
+def _unhealthy_parts(plan: PlanBuilder, row: Container) -> list[Container]:
     """Return what is unhealthy of a container and its sidekicks; nothing of a job that must not begin again."""
-    if is_job(row) and (is_over(row) or not may_repeat(row.launch)):
+    if is_job(row) and (is_finished_job(row) or not may_repeat(row.launch)):
         return []
-    return [part for part in plan.allocations.unit_of(row) if _is_sick(part)]
+    return [part for part in plan.allocations.unit_of(row) if _is_unhealthy(part)]
 
 
-def _is_sick(row: Container) -> bool:
+def _is_unhealthy(row: Container) -> bool:
     """Whether a container was found unhealthy since it started; one that is only paused for a moment was not."""
     is_restarting = row.restarts_wanted >= row.seen.starts
     is_unhealthy = "unhealthy" in (row.seen.health, health_now(row).state)
@@ -77,7 +77,7 @@ def _is_starting(plan: PlanBuilder, row: Container) -> bool:
     return is_early and plan.now - (row.since or row.created) < STARTING_MS
 
 
-def _may_go(row: Container, healthy: int) -> bool:
+def _may_replace(row: Container, healthy: int) -> bool:
     check = row.launch.health_check
     if check is None or check.strategy == "recreate":
         return True

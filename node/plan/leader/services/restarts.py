@@ -3,28 +3,28 @@
 from node.commands import RestartContainer
 from node.model import Container, RollingRestart, Service
 from node.plan.leader.builder import PlanBuilder, Steps
-from node.plan.leader.services.steps import Requeue, find_problem, has_settled, keep_scale, settle
-from node.state.tables.drains import runs_nothing
+from node.plan.leader.services.steps import Requeue, find_problem, has_settled, reconcile_scale, set_status
+from node.state.tables.drains import is_past_drain_deadline
 
 
 def plan_restart(plan: PlanBuilder, service: Service, restart: RollingRestart, rows: list[Container]) -> Steps[Requeue]:
     """Restart the next batch when the last one runs; containers that are new or have started since count as done."""
-    kept = yield from keep_scale(plan, service, rows)
-    if kept.problem is not None:
-        settle(plan, service, service.state, kept.problem)
+    status = yield from reconcile_scale(plan, service, rows)
+    if status.problem is not None:
+        set_status(plan, service, service.state, status.problem)
         return "room"
-    due = {row.id: [part for part in _running(plan, row) if (part.since or 0) < restart.at] for row in kept.staying}
-    waiting = [row for row in kept.staying if due[row.id]]
-    done = f"{len(kept.staying) - len(waiting)} of {service.scale} restarted"
-    busy = [row for row in kept.staying if row not in waiting and not _is_ready(plan, row)]
-    if busy or kept.is_lacking:
-        settle(plan, service, service.state, find_problem(plan, busy) or done)
+    due = {row.id: [part for part in _running(plan, row) if (part.since or 0) < restart.at] for row in status.staying}
+    waiting = [row for row in status.staying if due[row.id]]
+    done = f"{len(status.staying) - len(waiting)} of {service.scale} restarted"
+    busy = [row for row in status.staying if row not in waiting and not _is_ready(plan, row)]
+    if busy or status.is_lacking:
+        set_status(plan, service, service.state, find_problem(plan, busy) or done)
         return "change"
     if not waiting:
-        settle(plan, service, "active", None)
+        set_status(plan, service, "active", None)
         return "change"
-    settle(plan, service, service.state, done)
-    pause_ends = max((row.since or 0 for row in kept.staying if row not in waiting), default=0) + restart.interval_ms
+    set_status(plan, service, service.state, done)
+    pause_ends = max((row.since or 0 for row in status.staying if row not in waiting), default=0) + restart.interval_ms
     # If the clock was set back, the pause must still not be longer than the interval.
     if plan.now < pause_ends <= plan.now + restart.interval_ms:
         return "next plan"
@@ -37,7 +37,7 @@ def plan_restart(plan: PlanBuilder, service: Service, restart: RollingRestart, r
 def _running(plan: PlanBuilder, row: Container) -> list[Container]:
     """Return those of a container and its sidekicks that are to run: others have nothing to restart."""
     host = plan.state.hosts.get(row.host_id or 0)
-    if host is not None and runs_nothing(host):
+    if host is not None and is_past_drain_deadline(host):
         return []
     return [part for part in plan.allocations.unit_of(row) if part.desired == "running"]
 

@@ -13,29 +13,29 @@ from node.model import Container, Secret, Service
 from node.plan.leader.builder import PlanBuilder
 from node.plan.leader.services.steps import Requeue, find_problem, has_settled, is_reachable
 from node.state.jobs import may_repeat
-from node.state.service_states import RESTING
-from node.state.tables.drains import runs_nothing
+from node.state.service_states import STEADY_STATES
+from node.state.tables.drains import is_past_drain_deadline
 from node.state.tables.secret_files import secrets_by_name, secrets_version
 
 PAUSE_MS = 2000
-"""How long a container must run before the next one stops: one that cannot use the new value mostly ends sooner."""
+"""How long a container must run before the next one stops: one that cannot use the new value usually exits sooner."""
 WHY = "a secret has a new value"
 
 
 class Rotation(msgspec.Struct, frozen=True):
-    """A rotation that is not over."""
+    """The status of an unfinished secret rotation: the service's message, and when to plan again."""
 
     message: str
     requeue: Requeue | None = None
 
 
-def rotate(plan: PlanBuilder, service: Service, rows: list[Container]) -> Rotation | None:
+def rotate_secrets(plan: PlanBuilder, service: Service, rows: list[Container]) -> Rotation | None:
     """Restart the next outdated container, if the service can spare it; None if there is none.
 
     Those on hosts that are away hold up nothing, and follow when their hosts return.
     """
     parts = plan.allocations.by_service.get(service.id, {}).values()
-    if service.state not in RESTING or not any(part.launch.secrets for part in parts):
+    if service.state not in STEADY_STATES or not any(part.launch.secrets for part in parts):
         return None
     secrets = secrets_by_name(plan.state, service.environment_id)
     rows = [row for row in rows if _is_in_service(plan, row)]
@@ -64,12 +64,14 @@ def rotate(plan: PlanBuilder, service: Service, rows: list[Container]) -> Rotati
 def _is_in_service(plan: PlanBuilder, row: Container) -> bool:
     is_wanted = any(part.desired == "running" for part in plan.allocations.unit_of(row))
     is_there = is_reachable(plan, row) and not plan.is_lost(row)
-    return is_wanted and is_there and not runs_nothing(plan.state.hosts[row.host_id or 0])
+    return is_wanted and is_there and not is_past_drain_deadline(plan.state.hosts[row.host_id or 0])
 
 
 def _is_outdated(row: Container, secrets: Mapping[str, Secret]) -> bool:
-    """A container that is started only once is left to finish its work.  With `on-failure` it can begin again, and
-    many servers have that policy."""
+    """Whether a container runs with old secrets and may be restarted.
+
+    A run-once container is left to finish, unless its policy is `on-failure`, which many servers have.
+    """
     may_restart = row.seen.status == "running" and may_repeat(row.launch)
     return may_restart and row.seen.secrets_version < secrets_version(row.launch, secrets)
 

@@ -1,4 +1,7 @@
-"""Steps that several planners of services take: fill slots, remove containers, say how a service is."""
+"""Building blocks of the service planners: adding and removing containers, readiness, and status messages.
+
+A *unit* is a container with its sidekicks, each of them a *part*; a *slot* is a unit's number within its service.
+"""
 
 from collections.abc import Iterable
 from itertools import islice
@@ -9,41 +12,45 @@ from msgspec.structs import replace
 
 from node.commands import AddContainer, Placement, SetContainerDesired, SetServiceState
 from node.model import Container, Host, Service, ServiceState
-from node.plan.engine_health import GRACE, answers, describe_engine, is_given_up
+from node.plan.engine_health import GRACE, describe_engine, is_engine_responsive, is_given_up
 from node.plan.leader.builder import MAX_MESSAGE, PlanBuilder, Steps
 from node.plan.leader.move_delay import move_delay
-from node.plan.leader.placement.scheduler import NoPlace
-from node.plan.leader.placement.staying import why_it_stays, why_job_waits
-from node.state.jobs import has_ended, is_over
+from node.plan.leader.placement.scheduler import Unschedulable
+from node.plan.leader.placement.staying import why_job_waits, why_pinned
+from node.state.jobs import has_ended, is_finished_job
 from node.state.resources.holds import why_held
 from node.state.resources.volumes import anonymous_data
 from node.state.tables.containers import service_container_name
-from node.state.tables.drains import runs_nothing
-from node.state.tables.health import complaint, container_health, service_health
+from node.state.tables.drains import is_past_drain_deadline
+from node.state.tables.health import container_health, service_health, unhealthy_reason
 
 Requeue = Literal["change", "room", "stack", "next plan"]
-"""When to look again: after a change of the service itself or its hosts ("change"), when its environment has something
-free again ("room"), after a change of any service or container of its stack ("stack"), or with the next plan,
-because this one has commands for it or was full ("next plan")."""
+"""When to plan a row again.
+
+- "change": when the service or its hosts change.
+- "room": when resources are freed in its environment.
+- "stack": when any service or container of its stack changes.
+- "next plan": in the next plan, for example because this one has commands for it or was full.
+"""
 
 
-def fill(plan: PlanBuilder, service: Service, count: int) -> Steps[str | None]:
+def fill_slots(plan: PlanBuilder, service: Service, count: int) -> Steps[str | None]:
     """Add containers in free slots; return why some could not be added."""
     search = plan.scheduler.search_for(service)
     for number in islice(plan.scheduler.free_slots(service), count):
         yield
         if plan.is_full:
-            plan.was_cut = True
+            plan.was_truncated = True
             return None
         search.avoid(plan.unhealthy_on(service.id, number))
         placement = search.place_in(service, number)
-        if isinstance(placement, NoPlace):
+        if isinstance(placement, Unschedulable):
             return placement.why
-        add(plan, service, number, placement, f"the scale of {service.name} is {service.scale}")
+        add_unit(plan, service, number, placement, f"the scale of {service.name} is {service.scale}")
     return None
 
 
-def add(
+def add_unit(
     plan: PlanBuilder, service: Service, number: int, placement: Placement, why: str, *, replaces: int | None = None
 ) -> None:
     """Add a container with its sidekicks."""
@@ -88,20 +95,21 @@ def units_of(plan: PlanBuilder, service: Service) -> list[Container]:
     return sorted(found.values(), key=lambda row: row.create_index)
 
 
-class Kept(msgspec.Struct, frozen=True):
-    """How far a service has its scale."""
+class ScaleStatus(msgspec.Struct, frozen=True):
+    """How close a service is to its scale: the result of `reconcile_scale`."""
 
     staying: list[Container]
+    """The units that count towards the scale."""
     is_lacking: bool
     """Whether containers are missing, too many, or lost with their host."""
     problem: str | None
-    """Why some could not be added."""
+    """Why missing containers could not be added."""
     has_started: bool
-    """Whether all of them run or have done their work, healthy or not."""
+    """Whether all containers are running or have completed, healthy or not."""
     has_settled: bool
 
 
-def keep_scale(plan: PlanBuilder, service: Service, rows: list[Container]) -> Steps[Kept]:
+def reconcile_scale(plan: PlanBuilder, service: Service, rows: list[Container]) -> Steps[ScaleStatus]:
     """Remove surplus containers, start those that should run, and add missing ones; `rows` are oldest first."""
     staying = [row for row in rows if row.desired != "removed"]
     for extra in reversed(staying[service.scale :]):
@@ -111,27 +119,28 @@ def keep_scale(plan: PlanBuilder, service: Service, rows: list[Container]) -> St
         if row.desired == "stopped" and row.starts_by_itself:
             plan.emit(SetContainerDesired(id=row.id, desired="running", why=f"service {service.name} is active"))
     kept = {row.id for row in staying}
-    leaving = [row for row in rows if row.id not in kept and (is_reachable(plan, row) or _hands_on(plan, row))]
+    leaving = [row for row in rows if row.id not in kept and (is_reachable(plan, row) or _has_slot_data(plan, row))]
     missing = service.scale - len(staying)
     # A removed container is replaced once its host reports it gone, or at once if that host is down.
-    problem = (yield from fill(plan, service, missing - len(leaving))) if missing > len(leaving) else None
-    is_lacking = bool(missing or leaving) or any(plan.is_lost(row) and not is_over(row) for row in staying)
+    problem = (yield from fill_slots(plan, service, missing - len(leaving))) if missing > len(leaving) else None
+    is_lacking = bool(missing or leaving) or any(plan.is_lost(row) and not is_finished_job(row) for row in staying)
     settled = not is_lacking and all(has_settled(plan, row) for row in staying)
     parts = (part for row in staying for part in plan.allocations.unit_of(row))
     started = settled or (not is_lacking and all(map(_part_has_started, parts)))
-    return Kept(staying, is_lacking, problem, started, settled)
+    return ScaleStatus(staying, is_lacking, problem, started, settled)
 
 
-def _hands_on(plan: PlanBuilder, row: Container) -> bool:
+def _has_slot_data(plan: PlanBuilder, row: Container) -> bool:
     """Whether a unit has data that only the next one in its slot gets."""
     return any(map(anonymous_data, plan.allocations.unit_of(row)))
 
 
 def removal(row: Container, why: str) -> SetContainerDesired:
+    """Return the command that removes a container."""
     return SetContainerDesired(id=row.id, desired="removed", why=why)
 
 
-def settle(
+def set_status(
     plan: PlanBuilder,
     service: Service,
     state: ServiceState,
@@ -140,7 +149,7 @@ def settle(
     *,
     is_stuck: bool = False,
 ) -> None:
-    """Set a service's state, message and health; `way_out` says what people can do about a rollback that is stuck."""
+    """Set a service's state, message and health if they differ; `busy_service_advice` is for a stuck rollback."""
     is_stuck |= message is not None and way_out is not None
     if message is not None and way_out is not None:
         message = f"{message[: MAX_MESSAGE - len(way_out) - 2]}; {way_out}"
@@ -153,9 +162,9 @@ def settle(
 
 
 def has_settled(plan: PlanBuilder, row: Container) -> bool:
-    """Whether a container and its sidekicks do what they should, as far as anyone can see."""
+    """Whether a container and its sidekicks are each running and healthy, completed, or stopped on purpose."""
     if plan.is_lost(row):
-        return is_over(row)
+        return is_finished_job(row)
     return all(map(_part_has_settled, plan.allocations.unit_of(row)))
 
 
@@ -172,8 +181,9 @@ def _part_has_started(row: Container) -> bool:
 
 
 def is_reachable(plan: PlanBuilder, row: Container) -> bool:
+    """Whether a container's host is up and its Docker responds."""
     host = plan.state.hosts.get(row.host_id) if row.host_id is not None else None
-    return host is not None and host.up and answers(host)
+    return host is not None and host.up and is_engine_responsive(host)
 
 
 def find_problem(plan: PlanBuilder, rows: Iterable[Container]) -> str | None:
@@ -183,19 +193,19 @@ def find_problem(plan: PlanBuilder, rows: Iterable[Container]) -> str | None:
     waiting = [part for part in parts if plan.is_lost(part) or not _part_has_settled(part)]
     for row in waiting:
         host = plan.state.hosts.get(row.host_id or 0)
-        if host is not None and runs_nothing(host):
+        if host is not None and is_past_drain_deadline(host):
             return f"{row.title} is on {host.name}, which is drained: `node host activate {host.name}` starts it again"
         if host is not None and host.up and (held := why_held(host, row)):
             return f"{row.title}: {held}"
-    telling = [row for row in waiting if row.seen.message and not _was_stopped(row)]
-    for row in telling:
+    with_message = [row for row in waiting if row.seen.message and not _was_stopped(row)]
+    for row in with_message:
         if row.seen.status in ("error", "exited") and is_reachable(plan, row):
             return f"{row.title}: {row.seen.message}"
-    down = unreachable(plan, waiting)
+    down = explain_unreachable(plan, waiting)
     if down:
         return down
-    told = (f"{row.title}: {row.seen.message}" for row in telling)
-    return next(told, None) or next(filter(None, map(_describe_health, waiting)), None)
+    messages = (f"{row.title}: {row.seen.message}" for row in with_message)
+    return next(messages, None) or next(filter(None, map(_describe_health, waiting)), None)
 
 
 def _was_stopped(row: Container) -> bool:
@@ -210,18 +220,18 @@ def _describe_health(row: Container) -> str | None:
         return None
     if row.seen.paused:
         return f"{row.title} is paused: `docker unpause` lets it go on"
-    asked = "its healthCmd" if row.launch.health_cmd else "the HEALTHCHECK of its image"
+    probe = "its healthCmd" if row.launch.health_cmd else "the HEALTHCHECK of its image"
     if check is not None and row.seen.health in ("", "healthy"):
         line = check.request_line.replace("\\r\\n", "\n").partition("\n")[0].strip()  # Headers may hold a password.
-        asked = f"{line} on port {check.port}" if line else f"port {check.port}"
+        probe = f"{line} on port {check.port}" if line else f"port {check.port}"
     if health != "unhealthy":
-        return f"{row.title} is not healthy yet: no good answer from {asked}"
-    return f"{row.title} is unhealthy: {asked}: {complaint(row)}"
+        return f"{row.title} is not healthy yet: no good answer from {probe}"
+    return f"{row.title} is unhealthy: {probe}: {unhealthy_reason(row)}"
 
 
 def why_unit_stays(plan: PlanBuilder, row: Container) -> str | None:
     """Return why a container or one of its sidekicks must wait for its host."""
-    return next(filter(None, (why_it_stays(plan.state, part) for part in plan.allocations.unit_of(row))), None)
+    return next(filter(None, (why_pinned(plan.state, part) for part in plan.allocations.unit_of(row))), None)
 
 
 def why_unit_waits(plan: PlanBuilder, row: Container) -> str | None:
@@ -229,12 +239,13 @@ def why_unit_waits(plan: PlanBuilder, row: Container) -> str | None:
     return why_unit_stays(plan, row) or why_job_waits(row)
 
 
-def unreachable(plan: PlanBuilder, rows: Iterable[Container]) -> str | None:
+def explain_unreachable(plan: PlanBuilder, rows: Iterable[Container]) -> str | None:
+    """Return a status message about the first container whose host is unreachable, or None."""
     for row in rows:
         if row.host_id is not None and not is_reachable(plan, row):
             host = plan.state.hosts[row.host_id]
-            if said := describe_engine(host):
-                return f"{row.title} is on {host.name}: {said}; {_describe_grace(plan, row, host)}"
+            if engine_problem := describe_engine(host):
+                return f"{row.title} is on {host.name}: {engine_problem}; {_describe_grace(plan, row, host)}"
             why = why_unit_waits(plan, row) or _why_it_cannot_move(plan, row)
             if why is None:
                 later = f"it starts elsewhere if the host stays away for {move_delay(plan.state)} s"
@@ -251,7 +262,7 @@ def _why_it_cannot_move(plan: PlanBuilder, row: Container) -> str | None:
         return "only containers that are to run move"
     if not plan.is_lost(row):
         return "only the daemon there is silent, and containers move when the whole host is"
-    if isinstance(plan.scheduler.search_for(service).place(), NoPlace):
+    if isinstance(plan.scheduler.search_for(service).place(), Unschedulable):
         return "no other host has a place for it"
     return None
 

@@ -1,13 +1,15 @@
-"""A service of the system stack has one container on its host, whatever happens to that host."""
+"""Plans the services of the system stack (Kubernetes): each has one container, which never leaves its host."""
 
 from node.commands import Placement, SetContainerDesired
 from node.model import Container, Service
 from node.plan.leader.builder import PlanBuilder
-from node.plan.leader.services.steps import add, find_problem, has_settled, removal, settle
+from node.plan.leader.services.steps import add_unit, find_problem, has_settled, removal, set_status
 
 
 def plan_system_service(plan: PlanBuilder, service: Service, rows: list[Container]) -> None:
-    """The old container goes first: both would use the same ports and files."""
+    """Keep the service's container running and current; an outdated one goes first, as both use the same ports and
+    files.
+    """
     host = plan.state.hosts[service.launch.requested_host_id or 0]
     for row in rows:
         if row.desired != "removed" and row.launch != service.launch:
@@ -15,6 +17,6 @@ def plan_system_service(plan: PlanBuilder, service: Service, rows: list[Containe
         elif row.desired == "stopped":
             plan.emit(SetContainerDesired(id=row.id, desired="running", why=f"Kubernetes needs {service.name}"))
     if not rows and host.up:
-        add(plan, service, 1, Placement(host_id=host.id, address=None), f"Kubernetes needs {service.name}")
+        add_unit(plan, service, 1, Placement(host_id=host.id, address=None), f"Kubernetes needs {service.name}")
     runs = bool(rows) and all(has_settled(plan, row) for row in rows)
-    settle(plan, service, "active" if runs else service.state, find_problem(plan, rows))
+    set_status(plan, service, "active" if runs else service.state, find_problem(plan, rows))

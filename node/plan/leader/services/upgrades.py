@@ -1,10 +1,9 @@
-"""Replaces a service's containers batch by batch, for an upgrade and for its rollback alike.
+"""Rolling upgrades and rollbacks: replaces a service's containers batch by batch.
 
-Each slot has at most two containers: the wanted one, and the other, which is kept until the upgrade is finished.
-On the same host the agent makes the new container while the old one runs, so that a missing image costs nothing, and
-starts it after that.  On another host, or with `start_first`, the old one stops once the new one runs.
-
-A plan first gives each slot its `Phase`, and then acts on the phases.
+Each slot (position in the service) has at most two containers: the *wanted* one, and the *other*, which is kept until
+the upgrade is finished. On the same host the agent creates the new container while the old one runs, so that a missing
+image costs nothing, and starts it once that has stopped. On another host, or with `start_first`, the old one stops once
+the new one runs. A plan first gives each slot its `Phase`, then acts on the phases.
 """
 
 from collections.abc import Iterable
@@ -15,27 +14,32 @@ import msgspec
 from node.commands import Placement, SetContainerDesired
 from node.model import Container, Service, Upgrade
 from node.plan.leader.builder import PlanBuilder, Steps
-from node.plan.leader.placement.scheduler import NoPlace
-from node.plan.leader.placement.staying import why_it_stays
-from node.plan.leader.services.failed_upgrades import fails, find_way_out, roll_back_if_late, why_it_monitors
+from node.plan.leader.placement.scheduler import Unschedulable
+from node.plan.leader.placement.staying import why_pinned
+from node.plan.leader.services.failed_upgrades import (
+    is_container_failing,
+    monitoring_message,
+    roll_back_if_late,
+    stuck_rollback_advice,
+)
 from node.plan.leader.services.steps import (
     Requeue,
-    add,
-    fill,
+    add_unit,
+    explain_unreachable,
+    fill_slots,
     find_problem,
     has_settled,
     is_reachable,
     removal,
-    settle,
-    unreachable,
+    set_status,
     why_unit_stays,
 )
-from node.state.tables.containers import address_givers
+from node.state.tables.containers import address_donors
 from node.state.tables.health import container_health
 from node.state.units import launches_of
 
 PREPARED = frozenset({"created", "exited", "running"})
-"""A container with one of these states is there: its image and its settings are good."""
+"""Statuses which prove that a container was created, so that its image and settings are valid."""
 
 Phase = Literal["waiting", "swapping", "done", "lost"]
 """How far a slot is.
@@ -48,7 +52,7 @@ lost      neither is to run: the other one was stopped or removed before the wan
 
 
 class Slot(msgspec.Struct, frozen=True):
-    """The containers with one number, without those that are being removed."""
+    """The containers in one slot of a service under upgrade, except those being removed."""
 
     number: int
     phase: Phase
@@ -90,7 +94,7 @@ def plan_upgrade(plan: PlanBuilder, service: Service, upgrade: Upgrade, rows: li
     yield
     match service.state:
         case "upgrading" if upgrade.roll_back_after_ms is not None:
-            return (yield from _replace_in_time(plan, service, upgrade, slots))
+            return (yield from _replace_with_deadline(plan, service, upgrade, slots))
         case "rolling-back" if _is_broken_as_before(plan, slots):
             return _end_rollback(plan, service, slots)
         case "upgrading" | "rolling-back":
@@ -98,12 +102,12 @@ def plan_upgrade(plan: PlanBuilder, service: Service, upgrade: Upgrade, rows: li
         case "finishing-upgrade":
             return _finish(plan, service, upgrade, rows, slots)
         case _:
-            return (yield from _keep(plan, service, upgrade, slots))
+            return (yield from _maintain_scale(plan, service, upgrade, slots))
 
 
 def _slots_of(plan: PlanBuilder, service: Service, upgrade: Upgrade, rows: Iterable[Container]) -> list[Slot]:
     """Return the slots in use, lowest number first."""
-    goes_back = service.state == "rolling-back"
+    is_rollback = service.state == "rolling-back"
     found: dict[int, dict[bool, Container]] = {}
     blocked, leaving, ending = set(), set(), set()
     for row in rows:
@@ -111,7 +115,7 @@ def _slots_of(plan: PlanBuilder, service: Service, upgrade: Upgrade, rows: Itera
         still_runs = any(part.desired != "running" and part.seen.status == "running" for part in parts)
         if still_runs and is_reachable(plan, row):
             ending.add(row.number)
-        is_wanted = upgrade.made(row.create_index) != goes_back
+        is_wanted = upgrade.made(row.create_index) != is_rollback
         if row.desired != "removed":
             found.setdefault(row.number or 0, {})[is_wanted] = row
         elif is_reachable(plan, row):
@@ -146,7 +150,7 @@ def _has_to_go(service: Service, other: Container | None) -> bool:
     return other is not None and (other.desired == "running" or service.state == "rolling-back")
 
 
-def _replace_in_time(plan: PlanBuilder, service: Service, upgrade: Upgrade, slots: list[Slot]) -> Steps[Requeue]:
+def _replace_with_deadline(plan: PlanBuilder, service: Service, upgrade: Upgrade, slots: list[Slot]) -> Steps[Requeue]:
     """Take the next step of an upgrade that rolls back by itself; look again soon, also if nothing changes."""
     if not roll_back_if_late(plan, service, upgrade, _begun(slots)):
         requeue = yield from _replace(plan, service, upgrade, slots)
@@ -166,23 +170,25 @@ def _replace(plan: PlanBuilder, service: Service, upgrade: Upgrade, slots: list[
     yield
     if swapping or any(slot.is_blocked or (slot.is_ending and not slot.is_down) for slot in waiting):
         message = find_problem(plan, _begun(slots)) or _progress(plan, service, slots)
-        settle(plan, service, service.state, message, find_way_out(plan, service, _begun(slots)))
+        set_status(plan, service, service.state, message, stuck_rollback_advice(plan, service, _begun(slots)))
         # A rollback also gets stuck by time alone.
         return "next plan" if service.state == "rolling-back" and not service.is_stuck else "change"
-    if service.state == "upgrading" and (monitored := why_it_monitors(plan, upgrade, _begun(slots))):
-        settle(plan, service, service.state, f"{_progress(plan, service, slots)}; {monitored}")
+    if service.state == "upgrading" and (monitored := monitoring_message(plan, upgrade, _begun(slots))):
+        set_status(plan, service, service.state, f"{_progress(plan, service, slots)}; {monitored}")
         return "next plan"
     if not waiting:
         return (yield from _complete(plan, service, slots))
     batch = _next_batch(plan, service, upgrade, slots)
     problem = yield from _begin(plan, service, upgrade, batch)
     message = problem or _progress(plan, service, slots)
-    settle(plan, service, service.state, message, problem and find_way_out(plan, service), is_stuck=bool(problem))
+    set_status(
+        plan, service, service.state, message, problem and stuck_rollback_advice(plan, service), is_stuck=bool(problem)
+    )
     return "next plan" if not batch else "change" if problem is None else "room"
 
 
 def _swap(plan: PlanBuilder, service: Service, upgrade: Upgrade, slots: Iterable[Slot]) -> None:
-    """Have the other containers of these slots go, as far as the wanted ones are ready for that."""
+    """Stop or remove the other container of each slot whose wanted container is ready for that."""
     for slot in slots:
         wanted, other = slot.wanted, slot.other
         if wanted and other and _has_to_go(service, other) and _may_stop(plan, upgrade, wanted, other):
@@ -206,12 +212,12 @@ def _complete(plan: PlanBuilder, service: Service, slots: list[Slot]) -> Steps[R
     """All slots are done: add those that the scale lacks, and then end the upgrade or the rollback."""
     problem = None
     if len(slots) < service.scale:
-        problem = yield from fill(plan, service, service.scale - len(slots))
+        problem = yield from fill_slots(plan, service, service.scale - len(slots))
         if problem is None:
-            settle(plan, service, service.state, _progress(plan, service, slots))
+            set_status(plan, service, service.state, _progress(plan, service, slots))
             return "change"
     # A container that has no place had none before: all others are replaced.
-    settle(plan, service, "active" if service.state == "rolling-back" else "upgraded", problem)
+    set_status(plan, service, "active" if service.state == "rolling-back" else "upgraded", problem)
     return "change" if problem is None else "room"
 
 
@@ -220,17 +226,21 @@ def _is_broken_as_before(plan: PlanBuilder, slots: list[Slot]) -> bool:
     others = (slot.other for slot in slots if slot.other is not None)
     return (
         all(slot.has_begun for slot in slots)
-        and any(fails(part) or plan.is_lost(part) for row in _begun(slots) for part in plan.allocations.unit_of(row))
+        and any(
+            is_container_failing(part) or plan.is_lost(part)
+            for row in _begun(slots)
+            for part in plan.allocations.unit_of(row)
+        )
         and not any(row.desired == "running" and has_settled(plan, row) for row in others)
     )
 
 
 def _end_rollback(plan: PlanBuilder, service: Service, slots: list[Slot]) -> Requeue:
-    """Do not wait for what may never run: only another upgrade can mend it."""
+    """End a rollback without waiting for containers that may never run: only another upgrade can fix them."""
     others = [slot.other for slot in slots if slot.other is not None]
     for row in others:
         plan.emit(_stop(service, row))
-    settle(plan, service, service.state if others else "active", find_problem(plan, _begun(slots)))
+    set_status(plan, service, service.state if others else "active", find_problem(plan, _begun(slots)))
     return "change"
 
 
@@ -285,24 +295,24 @@ def _stop(service: Service, row: Container) -> SetContainerDesired:
 
 
 def _begin(plan: PlanBuilder, service: Service, upgrade: Upgrade, slots: list[Slot]) -> Steps[str | None]:
-    """Have the wanted containers of these slots start or made; return why one could not be placed."""
+    """Start or create the wanted containers of these slots; return why one could not be placed."""
     for slot in slots:
         yield
         if plan.is_full:
-            plan.was_cut = True
+            plan.was_truncated = True
             return None
         if slot.wanted is not None:
             why = f"{service.name} is rolled back"
             plan.emit(SetContainerDesired(id=slot.wanted.id, desired="running", why=why))
             continue
         placement = _place(plan, service, upgrade, slot.other)
-        if isinstance(placement, NoPlace):
+        if isinstance(placement, Unschedulable):
             return placement.why
-        add(plan, service, slot.number, placement, f"{service.name} is {service.state}")
+        add_unit(plan, service, slot.number, placement, f"{service.name} is {service.state}")
     return None
 
 
-def _place(plan: PlanBuilder, service: Service, upgrade: Upgrade, old: Container | None) -> Placement | NoPlace:
+def _place(plan: PlanBuilder, service: Service, upgrade: Upgrade, old: Container | None) -> Placement | Unschedulable:
     """Prefer the host of the old container, whose ports the new one takes over, unless both are to run at once.
 
     A container with data on its host, or one of a global service, is replaced there or not at all.
@@ -314,25 +324,25 @@ def _place(plan: PlanBuilder, service: Service, upgrade: Upgrade, old: Container
     if upgrade.start_first and why is None:
         return search.place()
     unit = plan.allocations.unit_of(old)
-    givers = address_givers(service, unit) if service.launch.network_mode == "managed" else ()
+    givers = address_donors(service, unit) if service.launch.network_mode == "managed" else ()
     with (
         plan.allocations.lending_ports(() if upgrade.start_first else unit),
         plan.allocations.lending_addresses(givers),
     ):
-        placement = search.place_instead(old, next((row.address for row in givers), None))
-    if not isinstance(placement, NoPlace):
+        placement = search.place_replacement(old, next((row.address for row in givers), None))
+    if not isinstance(placement, Unschedulable):
         return placement
-    return search.place() if why is None else NoPlace(f"{old.title} cannot move, since {why}; {placement.why}")
+    return search.place() if why is None else Unschedulable(f"{old.title} cannot move, since {why}; {placement.why}")
 
 
 def _why_new_one_stays(plan: PlanBuilder, service: Service, old: Container) -> str | None:
     launches = launches_of(service.launch, service.sidekicks)
     unit = sorted(plan.allocations.unit_of(old), key=lambda part: part.id)
     rows = (msgspec.structs.replace(part, launch=each) for part, each in zip(unit, launches, strict=False))
-    return next(filter(None, (why_it_stays(plan.state, row) for row in rows)), None)
+    return next(filter(None, (why_pinned(plan.state, row) for row in rows)), None)
 
 
-def _keep(plan: PlanBuilder, service: Service, upgrade: Upgrade, slots: list[Slot]) -> Steps[Requeue]:
+def _maintain_scale(plan: PlanBuilder, service: Service, upgrade: Upgrade, slots: list[Slot]) -> Steps[Requeue]:
     """Keep the scale while no container is to be replaced: each slot has one that runs."""
     swapping = [slot for slot in slots if slot.phase == "swapping" and slot.runs_other]
     _swap(plan, service, upgrade, swapping)
@@ -340,14 +350,14 @@ def _keep(plan: PlanBuilder, service: Service, upgrade: Upgrade, slots: list[Slo
     lost = [slot for slot in slots if slot.phase == "lost" or (slot.phase == "waiting" and service.state == "upgraded")]
     problem = yield from _begin(plan, service, upgrade, [slot for slot in lost if not slot.is_blocked])
     if problem is None and len(slots) < service.scale:
-        problem = yield from fill(plan, service, service.scale - len(slots))
+        problem = yield from fill_slots(plan, service, service.scale - len(slots))
     state = service.state
     if state == "canceling-upgrade" and not swapping and not lost:
         state = "canceled-upgrade"
     running = [
         row for slot in slots for row in (slot.wanted, slot.other) if row is not None and row.desired == "running"
     ]
-    settle(plan, service, state, problem or find_problem(plan, running))
+    set_status(plan, service, state, problem or find_problem(plan, running))
     return "change" if problem is None else "room"
 
 
@@ -366,7 +376,7 @@ def _finish(plan: PlanBuilder, service: Service, upgrade: Upgrade, rows: list[Co
     wanted = {slot.wanted.id for slot in slots if slot.wanted is not None} - extra
     old = [row for row in rows if row.id in extra or (row.desired != "running" and row.id not in wanted)]
     if any(is_reachable(plan, row) for row in old):
-        settle(plan, service, service.state, unreachable(plan, old))
+        set_status(plan, service, service.state, explain_unreachable(plan, old))
     else:
-        settle(plan, service, "active", None)
+        set_status(plan, service, "active", None)
     return "change"

@@ -7,7 +7,7 @@ import msgspec
 import pytest
 from hypothesis import given, strategies as st
 
-from node.api.audit.redaction import CUT, HIDDEN, _rule, is_telling, to_text, without_secrets
+from node.api.audit.redaction import ELLIPSIS, HIDDEN, _rule, is_sensitive_name, to_bounded_json, without_secrets
 from node.api.definitions import BY_ID, DEFINITIONS
 from node.api.definitions.definition import Field, define
 from node.api.definitions.field_flags import CREATE
@@ -25,7 +25,7 @@ def secret(name: str, spec: Field, depth: int = 0) -> Any:
         return {"PLAIN": CANARY, "password": CANARY}
     if spec.type == "array[string]":
         return [f"--password={CANARY}", CANARY] if spec.is_private else [f"https://user:{CANARY}@registry"]
-    is_secret = spec.type == "password" or spec.is_once or spec.is_private or is_telling(name)
+    is_secret = spec.type == "password" or spec.is_once or spec.is_private or is_sensitive_name(name)
     return CANARY if is_secret else f"curl -H 'Authorization: Basic {CANARY}' https://me:{CANARY}@x?token={CANARY}"
 
 
@@ -100,16 +100,16 @@ values = st.recursive(
 
 @given(st.dictionaries(st.text(max_size=9), values, max_size=6), st.integers(30, 1500))
 def test_text_is_json_of_bounded_length(body: dict[str, Any], longest: int) -> None:
-    text = to_text(body, longest)
+    text = to_bounded_json(body, longest)
     assert len(text.encode()) <= longest
     kept = msgspec.json.decode(text)
-    assert kept == body or CUT in kept
+    assert kept == body or ELLIPSIS in kept
 
 
 def test_long_body_loses_its_longest_fields_first() -> None:
     body = {"name": "web", "ports": ["10086:80"] * 900, "description": "x" * 5000}
-    kept = msgspec.json.decode(to_text(body, 2048))
-    assert kept == {"name": "web", "description": "x" * 64 + CUT, CUT: CUT}
+    kept = msgspec.json.decode(to_bounded_json(body, 2048))
+    assert kept == {"name": "web", "description": "x" * 64 + ELLIPSIS, ELLIPSIS: ELLIPSIS}
 
 
 @pytest.mark.tier(4)

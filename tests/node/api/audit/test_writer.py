@@ -7,13 +7,13 @@ import trio
 from trio.testing import MockClock
 
 from node.api.audit.writer import (
-    GATHER,
+    BATCH_DELAY,
+    MAX_ANONYMOUS_REFUSED,
     MAX_ATTEMPTS,
+    MAX_BATCH,
     MAX_REFUSED,
-    MAX_STRANGERS,
-    MAX_TOGETHER,
     MAX_WAITING,
-    REFUSED_EVERY,
+    REFUSAL_REPORT_INTERVAL,
     AuditWriter,
     Backlog,
 )
@@ -41,9 +41,9 @@ async def test_changes_that_follow_each_other_are_written_at_once(autojump_clock
         for _ in range(30):
             audit_writer.note(entry())
             await trio.sleep(0.1)
-        await trio.sleep(GATHER)
+        await trio.sleep(BATCH_DELAY)
         assert len(rows(replica)) == 30
-        assert len(replica.submitted) <= 3.5 / GATHER
+        assert len(replica.submitted) <= 3.5 / BATCH_DELAY
         written = len(replica.submitted)
         await trio.sleep(3600)
         assert len(replica.submitted) == written, "a node that is asked nothing writes nothing"
@@ -55,10 +55,10 @@ async def test_burst_waits_for_nothing_but_its_turn(autojump_clock: MockClock) -
     audit_writer = AuditWriter(ME, replica)
     async with trio.open_nursery() as nursery:
         await nursery.start(audit_writer.run)
-        for _ in range(5 * MAX_TOGETHER + 1):
+        for _ in range(5 * MAX_BATCH + 1):
             audit_writer.note(entry())
-        await trio.sleep(GATHER * 1.1)
-        assert len(rows(replica)) == 5 * MAX_TOGETHER + 1
+        await trio.sleep(BATCH_DELAY * 1.1)
+        assert len(rows(replica)) == 5 * MAX_BATCH + 1
         nursery.cancel_scope.cancel()
 
 
@@ -85,7 +85,7 @@ async def test_node_that_stops_writes_what_is_left(autojump_clock: MockClock) ->
     async with trio.open_nursery() as nursery:
         await nursery.start(audit_writer.run)
         audit_writer.note(entry())
-        await trio.sleep(GATHER * 2)
+        await trio.sleep(BATCH_DELAY * 2)
         nursery.cancel_scope.cancel()
     audit_writer.note(entry())
     audit_writer.note(entry(code=403))
@@ -141,7 +141,7 @@ def test_entries_without_room_are_counted_and_the_log_says_so() -> None:
 
 def test_largest_report_fits_into_an_entry_of_the_log() -> None:
     backlog, word = Backlog(), "é" * MAX_WORD
-    for number in range(MAX_TOGETHER + MAX_REFUSED + MAX_STRANGERS + 5):
+    for number in range(MAX_BATCH + MAX_REFUSED + MAX_ANONYMOUS_REFUSED + 5):
         text = "x" * MAX_TEXT
         backlog.add(entry(who=word, event=word, request=text, response=text, before=text), 0)
         backlog.add(entry(who=word, event=word, request=text, resource_id=f"1s{number}", code=403), 0)
@@ -163,7 +163,7 @@ def test_same_refusal_again_and_again_is_one_entry_a_minute() -> None:
         backlog.add(entry(second, code=401, auth_type=None, client="192.0.2.1"), second)
         if backlog.due_at() <= second:
             written += backlog.take(second)
-    assert len(written) == 600 / REFUSED_EVERY
+    assert len(written) == 600 / REFUSAL_REPORT_INTERVAL
     assert written[0].times == 1, "the first one is told at once"
     assert {each.times for each in written[1:]} == {60}
 
@@ -175,5 +175,5 @@ def test_strangers_from_everywhere_are_a_few_entries() -> None:
         backlog.add(entry(code=403, resource_id=f"1s{number}"), 0)
     taken = backlog.take(0)
     strangers = [each for each in taken if each.code == 401]
-    assert (len(strangers), sum(each.times for each in strangers)) == (MAX_STRANGERS + 1, 5000)
+    assert (len(strangers), sum(each.times for each in strangers)) == (MAX_ANONYMOUS_REFUSED + 1, 5000)
     assert len(taken) - len(strangers) == MAX_REFUSED + 1

@@ -3,7 +3,7 @@
 import trio
 from trio.testing import MockClock
 
-from node.api.calls.catching_up import APART, CatchUp
+from node.api.calls.catching_up import MIN_READ_INTERVAL, CatchUp
 from node.api.sockets.socket_routes import SocketRoute
 from node.auth.keys import new_api_key
 from node.commands import CreateApiKey
@@ -58,7 +58,7 @@ async def test_wrong_keys_share_few_questions_to_the_leader(autojump_clock: Mock
     async with trio.open_nursery() as nursery:
         for _ in range(50):
             nursery.start_soon(guess)
-    assert 5 <= len(asked) <= (asked[-1] - asked[0]) / APART + 1.01
+    assert 5 <= len(asked) <= (asked[-1] - asked[0]) / MIN_READ_INTERVAL + 1.01
 
 
 async def test_question_from_before_a_request_does_not_count_for_it(autojump_clock: MockClock) -> None:

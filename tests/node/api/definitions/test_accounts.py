@@ -9,7 +9,7 @@ from node.api.v1 import Api
 from node.auth.password_rule import SETTING as MIN_LENGTH
 from node.http.server.messages import Request, Response
 from node.plan.leader.quotas.limits import SETTING as QUOTA
-from node.state.tables.accounts import PROVIDER
+from node.state.tables.accounts import PROVIDER_SETTING
 from tests.fakes.replica import FakeReplica
 from tests.node.api.client import Client
 from tests.node.api.resources.test_methods import admit
@@ -77,7 +77,7 @@ async def test_turning_it_off_opens_everything_again() -> None:
     replica, admin = await enabled()
     assert (await admin.post("/v1/localauthconfig", {"enabled": None})).body["enabled"] is False
     assert (await Client(replica).get("/v1/projects")).status == 200
-    assert PROVIDER not in replica.state.settings
+    assert PROVIDER_SETTING not in replica.state.settings
 
 
 @pytest.mark.parametrize("code", ["root:wrong", "nobody:x", "root", ":", "root:"])

@@ -4,11 +4,11 @@ import pytest
 from msgspec.structs import replace
 
 from node.api.v1 import Api
-from node.capabilities.alerts.dispatcher import AlertPost
+from node.capabilities.alerts.dispatcher import AlertSender
 from node.capabilities.keys.cluster_secrets import ClusterSecrets
 from node.commands import AddEnvironmentKey
 from node.model import CLUSTER_WIDE
-from node.model.sealing import draw_key, seal_key_to
+from node.model.sealing import generate_key_pair, seal_key_to
 from node.state.secrets import keys_of
 from protocol.seal import public_of
 from tests.fakes import states
@@ -27,14 +27,14 @@ async def test_owner_cannot_aim_at_the_host_neither_at_once_nor_by_a_name_that_c
     owner = next(each for each in world.callers if each.name == "owner").client
     after = keys_of(world.replica.state, CLUSTER_WIDE)[-1].id
     world.replica.apply(replace(states.admit(9), seal_key=public_of(PRIVATE)))
-    private, public = draw_key(world.replica.rng)
+    private, public = generate_key_pair(world.replica.rng)
     copies = {public_of(PRIVATE).hex(): seal_key_to(public_of(PRIVATE), private, world.replica.rng)}
     world.replica.apply(AddEnvironmentKey(uuid="k", environment_id=0, after=after, public=public, copies=copies))
     secrets = ClusterSecrets(PRIVATE, world.replica, world.replica.rng)
     with serving(Webhook()) as hook:
         body = {"name": "rebound", "url": hook.url}
         passed = await owner.make(RECEIVERS, body)  # Nothing is checked yet, as if the name had been elsewhere.
-        api = Api(context_of(world.replica, cluster_secrets=secrets, alerts=AlertPost(secrets, world.replica.now_ms)))
+        api = Api(context_of(world.replica, cluster_secrets=secrets, alerts=AlertSender(secrets, world.replica.now_ms)))
         for client in (owner, world.root):
             monkeypatch.setattr(client, "api", api)
         for answer in (

@@ -10,14 +10,14 @@ import trio
 import trio.testing
 from trio.testing import MockClock
 
-from node.auth.access import Credentials, decide, still
+from node.auth.access import Credentials, authenticate_caller, reauthenticate
 from node.auth.approvals import request_of
-from node.auth.providers.calls import AT_ONCE, VALID_MS
-from node.auth.providers.confirmations import RENEW_MS, Confirmations
+from node.auth.providers.calls import THREADS_PER_LANE, VALID_MS
+from node.auth.providers.confirmations import RENEW_MS, AccountConfirmer
 from node.auth.providers.provider import ProviderError, ProviderIdentity
 from node.commands import AdmitPerson, ConfirmPerson
 from node.model import ExternalIdentity
-from node.plan.leader.quotas.limits import Quotas, why_over
+from node.plan.leader.quotas.limits import Quotas, reserve_quota
 from node.plan.leader.quotas.usage import QuotaUsage
 from node.state.site_access import active_provider
 from node.state.tables.login_providers import MAX_IDENTITIES
@@ -74,11 +74,11 @@ class Office:
         answer = await self.root.post("/v1/projects/1a5?action=changemember", {**who, "role": role})
         assert answer.status < 300, answer.body
 
-    async def confirm(self) -> Confirmations:
+    async def confirm(self) -> AccountConfirmer:
         replica, provider = self.replica, active_provider(self.replica.state)
         assert provider is not None
         assert replica.consensus.leader is not None
-        confirmations = Confirmations(replica.consensus.leader, replica, self.access.providers, replica.now_ms)
+        confirmations = AccountConfirmer(replica.consensus.leader, replica, self.access.providers, replica.now_ms)
         await confirmations.confirm_all(provider)
         return confirmations
 
@@ -139,12 +139,12 @@ async def test_local_logins_work_while_the_directory_hangs_and_it_never_sees_the
         answers.append((await office.try_login(login)).status)
 
     async with trio.open_nursery() as nursery:
-        for number in range(AT_ONCE + 2):
+        for number in range(THREADS_PER_LANE + 2):
             nursery.start_soon(wait_for, f"user{number}")
-        while len(office.directory.passwords_seen) < AT_ONCE:
+        while len(office.directory.passwords_seen) < THREADS_PER_LANE:
             await trio.sleep(0.01)
         local = await office.stranger.post("/v1/token", {"code": f"root:{LOCAL_PASSWORD}"})
-        assert (local.status, answers, len(office.directory.passwords_seen)) == (201, [], AT_ONCE)
+        assert (local.status, answers, len(office.directory.passwords_seen)) == (201, [], THREADS_PER_LANE)
         office.directory.hangs_until.set()
     assert LOCAL_PASSWORD not in office.directory.passwords_seen
 
@@ -204,13 +204,13 @@ async def test_who_is_disabled_loses_sessions_keys_and_sockets(autojump_clock: M
     await office.set_up()
     bob, key = await office.log_in("bob")
     replica = office.replica
-    caller = decide(Credentials(token=bob.token), replica.state, office.access.keys, replica.now)
+    caller = authenticate_caller(Credentials(token=bob.token), replica.state, office.access.keys, replica.now)
     door = {"accountId": f"1a{caller.account_id}", "publicValue": "door", "secretValue": LOCAL_PASSWORD}
     assert [(await each.post("/v1/passwords", door)).status for each in (bob, office.root)] == [403, 409]
     del office.directory.people["bob"]
     await office.confirm()
     assert await statuses(bob, key) == [401, 401]
-    assert (caller.kind, still(caller, replica.state, replica.now).kind) == ("user", "anonymous")
+    assert (caller.kind, reauthenticate(caller, replica.state, replica.now).kind) == ("user", "anonymous")
     office.directory.add("bob")
     await office.confirm()
     assert await statuses(bob, key) == [401, 200]
@@ -289,7 +289,7 @@ async def test_groups_ids_and_new_accounts_are_bounded(office: Office) -> None:
     for who, has_room in (("id-bob", True), ("id-new", False)):
         identity = ExternalIdentity(type="openldap_user", id=who)
         login = AdmitPerson(uuid="u", provider_id=provider.id, identity=identity, valid_ms=1)
-        assert (why_over(usage, state, login, quotas=full) is None) == has_room
+        assert (reserve_quota(usage, state, login, quotas=full) is None) == has_room
 
 
 async def test_a_local_user_cannot_take_the_login_of_a_person_of_the_directory(office: Office) -> None:
@@ -330,7 +330,7 @@ async def test_a_flood_from_one_address_does_not_keep_others_from_the_provider(o
     provider, calls, answers = active_provider(office.replica.state), office.access.providers, Semaphore(0)
     assert provider is not None
     async with trio.open_nursery() as nursery:
-        for _ in range(3 * AT_ONCE):
+        for _ in range(3 * THREADS_PER_LANE):
             nursery.start_soon(
                 partial(calls.call, provider, "login", lambda each: answers.acquire(), address="192.0.2.1")
             )
@@ -342,4 +342,4 @@ async def test_a_flood_from_one_address_does_not_keep_others_from_the_provider(o
                 await trio.testing.wait_all_tasks_blocked()
                 answers.release()
         finally:
-            answers.release(3 * AT_ONCE)
+            answers.release(3 * THREADS_PER_LANE)

@@ -134,7 +134,7 @@ async def test_one_of_two_large_files_is_refused_if_memory_has_room_for_one(
     scene: LogScene, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(logs, "SMALL_BYTES", 50_000)
-    monkeypatch.setattr(logs, "MAX_KEPT_BYTES", 250_000)
+    monkeypatch.setattr(logs, "MAX_BUFFERED_BYTES", 250_000)
     for number in range(2000):
         scene.say(1, f"{number:>99}")
     statuses = []

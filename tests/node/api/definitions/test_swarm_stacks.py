@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 import msgspec
 import pytest
 
-from node.capabilities.orchestrators.swarm.stack_messages import StackAnswer, StackRequest, SwarmStack
+from node.capabilities.orchestrators.swarm.stack_messages import StackRequest, StackResponse, SwarmStack
 from node.model import Host, OrchestratorStatus
 from tests.fakes.replica import FakeReplica
 from tests.fakes.states import admit
@@ -24,7 +24,7 @@ class WillingManager:
     async def ask(self, host: Host, payload: bytes) -> bytes:
         if (verb := msgspec.json.decode(payload, type=StackRequest).verb) != "list":
             self.changes.append(verb)
-        return msgspec.json.encode(StackAnswer((SwarmStack("shop", warnings=("canary",)),)))
+        return msgspec.json.encode(StackResponse((SwarmStack("shop", warnings=("canary",)),)))
 
 
 async def swarm_client(manager: object, *, is_ready: bool = True) -> Client:

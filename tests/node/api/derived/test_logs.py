@@ -3,7 +3,7 @@
 import msgspec
 import pytest
 
-from node.api.derived.logs import Frame, LogEvent, encode_frames, frame_of, moment_text, parse_moment
+from node.api.derived.logs import Frame, LogEvent, encode_frames, format_log_time, frame_of, parse_log_time
 from node.ports import BOTH, ERR, OUT, UNFINISHED, LogLine
 from tests.node.api.derived.test_container_states import PLACED
 
@@ -28,12 +28,12 @@ NOON = 1_460_462_400_000_000_000
     ],
 )
 def test_moment_is_read_to_the_nanosecond(text: str, expected: int | None) -> None:
-    assert parse_moment(text) == expected
+    assert parse_log_time(text) == expected
 
 
 @pytest.mark.parametrize("moment", [0, 1, NOON, NOON + 123_456_789, NOON + 999_999_999])
 def test_moment_is_written_as_it_is_read(moment: int) -> None:
-    assert parse_moment(moment_text(moment)) == moment
+    assert parse_log_time(format_log_time(moment)) == moment
 
 
 def test_frames_have_only_what_there_is_to_say() -> None:

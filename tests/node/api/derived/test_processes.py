@@ -7,7 +7,7 @@ import pytest
 from node.api.definitions import BY_ID
 from node.api.definitions.common import common_values
 from node.api.derived.processes import PROCESSES, Process
-from node.state.service_states import STAGES
+from node.state.service_states import STATE_TRAITS
 
 ROWS = [(name, process) for name, machine in PROCESSES.items() for process in machine]
 
@@ -51,14 +51,14 @@ def test_planner_settles_services_only_along_the_table() -> None:
         for way in process.through
         for end in (*process.done, *process.through)
     }
-    for state, stage in STAGES.items():
+    for state, stage in STATE_TRAITS.items():
         for end in stage.settles - {state}:
             assert (state, end) in ways or (state, end) == ("active", "updating-active"), (state, end)
 
 
 def test_people_move_services_only_along_the_table() -> None:
     starts = {process.name: (process.start, process.through) for process in PROCESSES["service"]}
-    for state, stage in STAGES.items():
+    for state, stage in STATE_TRAITS.items():
         for move, following in stage.moves.items():
             start, through = starts[move]
             if following != state:

@@ -7,7 +7,7 @@ import pytest
 import trio
 from hypothesis import given, strategies as st
 
-from node.api.sockets.http_heads import AnswerHead, copy_body, render_request, rewrite_answer
+from node.api.sockets.http_heads import RewrittenHead, copy_body, render_request, rewrite_response
 from node.http.connection import ResponseReader
 from node.http.parser import (
     MAX_RESPONSE_HEAD_BYTES,
@@ -47,11 +47,11 @@ OWN = [b"Cache-Control: no-store", b"Connection: close"]
 CHUNKED = b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n"
 
 
-def take_answer(data: bytes, request: Request) -> AnswerHead | None:
+def take_answer(data: bytes, request: Request) -> RewrittenHead | None:
     parser = ResponseParser(request.method)
     parser.feed(data)
     head = parser.take_head()
-    return None if head is None else rewrite_answer(head, request)
+    return None if head is None else rewrite_response(head, request)
 
 
 def body_of(data: bytes, request: Request = ASKED, step: int = 4096) -> bytes:
@@ -67,7 +67,7 @@ def body_of(data: bytes, request: Request = ASKED, step: int = 4096) -> bytes:
 
     async def run() -> None:
         response = ResponseReader(request.method, receive)
-        await copy_body(response, rewrite_answer(await response.read_head(), request), write)
+        await copy_body(response, rewrite_response(await response.read_head(), request), write)
 
     trio.run(run)
     return bytes(sent)

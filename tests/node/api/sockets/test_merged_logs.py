@@ -8,7 +8,7 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from node.api.derived.logs import Frame, LogEvent, LogFrame, LogQuery, parse_moment
+from node.api.derived.logs import Frame, LogEvent, LogFrame, LogQuery, parse_log_time
 from node.api.sockets import merged_logs
 from node.api.sockets.merged_logs import MAX_FOLLOWED, MergedLogs
 from node.commands import RemoveService, SetContainerDesired, SetServiceState
@@ -140,15 +140,15 @@ async def test_reader_goes_on_after_the_last_line_that_it_has(autojump_clock: Mo
         scene.say(two, f"two {number}")
     frames = [frame for frame in await read_all(scene) if isinstance(frame, LogFrame)]
     had = {one: frames[2].time, two: frames[5].time}
-    after = tuple((number, parse_moment(time) or 0) for number, time in had.items())
+    after = tuple((number, parse_log_time(time) or 0) for number, time in had.items())
     rest = ["one 2", "one 3", "two 3"]
     assert texts(await read_all(scene, after=after, lines=1)) == rest
     async with reading(scene, after=after, lines=1) as reader:
         assert await reader.lines(3) == rest
-    later = parse_moment(frames[-3].time)
+    later = parse_log_time(frames[-3].time)
     assert texts(await read_all(scene, later_than=later)) == ["one 3", "two 3"]
     # From a millisecond on means with it.
-    assert texts(await read_all(scene, later_than=parse_moment(str(scene.replica.now)))) == ["two 3"]
+    assert texts(await read_all(scene, later_than=parse_log_time(str(scene.replica.now)))) == ["two 3"]
 
 
 async def test_lines_of_other_hosts_do_not_wait_for_one_that_is_away(

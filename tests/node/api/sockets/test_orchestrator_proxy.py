@@ -12,7 +12,7 @@ from trio.testing import MockClock, memory_stream_pair, wait_all_tasks_blocked
 
 from node.api.routes import make_routes
 from node.api.serving import orchestrator_relay
-from node.api.sockets.orchestrator_proxy import CHECK_EVERY, MAX_PER_CALLER
+from node.api.sockets.orchestrator_proxy import MAX_PER_CALLER, ROLE_CHECK_INTERVAL
 from node.auth.container_keys import container_secret
 from node.commands import ReportOrchestrator
 from node.compose.syntax import parse_plain_yaml
@@ -55,7 +55,7 @@ class Wire:
     async def heard(self) -> bytes:
         """Return all that arrives without anybody's further doing, and `<end>` for the end of the connection."""
         data = b""
-        with trio.move_on_after(CHECK_EVERY / 1000):
+        with trio.move_on_after(ROLE_CHECK_INTERVAL / 1000):
             while more := await self.receive():
                 data += more
             data += b"<end>"
@@ -233,7 +233,7 @@ async def test_quiet_watch_lasts_until_something_is_lost(kube: Scene, autojump_c
         await kube.admin.post("/v1/projects/1a5/?action=setmembers", {"members": members})
     else:
         await client.end_input()
-    await trio.sleep(CHECK_EVERY)
+    await trio.sleep(ROLE_CHECK_INTERVAL)
     assert await client.heard() == b"<end>"
     assert (await kube.upstreams[0].heard()).endswith(b"<end>")
 

@@ -10,7 +10,7 @@ import trio
 from trio.testing import memory_stream_pair
 
 from node.api.routes import make_routes
-from node.api.sockets.proxying import Proxying
+from node.api.sockets.proxying import ContainerProxy
 from node.commands import RemoveHost
 from node.engine.memory import MemoryEngine
 from node.engine.memory_streams import MemoryServer
@@ -67,7 +67,9 @@ async def with_page() -> Scene:
 
 async def asked(scene: Scene, path: str, *headers: str) -> tuple[str, str]:
     """Return head and body of the answer to a GET."""
-    proxying = Proxying(Streams(ME, scene.replica, scene.engine, NoLink()), scene.replica, KEYS, scene.replica.now_ms)
+    proxying = ContainerProxy(
+        Streams(ME, scene.replica, scene.engine, NoLink()), scene.replica, KEYS, scene.replica.now_ms
+    )
     routes = make_routes(scene.client.api, proxying)
     pool = ConnectionPool(routes.handle, HttpLimits(), routes.upgrade, routes.tunnel)
     ours, theirs = memory_stream_pair()

@@ -19,9 +19,9 @@ from node.api.calls.call import Call
 from node.api.resources.listing import Params
 from node.api.sockets import affected, feed
 from node.api.sockets.affected import event_types
-from node.api.sockets.feed import MAX_BEHIND, Feed, Subscriber, Subscription
+from node.api.sockets.feed import MAX_BACKLOG, Feed, Subscriber, Subscription
 from node.api.sockets.socket_routes import SocketRoute
-from node.api.sockets.subscribe import event_names, subscribing
+from node.api.sockets.subscribe import event_names, subscribe_handler
 from node.api.v1 import Api
 from node.auth import tickets
 from node.auth.keys import hash_secret
@@ -76,7 +76,7 @@ class Node:
         self.feed = Feed(self.replica.now_ms, lambda: self.replica.applied_index)
         self.replica.listeners.append(self.feed.note)
         self.nursery = nursery
-        sockets = routes or {"subscribe": SocketRoute(subscribing(self.feed))}
+        sockets = routes or {"subscribe": SocketRoute(subscribe_handler(self.feed))}
         self.api = Api(context_of(self.replica, keys=KEYS), sockets)
 
     async def ask(self, target: str, *, is_local: bool = True, **headers: str) -> Response | Peer:
@@ -373,7 +373,7 @@ async def test_subscriber_that_falls_too_far_behind_is_closed(autojump_clock: Mo
     async with node() as one:
         peer = await one.open()
         (subscriber,) = one.feed._subscribers
-        for number in range(MAX_BEHIND + 1):
+        for number in range(MAX_BACKLOG + 1):
             subscriber.offer(("service", f"1s{number}"), "{}")
         assert await peer.is_closed_with() == 1013
 
@@ -382,7 +382,7 @@ async def test_those_who_read_nothing_are_let_go_before_their_frames_fill_the_me
     """Sixty subscribers that included 400 containers each once used three gigabytes."""
     async with node() as one:
         service = one.with_shop()
-        one.feed.most_held = 400_000  # Reached after some rounds: then those who do not read have the most.
+        one.feed.max_held_bytes = 400_000  # Reached after some rounds: then those who do not read have the most.
         modest = await one.open()
         idle = [_listening(one) for _ in range(40)]
         for number, each in enumerate(idle):

@@ -9,8 +9,8 @@ import httpx
 import pytest
 
 from node.auth.providers.github import MAX_PAGES, GitHub, GitHubSettings
-from node.auth.providers.oauth import MAX_ANSWER_BYTES
-from node.auth.providers.provider import LoginRefused, Person, ProviderError, ProviderIdentity, Redirect
+from node.auth.providers.oauth import MAX_RESPONSE_BYTES
+from node.auth.providers.provider import LoginRefused, ProviderError, ProviderIdentity, ProviderUser, Redirect
 from tests.fakes.oauth_servers import CLIENT, SECRET, GitHubStandIn, Reply, json_server
 from tests.fakes.sealed import certificate
 
@@ -42,7 +42,7 @@ def code_from(github: GitHub) -> str:
     return str(httpx.URL(httpx.get(github.login_url(REDIRECT), trust_env=False).headers["location"]).params["code"])
 
 
-def log_in(github: GitHub) -> Person:
+def log_in(github: GitHub) -> ProviderUser:
     return github.finish(REDIRECT, code_from(github))
 
 
@@ -50,7 +50,7 @@ def test_a_person_keeps_their_number_under_a_new_name_and_loses_groups(github: G
     person = log_in(github)
     assert (person.identity, person.groups) == (OCTOCAT, (ACME, TEAM))
     site.users[1], site.members = "renamed", set()
-    assert github.confirm(person) == Person(
+    assert github.confirm(person) == ProviderUser(
         ProviderIdentity("github_user", "1", "renamed", "renamed"), (), person.token
     )
 
@@ -101,7 +101,7 @@ def test_a_wrong_secret_shows_before_any_login(github: GitHub, settings: GitHubS
 
 def test_long_answers_and_redirects_are_refused(github: GitHub, site: GitHubStandIn) -> None:
     person, asked = log_in(github), list[str]()
-    site.trouble = 200, "x" * MAX_ANSWER_BYTES, {}
+    site.trouble = 200, "x" * MAX_RESPONSE_BYTES, {}
     with pytest.raises(ProviderError, match="too long"):
         github.confirm(person)
 

@@ -10,7 +10,7 @@ import msgspec
 import pytest
 
 from node.auth.providers.ldap import MAX_FOUND, MAX_GROUPS, OpenLdap, OpenLdapSettings, _LdapProvider
-from node.auth.providers.provider import LoginRefused, PasswordProvider, Person, ProviderError
+from node.auth.providers.provider import LoginRefused, PasswordProvider, ProviderError, ProviderUser
 from scripts.lablib.directories import BASE, PASSWORD, SERVICE_PASSWORD, Slapd, slapd
 from tests.fakes.loopback import free_port
 
@@ -27,7 +27,7 @@ def provider(server: Slapd, secret: str = SERVICE_PASSWORD, /, **fields: object)
     return OpenLdap(msgspec.convert({**server.settings, **fields}, OpenLdapSettings), secret)
 
 
-def groups_of(person: Person) -> set[str]:
+def groups_of(person: ProviderUser) -> set[str]:
     return {group.login for group in person.groups}
 
 

@@ -10,7 +10,7 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric import ec
 
 from node.auth.providers.oidc import Oidc, OidcSettings
-from node.auth.providers.provider import LoginRefused, Person, ProviderError, Redirect
+from node.auth.providers.provider import LoginRefused, ProviderError, ProviderUser, Redirect
 from tests.fakes.oauth_servers import CLIENT, SECRET, Reply, json_server
 
 pytestmark = pytest.mark.tier(2)
@@ -61,7 +61,7 @@ def oidc(liar: Liar) -> Oidc:
     return Oidc(OidcSettings(issuer=liar.issuer, client_id=CLIENT), SECRET)
 
 
-def groups_of(person: Person) -> list[str]:
+def groups_of(person: ProviderUser) -> list[str]:
     return [each.id for each in person.groups]
 
 

@@ -17,8 +17,8 @@ from msgspec.structs import replace
 from trio.testing import MockClock, wait_all_tasks_blocked
 
 from node.capabilities.alerts.destination import DeliveryError
-from node.capabilities.alerts.dispatcher import THREADS, AlertPost, Alerts
-from node.capabilities.alerts.plan import CALM, DEFAULT
+from node.capabilities.alerts.dispatcher import THREADS, AlertDispatcher, AlertSender
+from node.capabilities.alerts.plan import DEFAULT_DELAY, FLAP_COOLDOWN
 from node.capabilities.monitoring.plan.problems.problem import Problem
 from node.commands import AnyCommand, QueueAlerts
 from node.model import AlertMessage, AlertReceiver, Done
@@ -48,7 +48,7 @@ class AlertWorld:
     wrong: set[str] = field(default_factory=set)
     is_receiver_down: bool = False
     got: list[AlertMessage] = field(default_factory=list)
-    running: dict[NodeId, tuple[Alerts, trio.CancelScope]] = field(default_factory=dict)
+    running: dict[NodeId, tuple[AlertDispatcher, trio.CancelScope]] = field(default_factory=dict)
 
     async def begin(self) -> "AlertWorld":
         add_receiver(self.log, "chat")
@@ -58,7 +58,7 @@ class AlertWorld:
 
     async def start(self, node: NodeId) -> None:
         host, scope = cast("Any", AlertHost(self, node)), trio.CancelScope()
-        alerts = Alerts(host, self.problems, self.send, self, self.folder / node, run_here, lambda: False)
+        alerts = AlertDispatcher(host, self.problems, self.send, self, self.folder / node, run_here, lambda: False)
         self.running[node] = alerts, scope
 
         async def run() -> None:
@@ -152,7 +152,7 @@ async def play(world: AlertWorld) -> None:
                     row = world.log.state.alert_receivers[1]
                     world.log.apply(QueueAlerts(id=1, revision=row.revision, told=(), messages=()))
     world.is_receiver_down = False
-    await trio.sleep(2 * CALM * DEFAULT)
+    await trio.sleep(2 * FLAP_COOLDOWN * DEFAULT_DELAY)
     for key in "abc":
         heard = world.heard_of(key)
         assert heard == ["firing", "resolved"] * (len(heard) // 2) + ["firing"] * (key in world.wrong), key
@@ -165,15 +165,15 @@ async def lose_majority(world: AlertWorld) -> None:
     for _ in range(2):
         world.leader, dead = None, world.rng.choice(NODES)
         world.kill(dead)
-        await trio.sleep(10 * DEFAULT)
+        await trio.sleep(10 * DEFAULT_DELAY)
         for node in world.rng.sample(sorted(world.running), world.rng.randint(0, 2)):
             world.kill(node)
             await world.start(node)
         await world.start(dead)
-        await trio.sleep(10 * DEFAULT)
+        await trio.sleep(10 * DEFAULT_DELAY)
         world.kill(gone := world.rng.choice(NODES))
         world.leader = world.rng.choice(sorted(world.running))
-        await trio.sleep(10 * DEFAULT)
+        await trio.sleep(10 * DEFAULT_DELAY)
         await world.start(gone)
     assert [each.status for each in world.got] == ["firing", "resolved"] * 2
     assert set(Counter(each.id for each in world.got).values()) == {1}
@@ -212,11 +212,11 @@ async def test_slow_receiver_holds_up_no_survivor(autojump_clock: MockClock, tmp
     async def scene(world: AlertWorld) -> None:
         add_receiver(world.log, "slow", 5)
         world.leader, world.is_receiver_down = None, True
-        await trio.sleep(5 * DEFAULT)
+        await trio.sleep(5 * DEFAULT_DELAY)
         world.is_receiver_down = False
-        await trio.sleep(5 * DEFAULT)
+        await trio.sleep(5 * DEFAULT_DELAY)
         world.leader = NODES[0]
-        await trio.sleep(5 * DEFAULT)
+        await trio.sleep(5 * DEFAULT_DELAY)
         assert [each.status for each in world.got] == ["firing", "resolved"]
 
     assert await run_seed(tmp_path, scene, 0) is None
@@ -224,7 +224,7 @@ async def test_slow_receiver_holds_up_no_survivor(autojump_clock: MockClock, tmp
 
 @pytest.mark.tier(2)
 async def test_slow_receivers_take_only_the_threads_of_their_own() -> None:
-    post, end = AlertPost(cast("Any", SimpleNamespace(replica=Lead())), lambda: 0), threading.Event()
+    post, end = AlertSender(cast("Any", SimpleNamespace(replica=Lead())), lambda: 0), threading.Event()
     async with trio.open_nursery() as nursery:
         try:
             for _ in range(THREADS):

@@ -7,11 +7,19 @@ import pytest
 from msgspec.structs import replace
 
 from node import commands as c
-from node.capabilities.alerts.plan import CALM, LAST_RETRY_MS, MAX_LISTED, Watch, delay_ms, is_due, plan_alerts
-from node.capabilities.monitoring.plan.problems.problem import Problem, some_of
+from node.capabilities.alerts.plan import (
+    FLAP_COOLDOWN,
+    LAST_RETRY_MS,
+    MAX_LISTED,
+    ProblemTracker,
+    delay_ms,
+    is_due,
+    plan_alerts,
+)
+from node.capabilities.monitoring.plan.problems.problem import Problem, abbreviate_names
 from node.model import AlertMessage, AlertReceiver, RefusedError
 from node.model.hosts import HostAlarm
-from node.state.tables.alerts import MAX_OUTBOX, MAX_RECEIVERS, MAX_SCOPES, MAX_SILENCES, MAX_TOLD
+from node.state.tables.alerts import MAX_NOTIFIED, MAX_OUTBOX, MAX_RECEIVERS, MAX_SCOPES, MAX_SILENCES
 from tests.fakes.problems import problems_in
 from tests.fakes.replica import START, FakeReplica
 from tests.fakes.states import grown, node_id
@@ -24,7 +32,7 @@ class AlertDesk:
     """A leader with one receiver."""
 
     def __init__(self, scope: int = 0, **more: Any) -> None:
-        self.replica, self.watch = FakeReplica(grown(3)), Watch(START)
+        self.replica, self.watch = FakeReplica(grown(3)), ProblemTracker(START)
         add_receiver(self.replica, "chat", scope, **more)
 
     @property
@@ -72,7 +80,7 @@ def test_dead_host_is_one_message_and_what_outlasts_it_another() -> None:
 def test_flapping_is_told_and_does_not_flood(seconds: int, heard: int) -> None:
     desk = AlertDesk()
     assert sum(len(desk.hear(seconds, DISK) + desk.hear(seconds)) for _ in range(50)) == heard
-    assert desk.hear(CALM * 60) == ["resolved disk"]
+    assert desk.hear(FLAP_COOLDOWN * 60) == ["resolved disk"]
 
 
 def test_environment_gets_only_what_it_may_see() -> None:
@@ -105,8 +113,12 @@ def test_silence_hides_neither_other_problems_nor_from_administrators_what_an_ow
 
 def test_many_problems_are_one_bounded_message() -> None:
     desk = AlertDesk()
-    (message,) = desk.live(300, [problem(f"p{number}", what="x\n" * 9000) for number in range(3 * MAX_TOLD)])
-    assert (len(message.items), message.more, len(desk.row.told)) == (MAX_LISTED, MAX_TOLD - MAX_LISTED, MAX_TOLD)
+    (message,) = desk.live(300, [problem(f"p{number}", what="x\n" * 9000) for number in range(3 * MAX_NOTIFIED)])
+    assert (len(message.items), message.more, len(desk.row.told)) == (
+        MAX_LISTED,
+        MAX_NOTIFIED - MAX_LISTED,
+        MAX_NOTIFIED,
+    )
     assert len(message.items[0].what) == 300
     assert "\n" not in message.items[0].what
 
@@ -162,7 +174,7 @@ def test_warning_that_turns_critical_for_as_long_is_sent_once_more(worse: list[P
 
 
 def test_message_says_how_many_more_are_affected() -> None:
-    (message,) = AlertDesk().live(300, [problem("host", affects=some_of([f"s{n}" for n in range(13)]))])
+    (message,) = AlertDesk().live(300, [problem("host", affects=abbreviate_names([f"s{n}" for n in range(13)]))])
     assert message.items[0].affects[-1] == "and 3 more"
 
 
@@ -173,7 +185,7 @@ def test_what_a_dead_host_hides_is_not_resolved(key: str) -> None:
     desk.hear(300, problem(key), problem("host-3-disk-full"))
     desk.replica.apply(c.MarkHostDown(id=2, why=""))
     assert desk.hear(300) == ["resolved host-3-disk-full"]
-    desk.watch = Watch(desk.replica.now)
+    desk.watch = ProblemTracker(desk.replica.now)
     assert desk.hear(3000) == []
     desk.replica.apply(c.MarkHostUp(id=2, why=""))
     assert desk.hear(30) == []

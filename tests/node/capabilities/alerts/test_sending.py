@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from node.capabilities.alerts.destination import DeliveryError, Destination, closed_networks
+from node.capabilities.alerts.destination import DeliveryError, Destination, admin_only_networks
 from node.capabilities.alerts.sending import deliver
 from node.capabilities.orchestrators.kubernetes.layout import SERVICE_NETWORK
 from node.http.ssrf import is_internal
@@ -123,7 +123,7 @@ def test_server_that_never_stops_talking_is_left(url: str, line: bytes, timeout:
 def test_only_administrators_reach_this_host_however_it_is_written(host: str) -> None:
     with serving(Webhook()) as hook:
         url = f"http://{host}:{hook.port}/canary"
-        fails("only administrators", url, closed=closed_networks(FakeReplica().state))
+        fails("only administrators", url, closed=admin_only_networks(FakeReplica().state))
     assert hook.asked == 0
 
 
@@ -136,7 +136,7 @@ def test_no_interface_of_this_host_is_open() -> None:
 def test_hosts_overlay_and_metadata_are_closed_and_other_private_addresses_open() -> None:
     replica = FakeReplica()
     host = replica.apply(admit(1)).id
-    closed = closed_networks(replica.state)
+    closed = admin_only_networks(replica.state)
     own = replica.state.hosts[host].address
     assert is_internal(SERVICE_NETWORK.partition("/")[0], closed)
     for address in (own, "10.42.7.3", "169.254.169.254", "100.100.100.200", "fe80::1", "64:ff9b::a9fe:a9fe"):

@@ -4,8 +4,14 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from node.capabilities.balancers.counters import FRESH, BalancerCounters
-from node.capabilities.balancers.plan.status import MAX_TARGETS, BalancerStatus, TargetState, TargetStatus, combined
+from node.capabilities.balancers.counters import CACHE_TTL, BalancerCounters
+from node.capabilities.balancers.plan.status import (
+    MAX_TARGETS,
+    BalancerStatus,
+    TargetState,
+    TargetStatus,
+    combine_statuses,
+)
 from node.peers.rpc import PeerCaller
 from protocol.errors import DecodeError
 from protocol.ids import NodeId
@@ -49,7 +55,7 @@ async def test_hosts_that_answer_are_added_up_and_asked_once_for_all_clients(aut
         status = await mine.status_of(7, HOSTS)
     assert (status.containers, status.requests, link.asked) == (2, 14, 3)
     assert status.targets == (TargetStatus(target="a:1", state="down", requests=14),)
-    await trio.sleep(FRESH + 0.1)
+    await trio.sleep(CACHE_TTL + 0.1)
     await mine.status_of(7, HOSTS)
     assert link.asked == 6
 
@@ -62,5 +68,5 @@ async def test_request_without_an_id_is_refused(payload: bytes) -> None:
 
 def test_long_list_of_targets_is_cut_and_keeps_those_that_are_down() -> None:
     targets = [TargetStatus(target=f"a:{port}", state="up") for port in range(MAX_TARGETS)]
-    listed = combined([BalancerStatus(targets=(*targets, TargetStatus(target="z:1", state="down")))]).targets
+    listed = combine_statuses([BalancerStatus(targets=(*targets, TargetStatus(target="z:1", state="down")))]).targets
     assert (len(listed), listed[0].target) == (MAX_TARGETS, "z:1")

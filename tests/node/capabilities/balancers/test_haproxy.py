@@ -21,7 +21,7 @@ from msgspec.structs import replace
 from node.capabilities.balancers.files import CANDIDATE, HaproxyFiles
 from node.capabilities.balancers.haproxy import Haproxy
 from node.capabilities.balancers.plan.layout import BalancerLayout
-from node.capabilities.balancers.plan.status import judged
+from node.capabilities.balancers.plan.status import mark_failing_targets
 from node.capabilities.balancers.plan.targets import TargetFinder
 from node.capabilities.domains.acme import keys
 from node.engine.balancer_folder import BalancerFolder
@@ -434,10 +434,12 @@ async def test_external_address_that_fails_its_check_gets_no_requests() -> None:
 async def test_target_that_has_never_answered_shows_as_down(protocol: Literal["http", "tcp"]) -> None:
     async with rigged() as rig:
         await rig.start(balancing(serving(EMPTY, 1, A, "127.0.0.9"), rig.rule(protocol=protocol)))
-        assert {each.state for each in judged(await rig.haproxy.status()).targets} == {"up"}
+        assert {each.state for each in mark_failing_targets(await rig.haproxy.status()).targets} == {"up"}
         for _ in range(4):
             assert A in await raw(rig)
-        states = {each.target.split(":")[0]: each.state for each in judged(await rig.haproxy.status()).targets}
+        states = {
+            each.target.split(":")[0]: each.state for each in mark_failing_targets(await rig.haproxy.status()).targets
+        }
         assert states == {A: "up", "127.0.0.9": "down"}
 
 

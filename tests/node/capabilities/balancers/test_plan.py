@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from node.capabilities.balancers.plan.config import HaproxyConfig, render_config
 from node.capabilities.balancers.plan.layout import plan_targets
-from node.capabilities.balancers.plan.runtime import ProxyStats, complaint_in, parse_stats, plan_commands
+from node.capabilities.balancers.plan.runtime import ProxyStats, first_error_in, parse_stats, plan_commands
 from node.capabilities.balancers.plan.targets import BalancerTargets, ContainerServer
 from node.model import (
     ContainerStatus,
@@ -200,7 +200,7 @@ def test_new_servers_come_before_old_ones_go_and_only_lost_ones_are_cut_off() ->
 def test_any_answer_of_a_container_can_be_read(text: str) -> None:
     shown = parse_stats(f"# pxname,svname,scur,stot\na,{text}")
     assert all(re.fullmatch(r"[\w-]+", name) for servers in shown.values() for name in servers)
-    assert complaint_in(text).isprintable()
+    assert first_error_in(text).isprintable()
 
 
 def test_host_decides_the_command_of_a_balancer_but_not_of_its_sidekicks() -> None:

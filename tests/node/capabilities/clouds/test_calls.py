@@ -5,7 +5,7 @@ from cryptography.hazmat.primitives.serialization import load_ssh_public_key
 
 from node.capabilities.clouds.calls import MAX_MESSAGE, send
 from node.capabilities.clouds.cloud import CloudError, Ec2Settings, HetznerSettings, connect
-from node.capabilities.clouds.ssh_keys import useless_key
+from node.capabilities.clouds.ssh_keys import placeholder_key
 from tests.fakes.raw_http import OK, answering
 
 pytestmark = pytest.mark.tier(2)
@@ -49,5 +49,5 @@ def test_key_with_a_line_break_is_not_quoted() -> None:
 
 
 def test_useless_key_is_well_formed_and_one_for_each_machine() -> None:
-    load_ssh_public_key(useless_key("1")[0].encode())
-    assert useless_key("1") == useless_key("1") != useless_key("2")
+    load_ssh_public_key(placeholder_key("1")[0].encode())
+    assert placeholder_key("1") == placeholder_key("1") != placeholder_key("2")

@@ -24,7 +24,7 @@ from node.commands import (
 )
 from node.model import CloudMachine, Done, RefusedError, Restore
 from node.model.secret_purposes import cloud_purpose
-from node.plan.tokens import refuse_token
+from node.plan.tokens import why_token_refused
 from node.state.recovery import recovered_state
 from node.state.tables.clouds import MAX_MACHINES
 from protocol.admission import proof_of
@@ -108,10 +108,10 @@ async def test_machine_joins_with_its_own_token_and_goes_with_its_host(autojump_
     await site.lead(20)
     assert (site.machine.state, site.machine.instance and site.machine.instance.id) == ("bootstrapping", "i-0")
     proof = proof_of(parse_token(re.findall(r"corral1_\w+", site.cloud.made[0].user_data)[0]))
-    assert refuse_token(site.state, proof, site.now_ms() / 1000) is None
-    assert refuse_token(site.state, proof, site.now_ms() / 1000 + HOUR) is not None
+    assert why_token_refused(site.state, proof, site.now_ms() / 1000) is None
+    assert why_token_refused(site.state, proof, site.now_ms() / 1000 + HOUR) is not None
     site.join()
-    assert refuse_token(site.state, proof, site.now_ms() / 1000) is not None
+    assert why_token_refused(site.state, proof, site.now_ms() / 1000) is not None
     await site.lead(HOUR)
     assert (site.machine.state, problem_texts(site.state)) == ("active", [])
     with pytest.raises(RefusedError, match="node host rm web"):

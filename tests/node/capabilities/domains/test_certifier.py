@@ -12,7 +12,7 @@ from trio.testing import MockClock
 from node.capabilities.domains import certifier as domain_certificates
 from node.capabilities.domains.acme.internet import AcmeOutcome
 from node.capabilities.domains.certificates import check_pair
-from node.capabilities.domains.plan import DAY, HOUR, MINUTE, ORDERS_PER_ACCOUNT, PATIENT_CHECKS
+from node.capabilities.domains.plan import DAY, HOUR, MAX_FAILED_CHECKS, MINUTE, ORDERS_PER_ACCOUNT
 from node.commands import MarkHostDown, RemoveHost, RenewDomainCertificate, SetHostState, SetSetting
 from node.model.sealing import open_key, open_secret
 from node.model.secret_purposes import domain_purpose
@@ -26,7 +26,7 @@ RENEW = RenewDomainCertificate(environment_id=DEV, name=SHOP)
 @pytest.fixture(autouse=True)
 def _rare_looks(monkeypatch: pytest.MonkeyPatch) -> None:
     """Weeks pass quickly, and only the planner's own times wake a host."""
-    monkeypatch.setattr(domain_certificates, "AT_LEAST_EVERY", 1e9)
+    monkeypatch.setattr(domain_certificates, "MAX_POLL_INTERVAL", 1e9)
 
 
 def published(hosts: int = 3, *names: str) -> tuple[Site, FakeInternet]:
@@ -231,7 +231,7 @@ async def test_name_that_hosts_cannot_reach_is_ordered_in_the_end(autojump_clock
     internet.answers = {"203.0.113.9": False}
     async with site.running(internet):
         await pass_ms(10 * MINUTE)
-    assert (internet.checks, site.row().directory) == (PATIENT_CHECKS + 1, LETS_ENCRYPT)
+    assert (internet.checks, site.row().directory) == (MAX_FAILED_CHECKS + 1, LETS_ENCRYPT)
 
 
 async def test_name_that_points_elsewhere_for_days_is_seldom_ordered_and_soon_after_it_is_corrected(

@@ -15,17 +15,17 @@ import trio.testing
 from msgspec.structs import replace
 
 from node.capabilities.images.builds import name_of, pull_image, resolve
-from node.capabilities.images.local_images import MAX_AT_ONCE, SPARES_EVERY, LocalImages
+from node.capabilities.images.local_images import MAX_AT_ONCE, REPLICATION_INTERVAL, LocalImages
 from node.capabilities.images.manual_builds import ManualBuildFinder
 from node.engine.memory import MemoryEngine
-from node.host.agent import carry_out
+from node.host.agent import execute_action
 from node.model.builds import UNRESOLVED, ImageBuild
 from node.model.local_images import COPY, BuildOptions, LocalImage, local_reference
 from node.peers.rpc import PeerCaller
 from node.peers.stream_messages import AddImage, Ended, ExecOutput, Input, InputEnd, SendImage
 from node.peers.streams import StreamFailed
 from node.plan.host.agent_steps import Pull, Resolution, Resolve
-from node.plan.host.image_archives import MAX_LIST_BYTES, Untagger
+from node.plan.host.image_archives import MAX_MANIFEST_BYTES, Untagger
 from node.ports import EngineError
 from node.state.launch_history import with_builds
 from protocol.errors import DecodeError
@@ -118,7 +118,7 @@ async def test_build_by_hand_is_protected_before_the_state_knows_that_a_version_
     made, asker = await hosts.build_by_hand(), hosts.both.asker
     async with trio.open_nursery() as nursery:
         await nursery.start(hosts.parts[asker.me].run)
-        await carry_out(asker.engine, Resolve(key="", why="", image="myapp"), b"", hosts.parts[asker.me].fetch)
+        await execute_action(asker.engine, Resolve(key="", why="", image="myapp"), b"", hosts.parts[asker.me].fetch)
         assert list(asker.engine.local_images.kept) == [local_reference(COPY, made.id)]
         with trio.fail_after(20):
             while not await hosts.both.runner.engine.has_image(made.id):
@@ -139,10 +139,10 @@ async def test_image_that_a_service_needs_is_an_alarm_while_no_host_has_it(
     link.serve(images.part)
     async with trio.open_nursery() as nursery:
         await nursery.start(images.run)
-        await trio.sleep(SPARES_EVERY + 1)
+        await trio.sleep(REPLICATION_INTERVAL + 1)
         assert [image.reference in alarm for alarm in images.part.alarms()] == [True]
         await store.keep(image)
-        await trio.sleep(SPARES_EVERY)
+        await trio.sleep(REPLICATION_INTERVAL)
         assert not images.part.alarms()
         nursery.cancel_scope.cancel()
 
@@ -187,10 +187,10 @@ async def test_tag_that_no_registry_has_stands_for_what_another_host_has_now(hos
     engine, fetch = hosts.both.runner.engine, hosts.there.fetch
     for step in ("first", "second"):
         made = await hosts.build_by_hand(step)
-        await carry_out(engine, Pull(key="", why="", image="myapp", build=UNRESOLVED), b"", fetch)
-        assert await carry_out(engine, Resolve(key="", why="", image="myapp", asks=False), b"", fetch) == Resolution(
-            made
-        )
+        await execute_action(engine, Pull(key="", why="", image="myapp", build=UNRESOLVED), b"", fetch)
+        assert await execute_action(
+            engine, Resolve(key="", why="", image="myapp", asks=False), b"", fetch
+        ) == Resolution(made)
         assert await name_of(engine, "myapp", made) == made.id
         assert await engine.has_image(local_reference(COPY, made.id))
 
@@ -267,7 +267,9 @@ def test_archive_loses_all_that_could_set_a_tag(step: int) -> None:
     assert b"nginx" not in passed
 
 
-@pytest.mark.parametrize("manifest", [b"[]", b"[{}, {}]", b"\xff", b"[" * 9999, b" " * (MAX_LIST_BYTES + 1)], ids=len)
+@pytest.mark.parametrize(
+    "manifest", [b"[]", b"[{}, {}]", b"\xff", b"[" * 9999, b" " * (MAX_MANIFEST_BYTES + 1)], ids=len
+)
 def test_archive_of_anything_but_one_image_is_refused(manifest: bytes) -> None:
     with pytest.raises(ValueError, match="in the archive"):
         Untagger().feed(packed({"manifest.json": manifest}))

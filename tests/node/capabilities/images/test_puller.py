@@ -10,10 +10,10 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from node.capabilities.images.puller import AT_ONCE, ImagePuller
+from node.capabilities.images.puller import MAX_CONCURRENT_PULLS, ImagePuller
 from node.engine.memory import MemoryEngine
 from node.model import HostPull
-from node.plan.leader.pull_tasks import LONGEST_MS, TOO_LONG
+from node.plan.leader.pull_tasks import PULL_TIMEOUT_MS, TIMEOUT_MESSAGE
 from node.ports import Login
 from tests.fakes.replica import FakeReplica
 from tests.fakes.states import grown, node_id
@@ -113,7 +113,7 @@ async def test_pulls_leave_room_for_containers_that_wait_for_an_image(autojump_c
         for image in images:
             replica.apply(ask(image))
         await trio.sleep(10 * MINUTE)
-        assert (engine.most, sorted(engine.pulls)) == (AT_ONCE, images)
+        assert (engine.most, sorted(engine.pulls)) == (MAX_CONCURRENT_PULLS, images)
 
 
 async def test_pull_that_fails_in_an_unforeseen_way_costs_the_others_nothing(
@@ -134,8 +134,8 @@ async def test_pull_that_fails_in_an_unforeseen_way_costs_the_others_nothing(
 
 async def test_pulls_without_an_end_make_room_for_others(autojump_clock: MockClock) -> None:
     async with one_host(images=set(), pullable={"nginx"}) as (replica, _):
-        for image in (*(f"endless{number}" for number in range(AT_ONCE)), "nginx"):
+        for image in (*(f"endless{number}" for number in range(MAX_CONCURRENT_PULLS)), "nginx"):
             replica.apply(ask(image))
-        await trio.sleep(LONGEST_MS / 1000 + 2 * MINUTE)
-        assert [pull.message for pull in replica.ended()] == [*([TOO_LONG] * AT_ONCE), None]
+        await trio.sleep(PULL_TIMEOUT_MS / 1000 + 2 * MINUTE)
+        assert [pull.message for pull in replica.ended()] == [*([TIMEOUT_MESSAGE] * MAX_CONCURRENT_PULLS), None]
         assert replica.ended()[-1].status == "done"

@@ -10,7 +10,7 @@ from trio.testing import MockClock
 from node.capabilities.keys.join_secrets import REPLY_TIMEOUT, JoinSecrets
 from node.commands import AddEnvironmentKey, CreateToken, RemoveHost, SetTokenState
 from node.model import EnvironmentKey, JoinToken, State
-from node.model.sealing import copy_key, draw_key, seal_secret
+from node.model.sealing import copy_key, generate_key_pair, seal_secret
 from node.model.secret_purposes import token_purpose
 from node.peers.rpc import LinkDownError, PeerCaller
 from protocol.ids import NodeId
@@ -33,7 +33,7 @@ def make_state() -> State:
     state, rng = grown(0), Random(1)
     for number in (1, 2, 3):
         state = done(state, msgspec.structs.replace(admit(number), seal_key=public_of(private_of(number))))
-    private, public = draw_key(rng)
+    private, public = generate_key_pair(rng)
     copies = {name: box for each in HOLDERS for name, box in copy_key(private, state.hosts[each], rng).items()}
     state = done(state, AddEnvironmentKey(uuid="k", environment_id=5, after=0, public=public, copies=copies))
     return done(state, token(state.environment_keys[1]))

@@ -6,9 +6,9 @@ from random import Random
 import pytest
 
 from node import commands as c
-from node.auth.ring import MAX_FADING, Ring, open_ring, ring_of
-from node.auth.sessions import SESSION_MS, account_of, issue_session, times_ended
-from node.capabilities.keys.plan import GATHER, PATIENCE, awaited_hosts, plan_key_rotation
+from node.auth.ring import MAX_RETIRED_KEYS, Ring, open_ring, ring_of
+from node.auth.sessions import SESSION_MS, account_of, cluster_session_counter, issue_session
+from node.capabilities.keys.plan import REMOVAL_DELAY, STEP_TIMEOUT, awaited_hosts, plan_key_rotation
 from node.model import ADMIN_ACCOUNT_ID, KeyRotation, Refused, State
 from node.state import apply
 from node.state.tables.members import live_account
@@ -54,7 +54,7 @@ def is_refused(state: State, command: c.SingleCommand) -> bool:
 
 
 def test_each_step_waits_for_the_hosts_that_are_up_but_not_for_ever() -> None:
-    assert plan_key_rotation(grown(3), PATIENCE) == "wait"
+    assert plan_key_rotation(grown(3), STEP_TIMEOUT) == "wait"
     state = done(grown(3), ASK)
     assert plan_key_rotation(state, 0) == "begin"
     state = done(begun(state, 1, 2, 3), c.MarkHostDown(id=3, why="off"))
@@ -62,19 +62,19 @@ def test_each_step_waits_for_the_hosts_that_are_up_but_not_for_ever() -> None:
     for step in ("install", "use"):
         state = done(state, c.ConfirmKeyStep(node=node_id(1), number=1, step=step))
         assert [host.id for host in awaited_hosts(state)] == [2]
-        assert (plan_key_rotation(state, PATIENCE - 1), plan_key_rotation(state, PATIENCE)) == ("wait", "go on")
+        assert (plan_key_rotation(state, STEP_TIMEOUT - 1), plan_key_rotation(state, STEP_TIMEOUT)) == ("wait", "go on")
         state = done(state, c.ConfirmKeyStep(node=node_id(2), number=1, step=step))
         assert plan_key_rotation(state, 0) == "go on"
         state = done(state, c.EndKeyStep(number=1, step=step))
         assert is_refused(state, c.EndKeyStep(number=1, step=step))
-    assert (rotation_of(state).step, plan_key_rotation(state, PATIENCE)) == ("done", "wait")
+    assert (rotation_of(state).step, plan_key_rotation(state, STEP_TIMEOUT)) == ("done", "wait")
 
 
 def test_removals_share_one_rotation_and_no_removed_host_gets_or_draws_the_key() -> None:
     state = done(grown(4), c.RemoveHost(id=4))
     too_early = install(state, 1, 2, 3)
     state = done(state, c.RemoveHost(id=3))
-    assert (plan_key_rotation(state, GATHER - 1), plan_key_rotation(state, GATHER)) == ("wait", "begin")
+    assert (plan_key_rotation(state, REMOVAL_DELAY - 1), plan_key_rotation(state, REMOVAL_DELAY)) == ("wait", "begin")
     assert is_refused(state, too_early)
     assert is_refused(state, install(state, 1, 2, by=3))
     assert is_refused(state, install(state, 1))
@@ -90,7 +90,7 @@ def test_removal_during_a_rotation_is_followed_by_another_one() -> None:
     state = done(begun(done(grown(3), ASK), 1, 2, 3), c.RemoveHost(id=3))
     assert is_refused(state, install(state, 1, 2))
     state = done(done(state, c.EndKeyStep(number=1, step="install")), c.EndKeyStep(number=1, step="use"))
-    assert plan_key_rotation(state, GATHER) == "begin"
+    assert plan_key_rotation(state, REMOVAL_DELAY) == "begin"
     assert ring_of(owner(2), rotation_of(begun(state, 1, 2))).first == FIRST.first
 
 
@@ -102,13 +102,15 @@ def test_only_a_rotation_of_sessions_ends_those_whose_signature_was_checked_earl
     state = done(done(state, c.RotateKeys(cause="sessions" if ends else "gossip")), c.RemoveHost(id=2))
     state = begun(state, 1)
     assert (account_of(session, state) is None) == ends == (not ring_of(owner(1), rotation_of(state)).fading)
-    _, new = issue_session((b"k" * 32,), account, cluster_id="c", session_id="s", now_ms=0, ended=times_ended(state))
+    _, new = issue_session(
+        (b"k" * 32,), account, cluster_id="c", session_id="s", now_ms=0, ended=cluster_session_counter(state)
+    )
     assert account_of(new, state) == account
 
 
 def test_earlier_signing_keys_are_few_and_go_with_their_sessions() -> None:
     ring, rng = FIRST, Random(1)
-    for _ in range(MAX_FADING + 1):
+    for _ in range(MAX_RETIRED_KEYS + 1):
         ring = ring.rotate(rng, 0, ends_sessions=False)
-    assert len(ring.rotate(rng, SESSION_MS, ends_sessions=False).fading) == MAX_FADING
+    assert len(ring.rotate(rng, SESSION_MS, ends_sessions=False).fading) == MAX_RETIRED_KEYS
     assert len(ring.rotate(rng, 2 * SESSION_MS, ends_sessions=False).fading) == 1

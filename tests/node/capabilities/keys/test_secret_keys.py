@@ -25,13 +25,13 @@ from node.commands import (
 )
 from node.consensus.driver import Consensus
 from node.engine.memory import PRIVATE_REGISTRY, MemoryEngine
-from node.host.agent import Agent, carry_out
+from node.host.agent import Agent, execute_action
 from node.model import DEFAULT_ENVIRONMENT_ID, Container, ContainerStatus, EnvironmentKey, SealedSecret, State
 from node.model.sealing import seal_secret
 from node.model.secret_purposes import password_purpose
 from node.plan.host.agent_steps import Pull
 from node.plan.host.logins import SealedLogin
-from node.plan.host.secret_keys import AnyDuty
+from node.plan.host.secret_keys import AnyKeyTask
 from node.plan.leader.builder import Steps
 from node.runtime.supervisor import Supervisor
 from node.state.secrets import keys_of
@@ -97,7 +97,7 @@ async def test_environment_whose_key_cannot_be_made_holds_up_no_other(
     autojump_clock: MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     def fail_for_the_first(
-        state: State, duty: AnyDuty, seal_private: bytes, rng: Random
+        state: State, duty: AnyKeyTask, seal_private: bytes, rng: Random
     ) -> Steps[SingleCommand | None]:
         if duty.environment_id == DEV:
             raise KeyError("odd")
@@ -199,5 +199,5 @@ async def test_image_that_is_pulled_ahead_of_need_is_pulled_with_the_password_to
 async def test_public_image_is_pulled_though_the_password_for_its_registry_is_gone() -> None:
     engine = MemoryEngine(now_ms, images=set(), pullable={"quay.io/web"})
     login = SealedLogin(1, "quay.io", "ann", None, None)
-    await carry_out(engine, Pull(key="c", image="quay.io/web", why="test", login=login))
+    await execute_action(engine, Pull(key="c", image="quay.io/web", why="test", login=login))
     assert await engine.has_image("quay.io/web")

@@ -7,14 +7,14 @@ from msgspec.structs import replace
 
 from node.capabilities.keys.secret_values import expand_metadata
 from node.engine.memory import MemoryEngine
-from node.host.agent import carry_out
+from node.host.agent import execute_action
 from node.model import EnvironmentKey, Secret, SecretMount, State
 from node.model.sealing import seal_key_to, seal_secret
 from node.model.secret_purposes import file_purpose
 from node.plan.host.agent_steps import Create
 from node.plan.host.secret_files import HostSecrets
 from node.ports import ContainerSpec, EngineError
-from node.state.rules.secret_references import MAX_ADDED
+from node.state.rules.secret_references import MAX_EXPANDED_CHARS
 from protocol.seal import public_of
 from tests.fakes.metadata import serving
 from tests.fakes.sealed import PRIVATE
@@ -65,7 +65,7 @@ class QuotingEngine(MemoryEngine):
 async def test_engine_gets_the_listed_values_and_its_errors_lose_them() -> None:
     engine = QuotingEngine(lambda: 0)
     with pytest.raises(EngineError) as caught:
-        await carry_out(engine, creation(CANARY.encode()), PRIVATE)
+        await execute_action(engine, creation(CANARY.encode()), PRIVATE)
     given = engine.given.launch
     assert (given.environment, given.command, given.labels) == ({"A": f"{CANARY} {OTHER}"}, (CANARY,), {"a": CANARY})
     assert engine.secrets["u"].files[0][1] == b"\xff " + CANARY.encode()
@@ -74,12 +74,12 @@ async def test_engine_gets_the_listed_values_and_its_errors_lose_them() -> None:
 
 @pytest.mark.parametrize(
     ("value", "why"),
-    [(b"\xff", "no UTF-8 text"), (b"a\0", "no UTF-8 text"), (b"a" * (MAX_ADDED // 3 + 1), "more than 1 MiB")],
+    [(b"\xff", "no UTF-8 text"), (b"a\0", "no UTF-8 text"), (b"a" * (MAX_EXPANDED_CHARS // 3 + 1), "more than 1 MiB")],
     ids=lambda each: str(each)[:9],
 )
 async def test_value_that_fits_no_text_is_an_error(value: bytes, why: str) -> None:
     with pytest.raises(EngineError, match=why):
-        await carry_out(MemoryEngine(lambda: 0), creation(value), PRIVATE)
+        await execute_action(MemoryEngine(lambda: 0), creation(value), PRIVATE)
 
 
 async def test_metadata_has_the_value_only_for_containers_of_the_same_stack() -> None:
@@ -95,7 +95,7 @@ async def test_metadata_has_the_value_only_for_containers_of_the_same_stack() ->
 
 
 def test_metadata_that_refers_to_too_much_opens_nothing() -> None:
-    state = with_secrets(**{name: b"a" * (MAX_ADDED // 3 + 1) for name in "abc"})
+    state = with_secrets(**{name: b"a" * (MAX_EXPANDED_CHARS // 3 + 1) for name in "abc"})
     metadata = {name: f"${{secret:{name}}}" for name in "abc"}
     web = replace(state.services[1], metadata=metadata, launch=launch(secret_references=("a", "b", "c")))
     with pytest.raises(EngineError, match="over 1 MiB"):

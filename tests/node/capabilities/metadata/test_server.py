@@ -10,11 +10,11 @@ import trio
 from msgspec.structs import replace
 from trio.testing import MockClock, wait_all_tasks_blocked
 
-from node.auth.access import Credentials, decide, still
+from node.auth.access import Credentials, authenticate_caller, reauthenticate
 from node.auth.container_keys import container_secret
 from node.capabilities.metadata import server as metadata
-from node.capabilities.metadata.plan import has_news
-from node.capabilities.metadata.server import MAX_WAITING
+from node.capabilities.metadata.plan import has_tree_changed
+from node.capabilities.metadata.server import MAX_LONG_POLLS
 from node.commands import CreateEnvironment, CreateStack, UpdateService, UpdateStack
 from node.http.server.messages import Request, Response
 from node.model import ContainerStatus, ServiceLink, Sidekick, State
@@ -105,7 +105,7 @@ async def test_container_that_only_waits_for_a_rollback_is_no_member(
         for path in ("/latest/self/service/containers", "/latest/containers"):
             assert (other.name in await host.text(WEB, path)) is is_member
     if not is_member:
-        news = has_news(before, after, other.environment_id)
+        news = has_tree_changed(before, after, other.environment_id)
         next(news)
         with pytest.raises(StopIteration, match="True"):
             next(news)
@@ -152,7 +152,7 @@ async def test_nothing_is_told_while_addresses_can_be_forged(autojump_clock: Moc
         assert ["no such family" in part.alarms()[0] for part in (host.guard.part, host.server.part)] == [True, True]
         host.bridge.error = None
         assert await host.text(WEB, "/latest/self/container/name") == WEB
-        await trio.sleep(metadata.LISTEN_AGAIN)
+        await trio.sleep(metadata.LISTEN_RETRY_INTERVAL)
         assert host.guard.part.alarms() == host.server.part.alarms() == ()
 
 
@@ -236,7 +236,7 @@ async def test_one_wait_too_many_ends_the_oldest_of_that_container(
     await host.text(WEB, "/")
     async with trio.open_nursery() as nursery:
         nursery.start_soon(wait_into, answers, host, DB, f"/latest/self/container/name?wait=true&value={DB}")
-        for target in ("name?wait=true&value=s1", *["scale?wait=true&value=2"] * MAX_WAITING):
+        for target in ("name?wait=true&value=s1", *["scale?wait=true&value=2"] * MAX_LONG_POLLS):
             await wait_all_tasks_blocked()
             nursery.start_soon(wait_into, answers, host, WEB, f"/latest/self/service/{target}")
         await trio.sleep(1)
@@ -330,7 +330,11 @@ async def test_key_ends_with_its_container_also_in_open_websockets(
     autojump_clock: MockClock, host: MetadataHost, end: dict[str, Any]
 ) -> None:
     state, credentials = host.replica.state, Credentials(key_of(host))
-    caller = decide(credentials, state, lasting=SIGNING_KEY)
-    assert still(caller, state, 0).kind == "environment"
+    caller = authenticate_caller(credentials, state, lasting=SIGNING_KEY)
+    assert reauthenticate(caller, state, 0).kind == "environment"
     ended = replace(state, containers={3: replace(state.containers[3], **end)})
-    assert decide(credentials, ended, lasting=SIGNING_KEY).kind == still(caller, ended, 0).kind == "anonymous"
+    assert (
+        authenticate_caller(credentials, ended, lasting=SIGNING_KEY).kind
+        == reauthenticate(caller, ended, 0).kind
+        == "anonymous"
+    )

@@ -7,7 +7,7 @@ import msgspec
 import pytest
 
 from node.capabilities.monitoring.cluster_doctor import MAX_PEERS, ClusterDoctor, ExamineRequest
-from node.capabilities.monitoring.plan.examination import MAX_PAIRS, Located, fold, locate, plan_pairs
+from node.capabilities.monitoring.plan.examination import MAX_PAIRS, LocatedFinding, fold, locate, plan_pairs
 from node.peers.rpc import PeerCaller
 from protocol.errors import DecodeError
 from protocol.join import Finding
@@ -39,9 +39,11 @@ def test_pairs_of_a_large_cluster_are_bounded_and_leave_no_host_out(count: int) 
 
 
 def test_fifty_hosts_with_one_that_is_cut_off_make_four_rows() -> None:
-    found = [Located(Finding("docker", "ok", name), name) for name in NAMES]
+    found = [LocatedFinding(Finding("docker", "ok", name), name) for name in NAMES]
     for host, to in permutations(NAMES, 2):
-        found.append(Located(Finding("UDP 8090", "fail" if "h7" in (host, to) else "ok", f"{host} {to}"), host, to))
+        found.append(
+            LocatedFinding(Finding("UDP 8090", "fail" if "h7" in (host, to) else "ok", f"{host} {to}"), host, to)
+        )
     rows = fold(found)
     many = "h1, h2, h3 and 46 more"
     assert [row["where"] for row in rows] == [f"{many} → h7", f"h7 → {many}", "h1, h2, h3 and 47 more", "2352 edges"]

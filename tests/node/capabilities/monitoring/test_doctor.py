@@ -13,10 +13,10 @@ import trio
 from trio.testing import MockClock
 
 from node.capabilities.monitoring.cluster_doctor import ClusterDoctor
-from node.capabilities.monitoring.container_path import ContainerPath
+from node.capabilities.monitoring.container_path import ContainerPathChecker
 from node.capabilities.monitoring.doctor import PAIRS_AT_ONCE, Doctor, ProbeRequest, list_findings
 from node.commands import CreateStack, SetSetting, UpdateEnvironment
-from node.consensus.crash_loop import MAX_ENDS, CrashLoopGuard, CrashSuspect, encode_suspect
+from node.consensus.crash_loop import MAX_CRASHES, CrashLoopGuard, CrashSuspect, encode_suspect
 from node.consensus.driver import Consensus
 from node.engine.memory import MemoryEngine
 from node.membership.preflight import ALARM_DAYS, DAY_SECONDS, check_host_firewall, find_no_firewall
@@ -206,7 +206,7 @@ async def test_doctor_tells_this_host_s_own_findings_first_then_host_by_host() -
 
 async def test_entry_that_the_daemon_did_not_survive_is_named_in_place_of_the_leader() -> None:
     async with ward() as hosts:
-        memory = memoryview(bytearray(encode_suspect(CrashSuspect(Index(81), Index(81), ends=MAX_ENDS), "1")))
+        memory = memoryview(bytearray(encode_suspect(CrashSuspect(Index(81), Index(81), ends=MAX_CRASHES), "1")))
         cast(FakeReplica, hosts.doctor(1).consensus).crash_loop = CrashLoopGuard(memory, release="1")
         found = (await examine(hosts.doctor(1)))[1]
         assert (found.check, found.level) == ("log entry", "fail")
@@ -298,7 +298,7 @@ async def test_path_of_containers_fails_only_if_both_hosts_could_try_it(
             doctor = hosts.doctor(number)
             replica = cast(FakeReplica, doctor.consensus)
             stand_in = DeafStandIn(has_device=number != without_device)
-            doctor.path = ContainerPath(stand_in, partial(getattr, replica, "state"), find_no_firewall)
+            doctor.path = ContainerPathChecker(stand_in, partial(getattr, replica, "state"), find_no_firewall)
         told = levels(await examine(hosts.doctor(1)))
         assert {check: level for check, level in told.items() if "containers" in check} == expected
 

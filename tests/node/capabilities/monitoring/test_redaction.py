@@ -7,7 +7,7 @@ from pathlib import Path
 import msgspec
 
 import node
-from node.capabilities.monitoring.bundles import CUT, cut
+from node.capabilities.monitoring.bundles import TRUNCATION_MARK, truncate_lines
 from node.capabilities.monitoring.redaction import REDACTED, redact, redact_finding, redact_line
 from node.ports import EngineError
 from node.runtime.logs import RECENT_LINES, RecentLines
@@ -56,6 +56,6 @@ def test_ring_and_files_are_bounded() -> None:
     for number in range(RECENT_LINES + 1):
         recent.emit(logging.LogRecord("corral.x", logging.INFO, __file__, 1, "%d", (number,), None))
     assert (len(recent.lines()), recent.lines()[0].values) == (RECENT_LINES, (1,))
-    kept = b"".join(cut([b"line\n"] * 100, 200))
+    kept = b"".join(truncate_lines([b"line\n"] * 100, 200))
     assert len(kept) <= 200
-    assert kept.endswith(CUT)
+    assert kept.endswith(TRUNCATION_MARK)

@@ -7,7 +7,7 @@ import trio
 from trio.testing import MockClock
 
 from node.capabilities.monitoring.machine import Machine
-from node.capabilities.monitoring.usage import FRESH, REPLY_TIMEOUT, USAGE, Usages
+from node.capabilities.monitoring.usage import CACHE_TTL, REPLY_TIMEOUT, USAGE, HostUsageCache
 from node.model import Host
 from node.peers.rpc import LinkDownError, PeerCaller
 from protocol.ids import NodeId
@@ -37,8 +37,8 @@ class Answers:
         return USAGE.reply.encode(BUSY)
 
 
-def make(link: Answers) -> Usages:
-    return Usages(Machine(), link, lambda: 7000)
+def make(link: Answers) -> HostUsageCache:
+    return HostUsageCache(Machine(), link, lambda: 7000)
 
 
 async def test_hosts_are_asked_once_as_long_as_the_answer_is_fresh(autojump_clock: MockClock) -> None:
@@ -51,7 +51,7 @@ async def test_hosts_are_asked_once_as_long_as_the_answer_is_fresh(autojump_cloc
     found = usages.latest(1)
     assert found is not None
     assert (found.at, found.usage) == (7000, BUSY)
-    await trio.sleep(FRESH)
+    await trio.sleep(CACHE_TTL)
     await usages.refresh(HOSTS[:1])
     assert len(link.asked) == 4
 
@@ -60,7 +60,7 @@ async def test_silent_host_holds_nobody_up_twice_and_keeps_what_was_known(autoju
     link = Answers()
     usages = make(link)
     await usages.refresh(HOSTS)
-    await trio.sleep(FRESH)
+    await trio.sleep(CACHE_TTL)
     link.silent, link.gone = {node_id(1)}, {node_id(2)}
     started = trio.current_time()
     await usages.refresh(HOSTS)
@@ -107,7 +107,7 @@ async def test_machine_says_what_it_is_and_how_busy(tmp_path: Path) -> None:
     assert (hardware.gpus, (await machine.hardware()).gpus) == ({}, {"nvidia": 2})
     (tmp_path / "kfd").touch()
     assert (await machine.hardware()).gpus == {"nvidia": 2, "amd": 1}
-    usages = Usages(machine, Answers(), lambda: 7000)
+    usages = HostUsageCache(machine, Answers(), lambda: 7000)
     usage = USAGE.reply.decode(await usages.part.handlers[Kind.USAGE](PeerCaller(node_id(1), "192.0.2.1"), b""))
     assert (usage.load, usage.cores, usage.memory) == ((1.0, 0.5, 0.25), (0.0,), {"MemFree": 2048})
     assert usage.disks["/dev/vda"].total == hardware.file_systems["/dev/vda"] > usage.disks["/dev/vda"].free

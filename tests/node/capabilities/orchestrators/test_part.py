@@ -11,7 +11,7 @@ import trio
 from msgspec.structs import replace
 from trio.testing import MockClock
 
-from node.capabilities.orchestrators.keeper import KeeperOutside
+from node.capabilities.orchestrators.keeper import KeeperDependencies
 from node.capabilities.orchestrators.part import FOLDER, MAX_CONTENTS, STEP_TIMEOUT, Orchestrator, remove_stopped
 from node.commands import DrainHost, ReportOrchestrator, UpdateEnvironment
 from node.engine.memory import MemoryEngine
@@ -79,7 +79,7 @@ class KeptHost:
         self.replica.listeners.append(lambda state, changes: self.part._wakeup.set())
 
     def _make_part(self) -> Orchestrator:
-        def make(name: str, outside: KeeperOutside) -> Any:
+        def make(name: str, outside: KeeperDependencies) -> Any:
             return NotingKeeper(name, self)
 
         replica = self.replica

@@ -21,10 +21,10 @@ from node.capabilities.state_backups.file import (
     recipient_of_passphrase,
     render_key_file,
 )
-from node.model.sealing import draw_key
-from protocol.seal import DATAGRAM_SEAL_BYTES, MAX_KEPT_BYTES, public_of
+from node.model.sealing import generate_key_pair
+from protocol.seal import DATAGRAM_SEAL_BYTES, MAX_STORED_BYTES, public_of
 
-PRIVATE, PUBLIC = draw_key(Random(1))
+PRIVATE, PUBLIC = generate_key_pair(Random(1))
 RECIPIENT = Recipient(PUBLIC).text
 HEADER = BackupHeader(
     cluster="c" * 32, created=1, index=2, feature_level=4, version="0.4.0", host="h1", recipient=RECIPIENT
@@ -39,10 +39,10 @@ def summed(body: bytes) -> bytes:
     return body + hashlib.sha256(body).digest()
 
 
-SMALL, LARGE = (encode_backup(HEADER, contents_of(size), Random(2)) for size in (20, 3 * MAX_KEPT_BYTES))
+SMALL, LARGE = (encode_backup(HEADER, contents_of(size), Random(2)) for size in (20, 3 * MAX_STORED_BYTES))
 
 
-@given(st.integers(0, 200) | st.integers(MAX_KEPT_BYTES - 150, MAX_KEPT_BYTES))
+@given(st.integers(0, 200) | st.integers(MAX_STORED_BYTES - 150, MAX_STORED_BYTES))
 def test_file_gives_back_what_went_in_and_shows_only_its_header(size: int) -> None:
     data = encode_backup(HEADER, contents_of(size), Random(size))
     assert (read_header(data), decode_backup(data, PRIVATE)) == (HEADER, contents_of(size))
@@ -66,7 +66,7 @@ def test_new_checksum_hides_no_change(at: int, bits: int) -> None:
 
 
 def test_chunks_cannot_be_swapped_or_left_out() -> None:
-    size, body = DATAGRAM_SEAL_BYTES + MAX_KEPT_BYTES, LARGE[:-SUM_BYTES]
+    size, body = DATAGRAM_SEAL_BYTES + MAX_STORED_BYTES, LARGE[:-SUM_BYTES]
     start = body.index(b"}\n") + 2 + 93
     head, (a, b, c, d) = body[:start], (body[at : at + size] for at in range(start, len(body), size))
     assert decode_backup(summed(head + a + b + c + d), PRIVATE)
@@ -77,7 +77,7 @@ def test_chunks_cannot_be_swapped_or_left_out() -> None:
 
 def test_other_key_and_later_format_are_named() -> None:
     with pytest.raises(BackupError, match=f"not that of {RECIPIENT}"):
-        decode_backup(SMALL, draw_key(Random(9))[0])
+        decode_backup(SMALL, generate_key_pair(Random(9))[0])
     with pytest.raises(BackupError, match="later release"):
         read_header(summed(SMALL[:-SUM_BYTES].replace(b"backup 1", b"backup 2")))
 

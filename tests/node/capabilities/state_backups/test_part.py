@@ -10,7 +10,7 @@ import trio
 from msgspec.structs import replace
 from trio.testing import MockClock
 
-from node.capabilities.state_backups.keys import KeyRequest, answer_request
+from node.capabilities.state_backups.keys import KeyRequest, reseal_for_recipient
 from node.capabilities.state_backups.part import StateBackups
 from node.capabilities.state_backups.plan import explain_state_backups
 from node.capabilities.state_backups.restore import open_backup
@@ -113,7 +113,7 @@ async def test_garbage_gets_no_key() -> None:
 @pytest.mark.parametrize("name", ["ca", "1"])
 def test_holder_opens_nothing_but_keys(name: str) -> None:
     other = seal_text(public_of(private_of(1)), "secret", "another purpose", Random(1))
-    assert answer_request(KeyRequest(name, other, PUBLIC), private_of(1), Random(1)) == b""
+    assert reseal_for_recipient(KeyRequest(name, other, PUBLIC), private_of(1), Random(1)) == b""
 
 
 async def test_one_host_follows_the_schedule_and_deletes_only_its_oldest_files(

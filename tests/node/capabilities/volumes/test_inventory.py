@@ -6,7 +6,7 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from node.capabilities.volumes.inventory import Volumes
+from node.capabilities.volumes.inventory import VolumeInventory
 from node.engine.memory import MemoryEngine
 from node.peers.rpc import PeerCaller
 from node.ports import EngineError, EngineVolume
@@ -35,7 +35,7 @@ class Hosts:
         replica = FakeReplica(grown(2))
         self.host = replica.state.hosts[2]
         self.engine = LargeEngine(replica.now_ms, named_volumes={"db": EngineVolume("db", True, 7)})
-        self.asker, self.asked = (Volumes(replica, self.engine, self) for number in (1, 2))
+        self.asker, self.asked = (VolumeInventory(replica, self.engine, self) for number in (1, 2))
 
     async def request(self, node: NodeId, kind: Kind, payload: bytes, *, timeout: float) -> bytes:
         return await self.asked.part.handlers[kind](PeerCaller(node_id(1), "192.0.2.1"), payload)

@@ -10,7 +10,7 @@ import msgspec
 import pytest
 import trio
 
-from node.cli.joining.join import Joining, JoinRefusedError, _check_this_host, join_cluster, probe_address
+from node.cli.joining.join import JoinRefusedError, JoinSettings, _check_this_host, join_cluster, probe_address
 from node.config import Folders
 from node.engine.memory import MemoryEngine
 from protocol.ids import NodeId, new_node_id
@@ -20,7 +20,7 @@ from protocol.tokens import new_join_token, render_token
 from tests.node.peers.certificates import authority, ca_pem, credentials_of
 from tests.protocol.test_join import INFO, KERNEL
 
-JOINING = Joining(
+JOINING = JoinSettings(
     name="h2",
     address="127.0.0.1",
     underlay_mtu=1500,

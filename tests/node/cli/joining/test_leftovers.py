@@ -4,16 +4,16 @@ from pathlib import Path
 
 from node.cli.joining.leftovers import Leftovers
 from node.engine.leftovers import EngineLeftovers
-from node.plan.host.overlay import Traces
+from node.plan.host.overlay import OverlayLeftovers
 
 
 def leftovers(*containers: str, data_dir: Path = Path("/lost")) -> Leftovers:
     engine = EngineLeftovers({name: name for name in containers}, ("corral",), ("corral0",), (data_dir,))
-    return Leftovers(engine, Traces(51820, is_any=True), None)
+    return Leftovers(engine, OverlayLeftovers(51820, is_any=True), None)
 
 
 def test_clean_host_has_nothing_to_say(tmp_path: Path) -> None:
-    clean = Leftovers(EngineLeftovers({}, (), (), ()), Traces(), None)
+    clean = Leftovers(EngineLeftovers({}, (), (), ()), OverlayLeftovers(), None)
     assert clean.check(tmp_path, is_joining=True) is None
     assert clean.check(tmp_path, is_joining=False) is None
 

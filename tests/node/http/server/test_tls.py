@@ -17,7 +17,7 @@ from node.http.server.listeners import open_tcp_listeners
 from node.http.server.messages import Gate, Handler, HttpLimits, Request, Response
 from node.http.server.server import serve
 from node.http.server.websocket import Socket, SocketServer
-from node.membership.api_certificate import Shown, new_context
+from node.membership.api_certificate import ActiveCertificate, new_context
 from tests.node.peers.certificates import ca_pem, client_hello, show
 
 pytestmark = pytest.mark.tier(2)
@@ -32,8 +32,8 @@ async def tell_scheme(request: Request) -> Response:
 
 
 @pytest.fixture
-def shown(tmp_path: Path) -> Shown:
-    shown = Shown()
+def shown(tmp_path: Path) -> ActiveCertificate:
+    shown = ActiveCertificate()
     show(shown, tmp_path, "h1", "127.0.0.1")
     return shown
 
@@ -60,7 +60,7 @@ class Port:
 
 @asynccontextmanager
 async def served(
-    shown: Shown,
+    shown: ActiveCertificate,
     limits: HttpLimits | None = None,
     *,
     handler: Handler = tell_scheme,
@@ -102,7 +102,7 @@ async def ask(stream: trio.abc.Stream, request: bytes = GET) -> str:
     return answer.partition("\r\n\r\n")[2]
 
 
-async def test_port_speaks_what_the_client_has_begun(shown: Shown) -> None:
+async def test_port_speaks_what_the_client_has_begun(shown: ActiveCertificate) -> None:
     async with served(shown) as port:
         plain, secure = await port.dial(), await port.dial_tls()
         for _ in range(2):
@@ -110,14 +110,14 @@ async def test_port_speaks_what_the_client_has_begun(shown: Shown) -> None:
             assert await ask(secure) == "https 0"
 
 
-async def test_large_bodies_arrive_whole_over_tls(shown: Shown) -> None:
+async def test_large_bodies_arrive_whole_over_tls(shown: ActiveCertificate) -> None:
     async with served(shown) as port:
         size = 300_000
         head = f"POST / HTTP/1.1\r\nHost: h\r\nContent-Length: {size}\r\n\r\n".encode()
         assert await ask(await port.dial_tls(), head + bytes(size)) == f"https {size}"
 
 
-async def test_many_requests_at_once_over_tls_leave_others_their_turn(shown: Shown) -> None:
+async def test_many_requests_at_once_over_tls_leave_others_their_turn(shown: ActiveCertificate) -> None:
     turns = 0
     seen: set[int] = set()
 
@@ -143,7 +143,7 @@ async def test_many_requests_at_once_over_tls_leave_others_their_turn(shown: Sho
     assert len(seen) > 50
 
 
-async def test_tls_1_2_is_the_least_that_is_spoken(shown: Shown) -> None:
+async def test_tls_1_2_is_the_least_that_is_spoken(shown: ActiveCertificate) -> None:
     async with served(shown) as port:
         old = await port.dial_tls(maximum_version=ssl.TLSVersion.TLSv1_2)
         assert await ask(old) == "https 0"
@@ -154,7 +154,7 @@ async def test_tls_1_2_is_the_least_that_is_spoken(shown: Shown) -> None:
     assert not weak
 
 
-async def test_last_answer_over_tls_ends_with_a_farewell(shown: Shown) -> None:
+async def test_last_answer_over_tls_ends_with_a_farewell(shown: ActiveCertificate) -> None:
     async with served(shown) as port:
         stream = await port.dial_tls()
         strict = trio.SSLStream(await port.dial(), ssl.create_default_context(cadata=ca_pem()), server_hostname="h1")
@@ -164,7 +164,7 @@ async def test_last_answer_over_tls_ends_with_a_farewell(shown: Shown) -> None:
             assert await each.receive_some() == b""
 
 
-async def test_open_connection_goes_on_when_the_certificate_changes(shown: Shown, tmp_path: Path) -> None:
+async def test_open_connection_goes_on_when_the_certificate_changes(shown: ActiveCertificate, tmp_path: Path) -> None:
     async with served(shown) as port:
         before = await port.dial_tls()
         assert await ask(before) == "https 0"
@@ -176,7 +176,7 @@ async def test_open_connection_goes_on_when_the_certificate_changes(shown: Shown
 
 
 async def test_client_waits_for_the_first_certificate(tmp_path: Path, autojump_clock: MockClock) -> None:
-    shown = Shown()
+    shown = ActiveCertificate()
     async with served(shown) as port, trio.open_nursery() as nursery:
 
         async def certify() -> None:
@@ -187,7 +187,7 @@ async def test_client_waits_for_the_first_certificate(tmp_path: Path, autojump_c
         assert await ask(await port.dial_tls()) == "https 0"
 
 
-async def test_websocket_is_served_over_tls(shown: Shown) -> None:
+async def test_websocket_is_served_over_tls(shown: ActiveCertificate) -> None:
     async def greet(socket: Socket) -> None:
         await socket.send_text(f"hello {await socket.receive()!r}")
 
@@ -201,7 +201,7 @@ async def test_websocket_is_served_over_tls(shown: Shown) -> None:
         assert b"hello 'me'" in await stream.receive_some()
 
 
-async def test_plain_request_is_refused_before_its_body_is_read(shown: Shown) -> None:
+async def test_plain_request_is_refused_before_its_body_is_read(shown: ActiveCertificate) -> None:
     def refuse(request: Request) -> Response | None:
         assert not request.body
         return None if request.scheme == "https" else Response(403, b"use https")
@@ -212,14 +212,14 @@ async def test_plain_request_is_refused_before_its_body_is_read(shown: Shown) ->
         assert await ask(await port.dial_tls()) == "https 0"
 
 
-async def test_own_host_may_speak_plain_http_where_others_may_not(shown: Shown) -> None:
+async def test_own_host_may_speak_plain_http_where_others_may_not(shown: ActiveCertificate) -> None:
     async with served(shown, gate=refuse_plain_http) as port:
         assert await ask(await port.dial()) == "http 0"
 
 
 @pytest.mark.parametrize("garbage", [b"\x16", b"\x16" * 4096, b"\x16\x03\x01\x00\x05GET /", HELLO + bytes(512)])
 async def test_garbage_behind_the_first_byte_ends_that_connection_alone(
-    shown: Shown, garbage: bytes, autojump_clock: MockClock
+    shown: ActiveCertificate, garbage: bytes, autojump_clock: MockClock
 ) -> None:
     async with served(shown) as port:
         bad = await port.dial()
@@ -230,7 +230,7 @@ async def test_garbage_behind_the_first_byte_ends_that_connection_alone(
         assert await ask(await port.dial_tls()) == "https 0"
 
 
-async def test_half_a_hello_is_cut_off_in_time(shown: Shown, autojump_clock: MockClock) -> None:
+async def test_half_a_hello_is_cut_off_in_time(shown: ActiveCertificate, autojump_clock: MockClock) -> None:
     async with served(shown) as port:
         slow = await port.dial()
         began_at = trio.current_time()
@@ -239,7 +239,9 @@ async def test_half_a_hello_is_cut_off_in_time(shown: Shown, autojump_clock: Moc
         assert trio.current_time() - began_at == pytest.approx(HttpLimits().handshake_timeout, abs=0.1)
 
 
-async def test_handshakes_that_never_end_make_room_for_those_that_do(shown: Shown, autojump_clock: MockClock) -> None:
+async def test_handshakes_that_never_end_make_room_for_those_that_do(
+    shown: ActiveCertificate, autojump_clock: MockClock
+) -> None:
     limits = HttpLimits(handshakes=20, connections_per_client=500)
     async with served(shown, limits) as port:
         slow = [await port.dial() for _ in range(100)]
@@ -252,7 +254,9 @@ async def test_handshakes_that_never_end_make_room_for_those_that_do(shown: Show
             assert await slow[0].receive_some() == b""
 
 
-async def test_thousands_of_silent_connections_leave_room_for_tls(shown: Shown, autojump_clock: MockClock) -> None:
+async def test_thousands_of_silent_connections_leave_room_for_tls(
+    shown: ActiveCertificate, autojump_clock: MockClock
+) -> None:
     limits = HttpLimits(connections=50, connections_per_client=50)
     async with served(shown, limits) as port:
         for _ in range(1000):
@@ -260,7 +264,7 @@ async def test_thousands_of_silent_connections_leave_room_for_tls(shown: Shown, 
         assert await ask(await port.dial_tls()) == "https 0"
 
 
-async def test_hellos_that_end_together_are_answered_a_few_at_a_time(shown: Shown) -> None:
+async def test_hellos_that_end_together_are_answered_a_few_at_a_time(shown: ActiveCertificate) -> None:
     hello, answered = client_hello(), [0]
     async with served(shown, HttpLimits(requests_at_a_time=2)) as port:
         with ExitStack() as stack:

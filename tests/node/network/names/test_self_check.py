@@ -9,7 +9,7 @@ from dns.listen import Listeners
 from dns.responder import Responder
 from dns.upstream import Upstreams, parse_server
 from dns.zone import Zone, make_zone
-from node.network.names.self_check import ask_names
+from node.network.names.self_check import check_dns_server
 from tests.dns.outside import answer, outside_resolver
 from tests.fakes.loopback import free_port
 
@@ -33,7 +33,7 @@ async def test_own_dns_server_is_known_by_its_answer(zone: Zone, level: str, sai
         with trio.fail_after(10):
             while listeners.bound.get(f"udp {listen}") != "":
                 await trio.sleep(0.01)
-        found = await ask_names((listen,))
+        found = await check_dns_server((listen,))
         nursery.cancel_scope.cancel()
     assert (found.check, found.level) == ("names", level)
     assert said in found.detail
@@ -42,7 +42,7 @@ async def test_own_dns_server_is_known_by_its_answer(zone: Zone, level: str, sai
 @pytest.mark.parametrize("rcode", [0, 3, 5])
 async def test_other_program_on_the_port_is_told_with_the_way_to_find_it(rcode: int) -> None:
     async with outside_resolver(lambda query: [answer(query, rcode=rcode)]) as other:
-        found = await ask_names((other.server,))
+        found = await check_dns_server((other.server,))
     assert found.level == "fail"
     assert "another program answers" in found.detail
     assert "ss -lntup" in found.try_
@@ -50,12 +50,12 @@ async def test_other_program_on_the_port_is_told_with_the_way_to_find_it(rcode: 
 
 async def test_dns_server_that_hangs_is_told() -> None:
     async with outside_resolver(lambda query: []) as mute:
-        found = await ask_names((mute.server,), timeout=0.1)
+        found = await check_dns_server((mute.server,), timeout=0.1)
     assert found.level == "fail"
     assert "does not answer" in found.detail
 
 
 async def test_port_without_a_server_is_told() -> None:
-    found = await ask_names((f"127.0.0.1:{free_port()}",))
+    found = await check_dns_server((f"127.0.0.1:{free_port()}",))
     assert found.level == "fail"
     assert "refused" in found.detail

@@ -17,11 +17,11 @@ from node.consensus.driver import Consensus
 from node.model import DEFAULT_ENVIRONMENT_ID
 from node.network.names.zone_feeder import (
     ALARM_AFTER,
-    AT_LEAST_EVERY,
     MAX_RETRY_AFTER,
+    MAX_ROUND_INTERVAL,
     RETRY_AFTER,
     UNHEARD_AFTER,
-    Names,
+    ZoneFeeder,
 )
 from node.plan.host.names import Forward, NameRenderer
 from node.runtime.supervisor import LAST_WAIT, Supervisor
@@ -89,8 +89,8 @@ async def publishing(
     supervisor: Supervisor | None = None,
     forwarder: FakeForwarder | None = None,
     heard: set[NodeId] | None = None,
-) -> AsyncIterator[Names]:
-    names = Names(
+) -> AsyncIterator[ZoneFeeder]:
+    names = ZoneFeeder(
         me=ME,
         consensus=consensus,
         dead=lambda: frozenset({ME}),
@@ -168,7 +168,7 @@ async def test_host_that_was_gone_before_the_start_is_lost_until_gossip_hears_it
         assert names.lost == {OTHER}
         for change in (heard.add, heard.remove):
             change(OTHER)
-            await trio.sleep(AT_LEAST_EVERY + 1)
+            await trio.sleep(MAX_ROUND_INTERVAL + 1)
             assert names.lost == set()
         assert told == [{OTHER}, {OTHER}]
 
@@ -259,7 +259,7 @@ async def test_server_that_cannot_listen_is_told(autojump_clock: MockClock) -> N
         assert "Address already in use" in alarm
         assert names.problem == "names"
         server.problem = ""
-        await trio.sleep(AT_LEAST_EVERY + 1)
+        await trio.sleep(MAX_ROUND_INTERVAL + 1)
         assert not names.alarms
         assert names.problem is None
 

@@ -6,7 +6,7 @@ from typing import Protocol
 
 import trio
 
-from node.plan.host.overlay_model import Findings, OverlayConfig, OverlayReport
+from node.plan.host.overlay_model import OverlayConfig, OverlayReport, OverlaySupport
 
 
 class AnyOverlay(Protocol):
@@ -15,7 +15,7 @@ class AnyOverlay(Protocol):
     async def apply(self, config: OverlayConfig | None) -> OverlayReport: ...
     async def inspect(self) -> OverlayReport: ...
     async def watch(self, wake: Callable[[], None], *, task_status: trio.TaskStatus[None] = ...) -> None: ...
-    async def probe(self, network: str, port: int, ours: tuple[str, ...] = ()) -> Findings: ...
+    async def probe(self, network: str, port: int, ours: tuple[str, ...] = ()) -> OverlaySupport: ...
 
 
 async def check_contract(overlay: AnyOverlay, config: OverlayConfig) -> None:

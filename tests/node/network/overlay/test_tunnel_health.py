@@ -11,7 +11,7 @@ from trio.testing import MockClock
 from node.commands import ReportHost
 from node.consensus.driver import Consensus
 from node.model import HostFacts
-from node.network.overlay.tunnel_health import DOWN_AFTER, PROBE_AGAIN, PROBE_EVERY, TunnelHealth
+from node.network.overlay.tunnel_health import FAILURE_THRESHOLD, PROBE_INTERVAL, PROBE_RETRY_INTERVAL, TunnelHealth
 from node.plan.host.overlay_model import gateway_of
 from node.ports import MemberView
 from protocol.ids import NodeId
@@ -19,7 +19,7 @@ from tests.fakes.consensus import MYSELF
 from tests.fakes.replica import FakeReplica
 from tests.fakes.states import grown, node_id
 
-SOON = PROBE_EVERY + DOWN_AFTER * (PROBE_AGAIN + 1)
+SOON = PROBE_INTERVAL + FAILURE_THRESHOLD * (PROBE_RETRY_INTERVAL + 1)
 
 
 class ThreeHosts(FakeReplica):
@@ -62,7 +62,7 @@ async def test_tunnel_is_down_after_some_probes_until_one_host_answers(autojump_
     async with trio.open_nursery() as nursery:
         await nursery.start(tunnel.health.run)
         told = []
-        for wait in (PROBE_EVERY + 1, SOON):
+        for wait in (PROBE_INTERVAL + 1, SOON):
             await trio.sleep(wait)
             told.append(tunnel.is_down)
         tunnel.reaches.add(gateway_of(tunnel.replica.state.hosts[3].subnet))

@@ -22,9 +22,17 @@ from node.commands import (
     UpgradeService,
 )
 from node.model import Change, Container, State
-from node.plan.host.agent import CANNOT_PLAN, LEFTOVER_MS, REMOVALS, STEADY_MS, HostPlan, concerns_host, plan_host
+from node.plan.host.agent import (
+    CANNOT_PLAN,
+    LEFTOVER_MS,
+    MAX_REMOVAL_ATTEMPTS,
+    STEADY_MS,
+    HostPlan,
+    concerns_host,
+    plan_host,
+)
 from node.plan.host.agent_steps import (
-    LEAVE_TIME,
+    DNS_DRAIN_DELAY,
     AgentMemory,
     AgentStep,
     AnyAction,
@@ -36,10 +44,10 @@ from node.plan.host.agent_steps import (
     Stop,
     awaited_images,
     backoff_ms,
-    note_arrived,
     note_begun,
     note_done,
     note_failed,
+    note_image_arrived,
     note_leftovers,
     note_report_lost,
     note_reported,
@@ -260,8 +268,8 @@ def test_container_that_others_stand_in_for_leaves_their_name_before_it_stops() 
         actions = planned_steps(changed, *have, now=now).actions
         return {action.after for action in actions if isinstance(action, Stop | Restart)}
 
-    assert pause_of(done(state, desired_of(2, "removed"))) == {LEAVE_TIME}
-    assert pause_of(done(state, RestartContainer(id=2))) == {LEAVE_TIME}
+    assert pause_of(done(state, desired_of(2, "removed"))) == {DNS_DRAIN_DELAY}
+    assert pause_of(done(state, RestartContainer(id=2))) == {DNS_DRAIN_DELAY}
     # The host has been away: the names lead elsewhere since long.
     later = planned_steps(done(state, desired_of(2, "removed")), *have, now=NOW + 60_000)
     assert [action.after for action in later.actions if isinstance(action, Stop)] == [0.0]
@@ -431,9 +439,9 @@ def test_image_that_arrives_without_a_pull_is_used_at_once() -> None:
     pull = only(planned_steps(state, memory=memory))
     memory = note_failed(memory, pull, "image-missing", "no such host", NOW)
     assert awaited_images(memory) == (row.launch.image,)
-    memory = note_arrived(memory, "another:latest")
+    memory = note_image_arrived(memory, "another:latest")
     assert kinds(planned_steps(state, memory=memory)) == [Pull], "the other container's turn"
-    memory = note_arrived(memory, row.launch.image)
+    memory = note_image_arrived(memory, row.launch.image)
     assert awaited_images(memory) == ()
     plan = planned_steps(state, memory=memory)
     assert kinds(plan) == [Create, Create]
@@ -689,7 +697,7 @@ def test_host_that_returns_removes_what_was_given_up_before_it_starts_anything(i
 @pytest.mark.parametrize("status", ["running", "exited"])
 def test_leftover_that_docker_refuses_to_end_holds_up_its_host_for_three_attempts(status: str) -> None:
     (state, old), memory, now = returned(), FRESH, NOW
-    for _ in range(REMOVALS):
+    for _ in range(MAX_REMOVAL_ATTEMPTS):
         step = only(planned_steps(state, make(old, status), memory=memory, now=now))
         memory = note_failed(note_begun(memory, step), step, "failed", "device is busy", now)
         now = memory.attempt(step.key).retry_at

@@ -10,7 +10,7 @@ from node.plan.host.bridge_frames import (
     UdpPacket,
     answer_arp,
     parse_datagram,
-    parse_refusal,
+    parse_port_unreachable,
     pick_probe_address,
     render_datagram,
 )
@@ -47,13 +47,13 @@ def refusal_from(address: str) -> bytes:
 
 
 def test_refusal_counts_only_if_the_target_has_sent_it() -> None:
-    assert parse_refusal(refusal_from(DATAGRAM.target[0])) == DATAGRAM
-    assert parse_refusal(refusal_from("10.42.1.1")) is None
+    assert parse_port_unreachable(refusal_from(DATAGRAM.target[0])) == DATAGRAM
+    assert parse_port_unreachable(refusal_from("10.42.1.1")) is None
 
 
 @given(st.integers(0, 50), st.binary(max_size=60))
 def test_no_frame_of_a_container_raises(kept: int, rest: bytes) -> None:
     frame = render_datagram(DATAGRAM, GATEWAY_MAC)[:kept] + rest
     parse_datagram(frame)
-    parse_refusal(refusal_from("10.42.1.1")[:kept] + rest)
+    parse_port_unreachable(refusal_from("10.42.1.1")[:kept] + rest)
     answer_arp(frame, "10.42.1.254")

@@ -7,8 +7,8 @@ import pytest
 
 from node.commands import ReportHealth, SetContainerDesired
 from node.model import HealthCheck, State
-from node.plan.host.health_checks import FIRST_WAIT, Run, Schedule, begin
-from node.state.rules.health_checks import judge_status, read_request_line
+from node.plan.host.health_checks import INITIAL_INTERVAL, CheckSchedule, CheckState, initial_check_state
+from node.state.rules.health_checks import read_request_line, status_line_error
 from node.state.tables.health import container_health, health_now
 from tests.fakes.states import done, node_id
 from tests.node.state.tables.test_health import checked, judged, observers
@@ -16,7 +16,7 @@ from tests.node.state.tables.test_health import checked, judged, observers
 CHECK = HealthCheck(port=80, healthy_threshold=2, unhealthy_threshold=3)
 
 
-def after(answers: str, run: Run, check: HealthCheck = CHECK) -> list[bool | None]:
+def after(answers: str, run: CheckState, check: HealthCheck = CHECK) -> list[bool | None]:
     """The verdicts after each answer, one a second: `+` is a good one."""
     found = []
     for second, answer in enumerate(answers):
@@ -26,42 +26,42 @@ def after(answers: str, run: Run, check: HealthCheck = CHECK) -> list[bool | Non
 
 
 def test_verdict_changes_after_as_many_equal_answers_as_the_thresholds_say() -> None:
-    assert after("+-++--+---+", Run()) == [None, None, None, True, True, True, True, True, True, False, False]
-    assert after("-+--+", Run()) == [None] * 5
-    assert after("---++", Run()) == [None, None, False, False, True]
+    assert after("+-++--+---+", CheckState()) == [None, None, None, True, True, True, True, True, True, False, False]
+    assert after("-+--+", CheckState()) == [None] * 5
+    assert after("---++", CheckState()) == [None, None, False, False, True]
 
 
 def test_starting_container_has_its_time() -> None:
-    assert after("-----++", Run(patient_until=inf)) == [None, None, None, None, None, None, True]
-    assert after("------", Run(patient_until=4)) == [None, None, None, None, False, False]
+    assert after("-----++", CheckState(grace_until=inf)) == [None, None, None, None, None, None, True]
+    assert after("------", CheckState(grace_until=4)) == [None, None, None, None, False, False]
 
 
 def test_patience_is_for_containers_of_which_the_cluster_knows_nothing_yet() -> None:
     new = checked(initializing_timeout=5000).containers[1]
-    assert begin(new, 10).patient_until == 15
-    assert begin(checked().containers[1], 10).patient_until == inf
+    assert initial_check_state(new, 10).grace_until == 15
+    assert initial_check_state(checked().containers[1], 10).grace_until == inf
     known = judged(checked(), healthy=True).containers[1]
-    assert begin(known, 10).patient_until == -inf
+    assert initial_check_state(known, 10).grace_until == -inf
     restarted = msgspec.structs.replace(known, seen=msgspec.structs.replace(known.seen, starts=2))
-    assert begin(restarted, 10).patient_until == 70
+    assert initial_check_state(restarted, 10).grace_until == 70
 
 
 def test_starting_container_is_asked_soon_again_and_then_less_often() -> None:
-    run, waits = Run(patient_until=inf), []
+    run, waits = CheckState(grace_until=inf), []
     for _ in range(6):
         waits.append(run.wait(CHECK))
         run = run.note(CHECK, "refused", 0)
-    assert waits == [FIRST_WAIT, 0.5, 1, 2, 2, 2]
+    assert waits == [INITIAL_INTERVAL, 0.5, 1, 2, 2, 2]
 
 
-def follow(schedule: Schedule, state: State, now: float = 0) -> None:
+def follow(schedule: CheckSchedule, state: State, now: float = 0) -> None:
     for _ in schedule.follow(state, now):
         pass
 
 
 def test_hosts_check_only_what_they_observe_and_report_until_the_state_knows() -> None:
     state = checked(hosts=5, scale=6)
-    schedules = {number: Schedule(node_id(number), lambda: 0) for number in state.hosts}
+    schedules = {number: CheckSchedule(node_id(number), lambda: 0) for number in state.hosts}
     for number, schedule in schedules.items():
         follow(schedule, state)
         assert schedule.targets.keys() == {row for row in state.containers if number in observers(state, row)}
@@ -82,7 +82,7 @@ def test_hosts_check_only_what_they_observe_and_report_until_the_state_knows() -
 
 def test_container_that_stops_or_starts_again_is_another_target() -> None:
     state = checked()
-    schedule = Schedule(node_id(observers(state)[0]), lambda: 0)
+    schedule = CheckSchedule(node_id(observers(state)[0]), lambda: 0)
     follow(schedule, state)
     (target,) = schedule.take_due(0, 9)
     row = state.containers[1]
@@ -101,7 +101,7 @@ def test_health_that_no_longer_follows_from_the_verdicts_is_reported_again() -> 
     state = judged(state, healthy=True)
     wrong = msgspec.structs.replace(health_now(state.containers[1]), state="unhealthy")
     state = msgspec.structs.replace(state, containers={1: msgspec.structs.replace(state.containers[1], health=wrong)})
-    schedule = Schedule(node_id(me), lambda: 0)
+    schedule = CheckSchedule(node_id(me), lambda: 0)
     follow(schedule, state)
     for now in (0.0, 1.0):
         (target,) = schedule.take_due(now, 9)
@@ -136,9 +136,9 @@ def test_other_texts_are_no_request_lines(line: str) -> None:
 
 
 def test_answers_of_2xx_and_3xx_are_good() -> None:
-    assert [judge_status(f"HTTP/1.1 {status} x\r".encode()) for status in (200, 204, 302, 404, 500)] == [
+    assert [status_line_error(f"HTTP/1.1 {status} x\r".encode()) for status in (200, 204, 302, 404, 500)] == [
         *[None] * 3,
         "answers 404",
         "answers 500",
     ]
-    assert judge_status(b"SSH-2.0") == judge_status(b"") == "no HTTP answer"
+    assert status_line_error(b"SSH-2.0") == status_line_error(b"") == "no HTTP answer"

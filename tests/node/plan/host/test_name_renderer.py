@@ -170,7 +170,7 @@ def test_large_state_is_taken_in_many_small_pieces_and_a_change_of_it_in_one() -
             yield
 
     _, longest = timed(follow())
-    assert pieces >= (100 * 256 + 900) / aliases.PIECE
+    assert pieces >= (100 * 256 + 900) / aliases.WORK_PER_STEP
     assert longest < STEP
     before = renderer.table.names
     containers = {**state.containers, 7: replace(state.containers[7], desired="stopped")}

@@ -10,9 +10,9 @@ from hypothesis import given, settings, strategies as st
 from node.plan.host.overlay import (
     KEEPALIVE,
     STALE_AFTER,
-    Traces,
+    OverlayLeftovers,
     clamp_key,
-    find_traces,
+    find_overlay_leftovers,
     plan_overlay,
     report_overlay,
     tunnel_mtu,
@@ -20,10 +20,10 @@ from node.plan.host.overlay import (
 from node.plan.host.overlay_model import (
     MARK,
     TUNNELS,
-    Facts,
     Interface,
     InterfaceAddress,
     Mode,
+    NetworkFacts,
     OverlayConfig,
     Peer,
     Route,
@@ -73,15 +73,15 @@ def make_config(mode: Mode = "wireguard", peers: tuple[int, ...] = (2, 3)) -> Ov
     )
 
 
-def bare_host(has_docker: bool = True) -> Facts:
+def bare_host(has_docker: bool = True) -> NetworkFacts:
     """Return a host with an underlay and, once Docker is there, its bridge and chain."""
     links = (Interface("lo", "", 65536, True), Interface("eth0", "", 1500, True))
     addresses = (InterfaceAddress("lo", "127.0.0.1", 8, "lo"), InterfaceAddress("eth0", "192.0.2.1", 24, "eth0"))
     if not has_docker:
-        return Facts(links, addresses, ip_forward=False)
+        return NetworkFacts(links, addresses, ip_forward=False)
     bridge = Interface("corral0", "bridge", 1440, True)
     at_bridge = InterfaceAddress("corral0", "10.42.1.1", 24, "corral0")
-    return Facts((*links, bridge), (*addresses, at_bridge), iptables=dict.fromkeys(CHAINS, ()), ip_forward=True)
+    return NetworkFacts((*links, bridge), (*addresses, at_bridge), iptables=dict.fromkeys(CHAINS, ()), ip_forward=True)
 
 
 def settled(config: OverlayConfig, kind: str = "tun") -> OverlayHost:
@@ -105,8 +105,8 @@ def test_host_settles_in_one_round_and_none_leaves_no_trace(mode: Mode) -> None:
 @pytest.mark.parametrize("mode", ["wireguard", "vxlan"])
 def test_traces_of_an_earlier_node_are_found_with_the_port_of_its_tunnel(mode: Mode) -> None:
     config = make_config(mode)
-    assert find_traces(bare_host()) == Traces()
-    assert find_traces(settled(config).facts) == Traces(config.listen_port, is_any=True)
+    assert find_overlay_leftovers(bare_host()) == OverlayLeftovers()
+    assert find_overlay_leftovers(settled(config).facts) == OverlayLeftovers(config.listen_port, is_any=True)
 
 
 CONFIGS = st.builds(
@@ -164,7 +164,7 @@ def test_tunnel_is_trusted_by_firewalld_for_forwarding_only_and_until_the_host_l
 
 
 def test_zone_that_was_prepared_for_the_tunnel_is_no_trace_of_a_former_membership() -> None:
-    assert find_traces(replace(bare_host(), firewalld=("corral-wg",))) == Traces()
+    assert find_overlay_leftovers(replace(bare_host(), firewalld=("corral-wg",))) == OverlayLeftovers()
 
 
 def test_firewalls_are_opened_only_for_our_own_links() -> None:
@@ -197,7 +197,7 @@ def test_only_the_new_peer_is_named_when_a_host_joins() -> None:
     assert (step.private_key, step.listen_port) == (None, None)
 
 
-def moved_peer(handshake_at: float) -> Facts:
+def moved_peer(handshake_at: float) -> NetworkFacts:
     """Return a host whose peer 2 is seen at another endpoint than the configured one."""
     host = settled(make_config(peers=(2,)))
     seen = WireGuardPeer(key_of(2), ("203.0.113.9", 4000), frozenset({"10.42.2.0/24"}), KEEPALIVE, handshake_at)
@@ -290,15 +290,15 @@ def test_absent_bridge_is_a_warning_and_the_tunnel_comes_up_all_the_same() -> No
 
 @pytest.mark.parametrize(("mode", "underlay", "expected"), [("wireguard", 1500, 1440), ("vxlan", 9000, 8950)])
 def test_mtu_leaves_room_for_what_wraps_a_packet(mode: Mode, underlay: int, expected: int) -> None:
-    facts = Facts((Interface("eth0", "", underlay, True),), (InterfaceAddress("eth0", "192.0.2.1", 24),))
+    facts = NetworkFacts((Interface("eth0", "", underlay, True),), (InterfaceAddress("eth0", "192.0.2.1", 24),))
     assert tunnel_mtu(make_config(mode), facts) == expected
     assert tunnel_mtu(replace(make_config(mode), mtu=1300), facts) == 1300
 
 
 def test_mtu_stays_while_the_underlay_address_is_away() -> None:
-    facts = Facts((Interface("corral-wg", "tun", 1390, True, MARK),))
+    facts = NetworkFacts((Interface("corral-wg", "tun", 1390, True, MARK),))
     assert tunnel_mtu(make_config(), facts) == 1390
-    assert tunnel_mtu(make_config(), Facts()) == 1440
+    assert tunnel_mtu(make_config(), NetworkFacts()) == 1440
 
 
 def test_report_names_peers_and_says_how_old_their_handshakes_are() -> None:
@@ -362,7 +362,7 @@ def test_guard_of_vxlan_lets_the_probes_of_a_joining_host_through() -> None:
 @pytest.mark.parametrize(("link_mtu", "expected"), [(9001, 1450), (1460, 1410)])
 def test_tunnel_behind_nat_fits_the_default_route_and_names_no_source(link_mtu: int, expected: int) -> None:
     config = replace(make_config("vxlan"), address_is_own=False)
-    facts = Facts(
+    facts = NetworkFacts(
         (Interface("eth0", "", link_mtu, True),),
         (InterfaceAddress("eth0", "172.31.0.5", 20),),
         (Route("0.0.0.0/0", via="172.31.0.1", link="eth0", proto=16),),

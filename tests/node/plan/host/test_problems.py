@@ -6,9 +6,9 @@ import msgspec
 import pytest
 
 from node.plan.host.problems import (
+    HEALTHY_AFTER,
     LABEL,
     READ_ONLY,
-    WELL_AFTER,
     Problem,
     ProblemNotice,
     host_problems,
@@ -37,8 +37,8 @@ def test_trouble_is_said_at_once_and_its_end_after_a_while() -> None:
     notice = ProblemNotice()
     assert notice.labels(None, 0.0) == {}
     assert notice.labels("disk", 1.0) == {LABEL: "disk"}
-    assert notice.labels(None, WELL_AFTER) == {LABEL: "disk"}
-    assert notice.labels(None, 1.0 + WELL_AFTER) == {}
+    assert notice.labels(None, HEALTHY_AFTER) == {LABEL: "disk"}
+    assert notice.labels(None, 1.0 + HEALTHY_AFTER) == {}
 
 
 def test_disk_that_fails_every_few_seconds_is_in_trouble_all_the_time() -> None:

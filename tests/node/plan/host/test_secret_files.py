@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from node.commands import CreateContainer, UpdateSecret
 from node.engine.memory import MemoryEngine
 from node.engine.secret_folder import SecretFolder
-from node.host.agent import carry_out
+from node.host.agent import execute_action
 from node.model import SealedSecret, State
 from node.plan.host.agent import plan_host
 from node.plan.host.agent_steps import AgentMemory, Start
@@ -29,7 +29,7 @@ def placed(host: int = 1, policy: str | None = None) -> State:
 async def act(state: State, engine: MemoryEngine, host: int = 1) -> list[str]:
     plan = plan_host(state, host, await engine.list_containers(), AgentMemory(), 1, state_is_current=True)
     for action in plan.actions:
-        await carry_out(engine, action, private_of(host))
+        await execute_action(engine, action, private_of(host))
     return [type(action).__name__ for action in plan.actions]
 
 

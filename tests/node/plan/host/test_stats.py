@@ -1,6 +1,6 @@
 """Stats of containers and hosts in the shape that Rancher's clients draw."""
 
-from node.plan.host.stats import container_row, host_row
+from node.plan.host.stats import container_sample, host_sample
 
 AT = "2016-04-12T06:00:00.000000000Z"
 STATS = {
@@ -22,7 +22,7 @@ STATS = {
 
 
 def test_row_of_a_container_has_what_docker_counted() -> None:
-    row = container_row(STATS, AT)
+    row = container_sample(STATS, AT)
     assert row is not None
     assert (row["memLimit"], row["timestamp"]) == (4000, AT)
     assert row["cpu"]["usage"] == {"total": 500, "per_cpu_usage": [300, 200], "user": 400, "system": 100}
@@ -34,12 +34,12 @@ def test_row_of_a_container_has_what_docker_counted() -> None:
 
 
 def test_container_that_does_not_run_has_no_row() -> None:
-    assert container_row({"cpu_stats": {"cpu_usage": {"total_usage": 0}}, "memory_stats": {}}, AT) is None
-    assert container_row({"cpu_stats": None, "memory_stats": 3}, AT) is None
+    assert container_sample({"cpu_stats": {"cpu_usage": {"total_usage": 0}}, "memory_stats": {}}, AT) is None
+    assert container_sample({"cpu_stats": None, "memory_stats": 3}, AT) is None
 
 
 def test_row_of_a_host_is_read_from_proc() -> None:
-    row = host_row(
+    row = host_sample(
         "cpu  100 1 50 800 20 5 4 0 0 0\ncpu0 50 1 25 400 10 5 2 0 0 0\ncpu1 50 0 25 400 10 0 2 0 0 0\nintr 5\n",
         "MemTotal: 1000 kB\nMemFree: 300 kB\nMemAvailable: 600 kB\n",
         "Inter-| Receive\n face |bytes\n  lo: 5 0 0 0 0 0 0 0 5 0\n"

@@ -4,8 +4,8 @@ from random import Random
 
 from node.commands import AnyCommand, Batch, GiveUpPull, MarkHostDown, PurgeRows, RemoveHost, ReportPull
 from node.model import State
-from node.plan.leader.pull_tasks import LONGEST_MS, pulls_of_host
-from node.plan.leader.purge import SHOWN_MS
+from node.plan.leader.pull_tasks import PULL_TIMEOUT_MS, pulls_of_host
+from node.plan.leader.purge import RETENTION_MS
 from node.plan.leader.rounds import ClusterView
 from tests.fakes.planning import plan
 from tests.fakes.states import done, grown, node_id
@@ -40,14 +40,14 @@ def test_nothing_is_expected_of_hosts_that_go_down_or_are_removed() -> None:
 
 def test_pull_without_an_end_is_given_up_after_an_hour() -> None:
     state = done(grown(1), ask())
-    assert planned(state, 1000 + LONGEST_MS) == ()
-    (command,) = planned(state, 1001 + LONGEST_MS)
+    assert planned(state, 1000 + PULL_TIMEOUT_MS) == ()
+    (command,) = planned(state, 1001 + PULL_TIMEOUT_MS)
     assert command == GiveUpPull(id=1, host_id=1, why="not done after 60 minutes")
 
 
 def test_task_that_is_over_is_purged_a_while_later() -> None:
     state = done(done(grown(1), ask()), ReportPull(node=node_id(1), id=1), at=2000)
-    assert planned(state, 2000 + SHOWN_MS) == ()
-    (command,) = planned(state, 2001 + SHOWN_MS)
+    assert planned(state, 2000 + RETENTION_MS) == ()
+    (command,) = planned(state, 2001 + RETENTION_MS)
     assert command == PurgeRows(rows=(("pull_tasks", 1),))
     assert done(state, command).pull_tasks == {}

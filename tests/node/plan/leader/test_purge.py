@@ -6,7 +6,7 @@ from msgspec.structs import replace
 
 from node.commands import PurgeRows, RemoveHost, RemoveStack
 from node.model import Service, ServiceLink
-from node.plan.leader.purge import SHOWN_MS
+from node.plan.leader.purge import RETENTION_MS
 from node.plan.leader.rounds import ClusterView
 from tests.fakes.crowds import crowd, make_service
 from tests.fakes.planning import plan
@@ -16,9 +16,9 @@ from tests.node.plan.leader.services.test_lifecycle import NOW, settled, shop
 
 def test_removed_rows_go_after_five_minutes_and_what_they_refer_to_after_them() -> None:
     state = settled(done(settled(shop(hosts=1, scale=2)), RemoveStack(id=1)))
-    assert plan(state, ClusterView(), 2000 + SHOWN_MS, Random(1)) == ()
+    assert plan(state, ClusterView(), 2000 + RETENTION_MS, Random(1)) == ()
     kinds = []
-    while commands := plan(state, ClusterView(), 10 * NOW + SHOWN_MS, Random(1)):
+    while commands := plan(state, ClusterView(), 10 * NOW + RETENTION_MS, Random(1)):
         (purge,) = commands
         assert isinstance(purge, PurgeRows)
         kinds.append({table for table, _ in purge.rows})
@@ -30,7 +30,7 @@ def test_removed_rows_go_after_five_minutes_and_what_they_refer_to_after_them() 
 
 def test_removed_host_goes_once_its_containers_are_purged() -> None:
     state = settled(done(settled(shop(hosts=2, scale=2)), RemoveHost(id=1)), Random(2))
-    while commands := plan(state, ClusterView(), 10 * NOW + SHOWN_MS, Random(1)):
+    while commands := plan(state, ClusterView(), 10 * NOW + RETENTION_MS, Random(1)):
         state = done(state, commands[0])
     assert set(state.hosts) == {2}
 
@@ -53,7 +53,7 @@ def linked(environment_id: int, count: int) -> list[Service]:
 def test_one_purge_has_few_links_to_look_at_and_the_next_ones_do_the_rest() -> None:
     state = crowd(1, [*linked(5, 600), *linked(6, 600), *linked(7, 3)])
     purged = []
-    while commands := plan(state, ClusterView(), 10 * NOW + SHOWN_MS, Random(1)):
+    while commands := plan(state, ClusterView(), 10 * NOW + RETENTION_MS, Random(1)):
         (purge,) = [each for each in commands if isinstance(each, PurgeRows)]
         purged.append(purge.rows)
         state = done(state, purge)

@@ -119,9 +119,9 @@ def test_settled_services_are_not_looked_at_again_until_it_is_time() -> None:
     state = play(planner, shop(hosts=2, scale=2), rng)
     assert not planner._services
     assert not planner.round(state, ClusterView(), NOW, rng).more
-    assert planner._everything_at == NOW + rounds.EVERYTHING_EVERY_MS
-    planner.round(state, ClusterView(), NOW + rounds.EVERYTHING_EVERY_MS, rng)
-    assert planner._everything_at == NOW + 2 * rounds.EVERYTHING_EVERY_MS
+    assert planner._resync_at == NOW + rounds.RESYNC_INTERVAL_MS
+    planner.round(state, ClusterView(), NOW + rounds.RESYNC_INTERVAL_MS, rng)
+    assert planner._resync_at == NOW + 2 * rounds.RESYNC_INTERVAL_MS
 
 
 @pytest.mark.usefixtures("_small")
@@ -189,7 +189,7 @@ def test_who_found_no_place_has_one_as_soon_as_the_whole_plan_would_give_it(seed
     for _ in range(5):  # The first tries may have to wait for a second, since their commands were lost.
         state, now = play(planner, carried_out(state), rng, now=now), now + 2000
     assert all(is_reworded(state, command) for command in plan(state, ClusterView(), now, rng))
-    state = play(planner, state, rng, now=now + rounds.EVERYTHING_EVERY_MS)
+    state = play(planner, state, rng, now=now + rounds.RESYNC_INTERVAL_MS)
     assert plan(state, ClusterView(), now, rng) == ()
 
 
@@ -269,7 +269,7 @@ def test_clock_that_is_set_back_puts_nothing_off() -> None:
     for _ in range(4):
         planner.round(state, ClusterView(), NOW + 10**12, rng)
     assert planner.round(state, ClusterView(), NOW, rng).commands
-    assert planner._everything_at == NOW + rounds.EVERYTHING_EVERY_MS
+    assert planner._resync_at == NOW + rounds.RESYNC_INTERVAL_MS
 
 
 def test_service_that_cannot_be_planned_is_told_and_costs_the_others_nothing() -> None:

@@ -3,7 +3,7 @@
 import msgspec
 
 from node.model import State
-from node.plan.leader.seals import Seals, plan_seals
+from node.plan.leader.seals import SealPlan, plan_seals
 from tests.fakes.states import grown, node_id
 
 A, B, C = (node_id(number) for number in (1, 2, 3))
@@ -38,6 +38,6 @@ def test_removed_holder_gives_while_it_still_votes() -> None:
 
 
 def test_copies_of_those_who_do_not_vote_are_taken_back_by_the_leader_once_each_voter_has_one() -> None:
-    assert plan_seals(held(1, 2, 3), [A], A, leads=True) == Seals(take_back=tuple(sorted([B, C])))
-    assert plan_seals(held(1, 2, 3), [A], A, leads=False) == Seals()
+    assert plan_seals(held(1, 2, 3), [A], A, leads=True) == SealPlan(take_back=tuple(sorted([B, C])))
+    assert plan_seals(held(1, 2, 3), [A], A, leads=False) == SealPlan()
     assert given(held(1, 3), 1, 2) == [2]

@@ -9,7 +9,7 @@ from node import commands as c
 from node.config import FEATURE_LEVEL
 from node.model import ClusterUpgrade, Refused, State, Wheel
 from node.plan.authorization import authorize_command
-from node.plan.leader.self_upgrade import PATIENCE_MS, WELL_WITHIN_MS, Step, plan_cluster_upgrade
+from node.plan.leader.self_upgrade import CATCH_UP_TIMEOUT_MS, STEP_TIMEOUT_MS, Step, plan_cluster_upgrade
 from node.ports import MemberView
 from node.state import apply, decode_state, encode_state, state_digest
 from tests.fakes.states import admit, done, group_of, grown, node_id
@@ -74,7 +74,7 @@ def test_learners_restart_first_and_the_leader_last(hosts: int, order: list[int]
 def test_no_host_restarts_before_all_have_the_release_also_one_that_joins_meanwhile() -> None:
     state = done(ready(3), admit(4))
     assert plan(state) == ()
-    [end] = plan(state, now=NOW + PATIENCE_MS + 1)
+    [end] = plan(state, now=NOW + STEP_TIMEOUT_MS + 1)
     assert "h4 has not installed" in upgrade_of(done(state, end)).message
 
 
@@ -87,7 +87,7 @@ def test_hosts_that_are_down_or_upgraded_by_hand_are_left_out() -> None:
 def test_voter_does_not_restart_while_another_one_is_missing() -> None:
     state, order = played(done(ready(4), c.MarkHostDown(id=3, why="it is off")), unwell=(3,))
     assert order == [4]
-    [end] = plan(state, unwell=(3,), now=NOW + WELL_WITHIN_MS + 1)
+    [end] = plan(state, unwell=(3,), now=NOW + CATCH_UP_TIMEOUT_MS + 1)
     assert upgrade_of(done(state, end)).message == "without h2 too few hosts would vote: bring h3 back first"
 
 
@@ -101,7 +101,7 @@ def test_first_failure_stops_the_upgrade() -> None:
 def test_host_that_does_not_come_back_stops_the_upgrade() -> None:
     state = ready(3)
     state = done(state, plan(state)[0])
-    [end] = plan(state, unwell=(2,), now=NOW + PATIENCE_MS + 1)
+    [end] = plan(state, unwell=(2,), now=NOW + STEP_TIMEOUT_MS + 1)
     assert "h2 has not come back" in upgrade_of(done(state, end)).message
 
 
@@ -109,7 +109,7 @@ def test_host_that_does_not_come_back_stops_the_upgrade() -> None:
 def test_host_that_fails_after_its_turn_stops_the_upgrade(upgraded: tuple[int, ...]) -> None:
     state = reported(ready(4), "done", *upgraded)
     assert plan(state, unwell=(4,)) == ()
-    [end] = plan(state, unwell=(4,), now=NOW + WELL_WITHIN_MS + 1)
+    [end] = plan(state, unwell=(4,), now=NOW + CATCH_UP_TIMEOUT_MS + 1)
     assert "h4 is down or in trouble since" in upgrade_of(done(state, end)).message
 
 
@@ -119,7 +119,7 @@ def test_rollback_reaches_hosts_in_trouble_last_and_does_not_wait_long_for_them(
     state, order = played(reported(state, "ready", 1, 2, 3), troubled=(4,))
     assert (order, upgrade_of(state).state) == ([2, 3, 1], "rolling-back")
     assert played(reported(state, "ready", 4), troubled=(4,))[1] == [4]
-    [end] = plan(state, troubled=(4,), now=NOW + WELL_WITHIN_MS + 1)
+    [end] = plan(state, troubled=(4,), now=NOW + CATCH_UP_TIMEOUT_MS + 1)
     assert upgrade_of(done(state, end)).state == "rolled-back"
     assert played(ready(4), troubled=(4,))[1] == [2, 3, 1], "an upgrade leaves them out"
 

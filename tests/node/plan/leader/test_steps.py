@@ -10,11 +10,11 @@ from msgspec.structs import replace
 from node.commands import ReportContainers, encode_command
 from node.consensus.output_order import APPLY_BYTES_PER_STEP
 from node.model import ContainerStatus, State
-from node.plan.host.agent import MAX_UNDER_WAY, cut_report, host_steps
+from node.plan.host.agent import MAX_PENDING_STEPS, host_steps, split_report
 from node.plan.host.agent_steps import AgentMemory
 from node.plan.leader.builder import Steps
 from node.plan.leader.members import plan_members
-from node.plan.leader.rounds import EVERYTHING_EVERY_MS, ClusterView, Planner, Round
+from node.plan.leader.rounds import RESYNC_INTERVAL_MS, ClusterView, Planner, Round
 from node.ports import EngineContainer
 from node.state.rules.configs import MAX_PORTS, MAX_SCALE
 from protocol.raft.messages import Config, make_config
@@ -73,7 +73,7 @@ def test_no_step_is_long_when_everything_changes_at_once(full: State, change: Ca
     assert planned.commands == ()
     view = DEAD if change is all_down else ALIVE
     _, changed = longest_step(planner, change(full), view, rounds=60)
-    _, later = longest_step(planner, change(full), view, now=NOW + EVERYTHING_EVERY_MS + 10**6, rounds=60)
+    _, later = longest_step(planner, change(full), view, now=NOW + RESYNC_INTERVAL_MS + 10**6, rounds=60)
     print(f"longest steps: a new leader's {began:.3f} s, {change.__name__} {changed:.3f} s, everything {later:.3f} s")
     assert max(began, changed, later) < STEP
 
@@ -120,13 +120,13 @@ def test_no_step_is_long_when_a_host_comes_back_with_all_its_containers(full: St
     assert len(knows.observations) >= 5000
     makes, making = timed(steps(have=()))
     assert {type(action).__name__ for action in makes.actions} == {"Create"}
-    assert len(makes.actions) == MAX_UNDER_WAY
+    assert len(makes.actions) == MAX_PENDING_STEPS
     others = tuple(replace(one, uuid=f"x{one.uuid}", name=f"x{one.uuid}") for one in have)
     removes, removing = timed(steps(have=others))
-    assert len(removes.actions) == MAX_UNDER_WAY
+    assert len(removes.actions) == MAX_PENDING_STEPS
     print(f"longest steps: comparing {comparing:.3f} s, making {making:.3f} s, removing {removing:.3f} s")
     assert max(comparing, making, removing) < STEP
-    for piece in cut_report(knows.observations):
+    for piece in split_report(knows.observations):
         assert len(encode_command(ReportContainers(node=node_id(1), observations=piece))) < APPLY_BYTES_PER_STEP
 
 

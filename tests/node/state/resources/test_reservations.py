@@ -19,7 +19,7 @@ from node.commands import (
 from node.model import HostFacts, Refused, State
 from node.plan.leader.rounds import ClusterView, Planner
 from node.state import apply
-from node.state.resources.reservations import Amounts, amounts_of, reserved_on
+from node.state.resources.reservations import ResourceAmounts, capacity_of, reserved_on
 from tests.fakes.states import carried_out, done, launch, with_service
 from tests.node.plan.leader.placement.test_scheduler import chosen, container, refused
 from tests.node.plan.leader.services.test_lifecycle import NOW, commands_of_a_day, live, settled, shop
@@ -86,8 +86,8 @@ def test_upgrade_in_place_and_its_rollback_need_no_second_share() -> None:
 
 def test_stopped_container_keeps_what_it_needs_to_start_again() -> None:
     rows = [container(1, 1, launch=HALF, desired="stopped"), container(2, 1, launch=HALF, desired="removed")]
-    assert reserved_on(rows) == Amounts(4 * GIB, 0)
-    assert reserved_on([msgspec.structs.replace(rows[0], removed=1)]) == Amounts(0, 0)
+    assert reserved_on(rows) == ResourceAmounts(4 * GIB, 0)
+    assert reserved_on([msgspec.structs.replace(rows[0], removed=1)]) == ResourceAmounts(0, 0)
 
 
 @pytest.mark.parametrize(("amount", "is_refused"), [(2 * GIB, False), (2 * GIB + 1, True)])
@@ -112,4 +112,4 @@ def test_no_host_gets_more_than_it_has_on_any_day(seed: int, steps: int) -> None
         state = carried_out(state) if rng.random() < 0.5 else state
         for host in state.hosts.values():
             reserved = reserved_on(row for row in state.containers.values() if row.host_id == host.id)
-            assert all(held <= has for held, has in zip(reserved, amounts_of(host), strict=True))
+            assert all(held <= has for held, has in zip(reserved, capacity_of(host), strict=True))

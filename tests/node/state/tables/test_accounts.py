@@ -10,7 +10,7 @@ from node.auth.sessions import SESSION_MS, Session, account_of
 from node.commands import AnyCommand
 from node.model import MemberRole, Refused, State
 from node.state import apply, decode_state
-from node.state.tables.accounts import MAX_ENDED_OF_ACCOUNT, MAX_PREFERENCES, PROVIDER
+from node.state.tables.accounts import MAX_PREFERENCES, MAX_REVOKED_SESSIONS, PROVIDER_SETTING
 from node.state.tables.members import all_accounts, find_account, is_member, roles_in
 from tests.fakes.states import done, found
 
@@ -57,7 +57,7 @@ def test_enabling_gives_the_first_administrator_a_login_and_what_nobody_owns() -
     assert admin is not None
     assert (admin.kind, admin.name) == ("admin", "The Admin")
     assert [row.login for row in state.passwords.values() if row.account_id == 1] == ["root"]
-    assert (state.cluster.open_access, state.settings[PROVIDER]) == (False, "localauthconfig")
+    assert (state.cluster.open_access, state.settings[PROVIDER_SETTING]) == (False, "localauthconfig")
     assert roles_in(state, 1, 5) == roles_in(state, 1, 7) == ["owner"]
 
 
@@ -67,7 +67,7 @@ def test_enabling_again_replaces_the_login_and_disabling_opens_everything() -> N
     assert [(row.login, row.secret_hash) for row in living] == [("boss", "other")]
     state = done(state, c.DisableLocalAuth())
     assert state.cluster.open_access
-    assert PROVIDER not in state.settings
+    assert PROVIDER_SETTING not in state.settings
 
 
 def test_last_administrator_cannot_be_taken_away_while_access_is_controlled() -> None:
@@ -196,7 +196,7 @@ def test_ended_sessions_are_forgotten_once_their_account_is_purged() -> None:
 
 def test_ended_sessions_of_an_account_are_never_remembered_without_bound() -> None:
     state = done(with_account(found()), c.EndSession(session_id="new", account_id=7, ends=9000), at=3000)
-    for number in range(MAX_ENDED_OF_ACCOUNT):
+    for number in range(MAX_REVOKED_SESSIONS):
         state = done(state, c.EndSession(session_id=f"s{number}", account_id=7, ends=9000), at=3000)
     assert state.ended_sessions == {}
     assert state.accounts[7].sessions == 1
@@ -204,7 +204,7 @@ def test_ended_sessions_of_an_account_are_never_remembered_without_bound() -> No
 
 def test_job_that_logs_out_each_day_ends_no_other_session_of_its_account() -> None:
     state, day = with_account(found()), 86_400_000
-    for number in range(3 * MAX_ENDED_OF_ACCOUNT):
+    for number in range(3 * MAX_REVOKED_SESSIONS):
         ends = number * day + 16 * 3_600_000
         state = done(state, c.EndSession(session_id=f"s{number}", account_id=7, ends=ends), at=number * day)
     assert state.accounts[7].sessions == 0
@@ -214,7 +214,7 @@ def test_job_that_logs_out_each_day_ends_no_other_session_of_its_account() -> No
 def test_login_that_is_tried_first_leaves_the_door_open_and_is_kept_with_its_sessions_when_it_closes() -> None:
     state = done(found(), c.DisableLocalAuth())
     state = done(state, msgspec.structs.replace(ENABLE, is_trial=True))
-    assert (state.cluster.open_access, state.settings[PROVIDER]) == (True, "localauthconfig")
+    assert (state.cluster.open_access, state.settings[PROVIDER_SETTING]) == (True, "localauthconfig")
     tried = find_account(state, 1)
     state = done(state, ENABLE)
     assert (state.cluster.open_access, find_account(state, 1), len(state.passwords)) == (False, tried, 1)

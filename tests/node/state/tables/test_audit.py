@@ -7,7 +7,7 @@ import pytest
 from node.commands import RecordAudit
 from node.model import AuditEntry, Refused, State
 from node.state import apply
-from node.state.tables.audit import MAX_REFUSED, MAX_ROWS, MAX_STRANGERS, MAX_TEXT, fair_level
+from node.state.tables.audit import MAX_REFUSED, MAX_ROWS, MAX_TEXT, MAX_UNAUTHENTICATED, fair_share_limit
 from tests.fakes.states import found, grown, node_id
 
 AT = 900 * 86_400_000
@@ -72,7 +72,7 @@ def test_logins_push_out_logins_only() -> None:
     assert (kept.count("api.service.update"), kept.count("account.login")) == (1000, 1000)
 
 
-@pytest.mark.parametrize(("auth_type", "most"), [(None, MAX_STRANGERS), ("BasicAuth", MAX_REFUSED)])
+@pytest.mark.parametrize(("auth_type", "most"), [(None, MAX_UNAUTHENTICATED), ("BasicAuth", MAX_REFUSED)])
 def test_refusals_cover_no_tracks_however_many_they_are(auth_type: str | None, most: int) -> None:
     state = recorded(grown(1), *entries(MAX_ROWS - 10))
     state = recorded(state, *entries(1000, first=AT + 5000, code=401, auth_type=auth_type))
@@ -108,4 +108,4 @@ def test_entry_longer_than_any_node_makes_is_refused(field: str) -> None:
     [([3, 4], 10, 4), ([1, 9, 9], 10, 4), ([9, 9, 9], 9, 3), ([5, 5, 5], 2, 1), ([0, 0], 5, 1), ([2, 8], 10, 8)],
 )
 def test_level_leaves_the_small_alone_and_the_large_equal(sizes: list[int], room: int, level: int) -> None:
-    assert fair_level(sizes, room) == level
+    assert fair_share_limit(sizes, room) == level

@@ -12,7 +12,7 @@ from node.plan.leader.rounds import Planner
 from node.state import apply
 from node.state.rules.domains import MAX_DOMAINS
 from node.state.tables.domains import MAX_ENVIRONMENT_DOMAINS
-from node.state.traffic.domains import BUILT_IN_STACK, domain_rules, format_domain, is_built_in, parse_domain
+from node.state.traffic.domains import BUILT_IN_STACK, domain_rules, format_domain, is_built_in_balancer, parse_domain
 from tests.fakes.states import done, grown, launch, with_service, with_stack
 from tests.node.plan.leader.services.test_lifecycle import NOW
 from tests.node.plan.leader.test_rounds import play
@@ -45,7 +45,7 @@ def targets(state: State) -> list[tuple[str, int | None]]:
 
 
 def balancer(state: State) -> Service | None:
-    return next((row for row in state.services.values() if is_built_in(row) and row.removed is None), None)
+    return next((row for row in state.services.values() if is_built_in_balancer(row) and row.removed is None), None)
 
 
 @pytest.mark.parametrize(
@@ -146,7 +146,7 @@ def test_balancer_comes_with_the_first_domain_and_goes_a_while_after_the_last() 
 def test_balancer_stays_stopped_and_comes_again_if_it_is_removed() -> None:
     planner, rng = Planner(), Random(0)
     state = play(planner, done(play(planner, site(), rng), c.DeactivateService(id=2)), rng)
-    assert [row.state for row in state.services.values() if is_built_in(row)] == ["inactive"]
+    assert [row.state for row in state.services.values() if is_built_in_balancer(row)] == ["inactive"]
     for removal in (c.RemoveService(id=2), c.RemoveStack(id=3)):
         again = balancer(play(Planner(), done(state, removal), rng))
         assert again is not None

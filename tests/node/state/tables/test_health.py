@@ -10,11 +10,11 @@ from node.commands import HealthVerdict, MarkHostDown, ReportHealth
 from node.model import Container, ContainerStatus, EngineHealth, HealthCheck, Refused, State
 from node.state import apply
 from node.state.tables.health import (
+    MAX_REASON_CHARS,
     MAX_VERDICTS,
-    MAX_WHY,
     ObserverRing,
+    combine_verdicts,
     container_health,
-    decide,
     health_now,
     service_health,
 )
@@ -106,7 +106,7 @@ def test_majority_of_those_who_observe_decides(said: str, expected: str) -> None
     words = dict(enumerate(said.split()))
     verdicts = {str(host): word == "up" for host, word in words.items() if word != "?"}
     for before in ("initializing", "healthy", "unhealthy"):
-        assert decide(before, verdicts, words) == (before if expected == "before" else expected)
+        assert combine_verdicts(before, verdicts, words) == (before if expected == "before" else expected)
 
 
 def test_container_is_healthy_once_most_observers_say_so_and_unhealthy_likewise() -> None:
@@ -119,7 +119,7 @@ def test_container_is_healthy_once_most_observers_say_so_and_unhealthy_likewise(
     assert container_health(state.containers[1]) == "healthy"
     state = say(say(state, third, healthy=False), first, healthy=False, why="x" * 500)
     assert container_health(state.containers[1]) == "unhealthy"
-    assert len(health_now(state.containers[1]).why) == MAX_WHY
+    assert len(health_now(state.containers[1]).why) == MAX_REASON_CHARS
 
 
 def test_verdict_of_a_dead_observer_counts_no_more() -> None:

@@ -20,16 +20,16 @@ from node.model import (
     State,
 )
 from node.model.kubernetes_release import DEFAULT_RELEASE, release_of, wanted_release
-from node.model.sealing import copy_key, draw_key, open_bytes, seal_secret
+from node.model.sealing import copy_key, generate_key_pair, open_bytes, seal_secret
 from node.model.secret_purposes import control_plane_purpose
 from node.plan.authorization import authorize_command
 from node.plan.host.secret_keys import Reseal
 from node.plan.leader.rounds import ClusterView
 from node.state.apply import apply
-from node.state.protection import ProtectionWatch
+from node.state.protection import ProtectionCache
 from node.state.tables.control_plane import MAX_CONTROL_HOSTS
-from node.state.tables.drains import as_its_host_runs_it
-from node.state.tables.system_stacks import MAX_OF_HOST
+from node.state.tables.drains import with_effective_desired
+from node.state.tables.system_stacks import MAX_SERVICES_PER_HOST
 from protocol.seal import public_of
 from tests.fakes.planning import plan
 from tests.fakes.states import carried_out, done, grown, launch, node_id
@@ -71,7 +71,7 @@ def living(state: State) -> list[Container]:
         (replace(SET, revision=0), "Conflict"),
         (replace(SET, hosts=()), "MaxLimitExceeded"),
         (replace(SET, hosts=(MEMBER,) * (MAX_CONTROL_HOSTS + 1)), "MaxLimitExceeded"),
-        (replace(KEEP, services={f"s{n}": ETCD for n in range(MAX_OF_HOST + 1)}), "MaxLimitExceeded"),
+        (replace(KEEP, services={f"s{n}": ETCD for n in range(MAX_SERVICES_PER_HOST + 1)}), "MaxLimitExceeded"),
         (replace(KEEP, node=node_id(2)), "InvalidOption"),
         (c.RemoveStack(id=1), "InvalidOption"),
         (c.UpdateStack(id=1, name="mine"), "InvalidOption"),
@@ -111,7 +111,7 @@ def test_only_hosts_of_the_environment_keep_its_control_plane() -> None:
 
 def test_a_restricted_member_may_only_look_at_its_containers() -> None:
     state = running()
-    assert ProtectionWatch().protection_in(state).why_read_only(state, state.containers[1])
+    assert ProtectionCache().protection_in(state).why_read_only(state, state.containers[1])
 
 
 @pytest.mark.parametrize(
@@ -125,7 +125,7 @@ def test_a_restricted_member_may_only_look_at_its_containers() -> None:
 def test_a_container_stays_and_runs(command: c.SingleCommand) -> None:
     state = settled(done(running(), command), now=2 * 10**9)
     (row,) = living(state)
-    assert (row.id, as_its_host_runs_it(state.hosts[1], row).desired) == (1, "running")
+    assert (row.id, with_effective_desired(state.hosts[1], row).desired) == (1, "running")
     assert row.restarts_wanted == isinstance(command, c.SetContainerDesired)
 
 
@@ -165,7 +165,7 @@ def test_the_version_stays_until_a_person_sets_one_and_can_be_taken_back_until_a
 
 def test_the_authorities_are_sealed_again_with_a_new_key() -> None:
     state, rng, own = running(), Random(1), bytes(range(32))
-    (private, public), (next_private, next_public) = draw_key(rng), draw_key(rng)
+    (private, public), (next_private, next_public) = generate_key_pair(rng), generate_key_pair(rng)
     copies = dict(copy_key(private, replace(state.hosts[1], seal_key=public_of(own)), rng))
     old = replace(state.environment_keys[1], public=public, copies=copies)
     secret = seal_secret(old, "keys", purpose := control_plane_purpose("p"), rng)

@@ -8,9 +8,9 @@ from msgspec.structs import replace
 from node import commands as c
 from node.model import Container, RefusedError, State
 from node.plan.leader.builder import finish
-from node.plan.leader.placement.arrival import check_arrival, find_cargoes
+from node.plan.leader.placement.arrival import check_arrival, find_migration_groups
 from node.state import apply
-from node.state.resources.migration_groups import MAX_CARGO
+from node.state.resources.migration_groups import MAX_GROUP_VOLUMES
 from node.state.tables.volume_moves import MAX_MOVES
 from tests.fakes.service_world import ServiceWorld
 from tests.fakes.states import admit, done, grown, launch, node_id, with_service, with_stack
@@ -57,7 +57,7 @@ def refusal(state: State, command: c.AnyCommand) -> str:
 
 def test_volumes_that_share_a_service_move_together() -> None:
     state = on_h1(("aa:/a", "bb:/b"), ("bb:/b", "cc:/c:ro"), ("dd:/d",))
-    found = find_cargoes(state, state.hosts[1])
+    found = find_migration_groups(state, state.hosts[1])
     assert [(each.volumes, each.service_ids) for each in found] == [(("aa", "bb", "cc"), (1, 2)), (("dd",), (3,))]
     assert "other volumes" in refusal(state, replace(MOVE, volumes=("aa",)))
 
@@ -71,17 +71,17 @@ def test_volumes_that_share_a_service_move_together() -> None:
         (("db:/db",), {"labels": {"io.rancher.scheduler.global": "true"}}, "each host"),
         (("db:/db",), {"labels": {"io.rancher.container.start_once": "true"}}, "has not ended"),
         (("db:/db",), {"volume_driver": "plugin"}, "driver"),
-        (("db:/db", *(f"v{each}:/{each}" for each in range(MAX_CARGO))), {}, f"at most {MAX_CARGO}"),
+        (("db:/db", *(f"v{each}:/{each}" for each in range(MAX_GROUP_VOLUMES))), {}, f"at most {MAX_GROUP_VOLUMES}"),
     ],
 )
 def test_what_cannot_start_elsewhere_is_refused(mounts: tuple[str, ...], fields: dict[str, Any], said: str) -> None:
     state = on_h1(mounts, **fields)
-    assert said in refusal(state, replace(MOVE, volumes=find_cargoes(state, state.hosts[1])[0].volumes))
+    assert said in refusal(state, replace(MOVE, volumes=find_migration_groups(state, state.hosts[1])[0].volumes))
 
 
 def test_scheduler_is_asked_before_anything_stops() -> None:
     state = on_h1(ports=("80:80",))
-    (cargo,) = find_cargoes(state, state.hosts[1])
+    (cargo,) = find_migration_groups(state, state.hosts[1])
     finish(check_arrival(state, state.hosts[1], state.hosts[2], cargo))
     rival = c.CreateContainer(uuid="rival", environment_id=5, name="rival", launch=launch(ports=("80:80",)))
     state = settled(done(state, rival))

@@ -1,6 +1,7 @@
-"""All that is wrong now, as one list: docs/monitoring.md.  Pure.
+"""Computes the problem list: everything that is currently wrong in the cluster (docs/monitoring.md). Pure.
 
-Rows tell when most problems began.  The others are *undated*: the leader notes their onsets in the cluster's record.
+Most problems take their start time from a row of the state. The others are *undated*: the leader records their start
+times in `cluster.onsets`.
 """
 
 from collections.abc import Generator, Iterator, Mapping
@@ -10,7 +11,7 @@ from typing import get_args
 from msgspec.structs import replace
 
 from node.capabilities.monitoring.plan.problems import cluster, hosts, services
-from node.capabilities.monitoring.plan.problems.problem import LocalView, Problem, ProblemKind, some_of
+from node.capabilities.monitoring.plan.problems.problem import LocalView, Problem, ProblemKind, abbreviate_names
 from node.model import State
 
 _RANK = {kind: rank for rank, kind in enumerate(get_args(ProblemKind))}
@@ -23,10 +24,10 @@ def undated_problems(state: State, view: LocalView, now: int) -> Iterator[Proble
 
 
 def find_problems(state: State, view: LocalView, now: int) -> Generator[None, None, list[Problem]]:
-    """Return all problems, with pauses: the worst first, each followed by those that it causes."""
+    """Return all problems, the worst first, each followed by those that it causes. Yields to let other tasks run."""
     census = yield from services.take_census(state, view, now)
     outages = {
-        host.id: replace(outage, affects=some_of(census.stranded.get(host.id, ())))
+        host.id: replace(outage, affects=abbreviate_names(census.stranded.get(host.id, ())))
         for host in state.hosts.values()
         if (outage := hosts.outage_of(state, view, host, now))
     }
@@ -49,7 +50,7 @@ def find_problems(state: State, view: LocalView, now: int) -> Generator[None, No
 
 
 def _in_order(problems: Mapping[str, Problem]) -> list[Problem]:
-    """A group has the place of the worst in it."""
+    """Group problems under their cause, and sort the groups by their worst member."""
     groups: dict[str, list[Problem]] = {}
     for each in sorted(problems.values(), key=_rank):
         if each.cause is not None and each.cause in problems:

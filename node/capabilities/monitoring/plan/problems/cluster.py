@@ -21,7 +21,7 @@ DAY_MS = 86_400_000
 EXPIRES_SOON_MS = 14 * DAY_MS
 CA_EXPIRES_SOON_MS = 180 * DAY_MS
 ROTATION_MS = 600_000
-"""No step of the CA's rotation takes longer."""
+"""A step of a CA rotation that takes longer than this is reported as stuck."""
 _CLUSTER = ProblemSubject("cluster", None, "cluster")
 
 
@@ -46,14 +46,14 @@ def _warning(
     )
 
 
-def _everyones(kind: ProblemKind, what: str, advice: str, since: int) -> Problem:
+def _public_critical(kind: ProblemKind, what: str, advice: str, since: int) -> Problem:
     return replace(_warning(kind, kind, what, advice, since), severity="critical", is_public=True)
 
 
 def _explain_no_leader(state: State, view: LocalView) -> tuple[str, str]:
-    """A host cannot tell whether the others are down, or go on without it."""
-    heard = {view.node, *(node for node, member in view.members.items() if member.status in ("alive", "suspect"))}
-    host, count = host_of_node(state, view.node), len(heard.intersection(view.voters))
+    """Return description and advice. A host cannot tell whether the others are down or it is partitioned."""
+    reachable = {view.node, *(node for node, member in view.members.items() if member.status in ("alive", "suspect"))}
+    host, count = host_of_node(state, view.node), len(reachable.intersection(view.voters))
     what = f"there is no leader for {host.name if host else 'this host'}"
     effect = "containers go on, and changes wait"
     if 2 * count > len(view.voters):
@@ -68,12 +68,13 @@ def _explain_no_leader(state: State, view: LocalView) -> tuple[str, str]:
 
 
 def problems_of_cluster(state: State, view: LocalView, now: int) -> Iterator[Problem]:
+    """Yield cluster-wide problems: no leader, a paused cluster, a stuck upgrade or CA rotation, an expiring CA."""
     cluster = state.cluster
     if view.stale_since is not None:
-        yield _everyones("no-leader", *_explain_no_leader(state, view), view.stale_since)
+        yield _public_critical("no-leader", *_explain_no_leader(state, view), view.stale_since)
     if cluster.restore is not None and cluster.is_paused:
         what = "THE CLUSTER IS PAUSED after a restore: no container is started, stopped or replaced"
-        yield _everyones("paused", what, "`node backup resume` ends that", cluster.restore.at)
+        yield _public_critical("paused", what, "`node backup resume` ends that", cluster.restore.at)
     if (upgrade := cluster.upgrade) is not None and upgrade.state == "failed":
         what = f"the upgrade of Corral to {upgrade.wheel.version} has stopped: {upgrade.message}"
         yield _warning("upgrade", "upgrade-stuck", what, "`node upgrade` shows how far it is", upgrade.since)
@@ -85,7 +86,10 @@ def problems_of_cluster(state: State, view: LocalView, now: int) -> Iterator[Pro
 
 
 def lacking_voter(state: State, view: LocalView, failures: Mapping[str, Problem]) -> Iterator[Problem]:
-    """Only a tolerance that was lost is a problem: a cluster of one or two hosts has one voter by design."""
+    """Yield a warning if one more voter failure would lose the quorum.
+
+    Only lost fault tolerance counts: a cluster of one or two hosts has one voter by design.
+    """
     read_only = read_only_nodes(view.members)
     voters = (host for host in state.hosts.values() if host.node in view.voters and host.removed is None)
     keys = (f"host-{host.id}-{'fault' if host.up and host.node in read_only else 'down'}" for host in voters)
@@ -104,7 +108,7 @@ def _expiring(problem: Problem, ends: int, warning_ms: int, now: int) -> Problem
 
 
 def problems_of_certificates(state: State, view: LocalView, now: int) -> Iterator[Problem | None]:
-    """None is a pause."""
+    """Yield problems for expiring uploaded certificates and failed domain certificates; None lets other tasks run."""
     for row in state.certificates.values():
         if (ends := view.certificate_ends.get(row.id)) is not None and now >= ends - EXPIRES_SOON_MS:
             subject, advice = ProblemSubject("certificate", row.id, row.name), "add a new one, and remove this one"
@@ -122,7 +126,7 @@ def problems_of_certificates(state: State, view: LocalView, now: int) -> Iterato
 
 
 def problems_of_volume_backups(state: State, now: int) -> Iterator[Problem | None]:
-    """None is a pause."""
+    """Yield a problem for each failing volume backup; None lets other tasks run."""
     for failure in failing_backups(state, now):
         yield None
         if failure is not None:
@@ -137,6 +141,7 @@ def problems_of_volume_backups(state: State, now: int) -> Iterator[Problem | Non
 
 
 def problems_of_receivers(state: State) -> Iterator[Problem]:
+    """Yield a problem for each alert receiver to which delivery fails."""
     for row in state.alert_receivers.values():
         if row.failing_since is not None and row.removed is None:
             owner = state.environments.get(row.scope)
@@ -147,8 +152,9 @@ def problems_of_receivers(state: State) -> Iterator[Problem]:
 
 
 def undated_of_cluster(state: State, view: LocalView, now: int) -> Iterator[Problem]:
-    if (said := explain_state_backups(state, now)) is not None:
-        yield _warning("backup", "backup", *said, now)
+    """Yield the problems of state backups, cloud machines and quotas, for which no row has a start time."""
+    if (explanation := explain_state_backups(state, now)) is not None:
+        yield _warning("backup", "backup", *explanation, now)
     for row in state.machines.values():
         if row.message and row.removed is None:
             what = f"machine {row.name} at {row.driver} ({row.state}) may cost money: {row.message}"

@@ -14,7 +14,7 @@ from node.capabilities.monitoring.plan.problems.problem import (
 )
 from node.model import Host, State
 from node.model.hosts import HostAlarm
-from node.plan.engine_health import FULL_DISK, WORDS, answers
+from node.plan.engine_health import ENGINE_PROBLEM_TEXTS, FULL_DISK, is_engine_responsive
 from node.plan.host.problems import host_problems, orchestrator_problem
 from node.plan.tunnel_health import explain_tunnel
 from protocol.ids import NodeId
@@ -34,7 +34,7 @@ def _problem(host: Host, kind: ProblemKind, severity: Severity, what: str, advic
 
 
 def outage_of(state: State, view: LocalView, host: Host, now: int) -> Problem | None:
-    """Return why nothing is known of a host's containers; the restart in an upgrade of Corral is planned."""
+    """Return the problem if a host or its Docker is down. The restart during an upgrade of Corral does not count."""
     name, upgrade = host.name, state.cluster.upgrade
     if host.removed is not None or (upgrade is not None and upgrade.is_moving and upgrade.turn == host.id):
         return None
@@ -52,14 +52,14 @@ def outage_of(state: State, view: LocalView, host: Host, now: int) -> Problem | 
         if not host.up:  # Otherwise only this node misses it, and may itself be the one that is cut off.
             advice += f"; only if it is lost for good, `node host rm {name}`"
         return _problem(host, "host-down", severity, f"{name} does not answer", advice, since)
-    if answers(host):
+    if is_engine_responsive(host):
         return None
-    what, advice = WORDS[host.engine_trouble]
+    what, advice = ENGINE_PROBLEM_TEXTS[host.engine_trouble]
     return _problem(host, "docker-down", severity, f"{name}: {what}", advice, host.engine_silent_since or now)
 
 
 def is_in_maintenance(state: State, problem: Problem) -> bool:
-    """Whether it is only that a drained host, or its Docker, is switched off."""
+    """Return whether the problem is only that a drained host, or its Docker, is switched off."""
     host = state.hosts.get(problem.subject.id or 0) if problem.kind in ("host-down", "docker-down") else None
     return host is not None and host.drain is not None
 
@@ -71,7 +71,9 @@ def is_hidden(state: State, key: str) -> bool:
     if kind == "host":
         hosts = map(state.hosts.get, (number, int(parts[2])) if parts[1:2] == ["unreachable"] else (number,))
         return any(host is not None and host.removed is None and not host.up for host in hosts)
-    away = (host for host in state.hosts.values() if host.removed is None and not (host.up and answers(host)))
+    away = (
+        host for host in state.hosts.values() if host.removed is None and not (host.up and is_engine_responsive(host))
+    )
     if kind == "container" and (row := state.containers.get(number)) and row.removed is None:
         return any(host.id == row.host_id for host in away)
     if kind == "service":
@@ -81,15 +83,16 @@ def is_hidden(state: State, key: str) -> bool:
 
 
 def undated_of_hosts(state: State, view: LocalView, now: int) -> Iterator[Problem]:
+    """Yield the problems of running hosts for which no row has a start time, such as a full disk or a broken tunnel."""
     for host in state.hosts.values():
         if host.removed is not None or not host.up:
             continue
-        said: dict[ProblemKind, tuple[str, str] | None] = {
-            "docker-down": WORDS.get(host.engine_trouble) if answers(host) else None,
+        explanations: dict[ProblemKind, tuple[str, str] | None] = {
+            "docker-down": ENGINE_PROBLEM_TEXTS.get(host.engine_trouble) if is_engine_responsive(host) else None,
             "tunnel-down": explain_tunnel(host),
             "disk-full": FULL_DISK if host.disk_is_full else None,
         }
-        for kind, words in said.items():
+        for kind, words in explanations.items():
             if words is not None:
                 severity: Severity = "warning" if kind == "disk-full" else "critical"
                 yield _problem(host, kind, severity, f"{host.name}: {words[0]}", words[1], now)
@@ -99,8 +102,12 @@ def undated_of_hosts(state: State, view: LocalView, now: int) -> Iterator[Proble
 
 
 def _of_orchestrators(state: State, now: int) -> Iterator[Problem]:
-    """One group for each environment, led by a control host; a Docker that is silent has its own problem."""
-    hosts = (row for row in state.hosts.values() if orchestrator_problem(row) and row.removed is None and answers(row))
+    """Yield Kubernetes and Swarm problems, grouped per environment under a control host; skip Docker outages."""
+    hosts = (
+        row
+        for row in state.hosts.values()
+        if orchestrator_problem(row) and row.removed is None and is_engine_responsive(row)
+    )
     groups: set[str] = set()
     for host in sorted(hosts, key=lambda each: not (each.orchestrator and each.orchestrator.is_control)):
         found = _problem(host, "orchestrator", "critical", f"{host.name}: {orchestrator_problem(host)}", "", now)
@@ -119,7 +126,7 @@ def alarms_of_hosts(state: State, view: LocalView) -> Iterator[tuple[Host, HostA
 
 
 def problems_of_alarms(state: State, view: LocalView) -> Iterator[Problem]:
-    """Alarms are for administrators: their texts may name what other environments have."""
+    """Yield problems for the hosts' alarms. Free-text ones are for administrators: they may name other environments."""
     for host, alarm in alarms_of_hosts(state, view):
         other = state.hosts.get(alarm.about)
         if alarm.kind in ("alarm", "certificate"):

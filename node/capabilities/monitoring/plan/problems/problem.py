@@ -1,4 +1,4 @@
-"""The record of a problem, and what a node knows besides the state.  Pure."""
+"""Data types of the problem list: a problem, its subject, and the node-local inputs for finding problems. Pure."""
 
 from collections.abc import Collection, Mapping
 from heapq import nsmallest
@@ -21,14 +21,14 @@ ProblemKind = Literal[
     "orchestrator", "service-down", "service-degraded", "upgrade-stuck", "job-failed", "targets-refuse",
     "container-failed", "no-spare-voter", "certificate", "backup", "machine", "quota", "receiver", "alarm",
 ]  # fmt: skip
-"""Causes come before their effects."""
+"""The kinds of problems in display order: causes before their effects."""
 
 
 class ProblemSubject(msgspec.Struct, frozen=True, gc=False):
-    """What has a problem."""
+    """The resource that a problem is about."""
 
     type: Literal["cluster", "project", "host", "service", "container", "certificate", "domain", "machine"]
-    """As the API calls it."""
+    """The resource type, as the API names it."""
     id: int | None
     name: str
     """For a service `stack/service`."""
@@ -38,7 +38,7 @@ class Problem(msgspec.Struct, frozen=True, gc=False, kw_only=True):
     """Something that is wrong now."""
 
     key: str
-    """The same on every host for as long as the problem lasts, also if its kind, severity or words change."""
+    """Stable identifier: the same on every host while the problem lasts, even if kind, severity or text change."""
     kind: ProblemKind
     severity: Severity
     environment_id: int | None
@@ -47,7 +47,7 @@ class Problem(msgspec.Struct, frozen=True, gc=False, kw_only=True):
     what: str
     """A sentence that names the subject."""
     since: int
-    """In milliseconds since the epoch."""
+    """When the problem began, in milliseconds since the epoch."""
     advice: str
     """What to try, with commands in backticks; empty if `what` says it."""
     affects: tuple[str, ...] = ()
@@ -68,27 +68,27 @@ class Problem(msgspec.Struct, frozen=True, gc=False, kw_only=True):
 
 
 class LocalView(msgspec.Struct, frozen=True, kw_only=True):
-    """What a node knows besides the state."""
+    """One node's observations that are not in the replicated state. Times are milliseconds since the epoch."""
 
     node: NodeId
     voters: tuple[NodeId, ...] = ()
     members: Mapping[NodeId, MemberView] = {}
     stale_since: int | None = None
-    """When it has lost the leader."""
+    """When this node lost contact with the leader."""
     lost: frozenset[NodeId] = frozenset()
     """The members of which not even the kernel answers."""
     alarms: tuple[HostAlarm, ...] = ()
-    """Its own."""
+    """This node's own alarms."""
     onsets: Mapping[str, int] = {}
-    """When it has first seen the undated problems."""
+    """When this node first saw each problem for which no row has a start time, by problem key."""
     quotas: tuple[QuotaAlarm, ...] = ()
     certificate_ends: Mapping[int, int] = {}
-    """Of the uploaded ones, by id."""
+    """Expiry time of each uploaded certificate, by id."""
     ca_ends: int | None = None
 
     @classmethod
     def of(cls, replica: Replica) -> "LocalView":
-        """Return what a replica tells."""
+        """Build a view from a replica's Raft and gossip status."""
         group = replica.consensus
         return cls(node=group.node, voters=group.voters, members=dict(replica.members), stale_since=group.stale_since)
 
@@ -106,6 +106,7 @@ def key_of_text(text: str) -> str:
     return f"{crc32(letters.encode()):08x}"
 
 
-def some_of(names: Collection[str]) -> tuple[str, ...]:
+def abbreviate_names(names: Collection[str]) -> tuple[str, ...]:
+    """Return the first MAX_AFFECTED names in sorted order, followed by `and N more` if any are left out."""
     more = len(names) - MAX_AFFECTED
     return (*nsmallest(MAX_AFFECTED, names), *([f"and {more} more"] if more > 0 else []))

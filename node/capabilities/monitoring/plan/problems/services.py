@@ -1,4 +1,4 @@
-"""The problems of services and stand-alone containers, one for each at most.  What is planned is none.  Pure."""
+"""Finds the problems of services and stand-alone containers, at most one each; planned changes do not count. Pure."""
 
 from collections.abc import Generator, Iterator, Mapping
 from dataclasses import dataclass, field
@@ -12,40 +12,40 @@ from node.capabilities.monitoring.plan.problems.problem import (
     ProblemKind,
     ProblemSubject,
     Severity,
-    some_of,
+    abbreviate_names,
 )
 from node.model import Container, Service, State
-from node.plan.conditions import TROUBLES, Condition, as_reported, condition_of
+from node.plan.conditions import TROUBLES, Condition, condition_of, reported_condition
 from node.state.jobs import ONE_OFF_LABEL, has_ended, is_job
 from node.state.rules.affinity import is_global
-from node.state.service_states import STAGES
-from node.state.tables.health import RELAPSE_MS, complaint
+from node.state.service_states import STATE_TRAITS
+from node.state.tables.health import RELAPSE_MS, unhealthy_reason
 
-AT_ONCE = 500
-"""Rows between two pauses."""
+ROWS_PER_STEP = 500
+"""Rows processed between two yields to the event loop."""
 SLOW_MS = 600_000
 """A container that is not ready after this time is in trouble."""
 STOPPED_CODES = (137, 143)
-"""Of a program that SIGKILL or SIGTERM has ended."""
+"""Exit codes after SIGKILL and SIGTERM."""
 
 
 @dataclass(slots=True)
 class ServiceTally:
-    """How the containers of one service are."""
+    """Health summary of one service's containers."""
 
     units: set[str] = field(default_factory=set)
     unready: set[str] = field(default_factory=set)
     failing: Container | None = None
-    """The first that is in trouble by itself."""
+    """The first container that fails for a reason of its own."""
     unknown: Container | None = None
-    """The first whose host or Docker does not answer."""
+    """The first container whose host or Docker does not respond."""
     restarted: Container | None = None
-    """One that runs, and has been started several times without being asked."""
+    """A running container that has restarted several times unrequested."""
 
 
 @dataclass(slots=True)
 class ContainerCensus:
-    """What one pass over all containers finds."""
+    """Health summary of all containers that should be running."""
 
     of_services: dict[int, ServiceTally] = field(default_factory=dict)
     stranded: dict[int, set[str]] = field(default_factory=dict)
@@ -59,9 +59,10 @@ def _name_of(state: State, service: Service) -> str:
 
 
 def take_census(state: State, view: LocalView, now: int) -> Generator[None, None, ContainerCensus]:
+    """Summarize the health of all containers in one pass, yielding regularly to let other tasks run."""
     census, silent = ContainerCensus(), view.silent
     for place, row in enumerate(state.containers.values(), 1):
-        if place % AT_ONCE == 0:
+        if place % ROWS_PER_STEP == 0:
             yield
         if row.desired != "running" or row.removed is not None:
             continue
@@ -86,7 +87,7 @@ def take_census(state: State, view: LocalView, now: int) -> Generator[None, None
 
 
 def _of_stand_alone(row: Container, condition: Condition) -> Iterator[Problem]:
-    """Not what `node run` has shown to its user, nor what `docker stop` has ended."""
+    """Yield a failed stand-alone container's problem, unless `node run` has shown it or `docker stop` caused it."""
     seen = row.seen
     is_stopped = seen.exit_code in STOPPED_CODES and not seen.out_of_memory
     # One that Docker is about to start again counts as running.
@@ -109,7 +110,7 @@ def _of_stand_alone(row: Container, condition: Condition) -> Iterator[Problem]:
 def problems_of_services(
     state: State, view: LocalView, census: ContainerCensus, outages: Mapping[int, Problem], now: int
 ) -> Iterator[Problem | None]:
-    """None is a pause."""
+    """Yield the problems of stand-alone containers and services; None lets other tasks run."""
     for found in census.stand_alone:
         yield from (found, None)
     refusing: dict[int, tuple[int, int]] = {}
@@ -118,9 +119,9 @@ def problems_of_services(
         if alarm.kind == "targets-refuse" and row is not None and row.environment_id == host.environment_id:
             refusing[row.id] = min((alarm.since, alarm.port), refusing.get(row.id, (alarm.since, alarm.port)))
     for place, service in enumerate(state.services.values(), 1):
-        if place % (AT_ONCE // 5) == 0:
+        if place % (ROWS_PER_STEP // 5) == 0:
             yield None
-        if STAGES[service.state].runs:
+        if STATE_TRAITS[service.state].runs:
             tally = census.of_services.get(service.id) or ServiceTally()
             if problem := _problem_of(state, service, tally, outages, now):
                 yield problem
@@ -141,7 +142,7 @@ def _problem(
         what=f"{name} {what}",
         since=since,
         advice=advice,
-        affects=some_of({f"{each.name}{each.path}" for each in (*service.domains, *service.label_domains)}),
+        affects=abbreviate_names({f"{each.name}{each.path}" for each in (*service.domains, *service.label_domains)}),
     )
 
 
@@ -154,17 +155,17 @@ def _refused(state: State, service: Service, since: int, port: int) -> Problem:
 def _problem_of(
     state: State, service: Service, tally: ServiceTally, outages: Mapping[int, Problem], now: int
 ) -> Problem | None:
-    """A failure also lasts while a new container gets ready, and between two crashes, when all looks well."""
-    is_unmended = service.failing_since is not None and service.mended_at is None
-    is_fresh = service.mended_at is not None and now - service.mended_at < RELAPSE_MS
-    row = tally.failing or (tally.restarted if is_fresh else None)
+    """Return a service's problem. A failure persists while a replacement starts, and between two crashes."""
+    is_still_failing = service.failing_since is not None and service.mended_at is None
+    has_just_recovered = service.mended_at is not None and now - service.mended_at < RELAPSE_MS
+    row = tally.failing or (tally.restarted if has_just_recovered else None)
     outage = None if tally.unknown is None else outages.get(tally.unknown.host_id or 0)
     ready = len(tally.units) - len(tally.unready)
     wanted = len(tally.units) if is_global(service.launch.labels) else service.scale
-    if row is None and outage is None and not service.is_stuck and not (is_unmended and ready < wanted):
+    if row is None and outage is None and not service.is_stuck and not (is_still_failing and ready < wanted):
         return None
     times = (
-        service.failing_since if is_unmended or is_fresh else None,
+        service.failing_since if is_still_failing or has_just_recovered else None,
         tally.failing.since if tally.failing else None,
         outage.since if outage else None,
     )
@@ -199,9 +200,9 @@ def _explain(
 
 def _describe(row: Container) -> str:
     seen = row.seen
-    if as_reported(row) == "ok":
+    if reported_condition(row) == "ok":
         return f"{row.title} is crashing, and has only just started again"
     if seen.status == "running":
-        return f"{row.title} is {'paused' if seen.paused else f'not healthy: {complaint(row)}'}"
-    told = f"exited with code {seen.exit_code}" if seen.status == "exited" else row.message
-    return f"{row.title}: {seen.message or told or 'it is not ready after a long time'}"
+        return f"{row.title} is {'paused' if seen.paused else f'not healthy: {unhealthy_reason(row)}'}"
+    reason = f"exited with code {seen.exit_code}" if seen.status == "exited" else row.message
+    return f"{row.title}: {seen.message or reason or 'it is not ready after a long time'}"

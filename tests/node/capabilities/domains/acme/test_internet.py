@@ -12,7 +12,7 @@ import trio
 
 from node.capabilities.domains.acme import keys
 from node.capabilities.domains.acme.client import OrderRun
-from node.capabilities.domains.acme.internet import AcmeOrder, Internet, order_in_child
+from node.capabilities.domains.acme.internet import AcmeNetwork, AcmeOrder, order_in_child
 from node.capabilities.domains.certificates import BadCertificate, check_chain, describe
 from node.commands import RenewDomainCertificate, SetSetting
 from node.state.traffic.certificates import challenge_thumbprint
@@ -53,7 +53,7 @@ async def resolve_to(addresses: Sequence[str], name: str) -> Sequence[str]:
 
 def order_at(directory: str, ca: str = "", name: str = SHOP) -> AcmeOrder:
     account, key = keys.new_key(Random(1)), keys.new_key(Random(2))
-    return AcmeOrder(directory=directory, ca=ca, account_key=account, request=keys.request_for(name, key))
+    return AcmeOrder(directory=directory, ca=ca, account_key=account, request=keys.make_csr(name, key))
 
 
 async def test_hosts_order_once_and_renew_with_the_same_account(pebble: Pebble) -> None:
@@ -64,7 +64,7 @@ async def test_hosts_order_once_and_renew_with_the_same_account(pebble: Pebble) 
     site.publish(SHOP)
     async with (
         serving("127.0.0.1", port, lambda token: f"200 OK\r\n\r\n{token}.{challenge_thumbprint(site.state, DEV)}"),
-        site.running(Internet(partial(resolve_to, ["127.0.0.1"]), port=port)),
+        site.running(AcmeNetwork(partial(resolve_to, ["127.0.0.1"]), port=port)),
     ):
         await until(lambda: any(row.directory or row.problem for row in site.state.domain_certificates.values()), 200)
         first = site.row()
@@ -106,7 +106,7 @@ async def test_check_tells_hosts_from_other_servers_and_from_none(other: str) ->
         serving("127.0.0.1", 0, lambda token: f"200 OK\r\n\r\n{token}.ours") as port,
         serving("127.0.0.2", port, lambda token: other),
     ):
-        internet = Internet(partial(resolve_to, ["127.0.0.1", "127.0.0.2", "127.0.0.3"]), port=port)
+        internet = AcmeNetwork(partial(resolve_to, ["127.0.0.1", "127.0.0.2", "127.0.0.3"]), port=port)
         assert await internet.check(SHOP, "t", "ours") == {"127.0.0.1": True, "127.0.0.2": False, "127.0.0.3": False}
 
 

@@ -12,7 +12,7 @@ from node.capabilities.monitoring.plan.machine import (
     known_memory,
     read_addresses,
     read_load,
-    read_places,
+    read_mount_points,
     read_processor,
 )
 from node.capabilities.monitoring.usage import USAGE
@@ -55,13 +55,13 @@ def test_processor_is_told_by_its_name_and_its_own_clock_rate(text: str, process
 
 
 def test_file_system_is_counted_once_and_only_if_it_is_on_a_disk_of_this_machine() -> None:
-    assert read_places(MOUNTS) == {"/dev/nvme0n1p2": "/", "/dev/mapper/vg-data": "/srv/my data"}
+    assert read_mount_points(MOUNTS) == {"/dev/nvme0n1p2": "/", "/dev/mapper/vg-data": "/srv/my data"}
 
 
 def test_file_systems_are_bounded_in_number_and_name() -> None:
     many = "".join(f"/dev/sd{number} /mnt/{number} ext4 rw 0 0\n" for number in range(MAX_FILE_SYSTEMS + 9))
-    assert len(read_places(many)) == MAX_FILE_SYSTEMS
-    assert read_places(f"/dev/{'x' * 200} / ext4 rw 0 0\n") == {}
+    assert len(read_mount_points(many)) == MAX_FILE_SYSTEMS
+    assert read_mount_points(f"/dev/{'x' * 200} / ext4 rw 0 0\n") == {}
 
 
 def test_share_of_a_processor_is_that_of_the_time_between_two_looks() -> None:

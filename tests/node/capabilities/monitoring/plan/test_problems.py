@@ -9,7 +9,7 @@ from node import commands as c
 from node.capabilities.monitoring.plan.problems import find_problems
 from node.capabilities.monitoring.plan.problems.cluster import DAY_MS
 from node.capabilities.monitoring.plan.problems.problem import LocalView, key_of_text
-from node.capabilities.monitoring.plan.problems.services import AT_ONCE, SLOW_MS
+from node.capabilities.monitoring.plan.problems.services import ROWS_PER_STEP, SLOW_MS
 from node.model import ClusterUpgrade, DomainCertificate, OrchestratorStatus, State, Wheel
 from node.model.hosts import HostAlarm
 from node.state.jobs import ONE_OFF_LABEL
@@ -144,7 +144,7 @@ def test_certificates_and_a_failed_upgrade_of_corral() -> None:
 def test_many_containers_are_looked_at_in_slices() -> None:
     state = serving(1)
     many = replace(state, containers=dict.fromkeys(range(10_000), state.containers[1]))
-    assert len(list(find_problems(many, LocalView(node=node_id(1)), 1))) >= 10_000 // AT_ONCE
+    assert len(list(find_problems(many, LocalView(node=node_id(1)), 1))) >= 10_000 // ROWS_PER_STEP
 
 
 @pytest.mark.parametrize(

@@ -53,7 +53,7 @@ def test_one_living_control_host_cares_and_one_without_a_problem_comes_first() -
     state = done(running(4), report(1, is_control=False))
 
     def carers() -> list[int]:
-        return [host.id for host in state.hosts.values() if care_plan.is_carer(state, host)]
+        return [host.id for host in state.hosts.values() if care_plan.is_node_reconciler(state, host)]
 
     assert carers() == [2]
     state = done(state, report(2, phase="problem"))

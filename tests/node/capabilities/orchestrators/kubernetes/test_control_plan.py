@@ -76,7 +76,7 @@ class World:
 
     def picture(self, me: int) -> Any:
         known = {"plane": self.plane, "hosts": self.hosts, "wanted": self.wanted, "now": self.now}
-        return self.plan.ControlPicture(**known, me=me, token=f"{self.rng.getrandbits(48):x}")
+        return self.plan.ControlPlaneView(**known, me=me, token=f"{self.rng.getrandbits(48):x}")
 
     def problems(self) -> set[str]:
         up = (each for each, host in self.hosts.items() if host.up)

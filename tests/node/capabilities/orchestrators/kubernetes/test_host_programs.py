@@ -43,8 +43,8 @@ def test_a_program_is_started_again_only_when_its_files_change_or_it_has_died(fo
     first = kept(folder, b"one")
     assert kept(folder, b"one") == first
     second = kept(folder, b"two")
-    assert (second != first, programs.words_of(first)) == (True, [])
-    programs.end_processes([second])
+    assert (second != first, programs.command_line_of(first)) == (True, [])
+    programs.terminate_processes([second])
     assert kept(folder, b"two") != second
 
 

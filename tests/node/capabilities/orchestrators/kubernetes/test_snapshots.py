@@ -10,7 +10,7 @@ import pytest
 from msgspec.structs import replace
 
 from node import commands as c
-from node.capabilities.orchestrators.keeper import ABOUT_SNAPSHOTS
+from node.capabilities.orchestrators.keeper import SNAPSHOT_REQUEST_PREFIX
 from node.capabilities.orchestrators.kubernetes import recovery_plan as plan, snapshots
 from node.capabilities.orchestrators.kubernetes.client import JsonClient
 from node.capabilities.orchestrators.kubernetes.recovery_plan import DAY_MS, EtcdReport, snapshot_name
@@ -56,8 +56,8 @@ async def test_a_backup_takes_a_snapshot_to_another_host(tmp_path: Path, monkeyp
     state, first = running(), tmp_path / "first" / "keeper"
 
     async def ask(host: Host, payload: bytes) -> bytes:
-        if payload.startswith(ABOUT_SNAPSHOTS):
-            return snapshots.answer_from_disk(first if host.id == 1 else tmp_path / "keeper", payload)
+        if payload.startswith(SNAPSHOT_REQUEST_PREFIX):
+            return snapshots.handle_snapshot_request(first if host.id == 1 else tmp_path / "keeper", payload)
         folder = snapshots.folder_of(first / snapshots.OWN, "p")
         await snapshots.take_snapshot(etcd_that_sends(WHOLE), folder, NEW, run_here)
         return NEW.encode()

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 
 from node.commands import UpdateHost, UpdateService
 from node.model import Container, LaunchConfig, State
-from node.plan.leader.placement.scheduler import NoPlace, place
+from node.plan.leader.placement.scheduler import Unschedulable, place
 from node.state import Allocations
 from node.state.rules.affinity import RULE_PREFIX
 from tests.fakes.states import done, grown, launch, with_service, with_stack
@@ -86,7 +86,7 @@ def test_rules_read_the_labels_of_a_container_once_however_many_they_are() -> No
     allocations = Allocations([container(1, 2, launch=launch(labels=labels))], with_neighbours=True)
     for number in range(5):
         config = ruled(container_label_soft=f"a={number}", container_label="role=cache", container_label_ne="b=c")
-        assert not isinstance(place(state, allocations, environment_id=5, launch=config), NoPlace)
+        assert not isinstance(place(state, allocations, environment_id=5, launch=config), Unschedulable)
     assert labels.reads == 1
 
 
@@ -95,7 +95,7 @@ def test_rules_follow_containers_that_stop_and_services_that_are_renamed() -> No
 
     def fits(state: State, name: str) -> bool:
         config = ruled(container_label=f"io.rancher.stack_service.name=shop/{name}")
-        return not isinstance(place(state, allocations, environment_id=5, launch=config), NoPlace)
+        return not isinstance(place(state, allocations, environment_id=5, launch=config), Unschedulable)
 
     renamed = done(state, UpdateService(id=2, name="store"))
     assert (fits(state, "db"), fits(renamed, "db"), fits(renamed, "store")) == (True, False, True)

@@ -16,7 +16,7 @@ from node.commands import (
 )
 from node.model import Container, EngineProblem, HostFacts, LaunchConfig, PortBinding, Refused, State
 from node.plan.leader.placement.filters import MAX_ON_HOST
-from node.plan.leader.placement.scheduler import NoPlace, place
+from node.plan.leader.placement.scheduler import Unschedulable, place
 from node.state import Allocations, apply
 from node.state.resources.ports import FIRST_CHOSEN_PORT, LAST_PORT
 from node.state.rules.configs import MAX_PORTS
@@ -46,7 +46,7 @@ def chosen(
 
 def refused(state: State, *rows: Container, config: LaunchConfig | None = None, service_id: int | None = None) -> str:
     placement = place(state, Allocations(rows), environment_id=5, launch=config or launch(), service_id=service_id)
-    assert isinstance(placement, NoPlace), placement
+    assert isinstance(placement, Unschedulable), placement
     return placement.why
 
 
@@ -236,7 +236,7 @@ def test_two_hundred_containers_with_most_ports_take_a_moment() -> None:
     began = time.thread_time()
     for number in range(1, 201):
         placement = place(state, allocations, environment_id=5, launch=config, service_id=1)
-        if isinstance(placement, NoPlace):
+        if isinstance(placement, Unschedulable):
             break
         placed.append(placement)
         allocations.add(

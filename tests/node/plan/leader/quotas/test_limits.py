@@ -13,8 +13,8 @@ from node.commands import AnyCommand, Batch, Proposal
 from node.model import DEFAULT_ENVIRONMENT_ID, Change, Done, Refused, Result, State, WantedLink
 from node.plan.leader.builder import MAX_COMMANDS
 from node.plan.leader.quotas.growth import ESTIMATES, ROW_BYTES, growth_of
-from node.plan.leader.quotas.limits import DEFAULT_QUOTAS, MIB, SETTING, Quotas, alarms, largest_state, why_over
-from node.plan.leader.quotas.usage import LATER, PIECE_ROWS, Growth, QuotaUsage, growth_of_row
+from node.plan.leader.quotas.limits import DEFAULT_QUOTAS, MIB, SETTING, Quotas, alarms, largest_state, reserve_quota
+from node.plan.leader.quotas.usage import HEADROOM, ROWS_PER_STEP, Growth, QuotaUsage, growth_of_row
 from node.plan.leader.rounds import ClusterView, Planner
 from node.state import apply, apply_proposals, encode_state
 from protocol.raft.messages import MAX_SNAPSHOT_BYTES
@@ -166,9 +166,9 @@ def test_links_need_room_also_if_an_upgrade_makes_them() -> None:
 def test_proposals_under_way_are_counted() -> None:
     leader, text = JudgingLeader(grown(1), SMALL), "x" * 300_000
     ids = ["a", "b", "c", "d"]
-    judged = [why_over(leader.usage, leader.state, stack(0, text), each, SMALL) is None for each in ids]
+    judged = [reserve_quota(leader.usage, leader.state, stack(0, text), each, SMALL) is None for each in ids]
     assert judged == [True, True, True, False]
-    assert why_over(leader.usage, leader.state, stack(0, text), "a", SMALL) is None, "a retry is the same one"
+    assert reserve_quota(leader.usage, leader.state, stack(0, text), "a", SMALL) is None, "a retry is the same one"
     for each in ids:
         leader.usage.release(each)
     assert shares_of(leader.usage) == shares_of(counted(leader.state))
@@ -179,7 +179,7 @@ def test_room_is_kept_until_the_rows_are_counted() -> None:
     leader, text = JudgingLeader(grown(1), SMALL), "x" * 300_000
     usage, state, most = leader.usage, leader.state, 0
     for number in range(6):
-        if why_over(usage, state, stack(number, text), f"p{number}", SMALL) is None:
+        if reserve_quota(usage, state, stack(number, text), f"p{number}", SMALL) is None:
             applied = apply_proposals(state, [Proposal(id=f"p{number}", at=leader.at, command=stack(number, text))])
             assert applied.state is not None
             state = applied.state
@@ -196,16 +196,16 @@ def test_what_was_removed_a_moment_ago_makes_room() -> None:
     leader, text = JudgingLeader(grown(1), SMALL), "x" * 300_000
     for number in range(3):
         assert isinstance(leader.ask(stack(number, text)), Done)
-    assert why_over(leader.usage, leader.state, stack(3, text), "a", SMALL) is not None
+    assert reserve_quota(leader.usage, leader.state, stack(3, text), "a", SMALL) is not None
     rows = {number: row for number, row in leader.state.stacks.items() if number != 1}
     smaller = msgspec.structs.replace(leader.state, stacks=rows)
     leader.usage.follow(smaller, [Change("stacks", 1)])
-    assert why_over(leader.usage, smaller, stack(3, text), "a", SMALL) is None
+    assert reserve_quota(leader.usage, smaller, stack(3, text), "a", SMALL) is None
 
 
 def test_room_for_a_proposal_that_never_comes_is_given_back() -> None:
     leader = JudgingLeader(grown(1), SMALL)
-    assert why_over(leader.usage, leader.state, stack(0, "x" * 300_000), "lost", SMALL) is None
+    assert reserve_quota(leader.usage, leader.state, stack(0, "x" * 300_000), "lost", SMALL) is None
     for _ in range(4):
         leader.ask(c.SetSetting(name="a", value="x"))
         leader.at += 60_000
@@ -217,7 +217,7 @@ def test_room_for_a_lost_proposal_is_given_back_when_the_time_was_wrong_and_is_r
     for leader.at in (right, right + 10**12, right, right + 60_000, right + 120_000, right + 180_000):
         leader.ask(c.SetSetting(name="a", value="x"))
         if leader.at == right:
-            assert why_over(leader.usage, leader.state, stack(0, "x" * 300_000), "lost", SMALL) is None
+            assert reserve_quota(leader.usage, leader.state, stack(0, "x" * 300_000), "lost", SMALL) is None
     assert shares_of(leader.usage) == shares_of(counted(leader.state))
 
 
@@ -280,7 +280,7 @@ def test_an_administrator_sets_an_environments_quota() -> None:
     leader = JudgingLeader(grown(1))
     for text, fits in (("1", False), ("300", True), ("many", True)):
         assert isinstance(leader.ask(c.SetSetting(name=SETTING, value=text)), Done)
-        assert (why_over(leader.usage, leader.state, stack(0, "x" * 2 * MIB)) is None) is fits
+        assert (reserve_quota(leader.usage, leader.state, stack(0, "x" * 2 * MIB)) is None) is fits
 
 
 def test_whoever_replaces_containers_again_and_again_fills_no_more_than_the_reserve() -> None:
@@ -358,7 +358,7 @@ def test_no_command_adds_more_than_its_estimate(history: list[AnyCommand]) -> No
             after = counted(applied.state).total
             growth = growth_of(state, single)
             # One of the six fixed accounts has a row once something of it was changed.
-            later = sum(LATER[each.table] + ROW_BYTES * (each.table == "accounts") for each in applied.changes)
+            later = sum(HEADROOM[each.table] + ROW_BYTES * (each.table == "accounts") for each in applied.changes)
             assert after.stored - before.stored <= max(0, growth.stored) + later, single
             if isinstance(single, c.CreateService | c.UpdateService):  # A removed container is replaced, too.
                 assert after.planned - before.planned <= max(0, growth.planned), single
@@ -388,7 +388,7 @@ def test_a_large_state_is_counted_in_bounded_pieces() -> None:
         with processor_time() as took:
             usage.catch_up()
     assert longest < 0.1
-    assert steps >= 60_000 // PIECE_ROWS
+    assert steps >= 60_000 // ROWS_PER_STEP
     assert usage.share(5).rows["containers"] == 60_000
 
 
@@ -403,18 +403,18 @@ def test_whoever_asks_sees_what_has_changed_since_a_state_came_whole() -> None:
 
 def test_a_leader_that_still_counts_takes_what_is_small() -> None:
     state = with_stack(grown(1))
-    rows = {number: msgspec.structs.replace(state.stacks[1], id=number) for number in range(1, 3 * PIECE_ROWS)}
+    rows = {number: msgspec.structs.replace(state.stacks[1], id=number) for number in range(1, 3 * ROWS_PER_STEP)}
     usage, state = QuotaUsage(), msgspec.structs.replace(state, stacks=rows)
     usage.follow(state, ())
     assert usage.is_behind
-    assert why_over(usage, state, stack(0)) is None
-    refused = why_over(usage, state, stack(0, "x" * 500_000))
+    assert reserve_quota(usage, state, stack(0)) is None
+    refused = reserve_quota(usage, state, stack(0, "x" * 500_000))
     assert refused is not None
     assert refused.code == "Service Unavailable"
 
 
 def test_there_is_room_for_a_cluster_that_begins() -> None:
-    assert why_over(QuotaUsage(), found(), stack(0, "x" * 900_000)) is None
+    assert reserve_quota(QuotaUsage(), found(), stack(0, "x" * 900_000)) is None
 
 
 def test_rows_are_purged_however_much_else_there_is_to_plan() -> None:
@@ -433,8 +433,8 @@ def test_proposal_that_has_its_room_is_not_refused_when_it_comes_again() -> None
     """Its first copy may be in the log already, while hosts have used up what was left."""
     leader, text = JudgingLeader(grown(1), SMALL), "x" * 300_000
     usage, state = leader.usage, leader.state
-    assert why_over(usage, state, stack(0, text), "a", SMALL) is None
+    assert reserve_quota(usage, state, stack(0, text), "a", SMALL) is None
     usage.keep("reports", Growth(DEFAULT_ENVIRONMENT_ID, stored=SMALL.cluster_bytes, is_reserved=True))
-    assert why_over(usage, state, stack(0, text), "a", SMALL) is None
-    assert why_over(usage, state, stack(0, text), "b", SMALL) is not None
-    assert why_over(usage, state, stack(0, 2 * text), "a", SMALL) is not None, "that is another change"
+    assert reserve_quota(usage, state, stack(0, text), "a", SMALL) is None
+    assert reserve_quota(usage, state, stack(0, text), "b", SMALL) is not None
+    assert reserve_quota(usage, state, stack(0, 2 * text), "a", SMALL) is not None, "that is another change"

@@ -7,7 +7,15 @@ from typing import Any, get_args
 import pytest
 
 from node import commands as c
-from node.plan.leader.quotas.log_limit import FIRST_RETRY, GOES_ON, LAST_RETRY, MAX_LOG_BYTES, MIB, SLOW_BYTES, LogLimit
+from node.plan.leader.quotas.log_limit import (
+    EXEMPT_COMMANDS,
+    FIRST_RETRY,
+    LAST_RETRY,
+    MAX_LOG_BYTES,
+    MIB,
+    SLOW_BYTES,
+    LogLimit,
+)
 
 KINDS: tuple[type[c.Command], ...] = get_args(c.SingleCommand)
 NODE = Path(__file__).resolve().parents[5] / "node"
@@ -44,7 +52,7 @@ def commands_made_in(path: Path) -> set[str]:
 
 @pytest.mark.parametrize("kind", KINDS, ids=lambda kind: kind.__name__)
 def test_full_log_takes_only_what_hosts_and_the_leader_need_and_what_removes(kind: type[c.Command]) -> None:
-    assert is_refused(kind) == (kind.BY == "people" and kind not in GOES_ON)
+    assert is_refused(kind) == (kind.BY == "people" and kind not in EXEMPT_COMMANDS)
     assert not is_refused(kind, MAX_LOG_BYTES - 1)
 
 

@@ -31,7 +31,7 @@ from node.commands import (
     UpgradeToService,
 )
 from node.plan.leader.placement.volume_homes import VOLUMES_LABEL
-from node.plan.leader.rounds import EVERYTHING_EVERY_MS
+from node.plan.leader.rounds import RESYNC_INTERVAL_MS
 from node.state.rules.affinity import GLOBAL_LABEL, RULE_PREFIX, is_global
 from tests.fakes.service_world import STEP_MS, ServiceWorld, describe, numbers_twice
 from tests.fakes.states import grown, launch, with_service, with_stack
@@ -348,7 +348,7 @@ def test_service_says_that_its_successor_is_gone_and_how_to_get_it_back() -> Non
     assert cluster.try_(UpgradeToService(id=1, to_id=2, final_scale=2))
     assert come_to_rest(cluster) == "upgraded"
     assert cluster.try_(RemoveService(id=2))
-    for _ in range(EVERYTHING_EVERY_MS // STEP_MS + 20):
+    for _ in range(RESYNC_INTERVAL_MS // STEP_MS + 20):
         cluster.step()
     assert "roll back" in (cluster.state.services[1].message or "")
     assert cluster.try_(RollBackUpgrade(id=1))

@@ -224,5 +224,5 @@ def test_many_containers_move_at_a_limited_rate() -> None:
             planned = planner.round(state, DEAD, now, rng)
             state = carried_out(done(state, Batch(commands=planned.commands), at=now)) if planned.commands else state
         moved.append(sum(row.host_id == 1 and row.removed is not None for row in state.containers.values()))
-    assert moved[0] == MoveBudget.AT_ONCE
-    assert moved[-1] == min(100, MoveBudget.AT_ONCE + 7 * MoveBudget.A_SECOND)
+    assert moved[0] == MoveBudget.BURST
+    assert moved[-1] == min(100, MoveBudget.BURST + 7 * MoveBudget.PER_SECOND)
