@@ -141,7 +141,7 @@ NO_ARGUMENT_ERRORS = {
         "node join http://h1:8080 --token corral1_…",
         "node service create web/nginx nginx:1.30-alpine --create-stack --scale 2 --port 10086:80",
     ),
-    epilog="Exit codes: 0 done, 1 failed, 2 usage, 3 accepted but not complete in time, 130 interrupted.",
+    epilog="Exit codes: 0 done, 1 failed, 2 usage, 3 accepted but not complete in time, 4 problems, 130 interrupted.",
 )
 @click.version_option(VERSION, "--version", "-v", message="Corral %(version)s")
 @connection_options()
