@@ -1,7 +1,8 @@
 """Planner for a swarm's nodes: promotions, demotions, labels, availability and removals.
 
 Roles change one at a time, and only if the managers that are reachable now remain a majority; so a dead manager is
-demoted before another is promoted. Nodes unknown to Corral are counted, but never changed.
+demoted before another is promoted. So is the manager of a removed host, which may leave the swarm at any moment.
+Nodes unknown to Corral are counted, but never changed.
 """
 
 import json
@@ -94,17 +95,21 @@ def next_role(roster: Roster, overdue: Collection[str]) -> SwarmNode | None:
     wanted = _choose(roster, dead, besides=())
     if wanted != {each.id for each in voters}:
         wanted = _choose(roster, dead, besides=dead)  # Any change is safer without them.
-    extra = sorted((each for each in voters if each.id not in wanted), key=lambda n: (n.is_reachable, n.is_leader))
+    extra = [each for each in voters if each.id not in wanted]
+    extra.sort(key=lambda each: (each.is_reachable, each.id not in roster.gone, each.is_leader))
     missing = [each for each in roster.nodes if each.id in wanted and not each.is_voter]
     reachable = sum(each.is_reachable for each in voters)
     if not wanted:
         return None
     if extra and not extra[0].is_reachable:
         return replace(extra[0], role="worker")
+    can_demote = bool(extra) and 2 * (reachable - 1) > len(voters) - 1
+    if can_demote and (extra[0].id in roster.gone or not missing):
+        return replace(extra[0], role="worker")
     if missing:  # No way leads from one manager to more without a moment in which both are needed.
         is_safe = len(voters) == 1 or 2 * reachable > len(voters) + 1
         return replace(missing[0], role="manager") if is_safe else None
-    return replace(extra[0], role="worker") if extra and 2 * (reachable - 1) > len(voters) - 1 else None
+    return None
 
 
 def _choose(roster: Roster, dead: Collection[str], besides: Collection[str]) -> set[str]:

@@ -183,6 +183,20 @@ async def test_removed_host_goes_with_the_tokens_that_it_knew_and_a_stranger_sta
     assert (world.dockers[3].group, world.dockers[3].bridge) == (None, False)
 
 
+@pytest.mark.parametrize("hosts", [3, 4, 7])
+@pytest.mark.parametrize("manager", range(3))
+@pytest.mark.parametrize("delay", [0, 5, 10])
+async def test_majority_survives_whenever_a_removed_manager_leaves(
+    tmp_path: Path, hosts: int, manager: int, delay: int
+) -> None:
+    world = await formed(tmp_path, hosts)
+    remove(world, removed := world.managers[manager])
+    await world.run(delay)
+    await world.keepers[removed].remove()
+    await world.run(150)
+    check_settled(world)
+
+
 async def test_swarm_of_others_is_neither_used_nor_left(tmp_path: Path) -> None:
     world = SwarmWorld(tmp_path, 2)
     await world.dockers[1].found("192.0.2.1", "", "", 0)
