@@ -19,6 +19,8 @@ PATIENCE = 120.0
 """Seconds for one scenario with a bug in it: some of them never end."""
 MAX_ABORTED = 3
 """Scenarios that may time out or crash before a bug counts as missed."""
+STALE_ERRORS = ("NameError", "AttributeError")
+"""Failures that show no more than that a bug's replacement uses a name that the source no longer has."""
 CHEAP_FIRST = (
     *("self-upgrade", "moves", "copies", "recovery", "disk", "entry", "services", "state", "limits", "subsystems"),
     *("gossip", "lies", "group", "tree", "releases", "cluster"),
@@ -124,6 +126,8 @@ def look_for(bug: Bug, seeds: Sequence[int], scenes: Sequence[str], *, patience:
                     if aborted == MAX_ABORTED:
                         return Catch(bug, None, tried, f"{aborted} timed out or crashed")
                     worker = Worker(plant=bug.name, patience=patience)
+                elif outcome.failure is not None and outcome.failure.startswith(STALE_ERRORS):
+                    return Catch(bug, None, tried, f"its replacement is out of date: {outcome.failure}")
                 # What fails without the bug too does not show it.
                 elif outcome.failure is not None and sound.play(scenario).failure is None:
                     return Catch(bug, scene, tried, outcome.failure)
