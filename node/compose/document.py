@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 
-from node.compose.variables import VariableError, expand, parse_env_file
+from node.compose.variables import VariableError, VariableSyntaxError, expand, parse_env_file
 from node.state.rules.secret_references import PLACES, references_in
 
 MAX_FILE_BYTES = 4 << 20
@@ -35,6 +35,13 @@ class ComposeError(Exception):
     def __init__(self, file: str, line: int, column: int, message: str) -> None:
         super().__init__(f"{file}:{line}:{column}: {message}")
         self.file, self.message = file, message
+
+
+class MisplacedSecretError(ComposeError):
+    """A secret is referenced in a setting that cannot take one.
+
+    This is an error even in a catalog template: to ignore the setting would drop a password that Rancher had used.
+    """
 
 
 @dataclass(slots=True)
@@ -89,13 +96,13 @@ class Value:
     key_at: tuple[int, int] | None = None
     is_expanded: bool = False
 
-    def error(self, message: str) -> ComposeError:
+    def error(self, message: str, kind: type[ComposeError] = ComposeError) -> ComposeError:
         """Return an error about the value."""
-        return ComposeError(self.source.name, *self.at, f"{self.key[:80]}: {message}" if self.key else message)
+        return kind(self.source.name, *self.at, f"{self.key[:80]}: {message}" if self.key else message)
 
-    def key_error(self, message: str) -> ComposeError:
+    def key_error(self, message: str, kind: type[ComposeError] = ComposeError) -> ComposeError:
         """Return an error about its key."""
-        return ComposeError(self.source.name, *(self.key_at or self.at), message)
+        return kind(self.source.name, *(self.key_at or self.at), message)
 
     def expected(self, what: str) -> ComposeError:
         """Return an "expected X, got Y" error.  The value is quoted unexpanded, since a variable may hold a secret."""
@@ -103,6 +110,7 @@ class Value:
         got = kinds.get(type(self.content)) or repr(str(self.content)[:60])
         if isinstance(self.content, str) and any(references_in(self.text())):
             got += f", which has a secret: secrets work in the values of {PLACES}"
+            return self.error(f"expected {what}, got {got}", MisplacedSecretError)
         return self.error(f"expected {what}, got {got}")
 
     def warn(self, message: str) -> None:
@@ -115,7 +123,7 @@ class Value:
 
     def tolerate(self, error: ComposeError, outcome: str = "it is ignored") -> None:
         """Raise `error`, or only warn of it in a catalog template."""
-        if not self.source.reading.is_lenient or PLACES in error.message:  # Rancher would have used the password.
+        if not self.source.reading.is_lenient or isinstance(error, MisplacedSecretError):
             raise error
         self.warn(f"{error.message} ({outcome})")
 
@@ -148,10 +156,10 @@ class Value:
             self.source.reading.references.update(references_in(text.replace("$$", "_")))
             try:
                 text = expand(text, self.source.variables, self._missing)
-            except VariableError as error:
-                if not str(error).startswith("expected"):
-                    raise self.error(str(error)) from None
+            except VariableSyntaxError as error:
                 self.tolerate(self.error(str(error)), "the text stays as it is")
+            except VariableError as error:
+                raise self.error(str(error)) from None
             self.spend(len(text) // CHARACTERS_PER_VALUE)
         if _INVALID_CHARACTER.search(text):
             raise self.error("expected UTF-8 text without NUL characters")

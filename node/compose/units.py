@@ -12,7 +12,7 @@ from graphlib import CycleError, TopologicalSorter
 from typing import Any
 
 from node.compose import values
-from node.compose.document import Value, suggest
+from node.compose.document import ComposeError, MisplacedSecretError, Value, suggest
 from node.compose.entry import ServiceEntry
 from node.compose.hashes import with_hashes
 from node.compose.keys import read_keys
@@ -48,7 +48,7 @@ from node.state.rules.configs import (
 )
 from node.state.rules.engine import check_for_engine
 from node.state.rules.published import check_dns_port, port_text
-from node.state.rules.secret_references import check_references
+from node.state.rules.secret_references import UnsupportedReferenceError, check_references
 from node.state.service_kinds import KINDS, NO_IMAGE, has_no_image, labels_only
 from node.state.tables.secret_files import check_mounts
 from node.state.tables.upgrades import check_pace
@@ -401,4 +401,5 @@ def _locate_refusal(entry: ServiceEntry) -> Iterator[None]:
     except RefusedError as error:
         field = re.sub("[A-Z]", lambda upper: f"_{upper[0].lower()}", error.field or "")
         where = entry.places.get(_KEY_OF_FIELD.get(field, field), entry.value)
-        raise where.key_error(f"{where.key[:80]}: {error.refused.message}") from None
+        kind = MisplacedSecretError if isinstance(error, UnsupportedReferenceError) else ComposeError
+        raise where.key_error(f"{where.key[:80]}: {error.refused.message}", kind) from None

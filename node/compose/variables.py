@@ -32,6 +32,10 @@ class VariableError(ValueError):
     line = 1
 
 
+class VariableSyntaxError(VariableError):
+    """A `${…}` expression is malformed."""
+
+
 def expand(text: str, variables: Mapping[str, str], missing: MissingCallback, depth: int = 0) -> str:
     """Return the text with its variables replaced; a `$` that begins none stays, and so does `${secret:NAME}`.
 
@@ -65,7 +69,7 @@ def _braced(text: str, at: int, variables: Mapping[str, str], missing: MissingCa
         return reference[0], reference.end()
     head = _BRACED.match(text, at)
     if head is None:
-        raise VariableError("expected ${NAME}, ${NAME:-default} or ${NAME:?message}; write $$ for a dollar sign")
+        raise VariableSyntaxError("expected ${NAME}, ${NAME:-default} or ${NAME:?message}; write $$ for a dollar sign")
     name, operator = head.groups()
     if operator == "}":
         return _value(name, variables, missing), head.end()
@@ -85,7 +89,7 @@ def _closing_brace(text: str, at: int) -> int:
         depth += 1 if brace[0] == "{" else -1
         if depth == 0:
             return brace.start()
-    raise VariableError("expected } at the end of the variable")
+    raise VariableSyntaxError("expected } at the end of the variable")
 
 
 def layered(*maps: Mapping[str, str]) -> Mapping[str, str]:

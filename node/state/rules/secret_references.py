@@ -25,6 +25,10 @@ _OWN_LABELS = ("io.rancher.", "io.corral.", "corral.")
 """Prefixes of the labels that the cluster itself reads; references are not expanded in them."""
 
 
+class UnsupportedReferenceError(RefusedError):
+    """A field that does not support secret references has one."""
+
+
 def reference_to(name: str) -> str:
     return f"${{secret:{name}}}"
 
@@ -72,13 +76,13 @@ def check_references(launch: LaunchConfig) -> None:
 
 
 def refuse_references(record: msgspec.Struct, names: Collection[str]) -> None:
-    """Raise RefusedError if a field of a record refers to one of these secrets."""
+    """Raise UnsupportedReferenceError if a field of a record refers to one of these secrets."""
     for field, value in zip(record.__struct_encode_fields__, msgspec.structs.astuple(record), strict=True):
         for name in references_in(value):
             if name in names:
                 own = f", but not in labels that begin with {' or '.join(_OWN_LABELS)}" if field == "labels" else ""
                 message = f"the secret {name} cannot be used in {field}: secrets work in the values of {PLACES}{own}"
-                raise RefusedError("InvalidOption", message, field)
+                raise UnsupportedReferenceError("InvalidOption", message, field)
 
 
 class Expander:
