@@ -37,6 +37,8 @@ class Target:
     """Where this target comes from, for messages."""
     authority: str | None = field(default=None, repr=False)
     """The CA to trust for https, in the format of node.cli.trust; None uses the system's trust store."""
+    context_name: str | None = None
+    """The saved context that this target comes from, if any."""
 
     @property
     def place(self) -> str:
@@ -130,7 +132,7 @@ def _pick(settings: Settings, variables: Mapping[str, str], saved: SavedContexts
             key, session = (context.access_key, context.secret_key), context.session
         base = parse_url(context.url).base
         why, authority = f"context {context.name}", authority or context.ca
-        return Target(base, None, *key, session, named or context.environment, why, authority)
+        return Target(base, None, *key, session, named or context.environment, why, authority, context.name)
     if url is None:
         path = variable("CORRAL_SOCKET") or SOCKET
         return Target("http://localhost", path, environment=named or saved.local_environment, why="this host's socket")

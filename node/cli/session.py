@@ -115,10 +115,14 @@ class ApiSession:
         return pick_target(self.settings, self.variables, self.saved)
 
     @property
+    def saved_context(self) -> contexts.Context | None:
+        """The saved context that the target comes from, if any."""
+        return next((each for each in self.saved.contexts if each.name == self.target.context_name), None)
+
+    @property
     def context(self) -> contexts.Context:
-        """The saved context of the target."""
-        found = next((each for each in self.saved.contexts if self.target.why == f"context {each.name}"), None)
-        if found is None:
+        """The saved context that the target comes from; CliError if there is none."""
+        if (found := self.saved_context) is None:
             why = f"{self.target.place} comes from {self.target.why}, not from a saved context"
             try_ = "save it with `node ctx add NAME --url URL`, and choose it with --context or `node ctx use`"
             raise CliError("a session needs a saved context", why, try_)

@@ -96,6 +96,10 @@ def _is_needed_by_etcd(state: State, host: Host) -> bool:
 
 def host_removal(state: State, host: Host, *, lose_data: bool, who: str = "") -> RemoveHost:
     """Return the command that removes a host, or raise RefusedError if data would be lost without consent."""
-    if not lose_data:
-        check_has_no_data(state, host)
+    try:
+        if not lose_data:
+            check_has_no_data(state, host)
+    except RefusedError as error:
+        error.field = "loseData"  # Not in the check itself: replicas of all releases must store the same refusal.
+        raise
     return RemoveHost(id=host.id, lose_data=lose_data, who=who)

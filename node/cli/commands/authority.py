@@ -68,7 +68,7 @@ def follow_ca(session: ApiSession, cluster: Json) -> None:
     authority, target = cluster.get("authority"), session.target
     if not authority or authority["phase"] != "done" or not target.base.startswith("https:"):
         return
-    used = next((each for each in session.saved.contexts if target.why == f"context {each.name}"), None)
+    used = session.saved_context
     if used is None or used.ca is None or used.ca != target.authority or authority["certificate"] in used.ca:
         return
     from node.cli.trust import have_same_subjects

@@ -113,7 +113,7 @@ def use(session: ApiSession, environment_name: str) -> None:
     """Choose the environment that commands work in from now on."""
     found = _find(session, environment_name)
     name, target = found.names[0], session.target
-    chosen = next((each for each in session.saved.contexts if target.why == f"context {each.name}"), None)
+    chosen = session.saved_context
     if chosen is not None:
         saved = session.saved.put(replace(chosen, environment=name))
     elif target.socket is not None:

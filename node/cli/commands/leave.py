@@ -93,7 +93,7 @@ def _leave_running(session: ApiSession, path: str, *, force: bool, lose_data: bo
         )
         _wait_for_exit(stat_fd)
     except ApiFailure as failure:
-        way = "--lose-data" if "loseData" in (failure.why or "") else None if force else "--force"
+        way = "--lose-data" if failure.body.get("fieldName") == "loseData" else None if force else "--force"
         try_ = f"`node leave {way}`" if way else "see its log"
         raise CliError("this host did not leave", failure.why, try_) from None
     except KeyboardInterrupt:
