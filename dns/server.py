@@ -77,9 +77,11 @@ def main(argv: list[str] | None = None) -> int:
 def _parse(argv: list[str] | None) -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="dns.server", description="Serve the names of this host's environment.")
     parser.add_argument("--listen", action="append", required=True, type=parse_server, metavar="ADDRESS:PORT")
-    parser.add_argument("--control", required=True, type=Path, metavar="SOCKET", help="where zones come from")
-    parser.add_argument("--state", type=Path, metavar="FILE", help="keep the last zone there")
-    parser.add_argument("--log", type=Path, metavar="FILE", help="with --detach: append log lines there")
+    parser.add_argument(
+        "--control", required=True, type=Path, metavar="SOCKET", help="unix socket on which the daemon sends zones"
+    )
+    parser.add_argument("--state", type=Path, metavar="FILE", help="file in which the last zone is saved")
+    parser.add_argument("--log", type=Path, metavar="FILE", help="with --detach: file to append the log to")
     parser.add_argument("--release", default="unknown", help="reported as version in the status")
     parser.add_argument("--bind-any-free", action="store_true", help="listen on addresses that do not exist yet")
     parser.add_argument("--detach", action="store_true", help="go on in the background once the control socket is open")

@@ -74,7 +74,7 @@ def warn_of_anonymous_volumes(session: ApiSession, services: Iterable[Mapping[st
 
 def lose_data_option() -> Callable[[F], F]:
     """Add --lose-data, which is required to remove a host that holds data."""
-    return click.option("--lose-data", is_flag=True, help="Give up the data that only this host has.")
+    return click.option("--lose-data", is_flag=True, help="Accept the loss of the data that only this host has.")
 
 
 def check_data_loss(

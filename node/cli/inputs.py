@@ -39,14 +39,14 @@ _HEALTH_OPTIONS = (
         "--health-port",
         type=click.IntRange(1, 65535),
         metavar="PORT",
-        help="Check its health: whether this port accepts connections.",
+        help="Health check: this port must accept connections.",
     ),
-    click.option("--health-path", metavar="PATH", help="Ask for this path by HTTP; 2xx and 3xx are healthy."),
+    click.option("--health-path", metavar="PATH", help="HTTP path of the health check; 2xx and 3xx are healthy."),
     click.option(
         "--health-interval",
         type=click.FloatRange(0.5),
         metavar="SECONDS",
-        help="Time between two checks, 2 unless given.",
+        help="Seconds between health checks; default: 2.",
     ),
 )
 
@@ -61,7 +61,12 @@ def launch_options(*, starts: bool = True) -> Callable[[F], F]:
     options = [
         click.argument("words", nargs=-1, metavar="[-- COMMAND...]", type=click.UNPROCESSED),
         click.option(
-            "--port", "-p", "ports", multiple=True, metavar="PUBLIC:PRIVATE", help="Publish, as 10086:80/tcp."
+            "--port",
+            "-p",
+            "ports",
+            multiple=True,
+            metavar="PUBLIC:PRIVATE",
+            help="Publish a port, such as 10086:80/tcp.",
         ),
         click.option(
             "--env",
@@ -89,10 +94,13 @@ def launch_options(*, starts: bool = True) -> Callable[[F], F]:
             "--reserve-memory",
             metavar="SIZE",
             callback=lambda ctx, param, value: None if value is None else read_size(value),
-            help="Memory that its host keeps for it, as 512m or 2g.",
+            help="Memory to reserve on the host, such as 512m or 2g.",
         ),
         click.option(
-            "--reserve-cpu", type=click.FloatRange(0.001), metavar="CPUS", help="The same for processors, as 0.5."
+            "--reserve-cpu",
+            type=click.FloatRange(0.001),
+            metavar="CPUS",
+            help="CPUs to reserve on the host, such as 0.5.",
         ),
         click.option("--command", help="Command and arguments, quoted as for a shell."),
         click.option("--no-start", is_flag=True, help="Create it, but do not start it."),

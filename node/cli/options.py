@@ -96,7 +96,9 @@ def connection_options(*, env: bool = True) -> Callable[[F], F]:
             _option("--url", metavar="URL", help="A node's API, such as http://h1:8080."),
             _option("--access-key", metavar="KEY", help="Access key of the API key."),
             _option("--secret-key", metavar="SECRET", help="Secret key of the API key."),
-            _option("--ca", "authority", metavar="FILE|sha256:DIGEST", help="Authority to trust for https."),
+            _option(
+                "--ca", "authority", metavar="FILE|sha256:DIGEST", help="Certificate authority to trust for https."
+            ),
             _option("--context", metavar="NAME", help="A saved context.", shell_complete=_complete("context")),
             _option(
                 *names,

@@ -16,9 +16,15 @@ _SELECTORS = {"selectorLink": "link", "selectorContainer": "container"}
 
 def selector_options(*, containers: bool = True) -> Callable[[F], F]:
     """Add --selector-link, and --selector-container for services that can adopt containers."""
-    link = click.option("--selector-link", metavar="SELECTOR", help="Link it to services with such labels, as tier=db.")
+    link = click.option(
+        "--selector-link",
+        metavar="SELECTOR",
+        help="Link to the services that match this label selector, such as tier=db.",
+    )
     adopt = click.option(
-        "--selector-container", metavar="SELECTOR", help="Its name also leads to containers with such labels."
+        "--selector-container",
+        metavar="SELECTOR",
+        help="Also resolve the service's name to containers that match this label selector.",
     )
     return lambda command: link(adopt(command) if containers else command)
 

@@ -153,7 +153,7 @@ def _allowed_id(session: ApiSession, name: str, allowed: list[Json]) -> str:
 
 @command.command("disable", examples=("node access-control disable", "node access-control disable --provider --yes"))
 @click.option("--provider", is_flag=True, help="Turn only the login provider off: access control stays on.")
-@click.option("--yes", "-y", is_flag=True, help="Do not ask.")
+@click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
 @connection_options()
 @pass_session
 def disable(session: ApiSession, provider: bool, yes: bool) -> None:

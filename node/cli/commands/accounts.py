@@ -81,7 +81,7 @@ def ls(session: ApiSession) -> None:
 )
 @click.argument("login")
 @click.option("--name", metavar="NAME", help="Name of the person; default: the login.")
-@click.option("--admin", is_flag=True, help="An administrator of the whole cluster.")
+@click.option("--admin", is_flag=True, help="Make the account an administrator of the whole cluster.")
 @click.option("--password-stdin", is_flag=True, help=STDIN_HELP)
 @wait_options()
 @connection_options()
@@ -144,7 +144,7 @@ def _set_state(session: ApiSession, account: str, action: str, state: str) -> No
 
 @command.command("rm", examples=("node account rm alice", "node account rm 1a7 --yes"))
 @click.argument("account", shell_complete=complete_names("account"))
-@click.option("--yes", "-y", is_flag=True, help="Do not ask.")
+@click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
 @wait_options()
 @connection_options()
 @pass_session
@@ -239,7 +239,7 @@ def disable(session: ApiSession, password_stdin: bool) -> None:
 
 @totp.command("reset", examples=("node account totp reset alice", "node account totp reset 1a7 --yes"))
 @click.argument("account", shell_complete=complete_names("account"))
-@click.option("--yes", "-y", is_flag=True, help="Do not ask.")
+@click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
 @output_options()
 @connection_options()
 @pass_session

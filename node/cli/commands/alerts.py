@@ -58,13 +58,18 @@ def _owner_name(session: ApiSession, row: Json) -> str:
 )
 @click.argument("name")
 @click.argument("address", metavar="URL")
-@click.option("--type", "form", type=click.Choice(["json", "slack", "ntfy", "mail"]), help="Else it follows from URL.")
-@click.option("--critical-only", is_flag=True, help="Send no warnings.")
+@click.option(
+    "--type",
+    "form",
+    type=click.Choice(["json", "slack", "ntfy", "mail"]),
+    help="Kind of receiver; default: detected from URL.",
+)
+@click.option("--critical-only", is_flag=True, help="Send only critical alerts, no warnings.")
 @click.option("--from", "sender", metavar="ADDRESS", help="The sender of the mail.")
 @click.option("--to", multiple=True, metavar="ADDRESS", help="A recipient of the mail; can be repeated.")
-@click.option("--username", help="Log in; the password is asked for.")
+@click.option("--username", help="User name; prompts for the password.")
 @click.option("--password-stdin", is_flag=True, help=f"{STDIN_HELP} Without --username it is a bearer token.")
-@click.option("--authority", type=click.File("r"), help="Has the CA of the server, if the hosts do not trust it.")
+@click.option("--authority", type=click.File("r"), help="The server's CA certificate, if the hosts do not trust it.")
 @output_options()
 @connection_options()
 @pass_session
@@ -129,7 +134,7 @@ def test(session: ApiSession, name: str) -> None:
 
 @command.command("rm", examples=("node alert rm chat", "node alert rm 1ar2 --yes"))
 @click.argument("name")
-@click.option("--yes", "-y", is_flag=True, help="Do not ask.")
+@click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
 @output_options()
 @connection_options()
 @pass_session
@@ -143,7 +148,7 @@ def rm(session: ApiSession, name: str, yes: bool) -> None:
 @command.command("silence", examples=("node alert silence 2h", "node alert silence 7d host-3-down --why 'new disk'"))
 @click.argument("span", metavar="DURATION")
 @click.argument("problem", required=False)
-@click.option("--why", help="A note for others.")
+@click.option("--why", help="A comment that other users see.")
 @output_options()
 @connection_options()
 @pass_session

@@ -73,7 +73,7 @@ def _rows(session: ApiSession, *, admin: bool) -> list[Json]:
 
 @command.command("rm", examples=("node apikey rm ci", "node apikey rm root --admin"))
 @click.argument("key", metavar="NAME|ID|ACCESS-KEY", shell_complete=complete_names("apikey"))
-@click.option("--admin", is_flag=True, help="Look among all keys of the cluster.")
+@click.option("--admin", is_flag=True, help="Search all keys of the cluster.")
 @yes_option()
 @wait_options()
 @connection_options()

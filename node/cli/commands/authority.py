@@ -19,7 +19,7 @@ from node.cli.session import CLUSTER, ApiSession, pass_session
 
 Json = dict[str, Any]
 
-_yes = click.option("--yes", "-y", is_flag=True, help="Do not ask. Needed without a terminal.")
+_yes = click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation; required without a terminal.")
 _dry_run = click.option("--dry-run", is_flag=True, help="Show what would happen, and change nothing.")
 
 

@@ -46,8 +46,10 @@ def _shared_options(func: F) -> F:
         click.option("--haproxy-defaults", multiple=True, metavar="LINE", help=custom),
         click.option("--haproxy-global", multiple=True, metavar="LINE", help=custom),
         click.option("--image", help="An image with haproxy in its name; default: the setting lb.image."),
-        click.option("--scale", type=click.IntRange(min=0), help="How many containers."),
-        click.option("--sticky/--no-sticky", default=None, help="A cookie keeps each client with one container."),
+        click.option("--scale", type=click.IntRange(min=0), help="Number of containers."),
+        click.option(
+            "--sticky/--no-sticky", default=None, help="Sticky sessions: a cookie keeps a client on one container."
+        ),
         click.option("--internal/--public", default=None, help="Whether only containers reach these rules' ports."),
         click.option(
             "--cert",
@@ -57,7 +59,7 @@ def _shared_options(func: F) -> F:
             shell_complete=complete_names("certificate"),
             help=certificates,
         ),
-        click.option("--rule", "rules", multiple=True, metavar=RULE, help="Where to send what arrives."),
+        click.option("--rule", "rules", multiple=True, metavar=RULE, help="Routing rule from a listener to a service."),
     ):
         func = option(func)
     return func
@@ -163,7 +165,7 @@ def create(session: ApiSession, /, name: str, everywhere: bool, create_stack: bo
 @click.argument("balancer", shell_complete=complete_names("lb"))
 @_shared_options
 @click.option("--rm-rule", "dropped", multiple=True, metavar="LISTENER", help="Remove the rules of this listener.")
-@click.option("--no-cert", is_flag=True, help="Serve no certificate any more.")
+@click.option("--no-cert", is_flag=True, help="Remove all certificates from the balancer.")
 @wait_options()
 @connection_options()
 @pass_session

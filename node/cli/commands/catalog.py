@@ -77,8 +77,8 @@ def sources(session: ApiSession) -> None:
 )
 @click.argument("name")
 @click.argument("git_url", required=False)
-@click.option("--branch", metavar="NAME", help="Default: that of the repository.")
-@click.option("--username", "-u", metavar="NAME", help="For a private repository; its password is asked for.")
+@click.option("--branch", metavar="NAME", help="Git branch; default: the repository's default branch.")
+@click.option("--username", "-u", metavar="NAME", help="User of a private repository; prompts for the password.")
 @click.option("--password-stdin", is_flag=True, help=STDIN_HELP)
 @output_options()
 @connection_options()
@@ -227,7 +227,7 @@ def _find_version(session: ApiSession, text: str, stack: str | None = None) -> t
 
 @command.command("show", examples=("node catalog show wordpress", "node catalog show builtin/postgres:17 --readme"))
 @click.argument("template", metavar="[SOURCE/]TEMPLATE[:VERSION]")
-@click.option("--readme", is_flag=True, help="Print its README instead.")
+@click.option("--readme", is_flag=True, help="Print the template's README instead.")
 @output_options()
 @connection_options()
 @pass_session
@@ -254,9 +254,21 @@ def show(session: ApiSession, template: str, readme: bool) -> None:
 
 def _launch_options(func: F) -> F:
     options = (
-        click.option("--set", "pairs", multiple=True, metavar="NAME[=VALUE]", help="An answer; NAME alone is $NAME."),
+        click.option(
+            "--set",
+            "pairs",
+            multiple=True,
+            metavar="NAME[=VALUE]",
+            help="Answer to a question of the template; NAME alone uses $NAME.",
+        ),
         click.option("--answers", "file", type=Path, metavar="FILE", help="Answers: lines of NAME=VALUE, or JSON."),
-        click.option("--domain", "domains", multiple=True, metavar="NAME", help="The answer for its (next) domain."),
+        click.option(
+            "--domain",
+            "domains",
+            multiple=True,
+            metavar="NAME",
+            help="Answer to the template's next question for a domain.",
+        ),
         click.option("--yes", "-y", is_flag=True, help="Ask nothing: take the defaults, and grant privileges."),
         click.option("--dry-run", "--plan", is_flag=True, help="Print the plan, and do nothing."),
         wait_options(),
@@ -328,9 +340,11 @@ def _next_version(session: ApiSession, stack: NamedRow, wanted: str | None, *, m
     ),
 )
 @click.argument("stack", shell_complete=complete_names("stack"))
-@click.option("--version", "wanted", metavar="VERSION", help="Default: the latest within the stack's major version.")
+@click.option(
+    "--version", "wanted", metavar="VERSION", help="Template version; default: the latest of the stack's major version."
+)
 @click.option("--finish", is_flag=True, help="Remove the old containers: of the upgrade under way, else of this one.")
-@click.option("--rollback", is_flag=True, help="Go back to the old containers and answers, and do nothing else.")
+@click.option("--rollback", is_flag=True, help="Only roll back to the old containers and answers.")
 @click.option("--trust-stack-variables", "trusts", is_flag=True, help="Keep the answers despite new host privileges.")
 @_launch_options
 @pass_session

@@ -31,7 +31,7 @@ def command() -> None:
 @click.argument("name")
 @click.option("--cert", required=True, type=_FILE, metavar="FILE", help="The certificate, PEM.")
 @click.option("--key", required=True, type=_FILE, metavar="FILE", help="Its private key, PEM; it is stored encrypted.")
-@click.option("--chain", type=_FILE, metavar="FILE", help="The certificates between it and a root, PEM.")
+@click.option("--chain", type=_FILE, metavar="FILE", help="The chain of intermediate certificates, PEM.")
 @click.option("--replace", is_flag=True, help="Replace the certificate with this name, for instance after a renewal.")
 @wait_options()
 @connection_options()
@@ -102,7 +102,7 @@ def inspect(session: ApiSession, certificate: str) -> None:
 
 @command.command("rm", examples=("node certificate rm www", "node certificate rm 1c7 --yes"))
 @click.argument("certificate", shell_complete=complete_names("certificate"))
-@click.option("--yes", "-y", is_flag=True, help="Do not ask.")
+@click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
 @wait_options()
 @connection_options()
 @pass_session

@@ -109,11 +109,15 @@ def wait_for_machines(session: ApiSession, rows: Sequence[Json], *, is_removal: 
     ),
 )
 @click.argument("name", required=False)
-@click.option("--driver", type=_DRIVER, help="The provider.")
-@click.option("--count", "number", type=click.IntRange(1, 50), default=1, help="How many; names get numbers then.")
+@click.option("--driver", type=_DRIVER, help="The cloud provider.")
+@click.option(
+    "--count", "number", type=click.IntRange(1, 50), default=1, help="Number of machines; several get numbered names."
+)
 @_set
 @click.option("--label", "labels", multiple=True, metavar="KEY=VALUE", help="A label of the hosts.")
-@click.option("--open-port", "ports", multiple=True, type=click.IntRange(1, 65535), help="A TCP port to let in.")
+@click.option(
+    "--open-port", "ports", multiple=True, type=click.IntRange(1, 65535), help="A TCP port to open for inbound traffic."
+)
 @click.option("--user-data", is_flag=True, help="Only print the cloud-init text, for any other cloud.")
 @wait_options(WAIT_SECONDS)
 @connection_options()

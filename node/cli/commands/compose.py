@@ -107,14 +107,20 @@ _detach = click.option(
     ),
 )
 @click.option(
-    "--file", "-f", "files", multiple=True, metavar="FILE|-", help="Compose file; later ones change earlier ones."
+    "--file", "-f", "files", multiple=True, metavar="FILE|-", help="Compose file; later files override earlier ones."
 )
-@click.option("--project-name", "-p", metavar="STACK", help="Default: `name` in the file, or the name of its folder.")
-@click.option("--rancher-file", "-r", metavar="FILE", help="Default: rancher-compose.yml beside the compose file.")
-@click.option("--env-file", "-e", "env_files", multiple=True, metavar="FILE", help="Variables; default: .env.")
+@click.option(
+    "--project-name", "-p", metavar="STACK", help="Stack name; default: `name` in the file, or the folder's name."
+)
+@click.option(
+    "--rancher-file", "-r", metavar="FILE", help="Rancher file; default: rancher-compose.yml beside the compose file."
+)
+@click.option(
+    "--env-file", "-e", "env_files", multiple=True, metavar="FILE", help="File with variables; default: .env."
+)
 @click.option("--trust-stack-variables", is_flag=True, help="Use variables from the cluster despite host privileges.")
-@click.option("--profile", "profiles", multiple=True, metavar="NAME", help="Also the services of this profile.")
-@click.option("--verbose", "--debug", is_flag=True, help="Say what is looked up and found.")
+@click.option("--profile", "profiles", multiple=True, metavar="NAME", help="Enable the services of this profile.")
+@click.option("--verbose", "--debug", is_flag=True, help="Print debug output.")
 @click.version_option(VERSION, "--version", "-v", message="Corral %(version)s")
 @_shared_options
 @click.pass_context
@@ -226,11 +232,15 @@ def _print_plan(session: ApiSession, plan: Sequence[PlanEntry], empty_message: s
 @click.option("--upgrade", "-u", "--recreate", is_flag=True, help="Upgrade services that differ from the files.")
 @click.option("--force-upgrade", "--force-recreate", is_flag=True, help="Upgrade services even if they do not differ.")
 @abandon_option
-@click.option("--confirm-upgrade", "-c", is_flag=True, help="Remove the old containers of upgrades: no way back.")
-@click.option("--rollback", "-r", is_flag=True, help="Go back to the old containers, and do nothing else.")
+@click.option(
+    "--confirm-upgrade", "-c", is_flag=True, help="Remove the old containers of upgrades, which rules out a rollback."
+)
+@click.option("--rollback", "-r", is_flag=True, help="Only roll back to the old containers.")
 @click.option("--no-deps", is_flag=True, help="Neither start nor wait for the services that the named ones need.")
 @click.option("--on", metavar="HOST", help="Keep the whole stack on this host, also in later runs.")
-@click.option("--here", is_flag=True, help="The same for this host; relative paths are mounted in place, as by Docker.")
+@click.option(
+    "--here", is_flag=True, help="Keep the stack on the local host, and bind-mount relative paths as Docker does."
+)
 @click.option("--anywhere", is_flag=True, help="Undo --on and --here.")
 @_batch_options(None, None)
 @click.option("--prune", "--remove-orphans", is_flag=True, help="Remove the stack's services that the files lack.")
@@ -275,7 +285,7 @@ def up(session: ApiSession, /, services: tuple[str, ...], detach: bool, only_pla
 
 @command.command("build", examples=("node compose build", "node compose build web --no-cache"))
 @_services
-@click.option("--no-cache", is_flag=True, help="Run every step again.")
+@click.option("--no-cache", is_flag=True, help="Do not use the build cache.")
 @click.option("--pull", is_flag=True, help="Pull the base images, also if the host has them.")
 @_shared_options
 @pass_session
@@ -407,9 +417,7 @@ def pull(session: ApiSession, services: tuple[str, ...], cached: bool) -> None:
     "--scale", type=click.IntRange(1, MAX_SCALE), metavar="N", help="Final scale of NEW; default: that of OLD."
 )
 @_batch_options(2, 2000)
-@click.option(
-    "--update-links/--no-update-links", default=True, help="Have links to OLD lead to NEW, too (the default)."
-)
+@click.option("--update-links/--no-update-links", default=True, help="Point links to OLD at NEW as well (the default).")
 @click.option("--wait", "-w", is_flag=True, help="Return when NEW has taken over.")
 @click.option("--pull", "-p", is_flag=True, help="Pull the images of NEW first.")
 @click.option("--cleanup", "-c", is_flag=True, help="Wait, and then remove OLD.")
@@ -505,7 +513,7 @@ def config(session: ApiSession, only_names: bool, quiet: bool, as_json: bool) ->
     examples=("node compose run --rm web ./manage.py migrate", "node compose run --rm -T db psql -h db < dump.sql"),
 )
 @click.option("--env", "-e", "variables", multiple=True, metavar="NAME=VALUE", help="Environment variable.")
-@click.option("--no-tty", "-T", is_flag=True, help="Give it no terminal, even if this is one.")
+@click.option("--no-tty", "-T", is_flag=True, help="Do not allocate a terminal.")
 @run_options
 @click.argument("service")
 @click.argument("words", metavar="[COMMAND]...", nargs=-1, type=click.UNPROCESSED)

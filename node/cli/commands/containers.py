@@ -51,7 +51,7 @@ def command() -> None:
     "ls", examples=("node container ls", "node container ls --service web/nginx --filter state=running -q")
 )
 @click.option("--service", metavar="SERVICE", shell_complete=complete_names("service"), help="Only of this service.")
-@click.option("--all", "-a", is_flag=True, expose_value=False, help="Also stopped ones, as always.")
+@click.option("--all", "-a", is_flag=True, expose_value=False, help="No effect: stopped containers are always listed.")
 @list_options()
 @connection_options()
 @pass_session
@@ -95,11 +95,11 @@ def print_containers(session: ApiSession, rows: Sequence[Json]) -> None:
 )
 @click.argument("name")
 @click.argument("image")
-@click.option("--host", metavar="HOST", shell_complete=complete_names("host"), help="Host to run it on.")
+@click.option("--host", metavar="HOST", shell_complete=complete_names("host"), help="Host to run the container on.")
 @click.option(
     "--restart",
     metavar="POLICY",
-    help="When Docker starts it again, also after a reboot: no (default), on-failure[:N], always or unless-stopped.",
+    help="Restart policy, also for reboots: no (default), on-failure[:N], always or unless-stopped.",
 )
 @launch_options()
 @wait_options()

@@ -77,11 +77,13 @@ def ls(session: ApiSession) -> None:
     ),
 )
 @click.argument("name")
-@click.option("--url", required=True, metavar="URL", help="A node's API.")
+@click.option("--url", required=True, metavar="URL", help="URL of a node's API.")
 @click.option("--access-key", metavar="KEY", help="Access key.")
 @click.option("--secret-key", metavar="SECRET|-", help="Secret key; - reads it from standard input.")
 @click.option("--environment", "--env", "environment", metavar="NAME", help="Environment to work in.")
-@click.option("--ca", metavar="FILE|sha256:DIGEST", help="Authority to trust for https; saved in the context.")
+@click.option(
+    "--ca", metavar="FILE|sha256:DIGEST", help="Certificate authority to trust for https; saved in the context."
+)
 def add(
     name: str, url: str, access_key: str | None, secret_key: str | None, environment: str | None, ca: str | None
 ) -> None:
@@ -124,7 +126,7 @@ def _authority(base: str, named: str) -> str:
 
 @command.command("use", examples=("node ctx use lab", "node ctx use --none"))
 @click.argument("name", required=False, shell_complete=complete_names("context"))
-@click.option("--none", "is_none", is_flag=True, help="Go back to this host's socket.")
+@click.option("--none", "is_none", is_flag=True, help="Use this host's unix socket instead of a context.")
 def use(name: str | None, is_none: bool) -> None:
     """Choose the context that commands use from now on."""
     if (name is None) != is_none:

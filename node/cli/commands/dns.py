@@ -73,7 +73,7 @@ class DnsAnswer:
     metavar="CONTAINER|SERVICE",
     required=True,
     shell_complete=complete_names("container", "service"),
-    help="Ask as this container does, or one of this service.",
+    help="Resolve the name as this container or service would.",
 )
 @click.option("--type", "qtype", type=click.Choice(TYPES, case_sensitive=False), help="Record type; default: A.")
 @click.option("--messages", is_flag=True, help="Print the whole messages, as dig does.")

@@ -16,7 +16,7 @@ Json = dict[str, Any]
 
 @click.command("doctor", cls=CliCommand, examples=("node doctor", "node doctor --host h2", "node doctor --json"))
 @click.option("--host", metavar="NAME", help="Check only this host and its connections, and show every finding.")
-@click.option("--local", is_flag=True, help="The same for the host that answers.")
+@click.option("--local", is_flag=True, help="Check only the host whose API is used.")
 @output_options()
 @connection_options()
 @pass_session

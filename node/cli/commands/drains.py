@@ -113,7 +113,7 @@ def _read_deadline(ctx: click.Context, param: click.Parameter, value: str | None
     "--deadline",
     metavar="TIME",
     callback=_read_deadline,
-    help="Stop what is still there after this time, such as 90s or 10m; it starts again once the host is activated.",
+    help="Stop the remaining containers after this time, such as 90s or 10m; they restart when the host is activated.",
 )
 @click.option("--with-data", is_flag=True, help="First move its volumes, as `volume move` does.")
 @overwrite_option

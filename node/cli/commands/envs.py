@@ -53,7 +53,7 @@ def ls(session: ApiSession) -> None:
 )
 @click.argument("name")
 @click.option("--description", help="Description.")
-@click.option("--orchestration", type=ORCHESTRATIONS, help="What its hosts are set up for; default: cattle.")
+@click.option("--orchestration", type=ORCHESTRATIONS, help="Orchestrator of the environment; default: cattle.")
 @wait_options()
 @connection_options()
 @pass_session
@@ -92,7 +92,7 @@ def rename(session: ApiSession, environment_name: str, new_name: str) -> None:
 @command.command("update", examples=("node env update ci --orchestration swarm", "node env update ci --description x"))
 @click.argument("environment_name", metavar="NAME", shell_complete=complete_names("environment"))
 @click.option("--description", help="Description.")
-@click.option("--orchestration", type=ORCHESTRATIONS, help="What its hosts are set up for, while it is empty.")
+@click.option("--orchestration", type=ORCHESTRATIONS, help="New orchestrator; the environment must be empty.")
 @output_options()
 @connection_options()
 @pass_session
@@ -127,7 +127,7 @@ def use(session: ApiSession, environment_name: str) -> None:
 
 @command.command("rm", examples=("node env rm test", "node env rm test --yes"))
 @click.argument("environment_name", metavar="NAME", shell_complete=complete_names("environment"))
-@click.option("--yes", "-y", is_flag=True, help="Do not ask.")
+@click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
 @wait_options()
 @connection_options()
 @pass_session
@@ -175,7 +175,13 @@ def members(session: ApiSession, environment_name: str) -> None:
 @command.command("add-member", examples=("node env add-member dev alice", "node env add-member dev alice --role owner"))
 @click.argument("environment_name", metavar="NAME", shell_complete=complete_names("environment"))
 @click.argument("login", metavar="LOGIN|ID", shell_complete=complete_names("account"))
-@click.option("--role", type=click.Choice(ROLES), default="member", show_default=True, help="What they may do there.")
+@click.option(
+    "--role",
+    type=click.Choice(ROLES),
+    default="member",
+    show_default=True,
+    help="The member's role in the environment.",
+)
 @connection_options()
 @pass_session
 def add_member(session: ApiSession, environment_name: str, login: str, role: str) -> None:

@@ -30,7 +30,12 @@ _PORTS = re.compile(r"(?:([0-9]{0,5}):)?([0-9]{1,5})")
 )
 @click.argument("target", metavar="SERVICE|CONTAINER", shell_complete=complete_names("container", "service"))
 @click.argument("ports", metavar="[LOCAL:]REMOTE...", nargs=-1, required=True)
-@click.option("--address", default="127.0.0.1", show_default=True, help="Where to listen; all who reach it get in.")
+@click.option(
+    "--address",
+    default="127.0.0.1",
+    show_default=True,
+    help="Local address to listen on; connections are not authenticated.",
+)
 @connection_options()
 @pass_session
 def command(session: ApiSession, target: str, ports: tuple[str, ...], address: str) -> None:

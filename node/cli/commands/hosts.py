@@ -245,10 +245,10 @@ def activate(session: ApiSession, hosts: tuple[str, ...]) -> None:
 
 @command.command("rm", examples=("node host rm h3", "node host rm h3 --force --yes", "node host rm h3 --lose-data"))
 @click.argument("host", shell_complete=complete_names("host"))
-@click.option("--force", is_flag=True, help="Remove it even if it is active and answers.")
+@click.option("--force", is_flag=True, help="Remove the host even if it is active and reachable.")
 @lose_data_option()
 @click.option("--keep-machine", "keep", is_flag=True, help="Leave its machine at the cloud provider, and forget it.")
-@click.option("--yes", "-y", is_flag=True, help="Do not ask.")
+@click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
 @wait_options()
 @connection_options()
 @pass_session

@@ -55,7 +55,9 @@ def ls(session: ApiSession) -> None:
 
 @command.command("push", examples=("node image push shop-web", "node image push web:dev --name shop-web"))
 @click.argument("image")
-@click.option("--name", metavar="NAME", help="Default: that of IMAGE. `node compose up` looks for STACK-SERVICE.")
+@click.option(
+    "--name", metavar="NAME", help="Name in the cluster; default: IMAGE's. `node compose up` expects STACK-SERVICE."
+)
 @output_options()
 @connection_options()
 @pass_session
@@ -92,7 +94,7 @@ def push(session: ApiSession, image: str, name: str | None) -> None:
 
 @command.command("prune", examples=("node image prune", "node image prune --dry-run"))
 @click.option("--dry-run", is_flag=True, help="Print what would be removed, and remove nothing.")
-@click.option("--yes", "-y", is_flag=True, help="Do not ask.")
+@click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
 @list_options()
 @connection_options()
 @pass_session

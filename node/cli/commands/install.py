@@ -13,7 +13,7 @@ from node.installation.unit import SYSTEMD, render_unit
 
 @click.command("install", cls=CliCommand, examples=("node install --now", "node install --print"))
 @click.option("--print", "only_print", is_flag=True, help="Print the unit, and change nothing.")
-@click.option("--now", is_flag=True, help="Start or restart it too, and wait until this host is active.")
+@click.option("--now", is_flag=True, help="Also start or restart the service, and wait until this host is active.")
 def command(only_print: bool, now: bool) -> None:
     """Let systemd start this host's node at every boot.
 

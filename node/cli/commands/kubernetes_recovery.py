@@ -34,8 +34,8 @@ def snapshots(session: ApiSession) -> None:
 
 
 @click.command("recover", cls=CliCommand, examples=("node kubernetes recover --dry-run", "node kubernetes recover"))
-@click.option("--snapshot", metavar="NAME", help="Go back to this one of `node kubernetes snapshots`.")
-@click.option("--yes", "-y", is_flag=True, help="Do not ask.")
+@click.option("--snapshot", metavar="NAME", help="Restore this snapshot; see `node kubernetes snapshots`.")
+@click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
 @click.option("--dry-run", is_flag=True, help="Only show what would happen.")
 @output_options()
 @connection_options()

@@ -15,7 +15,9 @@ from node.cli.session import ApiSession, pass_session
     examples=("node kubernetes upgrade 1.35.1", "node kubernetes upgrade --image-prefix registry.example/k8s"),
 )
 @click.argument("version", required=False)
-@click.option("--image-prefix", "prefix", metavar="REGISTRY", help="Where the images are; at first registry.k8s.io.")
+@click.option(
+    "--image-prefix", "prefix", metavar="REGISTRY", help="Registry of the Kubernetes images; initially registry.k8s.io."
+)
 @output_options()
 @connection_options()
 @pass_session

@@ -111,7 +111,7 @@ def _with_changes(versions: Sequence[Json]) -> list[Json]:
     ),
 )
 @click.argument("service", shell_complete=complete_names("service"))
-@click.option("--diff", nargs=2, type=int, metavar="N M", help="What differs between versions N and M.")
+@click.option("--diff", nargs=2, type=int, metavar="N M", help="Show the differences between versions N and M.")
 @click.option("--values", is_flag=True, help="With --diff: also the values of environment variables.")
 @list_options()
 @connection_options()

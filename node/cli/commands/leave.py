@@ -25,12 +25,14 @@ EXIT_TIMEOUT = 30.0
 @click.option(
     "--force",
     is_flag=True,
-    help="Leave unconfirmed by the others, as the last host, or while stopped.",
+    help="Leave even without the cluster's confirmation, as the last host, or with the daemon stopped.",
 )
 @lose_data_option()
-@click.option("--yes", "-y", is_flag=True, help="Do not ask.")
+@click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
 @click.option("--data-dir", type=click.Path(path_type=Path), help=f"Of a stopped daemon; default: {DATA_DIR}.")
-@click.option("--engine", type=click.Choice(["docker", "memory"]), default="docker", help="Of a stopped daemon.")
+@click.option(
+    "--engine", type=click.Choice(["docker", "memory"]), default="docker", help="Engine that the stopped daemon used."
+)
 @timeout_option(HAND_OVER_SECONDS, "How long to wait for another host to take its control role")
 @connection_options()
 @pass_session

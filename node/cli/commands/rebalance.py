@@ -26,7 +26,7 @@ Json = dict[str, Any]
 @click.argument("services", nargs=-1, shell_complete=complete_names("service"))
 @click.option("--all", "is_all", is_flag=True, help="All services of the environment; the same as naming none.")
 @click.option("--dry-run", is_flag=True, help="Only show the moves.")
-@click.option("--yes", "-y", is_flag=True, help="Do not ask.")
+@click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
 @wait_options()
 @connection_options()
 @pass_session

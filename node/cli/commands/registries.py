@@ -58,9 +58,11 @@ def _find(session: ApiSession, text: str) -> NamedRow:
     ),
 )
 @click.argument("host")
-@click.option("--username", "-u", required=True, metavar="NAME", help="Login at the registry.")
+@click.option("--username", "-u", required=True, metavar="NAME", help="User name at the registry.")
 @click.option("--password-stdin", is_flag=True, help=STDIN_HELP)
-@click.option("--email", default=NO_EMAIL, metavar="ADDRESS", help="Only for old registries that need one.")
+@click.option(
+    "--email", default=NO_EMAIL, metavar="ADDRESS", help="Email address, for old registries that require one."
+)
 @wait_options()
 @connection_options()
 @pass_session
@@ -123,7 +125,7 @@ def _render_logins(row: Json) -> str:
 @command.command("rm", examples=("node registry rm quay.io", "node registry rm quay.io --username ann --yes"))
 @click.argument("registry", shell_complete=complete_names("registry"))
 @click.option("--username", "-u", metavar="NAME", help="Remove this login only.")
-@click.option("--yes", "-y", is_flag=True, help="Do not ask.")
+@click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
 @wait_options()
 @connection_options()
 @pass_session

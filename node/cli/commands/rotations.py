@@ -28,7 +28,7 @@ def command() -> None:
 def rotation_options(func: F) -> F:
     """Add the options common to all rotations; the command receives `yes` and `dry_run`."""
     options: list[Callable[[F], F]] = [
-        click.option("--yes", "-y", is_flag=True, help="Do not ask. Needed without a terminal."),
+        click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation; required without a terminal."),
         click.option("--dry-run", is_flag=True, help="Show what would happen, and change nothing."),
         follow_options(),
         output_options(),

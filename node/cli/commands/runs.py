@@ -49,12 +49,12 @@ _SERVICE_ONLY_FIELDS = (
 def run_options(func: F) -> F:
     """The options that `run_container` takes."""
     for option in (
-        click.option("--name", help="Its name; default: a random one."),
-        click.option("--entrypoint", metavar="PROGRAM", help="Instead of that of the image."),
+        click.option("--name", help="Container name; default: a random name."),
+        click.option("--entrypoint", metavar="PROGRAM", help="Override the image's entrypoint."),
         click.option("--workdir", "-w", metavar="PATH", help="Working directory."),
-        click.option("--user", "-u", metavar="USER[:GROUP]", help="Who runs the command."),
-        click.option("--detach", "-d", is_flag=True, help="Print its name once it has started, and return."),
-        click.option("--rm", "removes", is_flag=True, help="Remove it when it has ended."),
+        click.option("--user", "-u", metavar="USER[:GROUP]", help="User that runs the command."),
+        click.option("--detach", "-d", is_flag=True, help="Run the container in the background, and print its name."),
+        click.option("--rm", "removes", is_flag=True, help="Remove the container when it exits."),
     ):
         func = option(func)
     return func
@@ -70,10 +70,12 @@ def run_options(func: F) -> F:
         "node run -d --name web -p 8081:80 --host h2 nginx:1.30-alpine",
     ),
 )
-@click.option("--interactive", "-i", is_flag=True, help="Pass standard input to it.")
-@click.option("--tty", "-t", is_flag=True, help="Give it a terminal.")
-@click.option("--host", metavar="HOST", shell_complete=complete_names("host"), help="Host to run it on.")
-@click.option("--stack", metavar="STACK", shell_complete=complete_names("stack"), help="Find its services by name.")
+@click.option("--interactive", "-i", is_flag=True, help="Pass standard input to the container.")
+@click.option("--tty", "-t", is_flag=True, help="Allocate a terminal.")
+@click.option("--host", metavar="HOST", shell_complete=complete_names("host"), help="Host to run the container on.")
+@click.option(
+    "--stack", metavar="STACK", shell_complete=complete_names("stack"), help="Resolve service names within this stack."
+)
 @run_options
 @click.argument("image")
 @launch_options(starts=False)

@@ -125,7 +125,7 @@ def update(session: ApiSession, secret: str, file: BinaryIO) -> None:
 
 @command.command("rm", examples=("node secret rm db-password", "node secret rm 1sec7 --yes"))
 @click.argument("secret", shell_complete=complete_names("secret"))
-@click.option("--yes", "-y", is_flag=True, help="Do not ask.")
+@click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
 @wait_options()
 @connection_options()
 @pass_session

@@ -52,8 +52,10 @@ _NEXT_STEPS = {
     ),
 )
 @click.argument("wheel", required=False, type=click.Path(path_type=Path))
-@click.option("--rollback", is_flag=True, help="Bring all hosts back to the release that they had.")
-@click.option("--finish", is_flag=True, help="Give up the way back, and turn new features on; with WHEEL, at the end.")
+@click.option("--rollback", is_flag=True, help="Roll all hosts back to their previous release.")
+@click.option(
+    "--finish", is_flag=True, help="Enable the new features, which rules out a rollback; with WHEEL, after the upgrade."
+)
 @follow_options(math.inf)
 @output_options()
 @connection_options()

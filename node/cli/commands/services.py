@@ -173,10 +173,16 @@ def _stack_id(session: ApiSession, name: str) -> str:
 )
 @click.argument("name", metavar="STACK/NAME", shell_complete=complete_stacks)
 @click.argument("image")
-@click.option("--scale", type=click.IntRange(min=0), show_default="1", help="How many containers.")
+@click.option("--scale", type=click.IntRange(min=0), show_default="1", help="Number of containers.")
 @click.option("--global", "everywhere", is_flag=True, help="One container on each host, also on those that join later.")
 @click.option("--retain-ip", is_flag=True, help="A container that replaces another on its host gets its address.")
-@click.option("--domain", "domains", multiple=True, metavar=DOMAIN, help="Publish it with HTTPS; PORT is its own.")
+@click.option(
+    "--domain",
+    "domains",
+    multiple=True,
+    metavar=DOMAIN,
+    help="Publish the service at this domain with HTTPS; PORT is the container's port.",
+)
 @click.option("--vip", is_flag=True, help=VIP_HELP)
 @click.option("--create-stack", is_flag=True, help="Create the stack if it does not exist.")
 @click.option("--description", help="Description.")
@@ -319,7 +325,11 @@ def inspect(session: ApiSession, service: str) -> None:
 @click.option("--vip/--no-vip", default=None, help=VIP_HELP)
 @selector_options()
 @click.option(
-    "--external", "targets", multiple=True, metavar="ADDRESS|HOSTNAME", help="All that an external service stands for."
+    "--external",
+    "targets",
+    multiple=True,
+    metavar="ADDRESS|HOSTNAME",
+    help="Replace the addresses or host name of an external service.",
 )
 @output_options()
 @connection_options()

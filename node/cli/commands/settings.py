@@ -65,7 +65,7 @@ def get(session: ApiSession, name: str) -> None:
 @click.argument("name", shell_complete=complete_names("setting"))
 @click.argument("value", required=False)
 @click.option("--file", type=click.File(errors="replace"), help="Read the value from a file; - is standard input.")
-@click.option("--default", "is_default", is_flag=True, help="Use the default again.")
+@click.option("--default", "is_default", is_flag=True, help="Reset the setting to its default.")
 @wait_options()
 @connection_options()
 @pass_session

@@ -64,7 +64,7 @@ OVERLAY_SUBNET_BITS = 24
     "peers",
     multiple=True,
     metavar="ADDRESS[:PORT]",
-    help="Member of a cluster: where another host is, after all addresses have changed.",
+    help="Existing cluster: new address of another host, after all addresses have changed.",
 )
 @click.option(
     "--overlay",

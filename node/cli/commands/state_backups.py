@@ -74,7 +74,7 @@ def keygen(session: ApiSession, file: Path) -> None:
 @click.argument("file", type=FILE, required=False)
 @click.option("--recipient", metavar="KEY", help="Encrypt to this public key, instead of with a passphrase.")
 @stdin_option
-@click.option("--allow-incomplete", is_flag=True, help="Also if no host that holds one of the keys answers.")
+@click.option("--allow-incomplete", is_flag=True, help="Back up even if no reachable host holds one of the keys.")
 @output_options()
 @connection_options()
 @pass_session
@@ -208,9 +208,11 @@ def inspect(session: ApiSession, file: Path, key_file: Path | None, opens: bool,
 @key_option
 @stdin_option
 @click.option("--host-env", metavar="NAME", help="The environment of this host; default: the oldest.")
-@click.option("--keep", multiple=True, metavar="HOST", help="Take this host back later, although it does not answer.")
+@click.option(
+    "--keep", multiple=True, metavar="HOST", help="Let this host rejoin later, although it is unreachable now."
+)
 @click.option("--dry-run", is_flag=True, help="Show what would happen, and change nothing.")
-@click.option("--yes", "-y", is_flag=True, help="Do not ask. Needed without a terminal.")
+@click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation; required without a terminal.")
 @host_options()
 @output_options()
 @pass_session
@@ -227,7 +229,7 @@ def restore(session: ApiSession, /, file: Path, key_file: Path | None, from_stdi
 
 @command.command("resume", examples=("node backup resume --dry-run", "node backup resume"))
 @click.option("--dry-run", is_flag=True, help="Show what would happen, and change nothing.")
-@click.option("--yes", "-y", is_flag=True, help="Do not ask. Needed without a terminal.")
+@click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation; required without a terminal.")
 @output_options()
 @connection_options()
 @pass_session

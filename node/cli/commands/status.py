@@ -21,7 +21,7 @@ MAX_SHOWN = 10
 
 
 @click.command("status", cls=CliCommand, examples=("node status", "node status --url http://h2:8080 --json"))
-@click.option("--data-dir", type=click.Path(path_type=Path), default=DATA_DIR, help="Folder of this host's node.")
+@click.option("--data-dir", type=click.Path(path_type=Path), default=DATA_DIR, help="Data folder of this host's node.")
 @output_options()
 @connection_options()
 @pass_session

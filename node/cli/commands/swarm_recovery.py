@@ -17,8 +17,8 @@ TIMEOUT = 60.0
 
 
 @click.command("recover", cls=CliCommand, examples=("node swarm recover --dry-run", "node swarm recover"))
-@click.option("--yes", "-y", is_flag=True, help="Do not ask.")
-@click.option("--empty", is_flag=True, help="If no manager survives, found a new swarm without any services.")
+@click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
+@click.option("--empty", is_flag=True, help="If no manager survives, create a new swarm without any services.")
 @click.option("--dry-run", is_flag=True, help="Only show what would happen.")
 @output_options()
 @connection_options()

@@ -20,7 +20,10 @@ def command() -> None:
 
 
 _expires = click.option(
-    "--expires", metavar="DURATION", default="24h", help="How long it is valid, as 30m, 7d or never; default: 24h."
+    "--expires",
+    metavar="DURATION",
+    default="24h",
+    help="Lifetime of the token, such as 30m, 7d or never; default: 24h.",
 )
 _uses = click.option("--uses", type=click.IntRange(1), metavar="NUMBER", help="How many hosts may join; default: any.")
 

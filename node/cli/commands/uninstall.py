@@ -34,7 +34,7 @@ OTHER_INSTALL_METHODS = {
 
 
 @click.command("uninstall", cls=CliCommand, examples=("node uninstall", "node uninstall --yes"))
-@click.option("--yes", "-y", is_flag=True, help="Do not ask.")
+@click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
 @connection_options()
 @pass_session
 def command(session: ApiSession, yes: bool) -> None:

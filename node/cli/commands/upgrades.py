@@ -119,13 +119,13 @@ class _UpgradeCommand(CliCommand):
     "rollback_after",
     metavar="TIME",
     callback=lambda ctx, param, value: None if value is None else parse_span(value),
-    help="Roll back by itself if new containers do not run, or are not healthy, after so long, such as 90s or 5m.",
+    help="Roll back automatically if new containers are not running and healthy after this time, such as 90s or 5m.",
 )
 @click.option(
     "--monitor",
     metavar="TIME",
     callback=lambda ctx, param, value: None if value is None else parse_span(value),
-    help="Each batch, also the last one, must keep running for so long.  With --auto-rollback a crash rolls back.",
+    help="Time for which each batch, including the last, must keep running.  With --auto-rollback a crash rolls back.",
 )
 @abandon_option
 @launch_options(starts=False)
@@ -238,10 +238,8 @@ def _print_next_steps(session: ApiSession, name: str) -> None:
 )
 @click.argument("old", shell_complete=complete_names("service"))
 @click.argument("new", shell_complete=complete_names("service"))
-@click.option("--scale", type=click.IntRange(min=1), help="Containers of NEW in the end; default: as many as OLD has.")
-@click.option(
-    "--update-links/--no-update-links", default=True, help="Have links to OLD lead to NEW, too (the default)."
-)
+@click.option("--scale", type=click.IntRange(min=1), help="Final scale of NEW; default: the scale of OLD.")
+@click.option("--update-links/--no-update-links", default=True, help="Point links to OLD at NEW as well (the default).")
 @abandon_option
 @click.option("--cleanup", is_flag=True, help="Remove OLD when NEW has taken over.")
 @batch_options
@@ -386,7 +384,7 @@ def _step(noun: str, name: str) -> click.Command:
     ),
 )
 @click.argument("services", nargs=-1, required=True, shell_complete=complete_names("service"))
-@click.option("--to", "number", type=int, metavar="N", help="To this version of `node service history`.")
+@click.option("--to", "number", type=int, metavar="N", help="Roll back to this version; see `node service history`.")
 @click.option("--batch-size", type=click.IntRange(min=1), help="With --to: containers at a time; default: 1.")
 @click.option("--interval", type=click.FloatRange(min=0.1), help="With --to: seconds between batches; default: 2.")
 @abandon_option

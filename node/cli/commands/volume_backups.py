@@ -19,7 +19,7 @@ from node.cli.output import Column, age_column, clean, message_of, render_moment
 from node.cli.session import ApiSession, pass_session
 
 Json = dict[str, Any]
-_yes = click.option("--yes", "-y", is_flag=True, help="Do not ask.")
+_yes = click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
 _dry_run = click.option("--dry-run", is_flag=True, help="Only show what would be done.")
 
 
@@ -88,8 +88,10 @@ def _run_tasks(session: ApiSession, bodies: Sequence[Json]) -> None:
     ),
 )
 @click.argument("volumes", nargs=-1, required=True)
-@click.option("--mode", type=click.Choice(["live", "paused", "stopped"]), help="Container state meanwhile.")
-@click.option("--command", help="Runs first, with `sh -c` in a container that has the volume.")
+@click.option(
+    "--mode", type=click.Choice(["live", "paused", "stopped"]), help="State of the containers during the backup."
+)
+@click.option("--command", help="Pre-backup command, run with `sh -c` in a container that mounts the volume.")
 @follow_options(math.inf)
 @output_options()
 @connection_options()
@@ -148,8 +150,8 @@ def _target(session: ApiSession, known: Sequence[Json], text: str, host: str | N
     examples=("node volume restore shop_db", "node volume restore copy_of_db --snapshot 4f2a9c1e --host h2"),
 )
 @click.argument("volume")
-@click.option("--snapshot", help="Its id; it may be of another volume. By default the latest of VOLUME.")
-@click.option("--host", help="Needed if no host has VOLUME yet, or several have.")
+@click.option("--snapshot", help="Id of the backup, which may be of another volume; default: the latest of VOLUME.")
+@click.option("--host", help="Target host; required if no host or several hosts have VOLUME.")
 @_dry_run
 @_yes
 @follow_options(math.inf)
@@ -199,7 +201,7 @@ def _confirm_plan(session: ApiSession, lines: Sequence[str], body: Json, *, dry_
 )
 @click.argument("host")
 @click.option("--to", required=True, help="The host that gets the data, and so its services.")
-@click.option("--lose-data", is_flag=True, help="Give up what cannot be restored.")
+@click.option("--lose-data", is_flag=True, help="Accept the loss of data that cannot be restored.")
 @_dry_run
 @_yes
 @follow_options(math.inf)

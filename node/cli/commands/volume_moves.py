@@ -165,9 +165,9 @@ overwrite_option = click.option("--overwrite", is_flag=True, help="Delete volume
 @click.argument("volume")
 @click.argument("host", required=False)
 @overwrite_option
-@click.option("--cancel", is_flag=True, help="Call off its move: the containers run where they were.")
+@click.option("--cancel", is_flag=True, help="Cancel the move; the containers run on their original host.")
 @click.option("--dry-run", is_flag=True, help="Only show the plan.")
-@click.option("--yes", "-y", is_flag=True, help="Do not ask.")
+@click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
 @wait_options(math.inf)
 @connection_options()
 @pass_session

@@ -46,10 +46,16 @@ def snapshots_in(session: ApiSession, row: Json, volume: str | None = None) -> l
     ),
 )
 @click.argument("location")
-@click.option("--password-file", type=_FILE, help="Has the password; - for standard input. Else a new one is shown.")
-@click.option("--ssh-key", type=_FILE, help="For SFTP: a private key without a passphrase. Else root's on each host.")
+@click.option(
+    "--password-file",
+    type=_FILE,
+    help="File with the password, or - for standard input; default: generate and show one.",
+)
+@click.option(
+    "--ssh-key", type=_FILE, help="For SFTP: a private key without a passphrase; default: root's key on each host."
+)
 @click.option("--known-hosts", type=_FILE, help="For SFTP: the server's keys, as ssh-keyscan prints them.")
-@click.option("--yes", "-y", is_flag=True, help="Do not ask.")
+@click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
 @wait_options()
 @connection_options()
 @pass_session
@@ -88,7 +94,7 @@ def set_(
 
 
 @repository.command("show", examples=("node volume repository show", "node volume repository show --check"))
-@click.option("--check", is_flag=True, help="Have a host open it.")
+@click.option("--check", is_flag=True, help="Check that a host can open the repository.")
 @output_options()
 @connection_options()
 @pass_session
@@ -100,7 +106,7 @@ def show(session: ApiSession, check: bool) -> None:
 
 
 @repository.command("rm", examples=("node volume repository rm", "node volume repository rm --yes"))
-@click.option("--yes", "-y", is_flag=True, help="Do not ask.")
+@click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
 @wait_options()
 @connection_options()
 @pass_session

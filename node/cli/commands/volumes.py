@@ -68,7 +68,7 @@ def inspect(session: ApiSession, volume: str) -> None:
     session.printer.one(pick(list_volumes(session), volume, "volume", session.where).row)
 
 
-_yes = click.option("--yes", "-y", is_flag=True, help="Do not ask.")
+_yes = click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
 
 
 @command.command("rm", examples=("node volume rm shop_db", "node volume rm h2:cache h3:cache --yes"))
@@ -97,8 +97,8 @@ def rm(session: ApiSession, volumes: tuple[str, ...], yes: bool) -> None:
 
 
 @command.command("prune", examples=("node volume prune --dry-run", "node volume prune --host h2"))
-@click.option("--host", help="Only those on this host.")
-@click.option("--dry-run", is_flag=True, help="Only list them.")
+@click.option("--host", help="Only volumes on this host.")
+@click.option("--dry-run", is_flag=True, help="Only list the volumes, and remove nothing.")
 @_yes
 @wait_options()
 @connection_options()

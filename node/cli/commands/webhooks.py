@@ -66,7 +66,7 @@ def webhook() -> None:
 
 @webhook.command("create", examples=("node stack webhook create shop", "node stack webhook create shop --name ci"))
 @_stack
-@click.option("--name", help="What the audit log calls it.")
+@click.option("--name", help="Name of the webhook in the audit log.")
 @output_options()
 @connection_options()
 @pass_session
