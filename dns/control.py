@@ -308,7 +308,7 @@ def _signal_holder(control: Path, signum: signal.Signals) -> None:
     with suppress(OSError, ValueError):
         pid = int(lock_path_of(control).read_text())
         if b"dns.server" in Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0"):
-            logger.warning("the DNS server (process %d) does not do as told: sending %s", pid, signum.name)
+            logger.warning("the DNS server (process %d) does not respond: sending %s", pid, signum.name)
             os.kill(pid, signum)
 
 

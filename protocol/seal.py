@@ -65,7 +65,7 @@ class Keyring:
                 raise ValueError(f"expected a gossip key of {KEY_BYTES} bytes, got {len(key)}")
         ciphers = {key_id(key): AESGCM(key) for key in keys}
         if len(ciphers) != len(keys):
-            raise ValueError("two gossip keys have the same id; draw another key")
+            raise ValueError("two gossip keys have the same id; generate another key")
         object.__setattr__(self, "_ciphers", ciphers)
 
     @property

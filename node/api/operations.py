@@ -180,7 +180,7 @@ class NodeOperations:
             raise ApiError(
                 "Conflict",
                 "without this host too few voters are alive to decide anything; bring the others back first "
-                "(`node status` lists them), or --force leaves all the same",
+                "(`node status` lists them), or --force leaves anyway",
             )
 
     async def _transfer_leadership(self) -> None:

@@ -86,7 +86,7 @@ def _enable(session: ApiSession, kind: ProviderKind, options: Json) -> None:
         who = _wait_for_browser(session, kind, draft)
     click.echo(f"access control is on, through {word}; {clean(who)} administers the cluster")
     if body["accessMode"] == "unrestricted":
-        click.echo("everybody whom it lets in can log in: see `node access-control site-access`", err=True)
+        click.echo("everybody whom it accepts can log in: see `node access-control site-access`", err=True)
 
 
 def _log_in(session: ApiSession, kind: ProviderKind, login: str, from_stdin: bool) -> str:

@@ -65,7 +65,7 @@ def restore_here(session: ApiSession, open_: Callable[[], OpenedBackup], flags: 
         return
     session.note("\n".join(lines))
     if "working" in outcomes.values():
-        try_ = "to go back in time all the same, first stop the nodes of a majority of its voters"
+        try_ = "to restore it anyway, first stop the nodes of a majority of its voters"
         raise CliError("the old cluster still works; nothing was changed", "its hosts have a leader", try_)
     session.confirm("Restore the cluster on this machine?", yes=flags["yes"])
     _write(daemon_settings, make(dataclasses.replace(settings, facts=trio.run(check_host, daemon_settings, settings))))

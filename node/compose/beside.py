@@ -175,7 +175,7 @@ def _check(each: RelativeMount) -> None:
     local, listed = each.local, f"`x-corral: {{data: [{each.shown}]}}`"
     problem = f"{each.shown} {local.obstacle or 'is missing'}"
     if each.way == "copy" and not local.entries:
-        raise RelativeMountError(f"{problem}, and is to travel as a copy", f"mend that, or make it data with {listed}")
+        raise RelativeMountError(f"{problem}, and is to travel as a copy", f"fix that, or make it data with {listed}")
     if each.said or each.is_running:
         return
     if local.kind == "missing" and each.looks_like_file:

@@ -166,7 +166,7 @@ class Value:
         return text
 
     def _missing(self, name: str) -> None:
-        self.warn(f"variable {name} is not set: an empty text stands for it")
+        self.warn(f"variable {name} is not set: using an empty string")
 
     def items(self) -> "list[Value]":
         """Return the items of a list; a scalar is a list of one, and an empty text one of none."""

@@ -162,7 +162,7 @@ _CLUSTER_FIELDS: dict[str, Any] = {
     "featureLevel": define("int", description="the feature level that all hosts support"),
     "id": define("string"),
     "isolatedSince": define(
-        "date", NULLABLE, description="since when the answering node hears too few voters for a leader"
+        "date", NULLABLE, description="since when the answering node reaches too few voters for a leader"
     ),
     "keyRotation": define("keyRotation", NULLABLE, description="of gossip and sessions; for administrators"),
     "kind": define("string", NULLABLE),

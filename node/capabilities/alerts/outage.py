@@ -139,7 +139,7 @@ class OutageAlerts:
             await self._send(row, message)
             self._sent = {**self._sent, _outage_key(row): message.items[0]}
         except DeliveryError as error:
-            log.warning("receiver %s is not told that there is no leader: %s", row.name, error)
+            log.warning("receiver %s was not notified that there is no leader: %s", row.name, error)
         finally:
             self._sending.discard(_outage_key(row))
         await self._save_if_changed()

@@ -130,7 +130,7 @@ async def copy_build(image: str, build: ImageBuild, fetch: Fetch | None) -> None
     """
     if not (fetch and await fetch(build.id)):
         what = f"no host of this environment and architecture that answers has the build {build.short_id} of {image}"
-        advice = "bring back the host that has it, or upgrade the service to take what the tag stands for now"
+        advice = "bring back the host that has it, or upgrade the service to use the tag's current image"
         raise EngineError("failed", f"{what}, which came from no registry: {advice}")
 
 

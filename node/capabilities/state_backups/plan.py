@@ -94,7 +94,7 @@ def explain_state_backups(state: State, now: int) -> tuple[str, str] | None:
     if last is None:
         return f"no backup of the state has been made in {schedule.to} yet", "see `node backup ls` in a moment"
     if last.problem:
-        return f"the backup of the state by {last.host} has a problem: {last.problem}", "mend that; it is tried again"
+        return f"the backup of the state by {last.host} has a problem: {last.problem}", "fix that; it is tried again"
     if now - last.at > schedule.every_ms + OVERDUE_MS:
         return "the backup of the state is overdue", "see `node backup ls`, and make one with `node backup create`"
     return None

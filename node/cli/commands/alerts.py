@@ -141,7 +141,7 @@ def test(session: ApiSession, name: str) -> None:
 def rm(session: ApiSession, name: str, yes: bool) -> None:
     """Remove a receiver, with its URL and the messages that wait for it."""
     row = _find(session, name)
-    session.confirm(f"{row['name']} is told of no more problems. Continue?", yes=yes)
+    session.confirm(f"{row['name']} will get no more alerts. Continue?", yes=yes)
     session.printer.one(session.client.delete(_path(row)), f"removed {row['name']}")
 
 

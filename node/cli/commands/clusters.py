@@ -87,7 +87,7 @@ def contact(session: ApiSession, addresses: tuple[str, ...]) -> None:
     """
     session.client.warns_if_stale = False
     session.client.post(f"{CLUSTER}/?action=contact", {"addresses": list(addresses)})
-    click.echo(with_program_name("this node looks for its cluster there; `node status` shows whom it hears"))
+    click.echo(with_program_name("this node looks for its cluster there; `node status` shows whom it reaches"))
 
 
 rotations.command.add_command(rotate_ca)

@@ -48,7 +48,7 @@ def command(session: ApiSession, force: bool, lose_data: bool, yes: bool, data_d
         _leave_running(session, session.target.socket, force=force, lose_data=lose_data, yes=yes)
         return
     if not force:
-        try_ = "`node start` first; or `node leave --force`, which cannot tell the other hosts"
+        try_ = "`node start` first; or `node leave --force`, which cannot notify the other hosts"
         raise CliError("this host's daemon does not run", f"nothing listens on {session.target.socket}", try_)
     api_socket = Path(session.target.socket).absolute()
     if data_dir is None and api_socket != Folders().api_socket:

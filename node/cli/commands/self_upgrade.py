@@ -36,7 +36,7 @@ _STATUS_TEXTS = {
     "skipped": "is left out",
 }
 _NEXT_STEPS = {
-    "upgraded": "`node upgrade --finish` turns new features on; until then `node upgrade --rollback` goes back",
+    "upgraded": "`node upgrade --finish` turns new features on; until then `node upgrade --rollback` rolls back",
     "failed": "`node upgrade WHEEL` tries again, `node upgrade --rollback` brings all hosts back",
 }
 

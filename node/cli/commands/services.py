@@ -265,7 +265,7 @@ def alias(
     It answers with the addresses of their containers.
     """
     if not targets and not selector_link:
-        raise click.UsageError("name the services that it stands for, or give --selector-link")
+        raise click.UsageError("name the services that it points to, or give --selector-link")
     links = [{"serviceId": session.find("service", each).id} for each in targets]
     made = _create_without_containers(session, "alias", name, labels, selector_fields(selector_link))
     session.client.post(f"{session.path('service', made['id'])}/?action=setservicelinks", {"serviceLinks": links})
@@ -386,7 +386,7 @@ def scale(session: ApiSession, scales: tuple[str, ...], yes: bool) -> None:
     found = [(session.find("service", name), number) for name, number in wanted]
     if other := next((each for each, _ in found if each.row.get("scale") is None), None):
         why = f"it is {_size_of(other)}, a name for something else"
-        raise CliError(f"{other.names[0]} has no containers of its own", why, "scale what it stands for")
+        raise CliError(f"{other.names[0]} has no containers of its own", why, "scale the services that it points to")
     if everywhere := next((each for each, _ in found if is_global(each.row)), None):
         name, why = everywhere.names[0], "it is global: it has one container on each host"
         raise CliError(f"the scale of {name} does not count", why, f"`node service stop {name}` stops all of them")

@@ -283,7 +283,7 @@ def replace(
     elif session.settings.wait:
         name = found.names[0]
         session.note(f"next: `node service finish {name}`, then `node service rm {name}` removes the old service")
-        session.note(f"  or: `node service rollback {name}` goes back to it")
+        session.note(f"  or: `node service rollback {name}` rolls back to it")
     session.printer.one(found.row, f"{successor.names[0]} {outcome_verb(session, 'has replaced')} {found.names[0]}")
 
 

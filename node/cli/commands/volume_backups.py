@@ -134,7 +134,7 @@ def _target(session: ApiSession, known: Sequence[Json], text: str, host: str | N
     found = [each for each in _matching(known, text) if row is None or each["hostId"] == row["id"]]
     if len(found) > 1:
         names = ", ".join(f"{each['host']}:{each['volume']}" for each in found[:10])
-        raise CliError(f"{clean(text)} stands for several volumes", clean(names), "name one of them")
+        raise CliError(f"{clean(text)} matches several volumes", clean(names), "name one of them")
     if found:
         return found[0]
     if row is None:

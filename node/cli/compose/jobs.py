@@ -183,7 +183,7 @@ def _waits_for_others(stack: RemoteStack, job: Job) -> bool:
 
 def _advice(stack: RemoteStack, job: Job, jobs: Sequence[Job]) -> str:
     is_upgrade = "rollback" in (stack.find(job.name) or {}).get("actions", ())
-    way = "fix the file and run `up -d --upgrade`" + (", or go back with `up -d --rollback`" if is_upgrade else "")
+    way = "fix the file and run `up -d --upgrade`" + (", or roll back with `up -d --rollback`" if is_upgrade else "")
     return f"see `node history {stack.name}/{job.name}`; {way}{_not_begun(jobs)}"
 
 

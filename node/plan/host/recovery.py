@@ -99,11 +99,11 @@ def why_no_recovery(survey: Survey, me: NodeId, names: Mapping[NodeId, str]) -> 
         return "a majority of the voters is alive, and elects a leader by itself; if it does not, see `node doctor`"
     founder = pick_founder(survey)
     if not survey[founder].is_fit:
-        advice = "see its log and mend it; or turn it off, which gives up what only it has"
+        advice = "see its log and fix it; or turn it off, which gives up what only it has"
         return f"{name(founder)} has the most complete log, but cannot take part: {advice}"
     for node in lost_voters(survey, founder):
         if any(node in report.alive for report in survey.values()):
-            advice = "try again in a few seconds; if that stays so, mend the network or turn it off"
+            advice = "try again in a few seconds; if that stays so, fix the network or turn it off"
             return f"the voter {name(node)} does not answer, but gossip still counts it as alive: {advice}"
     return None
 

@@ -100,7 +100,7 @@ def plan_etcd_recovery(
     if named and named not in snapshots:
         refusal = "no host that answers has this snapshot: see `node kubernetes snapshots`"
     elif not named and any(each.has_leader and each.epoch >= plane.epoch for each in reports.values()):
-        refusal = "etcd has its majority, and replaces dead members by itself; to go back in time, name a snapshot"
+        refusal = "etcd has its majority, and replaces dead members by itself; to restore older data, name a snapshot"
     elif not responding:
         refusal = "no host of the environment can run etcd now: see `node kubernetes status`"
     elif not survivors and not snapshots:

@@ -51,7 +51,7 @@ NO_MAJORITY = (
 STALE_ADDRESS = (
     "Swarm keeps this manager's old address, {}, so no other host can become one: give the host that address back"
 )
-UNREACHABLE = "the managers do not hear this host: open TCP 2377 between the hosts, and see Docker's log"
+UNREACHABLE = "the managers cannot reach this host: open TCP 2377 between the hosts, and see Docker's log"
 
 log = logging.getLogger("corral.swarm")
 
@@ -181,7 +181,9 @@ class SwarmKeeper:
         if move in ("found", "join"):
             await self._write(None)
         if move == "wait":
-            return self._waiting("waits for the swarm's founder", "the swarm's founder does not get on: see its status")
+            return self._waiting(
+                "waits for the swarm's founder", "the swarm's founder makes no progress: see its status"
+            )
         if move == "join":
             return await self._join(state, host, note)
         log.info("swarm of %s: %s", environment.name, move)
@@ -263,7 +265,7 @@ class SwarmKeeper:
         addresses = [each.address for each in listed if each.is_voter]
         if has_moved and len(addresses) == 1 and self._may_change:
             await self._docker.force_new(host.address)
-            return self._status("starting", "tells its new address")
+            return self._status("starting", "announces its new address")
         has_stale_address = len(addresses) == 1 and addresses != [with_port(host.address)]
         roster = nodes.make_roster(
             listed, hosts, note.epoch, [h.id for h in hosts] if has_stale_address else self._promoted

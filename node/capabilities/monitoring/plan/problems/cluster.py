@@ -60,8 +60,8 @@ def _explain_no_leader(state: State, view: LocalView) -> tuple[str, str]:
         return f"{what}: {effect}", "wait a few seconds for the election; if none comes, see `node doctor`"
     first = "this host's alarms may say why; if not, " if any(each.kind == "alarm" for each in view.alarms) else ""
     return (
-        f"{what}, which hears {count} of {len(view.voters)} voters: the others are down, or it is cut off; {effect}",
-        f"{first}ask another host first: if that has a leader, mend the network. Otherwise bring most voters back; "
+        f"{what}, which reaches {count} of {len(view.voters)} voters: the others are down, or it is cut off; {effect}",
+        f"{first}ask another host first: if that has a leader, fix the network. Otherwise bring most voters back; "
         "if addresses have changed, `node cluster contact ADDRESS` names a new one; only if those hosts are lost for "
         "good, run `node recover` on one that is left",
     )
@@ -118,7 +118,7 @@ def problems_of_certificates(state: State, view: LocalView, now: int) -> Iterato
     for each in state.domain_certificates.values():
         if each.problem and (not each.directory or now >= each.renew_at):
             what = f"the certificate of {each.name} is not {'renewed' if each.directory else 'issued'}: {each.problem}"
-            advice = f"mend that, then `node domain renew {each.name}`"
+            advice = f"fix that, then `node domain renew {each.name}`"
             subject = ProblemSubject("domain", None, each.name)
             since = each.renew_at if each.directory else each.created
             found = _warning(f"domain-{each.id}", "certificate", what, advice, since, subject, each.environment_id)

@@ -182,7 +182,7 @@ def test_orchestrator_of_an_environment_is_one_group_that_keeps_its_key() -> Non
 
 def test_host_without_a_leader_says_only_what_it_knows() -> None:
     found, other = problems_in(grown(3), node=node_id(3), voters=VOTERS, stale_since=5, lost=frozenset(VOTERS[:1]))
-    assert "there is no leader for h3, which hears 1 of 3 voters: the others are down, or it is cut off" in found.what
+    assert "there is no leader for h3, which reaches 1 of 3 voters: the others are down, or it is cut off" in found.what
     assert found.advice.startswith("ask another host first")
     assert (other.what, "host rm" in other.advice) == ("h1 does not answer", False)
 
