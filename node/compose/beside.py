@@ -47,7 +47,7 @@ class LocalPath:
 class MountContext:
     """The facts about local files and the cluster that `plan_relative_mounts` needs."""
 
-    look: Callable[[str], LocalPath]
+    read_path: Callable[[str], LocalPath]
     """Reads a path on the user's machine."""
     running: Sequence[LaunchConfig] = ()
     """The launch configs that the stack currently has in the cluster."""
@@ -68,7 +68,7 @@ class RelativeMount:
     path: str
     shown: str
     """The path for messages, relative to the project's folder."""
-    said: str
+    declared_as: str
     """`copy` or `data` if `x-corral` declares the path as such, else empty."""
     local: LocalPath
     is_written: bool = False
@@ -88,7 +88,7 @@ class RelativeMount:
 
 def plan_relative_mounts(project: Project, context: MountContext) -> tuple[Project, list[RelativeMount]]:
     """Return the project with copies and seeds added, and the decision for each path.  Raises RelativeMountError."""
-    found = _find_mounts(project, context.look)
+    found = _find_mounts(project, context.read_path)
     context = replace(context, left_on_hosts=cache(context.left_on_hosts))
     for each in found.values():
         _decide(each, project.name, context)
@@ -160,12 +160,12 @@ def _decide(each: RelativeMount, stack: str, context: MountContext) -> None:
     is_given_up = not each.is_written and any("ro" not in options for options in running)
     each.is_running = bool(running)
     is_copied = _has_secret(context, _secret_name(stack, "copy", each))
-    each.is_settled = bool(each.said) or is_copied
-    if each.said == "copy" or (is_copied and not each.said):
+    each.is_settled = bool(each.declared_as) or is_copied
+    if each.declared_as == "copy" or (is_copied and not each.declared_as):
         each.way = "copy"
     elif context.is_here or each.local.kind == "other":
         each.way = "in place"
-    elif each.said or (running and not is_given_up) or each.needs_path or not each.local.entries:
+    elif each.declared_as or (running and not is_given_up) or each.needs_path or not each.local.entries:
         each.way = "data"
     else:
         each.way = "data" if each.is_written and each.path in context.left_on_hosts() else "copy"
@@ -176,7 +176,7 @@ def _check(each: RelativeMount) -> None:
     problem = f"{each.shown} {local.obstacle or 'is missing'}"
     if each.way == "copy" and not local.entries:
         raise RelativeMountError(f"{problem}, and is to travel as a copy", f"fix that, or make it data with {listed}")
-    if each.said or each.is_running:
+    if each.declared_as or each.is_running:
         return
     if local.kind == "missing" and each.looks_like_file:
         advice = f"create the file; if it is a folder, or the host has it, say {listed}"

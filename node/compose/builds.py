@@ -18,11 +18,11 @@ _URL = re.compile(r"(?:https?|git|ssh)://|git@|github\.com/")
 def read_builds(stack: str, entries: Iterable[ServiceEntry]) -> dict[str, ComposeBuild]:
     """Return the builds by image reference.  An entry without `image` is assigned a generated name."""
     found: dict[str, ComposeBuild] = {}
-    for entry in (each for each in entries if is_built(each.said)):
+    for entry in (each for each in entries if is_built(each.raw)):
         name = re.sub(r"[^a-z0-9]+", "-", f"{stack}-{entry.name}".lower()).strip("-")
         if entry.launch["image_uuid"] == f"docker:{local_reference('')}":
             entry.launch["image_uuid"] = f"docker:{local_reference(name)}"
-        found.setdefault(entry.launch["image_uuid"].removeprefix("docker:"), _read(name, entry.said))
+        found.setdefault(entry.launch["image_uuid"].removeprefix("docker:"), _read(name, entry.raw))
     return found
 
 

@@ -188,7 +188,7 @@ class ServiceEntry:
     """A partly parsed entry under `services`; it becomes a service or a sidekick."""
 
     value: Value
-    said: dict[str, Value]
+    raw: dict[str, Value]
     """The keys that the entry sets in both files, with their values."""
     name: str
     """The name in the stack; `value.key` is the name in the file."""
@@ -213,9 +213,9 @@ class ServiceEntry:
     network_of: Value | None = None
     """Names the entry whose network it shares."""
 
-    def take(self, fields: dict[str, Any], said: Mapping[str, Value], converters: Converters) -> None:
-        """Convert each key of `said` that has a converter, and store the result in `fields`."""
-        for key, value in said.items():
+    def take(self, fields: dict[str, Any], raw: Mapping[str, Value], converters: Converters) -> None:
+        """Convert each key of `raw` that has a converter, and store the result in `fields`."""
+        for key, value in raw.items():
             if key in converters:
                 name, convert = converters[key]
                 with value.optional():
@@ -223,9 +223,9 @@ class ServiceEntry:
 
     def items(self, key: str) -> list[Value]:
         """Return the items of a list that may be missing."""
-        if key in self.said:
-            with self.said[key].optional():
-                return self.said[key].items()
+        if key in self.raw:
+            with self.raw[key].optional():
+                return self.raw[key].items()
         return []
 
 
@@ -269,7 +269,7 @@ def is_built(settings: Mapping[str, Value]) -> bool:
 
 
 def _read_image(entry: ServiceEntry) -> None:
-    settings = entry.said
+    settings = entry.raw
     if is_built(settings):
         settings.setdefault("image", settings["build"].holding(local_reference("")))
     elif "build" in settings and entry.value.source.reading.read_file is None:
@@ -291,11 +291,11 @@ def _read_image(entry: ServiceEntry) -> None:
 def _read_labels(entry: ServiceEntry) -> None:
     for each in entry.items("label_file"):
         entry.labels |= each.read_variables()
-    if "labels" in entry.said:
-        for name, each in values.pairs(entry.said["labels"]).items():
+    if "labels" in entry.raw:
+        for name, each in values.pairs(entry.raw["labels"]).items():
             with each.optional():
                 entry.labels[name] = "" if each.content is None else values.scalar(each)
-    if (backup := read_keys(entry.said.get("x-corral"), "service.x-corral").get("backup")) is not None:
+    if (backup := read_keys(entry.raw.get("x-corral"), "service.x-corral").get("backup")) is not None:
         for key, each in read_keys(backup, "service.x-corral.backup").items():
             entry.labels[BACKUP_LABEL if key == "every" else f"{BACKUP_LABEL}.{key}"] = each.text()
         if entry.labels.get(BACKUP_LABEL) == "never":
@@ -303,14 +303,14 @@ def _read_labels(entry: ServiceEntry) -> None:
     try:
         read_schedule(entry.labels)
     except ValueError as error:
-        raise (backup or entry.said.get("labels", entry.value)).error(str(error)) from None
+        raise (backup or entry.raw.get("labels", entry.value)).error(str(error)) from None
 
 
 def _read_selectors(entry: ServiceEntry) -> None:
     """Move selector labels to fields of the service, so that they can change without new containers."""
     for label, name in SELECTORS.items():
         if text := entry.labels.pop(label, ""):
-            where = entry.places[name] = entry.said.get("labels", entry.value)
+            where = entry.places[name] = entry.raw.get("labels", entry.value)
             entry.service[name] = read_selector(where, text)
 
 
@@ -324,7 +324,7 @@ def _read_environment(entry: ServiceEntry) -> None:
                 is_raw=each.source.is_legacy
                 or ("format" in settings and bool(values.one_of("raw")(settings["format"]))),
             )
-    for name, each in (values.pairs(entry.said["environment"]) if "environment" in entry.said else {}).items():
+    for name, each in (values.pairs(entry.raw["environment"]) if "environment" in entry.raw else {}).items():
         if each.content is not None:
             with each.optional():
                 found[name] = values.scalar(each)
@@ -346,12 +346,12 @@ def _warn_of_templates(entry: ServiceEntry) -> None:
         ("environment", launch["environment"].values()),
         ("volumes", mounted),
     ):
-        if key in entry.said and any(map(_TEMPLATE.search, texts)):
-            entry.said[key].warn(f"templates of Swarm such as {{{{.Node.Hostname}}}} in {key} stay as they are written")
+        if key in entry.raw and any(map(_TEMPLATE.search, texts)):
+            entry.raw[key].warn(f"templates of Swarm such as {{{{.Node.Hostname}}}} in {key} stay as they are written")
 
 
 def _read_healthcheck(entry: ServiceEntry) -> None:
-    settings = read_keys(entry.said.get("healthcheck"), "service.healthcheck")
+    settings = read_keys(entry.raw.get("healthcheck"), "service.healthcheck")
     if "disable" in settings and values.boolean(settings["disable"]):
         entry.launch["health_cmd"] = ("NONE",)
     else:
@@ -359,7 +359,7 @@ def _read_healthcheck(entry: ServiceEntry) -> None:
 
 
 def _read_network_mode(entry: ServiceEntry) -> None:
-    value = entry.said.get("network_mode") or entry.said.get("net")
+    value = entry.raw.get("network_mode") or entry.raw.get("net")
     if value is None:
         return
     mode, _, other = value.text().partition(":")
@@ -370,12 +370,12 @@ def _read_network_mode(entry: ServiceEntry) -> None:
         return
     entry.launch["network_mode"] = "managed" if mode == "default" else mode
     if mode in ("host", "none") and entry.launch.get("ports"):
-        entry.said["ports"].warn(f"ports have no effect in the network mode {mode}")
+        entry.raw["ports"].warn(f"ports have no effect in the network mode {mode}")
 
 
 def _read_names(entry: ServiceEntry) -> None:
     """Collect the names under which Docker's own DNS would answer for the container."""
-    settings, names = entry.said, {entry.value.key}
+    settings, names = entry.raw, {entry.value.key}
     if "container_name" in settings:
         names.update(_aliases(settings["container_name"]))
     is_wanted = values.boolean(settings["x-hostname-alias"]) if "x-hostname-alias" in settings else True
@@ -407,7 +407,7 @@ def _aliases(value: Value) -> Iterator[str]:
 
 
 def _read_deploy(entry: ServiceEntry) -> None:
-    settings = read_keys(entry.said.get("deploy"), "service.deploy")
+    settings = read_keys(entry.raw.get("deploy"), "service.deploy")
     entry.take(entry.service, settings, {"replicas": SERVICE_KEYS["scale"]})
     entry.take(entry.service, settings, _ENDPOINT_MODE)
     entry.sets_scale |= "replicas" in settings
@@ -435,7 +435,7 @@ def _read_deploy(entry: ServiceEntry) -> None:
 
 
 def _read_restart(entry: ServiceEntry, deploy: Mapping[str, Value], *, is_job: bool) -> None:
-    value = entry.said.get("restart")
+    value = entry.raw.get("restart")
     entry.sets_restart = value is not None or "condition" in deploy
     policy = value.text() if value is not None else "on-failure" if is_job else "always"
     if value is not None and not re.fullmatch(r"no|false|always|unless-stopped|on-failure(:[0-9]{1,9})?", policy):
@@ -461,7 +461,7 @@ def _read_resources(entry: ServiceEntry, settings: Mapping[str, Value]) -> None:
     entry.take(
         entry.launch, read_keys(settings.get("reservations"), "service.deploy.resources.reservations"), _RESERVATIONS
     )
-    cpus = limits.get("cpus") or entry.said.get("cpus")
+    cpus = limits.get("cpus") or entry.raw.get("cpus")
     if cpus is not None and values.thousandths(cpus):
         entry.launch |= {"cpu_period": CPU_PERIOD, "cpu_quota": values.thousandths(cpus) * CPU_PERIOD // 1000}
         entry.places["cpu_quota"] = cpus

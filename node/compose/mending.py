@@ -28,7 +28,7 @@ def build_leniently(unit: Sequence[ServiceEntry], build: Callable[[], T]) -> T:
             settings |= {} if less is None else {key: less}
             outcome = _attempt(build)
             if not isinstance(outcome, ComposeError) or outcome.message != error.message:
-                place = entry.said.get("labels") if settings is entry.labels else entry.places.get(key)
+                place = entry.raw.get("labels") if settings is entry.labels else entry.places.get(key)
                 (place or entry.value).tolerate(error)
                 break
             settings[key] = before
@@ -71,9 +71,9 @@ def copy_shared_sidekicks(entries: Sequence[ServiceEntry]) -> list[ServiceEntry]
         owned.update(own)
         made = [_copy(named[old], new) for old, new in keys.items()]
         for each in (entry, *made) if keys else ():
-            if "volumes_from" in each.said:
+            if "volumes_from" in each.raw:
                 items = [one.holding(keys.get(one.text(), one.text())) for one in each.items("volumes_from")]
-                each.said["volumes_from"] = replace(each.said["volumes_from"], content=items)
+                each.raw["volumes_from"] = replace(each.raw["volumes_from"], content=items)
             entry.labels[SIDEKICKS] = ",".join(keys.get(one, one) for one in own)
         copies += made
     return copies
@@ -83,5 +83,5 @@ def _copy(entry: ServiceEntry, key: str) -> ServiceEntry:
     entry.value.spend(entry.value.weight)
     entry.value.warn(f"{entry.value.key} is a sidekick of several services: one of them gets the copy {key}")
     value = replace(entry.value, key=key)
-    own: dict[str, Any] = {name: getattr(entry, name).copy() for name in ("said", "launch", "labels", "aliases")}
+    own: dict[str, Any] = {name: getattr(entry, name).copy() for name in ("raw", "launch", "labels", "aliases")}
     return replace(entry, value=value, name=name_of(value), **own)

@@ -36,10 +36,10 @@ class MountParser:
         self.secrets: dict[str, bytes | None] = {}
         self.relative_mounts: set[str] = set()
 
-    def read(self, said: Mapping[str, Value]) -> dict[str, Any]:
+    def read(self, raw: Mapping[str, Value]) -> dict[str, Any]:
         """Return the fields of a launch config for a service's `volumes`, `tmpfs`, `secrets` and `configs`."""
-        tmpfs = dict(each.partition(":")[::2] for each in values.texts(said["tmpfs"])) if "tmpfs" in said else {}
-        mounts = map(_parse_mount, said["volumes"].items()) if "volumes" in said else ()
+        tmpfs = dict(each.partition(":")[::2] for each in values.texts(raw["tmpfs"])) if "tmpfs" in raw else {}
+        mounts = map(_parse_mount, raw["volumes"].items()) if "volumes" in raw else ()
         volumes = []
         options: dict[str, VolumeOptions] = {}
         for kind, source, target, flags in {posixpath.normpath(each[2]): each for each in mounts}.values():
@@ -51,9 +51,7 @@ class MountParser:
                 name, own = (self._bind_path(source), None) if kind == "bind" else self._volume(source)
                 volumes.append(f"{name}:{target}:{flags}".removesuffix(":"))
                 options |= {} if own is None else {name: own}
-        files = [
-            self._secret(each, section) for section in _FOLDERS if section in said for each in said[section].items()
-        ]
+        files = [self._secret(each, section) for section in _FOLDERS if section in raw for each in raw[section].items()]
         secrets = tuple({each.target: each for each in files}.values())
         return {"data_volumes": tuple(volumes), "volume_options": options, "tmpfs": tmpfs, "secrets": secrets}
 

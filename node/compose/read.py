@@ -203,12 +203,12 @@ def _check_networks(entries: Sequence[ServiceEntry], declared: Mapping[str, Valu
         read_keys(each, "networks")
     for entry in entries:
         for name in sorted(entry.networks - declared.keys() - {"default"}):
-            where = entry.said["networks"]
+            where = entry.raw["networks"]
             where.tolerate(where.error(f"{name[:60]} is not declared under `networks`{suggest(name, declared)}"))
     kinds = {each.networks: each for each in entries if each.launch.get("network_mode", "managed") == "managed"}
     for one, other in islice(combinations(kinds.values(), 2), MAX_COMPARED):
         if one.networks.isdisjoint(other.networks):
-            (one.said.get("networks") or other.said["networks"]).warn(
+            (one.raw.get("networks") or other.raw["networks"]).warn(
                 f"networks do not keep services apart: {one.name} can reach {other.name}, "
                 "since all services of an environment share one network"
             )
@@ -224,4 +224,4 @@ def _check_addresses(entries: Sequence[ServiceEntry]) -> None:
             text = " ".join(setting.values() if isinstance(setting, dict) else setting)
             for address in sorted(owners.keys() & _ADDRESS.findall(text)):
                 advice = "leave it out" if key == "dns" else f"use the name {owners[address].name}"
-                entry.said.get(key, entry.value).warn(f"{key} has {address}, where nothing will answer: {advice}")
+                entry.raw.get(key, entry.value).warn(f"{key} has {address}, where nothing will answer: {advice}")

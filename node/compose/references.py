@@ -31,7 +31,7 @@ def mark_references(
 
 
 def _listed(entry: ServiceEntry) -> set[str]:
-    listed = read_keys(entry.said.get("x-corral"), "service.x-corral").get("secrets")
+    listed = read_keys(entry.raw.get("x-corral"), "service.x-corral").get("secrets")
     for each in listed.items() if listed else ():
         if parse_reference(reference_to(each.text())) is None:
             raise each.expected("the name of a secret")

@@ -80,7 +80,7 @@ class UnitResolver:
     ) -> None:
         """`placeholders` and `off` are names in the files: those without settings, and those of other profiles."""
         self._stack, self._placeholders, self._off = stack, placeholders, off
-        self._named = {each.said["container_name"].text(): each for each in entries if "container_name" in each.said}
+        self._named = {each.raw["container_name"].text(): each for each in entries if "container_name" in each.raw}
         self._named |= {each.value.key: each for each in entries}
         self._declared = self._read_sidekicks(entries)
         self._uses = {each: self._read_uses(each) for each in entries}
@@ -96,11 +96,11 @@ class UnitResolver:
         needs = {unit[0]: dict(need for each in unit for need in self._dependencies(each)) for unit in self._units}
         primaries = {each.name: primary.name for each, primary in self.primary.items()}
         if cycle := _find_cycle({each: [primaries.get(name, name) for name in own] for each, own in needs.items()}):
-            where = cycle[0].said.get("depends_on", cycle[0].value)
+            where = cycle[0].raw.get("depends_on", cycle[0].value)
             raise where.key_error(f"services depend on each other in a cycle: {_arrows(cycle)}")
         linked = {each: [link.target for link in own if link.target != each.name] for each, own in links.items()}
         if cycle := _find_cycle(linked):
-            where = cycle[0].said.get("links", cycle[0].value)
+            where = cycle[0].raw.get("links", cycle[0].value)
             where.warn(f"links form a cycle, so these services start in any order: {_arrows(cycle)}")
         found = {unit[0]: self._service(unit, links[unit[0]], needs[unit[0]]) for unit in self._units}
         _warn_of_traefik({entry: each.config for entry, each in found.items()})
@@ -111,22 +111,22 @@ class UnitResolver:
         primary, routes = unit[0], NamedRoutes()
         for each in unit if len(unit) > 1 else ():
             if each.kind != "service" or _selects_only(each):
-                raise each.value.key_error(f"{each.said['image'].text()} cannot have a sidekick, or be one")
+                raise each.value.key_error(f"{each.raw['image'].text()} cannot have a sidekick, or be one")
         if primary.kind == "loadBalancerService":
-            primary.service["balancer"], routes = read_balancer(primary.said, self._target)
+            primary.service["balancer"], routes = read_balancer(primary.raw, self._target)
             # Since Rancher 1.2 only rules lead to services.
-            links = [] if is_haproxy_image(primary.said["image"].text()) else self._with_rules(primary, links)
+            links = [] if is_haproxy_image(primary.raw["image"].text()) else self._with_rules(primary, links)
         elif primary.kind == "externalService":
-            primary.service["external"], links = read_external(primary.said, primary.launch), []
+            primary.service["external"], links = read_external(primary.raw, primary.launch), []
         fields = {"name": primary.name, "kind": primary.kind, "depends_on": needs, **primary.service}
         is_legacy = primary.value.source.is_legacy
         service = build_leniently(unit, lambda: _service(unit, {"has_vip": not is_legacy, **fields}))
-        service = replace(service, keeps_domains=not declares_domains(primary.said), links=tuple(links), routes=routes)
+        service = replace(service, keeps_domains=not declares_domains(primary.raw), links=tuple(links), routes=routes)
         return replace(service, keeps_vip=is_legacy and "has_vip" not in fields)
 
     def _with_rules(self, entry: ServiceEntry, links: Iterable[NamedLink]) -> list[NamedLink]:
         """Return the links of a balancer: they have no aliases, but the rules that its labels give them."""
-        where = entry.said.get("labels", entry.value)
+        where = entry.raw.get("labels", entry.value)
         found = {each.target.lower(): NamedLink(each.target, each.target.rpartition("/")[2]) for each in links}
         for label in [name for name in entry.labels if name.startswith(TARGET_LABEL)]:
             rules = tuple(filter(None, map(str.strip, entry.labels.pop(label).split(","))))
@@ -165,7 +165,7 @@ class UnitResolver:
         """Return the sidekicks that labels name, each with its primary."""
         found: dict[ServiceEntry, ServiceEntry] = {}
         for entry in entries:
-            where = entry.said.get("labels", entry.value)
+            where = entry.raw.get("labels", entry.value)
             for name in filter(None, map(str.strip, entry.labels.get(SIDEKICKS, "").split(","))):
                 if self._is_missing(name, where):
                     continue
@@ -213,7 +213,7 @@ class UnitResolver:
             if each not in self._declared:
                 each.value.warn(f"{each.name} becomes a sidekick of {primary.name}: they share volumes or a network")
                 each.aliases.add(each.value.key)
-                if each.name in lenders and "restart" not in each.said:
+                if each.name in lenders and "restart" not in each.raw:
                     each.labels.setdefault(START_ONCE, "true")  # A container that only holds data ends at once.
             for name, value in each.service.items():
                 if value != {"scale": 1, **primary.service}.get(name):
@@ -255,7 +255,7 @@ class UnitResolver:
             yield NamedLink(prefix + service_name(name), alias or name)
 
     def _dependencies(self, entry: ServiceEntry) -> Iterator[tuple[str, str]]:
-        for name, each in (values.pairs(entry.said["depends_on"]) if "depends_on" in entry.said else {}).items():
+        for name, each in (values.pairs(entry.raw["depends_on"]) if "depends_on" in entry.raw else {}).items():
             settings = read_keys(each, "service.depends_on")
             condition = (
                 CONDITIONS[values.one_of(*CONDITIONS)(settings["condition"])] if "condition" in settings else "started"
@@ -305,7 +305,7 @@ def _service(unit: Sequence[ServiceEntry], fields: dict[str, Any]) -> ComposeSer
             return ComposeService(with_hashes(_without_containers(primary, fields), {}))
         sidekicks = tuple(Sidekick(name=each.name, launch=_launch(each)) for each in others)
         launch = _launch(primary)
-        config = ServiceConfig(launch=launch, sidekicks=sidekicks, domains=read_domains(primary.said, launch), **fields)
+        config = ServiceConfig(launch=launch, sidekicks=sidekicks, domains=read_domains(primary.raw, launch), **fields)
         check_scale(config.scale)
         check_unit(config.name, config.launch, sidekicks)
         check_metadata(config.metadata)
@@ -319,7 +319,7 @@ def _check_selectors(entry: ServiceEntry) -> None:
         if name in entry.service and entry.kind not in kinds:
             raise entry.places[name].key_error(f"{KINDS[entry.kind].label} {entry.name} cannot have this selector")
     if _selects_only(entry) and not entry.service.keys() & {"selector_link", "selector_container"}:
-        raise entry.said["image"].error(f"{NO_IMAGE} needs the label io.rancher.service.selector.container")
+        raise entry.raw["image"].error(f"{NO_IMAGE} needs the label io.rancher.service.selector.container")
 
 
 def _warn_of_traefik(configs: Mapping[ServiceEntry, ServiceConfig]) -> None:
@@ -327,7 +327,7 @@ def _warn_of_traefik(configs: Mapping[ServiceEntry, ServiceConfig]) -> None:
     if not any(is_traefik(each.launch) for each in configs.values()):
         for entry, config in configs.items():
             for warning in read_labels(config.launch).warnings:
-                entry.said.get("labels", entry.value).warn(f"{entry.name}: {warning}")
+                entry.raw.get("labels", entry.value).warn(f"{entry.name}: {warning}")
 
 
 def _check_strategy(config: ServiceConfig, strategy: UpgradeStrategy) -> None:
@@ -345,25 +345,25 @@ def _check_shared_ports(configs: Mapping[ServiceEntry, ServiceConfig]) -> None:
     if found := find_shared_port([launches_of(each.launch, each.sidekicks) for each in configs.values()]):
         holder, other, port = list(configs)[found[0]], list(configs)[found[1]], port_text(found[2])
         message = f"{holder.name} runs on every host and has port {port} there: give {other.name} another one"
-        raise other.said.get("ports", other.value).key_error(message)
+        raise other.raw.get("ports", other.value).key_error(message)
 
 
 def _health_keys(entry: ServiceEntry) -> dict[str, Any]:
     return {
-        key: getattr(entry.launch["health_check"], key) for key in read_keys(entry.said["health_check"], "health_check")
+        key: getattr(entry.launch["health_check"], key) for key in read_keys(entry.raw["health_check"], "health_check")
     }
 
 
 def _without_containers(entry: ServiceEntry, fields: Mapping[str, Any]) -> ServiceConfig:
     what = NO_IMAGE if entry.kind == "service" else f"an {KINDS[entry.kind].label}"
-    for key, each in entry.said.items():
+    for key, each in entry.raw.items():
         if key not in _KEYS_OF_KIND[entry.kind]:
             each.warn(f"{key} of {what} is ignored: it has no containers")
     labels = {name: value for name, value in entry.labels.items() if name != HASH}
     launch = labels_only(entry.kind, LaunchConfig(image_uuid="", labels=labels))
     dropped = ("scale", "retain_ip", "depends_on", *(() if KINDS[entry.kind].has_containers else ("has_vip",)))
     kept = {name: value for name, value in fields.items() if name not in dropped}
-    return ServiceConfig(scale=0, launch=launch, domains=read_domains(entry.said, launch), **kept)
+    return ServiceConfig(scale=0, launch=launch, domains=read_domains(entry.raw, launch), **kept)
 
 
 def _launch(entry: ServiceEntry) -> LaunchConfig:

@@ -56,7 +56,7 @@ class DiskFailureTracker:
         self.reason = reason
         self._failed_attempts += 1
 
-    def note_mended(self, now: float) -> None:
+    def note_recovered(self, now: float) -> None:
         self.reason, self._recovered_at = None, now
 
 

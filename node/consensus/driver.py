@@ -133,7 +133,7 @@ class Consensus(LocalReplica):
             wake=self._wake_up,
             rng=rng,
             retry_interval=self._timing.heartbeat_interval,
-            judge=self._judge,
+            validate=self._validate,
         )
         self._snapshots = Snapshots(
             self._context, storage, offload, now_ms, every=snapshot_every, guard=self.crash_loop
@@ -335,7 +335,7 @@ class Consensus(LocalReplica):
                 nursery.start_soon(self.supervisor.run, "timer", self._alarm.run)
                 while not self.crash_loop.is_blocking() and self._founding is None:
                     await self._wait_for_input()
-                    await self._obey(raft, self._step(raft), nursery)
+                    await self._execute_output(raft, self._step(raft), nursery)
                     if self.fence.invited_to is not None:
                         await self._follow_later_group()
                 nursery.cancel_scope.cancel()
@@ -411,7 +411,7 @@ class Consensus(LocalReplica):
                 log.warning("the disk still fails: %s", error)
             else:
                 log.warning("the disk works again: this node is back in the group at entry %d", raft.last_index)
-                self._disk.note_mended(trio.current_time())
+                self._disk.note_recovered(trio.current_time())
                 self._proposals.block(None)
                 return raft
 
@@ -441,7 +441,7 @@ class Consensus(LocalReplica):
             await self._group.wait_without_vote(host.node)
         return done
 
-    def _judge(self, commands: Mapping[str, AnyCommand], at: int) -> Verdicts:
+    def _validate(self, commands: Mapping[str, AnyCommand], at: int) -> Verdicts:
         """Return for each command what may be proposed, or why it is refused."""
         leads, state = self.leads_currently, self._machine.state
         refused: dict[str, Refused | None] = {}
@@ -452,9 +452,9 @@ class Consensus(LocalReplica):
         if leads and self._snapshots.is_log_full:
             refused |= self._snapshots.refusals(commands)
         if not refused:
-            return self._machine.judge(commands, at, leads=leads)
+            return self._machine.validate(commands, at, leads=leads)
         known = {each: command for each, command in commands.items() if each not in refused}
-        return {**self._machine.judge(known, at, leads=leads), **refused}
+        return {**self._machine.validate(known, at, leads=leads), **refused}
 
     def _check_feature_level(self, command: AnyCommand) -> Refused | None:
         """Return which upgrade a command has to wait for; None if all hosts can read it."""
@@ -542,7 +542,7 @@ class Consensus(LocalReplica):
         if now >= self._pauses.time_of(raft.wake_at):
             raft.handle_timer(now)
 
-    async def _obey(self, raft: Raft, output: Output, nursery: trio.Nursery) -> None:
+    async def _execute_output(self, raft: Raft, output: Output, nursery: trio.Nursery) -> None:
         early, late = split_sends(output, is_leader=raft.is_leader)
         if early:
             self._send(early)

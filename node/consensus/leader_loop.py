@@ -106,7 +106,7 @@ class LeaderLoop:
             if pause == 0:
                 await trio.lowlevel.checkpoint()
             else:
-                await self.wakeup.wait(at_most=pause, settle=DEBOUNCE_DELAY, apart=MIN_INTERVAL)
+                await self.wakeup.wait(at_most=pause, debounce=DEBOUNCE_DELAY, min_interval=MIN_INTERVAL)
 
     async def _follow_once(self) -> float:
         """Forget what this node knew as a leader; return the seconds until it looks again."""

@@ -130,7 +130,7 @@ class Proposals:
     """Wakes the driver after a proposal was offered."""
     rng: Random
     retry_interval: float
-    judge: ProposalValidator = lambda commands, at: commands
+    validate: ProposalValidator = lambda commands, at: commands
     result_of: Callable[[str], Result | None] = lambda proposal: None
     """Returns the result of a proposal that was applied here recently."""
     offered: list[QueuedProposal] = field(default_factory=list)
@@ -235,7 +235,7 @@ class Proposals:
     def _validated(self, offered: Sequence[QueuedProposal], at: int) -> list[QueuedProposal]:
         """Return the offers that may be proposed, and set `refusal` on the others."""
         sound = []
-        verdicts = self.judge({each.proposal: each.command for each in offered}, at)
+        verdicts = self.validate({each.proposal: each.command for each in offered}, at)
         for each in offered:
             judged = verdicts[each.proposal]
             if judged is None:

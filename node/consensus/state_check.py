@@ -119,7 +119,7 @@ class StateCheck:
                 nursery.start_soon(ask, node)
         self._compared_at = trio.current_time()
         if self.context.me in digests:
-            await self._judge(index, digests)
+            await self._compare_digests(index, digests)
 
     def _choose(self, config: Config) -> list[NodeId]:
         """Return the voters, the members that differed last time, and the learners whose turn it is."""
@@ -129,7 +129,7 @@ class StateCheck:
         self._turn += 1
         return sorted({*config.voters, *learners, *(self.alarms.keys() & config.learners)})
 
-    async def _judge(self, index: Index, digests: Mapping[NodeId, str]) -> None:
+    async def _compare_digests(self, index: Index, digests: Mapping[NodeId, str]) -> None:
         diverged, has_majority = pick_diverged(digests)
         if not diverged:
             self.compared = index

@@ -76,7 +76,9 @@ class StateMachine:
         self._last_at = next_time(self._last_at, now_ms)
         return self._last_at
 
-    def judge(self, commands: Mapping[str, AnyCommand], at: int, *, leads: bool) -> Mapping[str, AnyCommand | Refused]:
+    def validate(
+        self, commands: Mapping[str, AnyCommand], at: int, *, leads: bool
+    ) -> Mapping[str, AnyCommand | Refused]:
         """Return for each command what may be proposed: nothing enters the log that fails here or exceeds a quota.
 
         Only a leader that has caught up (`leads`) checks quotas and sizes: otherwise an earlier leader may have ordered

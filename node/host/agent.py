@@ -178,7 +178,7 @@ class Agent:
                     log.warning("the engine cannot be used: %s", error)
                 self._problem = str(error)
                 wait = ENGINE_RETRY
-            await self.wakeup.wait(at_most=wait, settle=DEBOUNCE_DELAY, apart=MIN_ROUND_INTERVAL)
+            await self.wakeup.wait(at_most=wait, debounce=DEBOUNCE_DELAY, min_interval=MIN_ROUND_INTERVAL)
 
     def report_again(self) -> None:
         """Resend every status that differs from the state.  Earlier reports omitted fields above the feature level."""
@@ -192,7 +192,7 @@ class Agent:
     async def _watch_images(self) -> None:
         """Use awaited images that arrive without our pull, for example by `docker load`, and end the pull."""
         while True:
-            await self._images.wait(at_most=MAX_ROUND_INTERVAL, apart=MIN_IMAGE_CHECK_INTERVAL)
+            await self._images.wait(at_most=MAX_ROUND_INTERVAL, min_interval=MIN_IMAGE_CHECK_INTERVAL)
             for image in awaited_images(self._memory):
                 with suppress(EngineError):
                     if await self._engine.has_image(image):

@@ -123,7 +123,7 @@ class HealthChecks:
                 # Checks that are under way plan the next one when they end.
                 at_most = INITIAL_INTERVAL if self._running else RESYNC_INTERVAL
                 wait = min(schedule.next_due - trio.current_time(), at_most)
-                await self.wakeup.wait(at_most=max(wait, MIN_ROUND_INTERVAL), apart=MIN_ROUND_INTERVAL)
+                await self.wakeup.wait(at_most=max(wait, MIN_ROUND_INTERVAL), min_interval=MIN_ROUND_INTERVAL)
 
     async def _check(self, schedule: CheckSchedule, target: CheckTarget) -> None:
         fault = await self.ask(target.address, target.check)
@@ -142,4 +142,4 @@ class HealthChecks:
                     await trio.sleep(RETRY_AFTER)
                     continue
             at_most = MIN_REPORT_INTERVAL if len(verdicts) == MAX_VERDICTS else RESYNC_INTERVAL
-            await self._changed.wait(at_most=at_most, apart=MIN_REPORT_INTERVAL)
+            await self._changed.wait(at_most=at_most, min_interval=MIN_REPORT_INTERVAL)

@@ -58,7 +58,7 @@ class HostReporter:
             except (EngineError, RefusedError, Unavailable) as error:
                 log.debug("this host's facts are not reported yet: %s", error)
                 wait = REPORT_RETRY
-            await self.wakeup.wait(at_most=wait, settle=0.05)
+            await self.wakeup.wait(at_most=wait, debounce=0.05)
 
     async def _report(self) -> None:
         state, identity = self.consensus.state, self.identity.current

@@ -230,7 +230,7 @@ class Admission:
         sealed = {host.node: seal_ca_key(key, host.seal_key, self.rng) for host in plan.give}
         return tuple(SealCaKey(node=node, sealed=copy, ca_step=step) for node, copy in sealed.items())
 
-    def draw_ca(self, state: State, *, has_key: bool) -> NextCa:
+    def generate_ca(self, state: State, *, has_key: bool) -> NextCa:
         """Return a new CA whose key is sealed to the voters; with `has_key` the present CA signs it, too."""
         key, voters = new_key(), self.consensus.raft.config.voters
         ca = new_ca(state.cluster.id, key, utc(self.now()))

@@ -146,7 +146,7 @@ class ClusterCertificateSource:
         self._restore()
         task_status.started()
         while True:
-            await self.wakeup.wait(at_most=await self._renew_if_due(), settle=SETTLE)
+            await self.wakeup.wait(at_most=await self._renew_if_due(), debounce=SETTLE)
 
     @property
     def is_due(self) -> bool:
@@ -229,7 +229,7 @@ class FileCertificateSource:
     certificate: Path
     key: Path
     now: Callable[[], float]
-    look_every: float = FILE_POLL_INTERVAL
+    poll_interval: float = FILE_POLL_INTERVAL
     shown: ActiveCertificate = field(default_factory=ActiveCertificate)
     _seen: tuple[object, ...] = ()
 
@@ -242,7 +242,7 @@ class FileCertificateSource:
         await self._reload_if_changed()
         task_status.started()
         while True:
-            await trio.sleep(self.look_every)
+            await trio.sleep(self.poll_interval)
             await self._reload_if_changed()
 
     async def _reload_if_changed(self) -> None:

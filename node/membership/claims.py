@@ -23,7 +23,7 @@ from node.membership.local_identity import LocalIdentity
 from node.model import Host, RefusedError, host_of_node
 from node.parts import Part
 from node.peers.rpc import PeerCaller, RpcHandler
-from node.plan.host.claims import explain_copy, judge_replies, remember_start
+from node.plan.host.claims import evaluate_replies, explain_copy, remember_start
 from node.plan.host.problems import Problem
 from node.ports import Unavailable
 from node.runtime.errors import CannotRunError
@@ -96,7 +96,7 @@ def read_starts(path: Path) -> StartRecord:
 class ClaimTransport(Protocol):
     """The part of the peer link that claims need."""
 
-    async def ask_apart(self, node: NodeId, where: tuple[str, int], kind: Kind, payload: bytes) -> bytes | None: ...
+    async def ask_unpooled(self, node: NodeId, where: tuple[str, int], kind: Kind, payload: bytes) -> bytes | None: ...
 
 
 @dataclass(slots=True, eq=False)
@@ -159,7 +159,7 @@ class Claims:
             others = [each for each in self.consensus.state.hosts.values() if each.state != "removed"]
             replies = await self._ask(self._persist_claim(starts), host)
             has_moved = starts.machine not in ("", self.place.machine)
-            verdict = judge_replies(replies, has_moved=has_moved, has_others=len(others) > 1)
+            verdict = evaluate_replies(replies, has_moved=has_moved, has_others=len(others) > 1)
             if isinstance(verdict, ClaimReply):
                 self._note_refused()
                 raise CannotRunError(f"{verdict.detail}.  Nothing was touched here")
@@ -189,7 +189,7 @@ class Claims:
                         await self._claim_again(host)
             except OSError as error:
                 log.warning("%s cannot be written: %s", self.path, error)
-            await self.wakeup.wait(at_most=wait, settle=0.05)
+            await self.wakeup.wait(at_most=wait, debounce=0.05)
 
     async def answer(self, caller: PeerCaller, payload: bytes) -> bytes:
         """Answer the claim of another node, or of a copy of this one."""
@@ -237,7 +237,7 @@ class Claims:
         return replies
 
     async def _ask_one(self, node: NodeId, where: tuple[str, int], claim: Claim) -> ClaimReply | None:
-        payload = await self.link.ask_apart(node, where, Kind.CLAIM, encode_claim(claim))
+        payload = await self.link.ask_unpooled(node, where, Kind.CLAIM, encode_claim(claim))
         try:
             return None if payload is None else decode_claim_reply(payload)
         except DecodeError:

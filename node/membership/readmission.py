@@ -170,7 +170,7 @@ class Rejoiner:
                 await trio.sleep(NO_LEADER_GRACE)
                 continue
             await self.ask_members()
-            await self.wakeup.wait(at_most=REQUEST_INTERVAL, apart=1.0)
+            await self.wakeup.wait(at_most=REQUEST_INTERVAL, min_interval=1.0)
 
     async def rejoin(self, ca_pem: str | None, peers: Sequence[Endpoint]) -> None:
         """Handle `node cluster rejoin`: request readmission from `peers`, trusting `ca_pem`.

@@ -196,14 +196,14 @@ class Link:
             raise LinkDownError(f"node {node[:8]} did not answer within {timeout:g} s or closed the connection")
         return _payload_of(replies[0].kind, replies[0].payload)
 
-    async def open_apart(self, node: NodeId) -> Channel:
+    async def open_unpooled(self, node: NodeId) -> Channel:
         """Open a separate connection to `node`, which the caller closes."""
         channel = await self._connect(node)
         if channel is None:
             raise LinkDownError(f"node {node[:8]} cannot be reached")
         return channel
 
-    async def ask_apart(self, node: NodeId, where: tuple[str, int], kind: Kind, payload: bytes) -> bytes | None:
+    async def ask_unpooled(self, node: NodeId, where: tuple[str, int], kind: Kind, payload: bytes) -> bytes | None:
         """Send one request to a node at a given address, on a dedicated connection.  Return None without a reply."""
         channel = await self._connect_to(node, where)
         if channel is None:

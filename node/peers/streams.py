@@ -81,7 +81,7 @@ class StreamFailed(Exception):
 class PeerConnector(Protocol):
     """Opens a dedicated connection to another node."""
 
-    async def open_apart(self, node: NodeId) -> Channel: ...
+    async def open_unpooled(self, node: NodeId) -> Channel: ...
 
 
 @dataclass(slots=True, eq=False)
@@ -110,7 +110,7 @@ class Streams:
                 yield stream
             return
         try:
-            channel = await self.link.open_apart(host.node)
+            channel = await self.link.open_unpooled(host.node)
             try:
                 reader, early = await request_stream(channel, request)
             except BaseException:

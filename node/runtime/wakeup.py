@@ -16,13 +16,13 @@ class Wakeup:
         """Ask for another round."""
         self._event.set()
 
-    async def wait(self, *, at_most: float, settle: float = 0.0, apart: float = 0.0) -> None:
-        """Wait until set, or for `at_most` seconds; once set, debounce for `settle` seconds.
+    async def wait(self, *, at_most: float, debounce: float = 0.0, min_interval: float = 0.0) -> None:
+        """Wait until set, or for `at_most` seconds; once set, debounce for `debounce` seconds.
 
-        If it is set continually, calls return at least `apart` seconds apart.
+        If it is set continually, calls return at least `min_interval` seconds apart.
         """
         with trio.move_on_after(at_most):
             await self._event.wait()
-            await trio.sleep(max(settle, self._returned + apart - trio.current_time()))
+            await trio.sleep(max(debounce, self._returned + min_interval - trio.current_time()))
         self._event = trio.Event()
         self._returned = trio.current_time()

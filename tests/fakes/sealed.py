@@ -48,7 +48,7 @@ class KeyHolder:
 class EmptyRepository:
     """Opens any repository, and finds no snapshot."""
 
-    async def look(
+    async def list_snapshots(
         self, location: str, secret: SealedSecret | None, *, may_create: bool = False, volume: str = ""
     ) -> Sequence[VolumeSnapshot]:
         return ()

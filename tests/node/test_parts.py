@@ -470,7 +470,7 @@ async def step_of_a_ca_rotation_is_planned(folder: Path) -> None:
     fault, new = Fault(), NextCa(certificate=b"new", sealed_keys={ME: b"key"})
     async with leading_alone() as consensus:
         host = host_parts.HostParts(folder, NOW.timestamp(), consensus)
-        admission = SimpleNamespace(draw_ca=fault.before(lambda state, has_key: new))
+        admission = SimpleNamespace(generate_ca=fault.before(lambda state, has_key: new))
         rotator = CaRotator(consensus, cast(Any, None), cast(Any, admission), host.renewal)
         await consensus.submit(RotateCa())
         fault.is_armed = True

@@ -101,9 +101,9 @@ class WatchedConsensus(Consensus):
         await super()._wait_for_input()
         await self.pace.wait()
 
-    async def _obey(self, raft: Raft, output: Output, nursery: trio.Nursery) -> None:
+    async def _execute_output(self, raft: Raft, output: Output, nursery: trio.Nursery) -> None:
         self.watch.obeys(self._me, raft, output)
-        await super()._obey(raft, output, nursery)
+        await super()._execute_output(raft, output, nursery)
         self.watch.check_commit(self._me, raft, raft.commit_index)
 
     async def _write(self, output: Output, commit: Index) -> None:

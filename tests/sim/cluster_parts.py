@@ -455,7 +455,7 @@ class SimLink(Link):
     async def request(self, node: NodeId, kind: Kind, payload: bytes, *, timeout: float) -> bytes:
         return await self._network.request(self._me, node, kind, payload, timeout)
 
-    async def ask_apart(self, node: NodeId, where: tuple[str, int], kind: Kind, payload: bytes) -> bytes | None:
+    async def ask_unpooled(self, node: NodeId, where: tuple[str, int], kind: Kind, payload: bytes) -> bytes | None:
         with suppress(LinkDownError, RequestFailedError):
             return await self.request(node, kind, payload, timeout=inf)
         return None

@@ -98,7 +98,7 @@ class Machine:
             raise RefusedError("MaxLimitExceeded", "the cluster has used up its reserve")
         return self.world.commit(self.side, command)
 
-    async def ask_apart(self, node: NodeId, where: tuple[str, int], kind: Kind, payload: bytes) -> bytes | None:
+    async def ask_unpooled(self, node: NodeId, where: tuple[str, int], kind: Kind, payload: bytes) -> bytes | None:
         await trio.sleep(self.world.rng.uniform(0.001, 0.1))
         for each in self.world.machines:
             if (each.address, each.node, each.side) == (where[0], node, self.side) and each.claims is not None:

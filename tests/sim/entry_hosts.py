@@ -254,7 +254,7 @@ class Newcomer(JoinHostIO):
     now: Callable[[], float]
     rng: Random
 
-    async def look(self, local: LocalRequirements, ask_version: AskVersion) -> tuple[Finding, ...]:
+    async def run_preflight(self, local: LocalRequirements, ask_version: AskVersion) -> tuple[Finding, ...]:
         return ()
 
     async def connect(self, peers: Sequence[Endpoint], ca_pem: str) -> AnonymousConnection:

@@ -168,5 +168,5 @@ class Call:
         """Whether a row that was removed at this time is still listed."""
         return removed is None or self.now - removed < SHOW_REMOVED_MS
 
-    def draw_uuid(self) -> str:
+    def new_uuid(self) -> str:
         return str(uuid.UUID(int=self.rng.getrandbits(128), version=4))

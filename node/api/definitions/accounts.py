@@ -84,7 +84,7 @@ def _kind_of(data: Input) -> Literal["admin", "user"] | None:
 def _create_account(call: Call, data: Input) -> Creation:
     return Creation(
         CreateAccount(
-            uuid=call.draw_uuid(),
+            uuid=call.new_uuid(),
             kind=_kind_of(data) or "user",
             name=data.get("name"),
             description=data.get("description"),
@@ -186,7 +186,7 @@ def _create_password(call: Call, data: Input) -> Creation:
     for name in ("publicValue", "secretValue"):
         if not data.get(name):
             raise ApiError("MissingRequired", f"{name} is needed", field=name)
-    uuid = call.draw_uuid()
+    uuid = call.new_uuid()
 
     async def command(access: Access) -> AnyCommand:
         return CreatePassword(
@@ -293,7 +293,7 @@ def _configure(call: Call, data: Input) -> Creation:
             raise ApiError("MissingRequired", f"{name} is needed", field=name)
     if data.get("accessMode") not in (None, "unrestricted"):
         raise ApiError("InvalidOption", "accessMode is unrestricted: logins are made one by one", field="accessMode")
-    uuid, member_uuid = call.draw_uuid(), call.draw_uuid()
+    uuid, member_uuid = call.new_uuid(), call.new_uuid()
 
     async def command(access: Access) -> AnyCommand:
         return EnableLocalAuth(

@@ -67,7 +67,7 @@ def _add_receiver(call: Call, data: Input) -> Creation:
             await call.node.alerts.check(to, scope, is_by_admin=is_admin)
         except DeliveryError as error:
             raise ApiError("InvalidOption", str(error)) from None
-        uuid = call.draw_uuid()
+        uuid = call.new_uuid()
         return AddAlertReceiver(
             uuid=uuid,
             name=data["name"],
@@ -100,7 +100,7 @@ def _add_silence(call: Call, data: Input) -> Creation:
     texts: dict[str, Any] = {name: data.get(name) or "" for name in ("problem", "description")}
     scope, is_admin = _scope_for_new(call), call.caller.kind == "admin"
     return Creation(
-        AddAlertSilence(uuid=call.draw_uuid(), scope=scope, seconds=data["seconds"], is_by_admin=is_admin, **texts)
+        AddAlertSilence(uuid=call.new_uuid(), scope=scope, seconds=data["seconds"], is_by_admin=is_admin, **texts)
     )
 
 

@@ -62,8 +62,8 @@ def _create(call: Call, data: Input) -> Creation:
 
     async def try_and_seal(access: Access) -> AnyCommand:
         secret = await access.seal(environment_id, msgspec.json.encode(keys), repository_purpose(location))
-        await call.node.repositories.look(location, secret, may_create=True)
-        uuid = call.draw_uuid()
+        await call.node.repositories.list_snapshots(location, secret, may_create=True)
+        uuid = call.new_uuid()
         return SetBackupRepository(uuid=uuid, environment_id=environment_id, location=location, secret=secret)
 
     return Creation(try_and_seal)
@@ -74,7 +74,9 @@ def _remove(call: Call, row: BackupRepository, data: Input | None = None) -> Any
 
 
 async def _snapshots(call: Call, row: BackupRepository, data: Input) -> SnapshotList:
-    return SnapshotList(await call.node.repositories.look(row.location, row.secret, volume=data.get("volume") or ""))
+    return SnapshotList(
+        await call.node.repositories.list_snapshots(row.location, row.secret, volume=data.get("volume") or "")
+    )
 
 
 async def find_volumes(call: Call, environment_id: int) -> list[HostVolume]:

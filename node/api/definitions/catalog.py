@@ -79,7 +79,7 @@ async def _seal(call: Call, password: str, url: str) -> SealedSecret:
 async def _add(call: Call, data: Input) -> AddCatalogSource:
     remote = await _remote(call, data, GitRemote(url=""))
     copy = await call.node.catalogs.fetch(data["name"], remote)
-    return AddCatalogSource(uuid=call.draw_uuid(), name=data["name"], copy=copy, **msgspec.structs.asdict(remote))
+    return AddCatalogSource(uuid=call.new_uuid(), name=data["name"], copy=copy, **msgspec.structs.asdict(remote))
 
 
 async def _change(call: Call, row: CatalogSource, data: Input) -> UpdateCatalogSource:

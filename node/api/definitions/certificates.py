@@ -82,7 +82,7 @@ def _message(call: Call, row: Certificate) -> str | None:
 
 
 def _create(call: Call, data: Input) -> Creation:
-    cert, chain, key, uuid = data["cert"], data.get("certChain"), data["key"], call.draw_uuid()
+    cert, chain, key, uuid = data["cert"], data.get("certChain"), data["key"], call.new_uuid()
     environment_id = environment_for_new(call)
     try:
         check_pair(cert, key, chain)

@@ -101,7 +101,7 @@ async def _make(call: Call, row: Environment, data: Input) -> ClientConfig:
         config = _render_kubeconfig(name, url, authority, f"{key.access}:{key.secret}", lacks_name=lacks_name)
         stored, files = key.stored, {"config": config}
     command = CreateApiKey(
-        uuid=call.draw_uuid(),
+        uuid=call.new_uuid(),
         environment_id=row.id if account_id is None else None,
         account_id=account_id,
         name="docker" if is_docker else "kubectl",

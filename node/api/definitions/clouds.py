@@ -137,7 +137,7 @@ def _labels(data: Input) -> dict[str, str]:
 
 
 def _create(call: Call, data: Input) -> Creation:
-    (driver, settings), url, uuid = _read(call, data), _join_url(call), call.draw_uuid()
+    (driver, settings), url, uuid = _read(call, data), _join_url(call), call.new_uuid()
     labels = _labels(data)
 
     async def make_command(access: Access) -> AnyCommand:

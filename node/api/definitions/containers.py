@@ -114,7 +114,7 @@ def _engine_message(call: Call, row: Container) -> str | None:
 def _create(call: Call, data: Input) -> Creation:
     return Creation(
         CreateContainer(
-            uuid=call.draw_uuid(),
+            uuid=call.new_uuid(),
             environment_id=environment_for_new(call),
             name=data.get("name") or "",
             # For a standalone container, `startOnCreate` is the command's `start`.

@@ -68,7 +68,7 @@ def _create_key(call: Call, data: Input) -> Creation:
         environment_id = wanted if wanted in call.state.environments else None
         account_id = None if environment_id is not None else wanted or call.caller.account_id
     command = CreateApiKey(
-        uuid=call.draw_uuid(),
+        uuid=call.new_uuid(),
         environment_id=environment_id,
         account_id=account_id,
         name=data.get("name"),

@@ -129,7 +129,7 @@ async def _draft(call: Call, config: ProviderConfig, secret: str, access: Access
     if secret:
         sealed = await access.providers.secrets.seal(secret, provider_purpose(config.kind, config.settings))
         config = msgspec.structs.replace(config, secret=sealed)
-    return DraftProvider(uuid=call.draw_uuid(), **msgspec.structs.asdict(config))
+    return DraftProvider(uuid=call.new_uuid(), **msgspec.structs.asdict(config))
 
 
 def _disable(call: Call, shown: ShownProvider, data: Input) -> AnyCommand:

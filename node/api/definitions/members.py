@@ -24,7 +24,7 @@ def members_of(call: Call, wanted: Sequence[Mapping[str, Any]]) -> tuple[Member,
     """Return the members in a request; with access control, one of them must be an owner."""
     members = tuple(
         Member(
-            uuid=call.draw_uuid(),
+            uuid=call.new_uuid(),
             external_id=one.get("externalId") or "",
             external_id_type=one.get("externalIdType") or ACCOUNT_TYPE,
             role=one.get("role") or "member",

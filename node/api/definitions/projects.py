@@ -136,7 +136,7 @@ def _create(call: Call, data: Input) -> Creation:
         mine = call.caller.account_id
         members = [] if mine is None else [{"externalId": format_id("account", mine), "role": "owner"}]
     command = CreateEnvironment(
-        uuid=call.draw_uuid(),
+        uuid=call.new_uuid(),
         name=data.get("name") or "",
         description=data.get("description"),
         members=members_of(call, members),
@@ -175,7 +175,7 @@ def _set_members(call: Call, row: Environment, data: Input) -> SetMembers:
 def _change_member(call: Call, row: Environment, data: Input) -> ChangeMember:
     return ChangeMember(
         environment_id=row.id,
-        uuid=call.draw_uuid(),
+        uuid=call.new_uuid(),
         external_id=data["externalId"],
         external_id_type=data.get("externalIdType") or ACCOUNT_TYPE,
         role=data.get("role"),

@@ -55,7 +55,7 @@ def _values(call: Call, row: PullTask) -> Values:
 def _create(call: Call, data: Input) -> Creation:
     return Creation(
         CreatePullTask(
-            uuid=call.draw_uuid(),
+            uuid=call.new_uuid(),
             environment_id=environment_for_new(call),
             image=data["image"],
             labels=data.get("labels") or {},

@@ -49,7 +49,7 @@ def _registry_values(call: Call, row: Registry) -> Values:
 
 def _create_registry(call: Call, data: Input) -> Creation:
     command = CreateRegistry(
-        uuid=call.draw_uuid(),
+        uuid=call.new_uuid(),
         environment_id=environment_for_new(call),
         address=data["serverAddress"],
         name=data.get("name"),
@@ -134,7 +134,7 @@ def _credential_values(call: Call, row: RegistryCredential) -> Values:
 
 def _create_credential(call: Call, data: Input) -> Creation:
     command = CreateRegistryCredential(
-        uuid=call.draw_uuid(),
+        uuid=call.new_uuid(),
         registry_id=data["registryId"],
         username=data.get("publicValue") or "",
         email=data["email"],

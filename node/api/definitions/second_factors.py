@@ -66,7 +66,7 @@ async def _enable(call: Call, row: Account, data: Input) -> Values:
     codes, session = totp.new_recovery_codes(call.rng), call.caller.session
     counter = row.sessions + 1 + cluster_session_counter(call.state)
     command = AddSecondFactor(
-        uuid=call.draw_uuid(),
+        uuid=call.new_uuid(),
         account_id=row.id,
         secret=await call.node.cluster_secrets.seal(data["secret"], totp_purpose(row.id)),
         step=step,

@@ -56,7 +56,7 @@ def _read_value(data: Input) -> bytes:
 
 
 def _create(call: Call, data: Input) -> Creation:
-    value, uuid, environment_id = _read_value(data), call.draw_uuid(), environment_for_new(call)
+    value, uuid, environment_id = _read_value(data), call.new_uuid(), environment_for_new(call)
 
     async def seal(access: Access) -> AnyCommand:
         return CreateSecret(

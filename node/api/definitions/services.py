@@ -151,7 +151,7 @@ def _create(call: Call, data: Input) -> Creation:
     fields = {field: data[name] for field, name in _API_NAMES.items() if data.get(name) is not None}
     sidekicks = sidekicks_of(data.get("secondaryLaunchConfigs") or ())
     given = {
-        "uuid": call.draw_uuid(),
+        "uuid": call.new_uuid(),
         "stack_id": data["environmentId"],
         "launch": launch,
         "sidekicks": sidekicks,
@@ -315,7 +315,7 @@ SERVICE = Definition(
 def create_without_containers(call: Call, data: Input, kind: ServiceKind, **more: object) -> CreateService:
     """Return the command that makes an alias or an external service."""
     fields = {field: data[name] for field, name in _API_NAMES.items() if data.get(name) is not None}
-    given = {"uuid": call.draw_uuid(), "stack_id": data["environmentId"], "kind": kind, "scale": 0}
+    given = {"uuid": call.new_uuid(), "stack_id": data["environmentId"], "kind": kind, "scale": 0}
     launch = labels_of(data.get("launchConfig"))
     return msgspec.convert(
         fields | given | {"launch": launch, "domains": _domains_of(data, launch)} | more, CreateService

@@ -227,7 +227,7 @@ def _created(call: Call, plan: Sequence["PlanEntry"]) -> Iterator[StackService]:
         if each.wanted and "create" in each.steps:
             fields = msgspec.structs.asdict(each.wanted.config) | {"start_on_create": "start" in each.steps}
             pace = each.wanted.strategy.default_pace
-            yield StackService(uuid=call.draw_uuid(), pace=pace, **fields)
+            yield StackService(uuid=call.new_uuid(), pace=pace, **fields)
 
 
 def _changes(

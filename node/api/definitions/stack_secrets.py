@@ -147,7 +147,7 @@ class StackSecrets:
         """Return the new secrets, for the command."""
         found = []
         for name, (value, description) in self._new.items():
-            uuid = self.call.draw_uuid()
+            uuid = self.call.new_uuid()
             secret = await self.call.node.access.seal(self.environment_id, value, file_purpose(uuid))
             found.append(StackSecret(uuid=uuid, name=name, description=description, secret=secret))
             await trio.lowlevel.checkpoint()

@@ -104,7 +104,7 @@ def _create(call: Call, data: Input) -> Creation:
         detail = "this template is for Swarm: launch it as a composeProject, in an environment with Swarm"
         raise ApiError("InvalidOption", detail, field="externalId")
     command = CreateStack(
-        uuid=call.draw_uuid(),
+        uuid=call.new_uuid(),
         environment_id=environment_for_new(call),
         name=data["name"],
         description=data.get("description"),

@@ -89,7 +89,7 @@ def _create(call: Call, data: Input) -> Creation:
         titles = dict.fromkeys(data["volumes"])
         known = [each for each in await find_volumes(call, environment_id) if each.volume.title in titles]
         command = CreateVolumeTask(
-            uuid=call.draw_uuid(),
+            uuid=call.new_uuid(),
             environment_id=environment_id,
             host_id=data["hostId"],
             operation=data["operation"],

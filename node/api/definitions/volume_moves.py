@@ -83,7 +83,7 @@ def _move(call: Call, row: Host, data: Input) -> Deferred:
         await finish(check_arrival(call.state, row, target, group))
         overwrites = bool(data.get("overwrite"))
         return MoveVolume(
-            uuid=call.draw_uuid(), host_id=row.id, target_id=target.id, volumes=volumes, overwrites=overwrites
+            uuid=call.new_uuid(), host_id=row.id, target_id=target.id, volumes=volumes, overwrites=overwrites
         )
 
     return checked

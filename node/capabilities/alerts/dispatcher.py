@@ -140,7 +140,7 @@ class AlertDispatcher:
 
     async def _poll(self, nursery: trio.Nursery, interval: float) -> None:
         if not self._is_removed():
-            await self._outage.look(nursery, self._problems, self._consensus.time_ms(), interval)
+            await self._outage.check(nursery, self._problems, self._consensus.time_ms(), interval)
         if not self._consensus.leads_currently:
             self._watch = None
             return

@@ -73,7 +73,7 @@ class OutageAlerts:
         is_in_charge = self._is_asking or self._replica.stale_since is None
         return OutageAlertStatus(is_in_charge, self._sent, frozenset(self._sending))
 
-    async def look(
+    async def check(
         self, nursery: trio.Nursery, problems: Callable[[], Awaitable[Sequence[Problem]]], now: int, turn: float
     ) -> None:
         """Start the alerts that are due or, once there is a leader, report the sent ones to it.

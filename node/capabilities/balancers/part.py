@@ -111,7 +111,9 @@ class Balancers:
                         await self._reconcile(state, self.root, nursery)
                     polls = self.root is not None and (self._own or not self.is_current())
                     await self.wakeup.wait(
-                        at_most=POLL_INTERVAL if polls else MAX_INTERVAL, settle=DEBOUNCE_DELAY, apart=MIN_INTERVAL
+                        at_most=POLL_INTERVAL if polls else MAX_INTERVAL,
+                        debounce=DEBOUNCE_DELAY,
+                        min_interval=MIN_INTERVAL,
                     )
         finally:
             for own in self._own.values():

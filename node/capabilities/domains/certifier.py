@@ -75,7 +75,7 @@ class DomainCertifier:
         async with trio.open_nursery() as nursery:
             while True:
                 wait = await self._reconcile(nursery) if self._replica.stale_since is None else RETRY
-                await self.wakeup.wait(at_most=wait, settle=0.02, apart=0.5)
+                await self.wakeup.wait(at_most=wait, debounce=0.02, min_interval=0.5)
 
     async def _reconcile(self, nursery: trio.Nursery) -> float:
         """Begin the duties whose turn has come to this host; return how long to wait if nothing changes."""

@@ -62,7 +62,7 @@ class CaRotator:
                 level = logging.DEBUG if str(error) == self._problem else logging.INFO
                 log.log(level, "a step in the rotation of the CA is tried again: %s", error)
                 self._problem = str(error)
-            await self.wakeup.wait(at_most=IDLE_INTERVAL if is_done else RETRY, settle=SETTLE)
+            await self.wakeup.wait(at_most=IDLE_INTERVAL if is_done else RETRY, debounce=SETTLE)
 
     @property
     def _is_state_recent(self) -> bool:
@@ -79,7 +79,7 @@ class CaRotator:
         if planned == "finish":
             await consensus.submit(FinishCaStep(step=step))
         elif planned is not None:
-            new = self.admission.draw_ca(state, has_key=planned == "announce")
+            new = self.admission.generate_ca(state, has_key=planned == "announce")
             await consensus.submit(AnnounceCa(step=step, next=new))
             if not new.cross:
                 log.warning("no host has the key of the CA: the cluster gets a new CA, and needs new join tokens")

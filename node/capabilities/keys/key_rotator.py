@@ -85,7 +85,7 @@ class KeyRotator:
             except (RefusedError, Unavailable) as error:
                 log.debug("the rotation of keys has to wait: %s", error)
             is_busy = self.keys.applied.due or self.keys.applied.step != "done"
-            await self.wakeup.wait(at_most=BUSY_POLL_INTERVAL if is_busy else 10 * PEER_QUERY_INTERVAL, settle=0.05)
+            await self.wakeup.wait(at_most=BUSY_POLL_INTERVAL if is_busy else 10 * PEER_QUERY_INTERVAL, debounce=0.05)
 
     async def answer(self, caller: PeerCaller, payload: bytes) -> bytes:
         """Take note of the caller's rotation, and show it this host's."""
@@ -159,7 +159,7 @@ class KeyRotator:
         return list(dict.fromkeys(chosen + guessed))
 
     async def _compare(self, node: NodeId, where: tuple[str, int]) -> None:
-        reply = await self.link.ask_apart(node, where, Kind.KEY_ROTATION, self._encode_for(node))
+        reply = await self.link.ask_unpooled(node, where, Kind.KEY_ROTATION, self._encode_for(node))
         with suppress(DecodeError):
             self._offer_rotation(reply or b"")
 

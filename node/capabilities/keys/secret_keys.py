@@ -64,7 +64,7 @@ class KeyDistributor:
         task_status.started()
         while True:
             wait = await self._reconcile() if self._consensus.is_current else RETRY
-            await self.wakeup.wait(at_most=wait, settle=0.02)
+            await self.wakeup.wait(at_most=wait, debounce=0.02)
 
     async def _reconcile(self) -> float:
         """Do the duties whose turn has come to this host; return how long to wait if nothing changes."""

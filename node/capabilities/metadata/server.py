@@ -118,7 +118,7 @@ class MetadataServer:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(partial(serve, self.handle, [listener], upgrader=self.upgrade, limits=LIMITS))
             while True:
-                await self.wakeup.wait(at_most=inf, apart=MIN_REFRESH_INTERVAL)
+                await self.wakeup.wait(at_most=inf, min_interval=MIN_REFRESH_INTERVAL)
                 if any(client.waits for client in self._clients.values()):
                     await self._refresh()
 

@@ -113,7 +113,7 @@ class Orchestrator:
                     changed_at = trio.current_time()
             if status is not None and status.phase != "problem":
                 wait = min(wait, max(MIN_STEP_INTERVAL, BACKOFF_FRACTION * (trio.current_time() - changed_at)))
-            await self._wakeup.wait(at_most=wait, apart=0.1)
+            await self._wakeup.wait(at_most=wait, min_interval=0.1)
 
     async def remove_all(self) -> None:
         """Take the orchestrator off this host, which leaves the cluster; raises EngineError."""

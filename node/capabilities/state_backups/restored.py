@@ -76,7 +76,7 @@ class RestoredHosts:
             hosts = self._missing_from_gossip()
             if hosts and (own := self.replica.members.get(self.me) or host_of_node(self.replica.state, self.me)):
                 await INTRODUCE.gather(self.link, hosts, PeerAddress(own.address, own.peer_port))
-            await self.wakeup.wait(at_most=CALL_EVERY if hosts else CHECK_EVERY, apart=CALL_EVERY)
+            await self.wakeup.wait(at_most=CALL_EVERY if hosts else CHECK_EVERY, min_interval=CALL_EVERY)
 
     def _missing_from_gossip(self) -> list[Host]:
         """Return the hosts that gossip does not hear: all for the leader, and the voters for one that may campaign."""

@@ -121,7 +121,7 @@ def _image(image: str | None) -> Json:
 @wait_options()
 @connection_options()
 @pass_session
-def create(session: ApiSession, /, name: str, everywhere: bool, create_stack: bool, **said: Any) -> None:
+def create(session: ApiSession, /, name: str, everywhere: bool, create_stack: bool, **option_values: Any) -> None:
     """Create a load balancer and start it.  Its hosts publish the ports of its rules, unless it is --internal.
 
     \b
@@ -132,19 +132,19 @@ def create(session: ApiSession, /, name: str, everywhere: bool, create_stack: bo
     The target's port is 80 for http and https, else that of the listener.  The most specific rule wins.
     """
     stack, service = services.split_name(name)
-    if everywhere and said["scale"] is not None:
+    if everywhere and option_values["scale"] is not None:
         raise click.UsageError("--global and --scale exclude each other: there is one container on each host")
-    rules = _read_rules(session, said["rules"])
-    labels = read_pairs(said["labels"], "--label") | ({GLOBAL_LABEL: "true"} if everywhere else {})
-    ports = [] if said["internal"] else list(port_entries(rules).values())
+    rules = _read_rules(session, option_values["rules"])
+    labels = read_pairs(option_values["labels"], "--label") | ({GLOBAL_LABEL: "true"} if everywhere else {})
+    ports = [] if option_values["internal"] else list(port_entries(rules).values())
     body = {
         "name": service,
-        "scale": said["scale"],
+        "scale": option_values["scale"],
         "startOnCreate": True,
-        "launchConfig": {"labels": labels, "ports": ports, **_image(said["image"])},
+        "launchConfig": {"labels": labels, "ports": ports, **_image(option_values["image"])},
         "portRules": rules,
-        "loadBalancerConfig": _config({}, said),
-        **_certificates(session, said["certs"]),
+        "loadBalancerConfig": _config({}, option_values),
+        **_certificates(session, option_values["certs"]),
     }
     _check_has_certificate(body)
     made = services.create_in_stack(session, "lb", stack, body, may_create=create_stack)
@@ -169,7 +169,7 @@ def create(session: ApiSession, /, name: str, everywhere: bool, create_stack: bo
 @wait_options()
 @connection_options()
 @pass_session
-def update(session: ApiSession, /, balancer: str, **said: Any) -> None:
+def update(session: ApiSession, /, balancer: str, **option_values: Any) -> None:
     """Change a load balancer; `node lb create --help` explains rules.
 
     --rule takes the place of the rules with the same listener, --cert that of all certificates, and custom lines that
@@ -177,12 +177,12 @@ def update(session: ApiSession, /, balancer: str, **said: Any) -> None:
     another image or other public ports.  A new port is public, unless the balancer has only internal ones.
     """
     found = session.find("lb", balancer)
-    old, name, given = found.row, found.names[0], _read_rules(session, said["rules"])
-    if said["internal"] is not None and not given:
+    old, name, given = found.row, found.names[0], _read_rules(session, option_values["rules"])
+    if option_values["internal"] is not None and not given:
         raise click.UsageError("--internal and --public are about the ports of rules: name these with --rule")
-    body = _changes(session, found, given, said)
-    launch = _image(said["image"])
-    ports = _ports_after(session, old, (old | body)["portRules"], given, said["internal"])
+    body = _changes(session, found, given, option_values)
+    launch = _image(option_values["image"])
+    ports = _ports_after(session, old, (old | body)["portRules"], given, option_values["internal"])
     launch |= {} if ports == (old["launchConfig"].get("ports") or []) else {"ports": ports}
     if not body and not launch:
         raise click.UsageError("nothing to change: give an option such as --rule")

@@ -174,7 +174,7 @@ def upgrade(
     name = found.names[0]
     call_action(session, found, "upgrade", {"inServiceStrategy": strategy})
     if start_first:
-        _tell_if_old_stops_first(session, found)
+        _warn_if_old_stops_first(session, found)
     wait_for(session, [replace_fields(_goal(found), auto_rollback=rollback_after is not None)])
     if session.settings.wait:
         fail_if_rolled_back(session, found)
@@ -206,7 +206,7 @@ def _require_new_build(session: ApiSession, service: Json, image: str | None) ->
         raise click.UsageError(f"nothing to change: {image} is still {short_digest(runs)}{failed}")
 
 
-def _tell_if_old_stops_first(session: ApiSession, found: NamedRow) -> None:
+def _warn_if_old_stops_first(session: ApiSession, found: NamedRow) -> None:
     strategy = (session.client.get(session.path("service", found.id)).get("upgrade") or {}).get("inServiceStrategy")
     if strategy and not strategy["startFirst"]:
         why = "each old container stops first, or both would write to the same data"

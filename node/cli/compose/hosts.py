@@ -58,7 +58,7 @@ def adapt_to_cluster(project: Project, stack: RemoteStack, report: Report, where
         return project
     named = {host_of(each.config) for each in project.services.values() if each.config.launch.image}
     around = MountContext(
-        look=lambda path: read_local_path(path, report.warn),
+        read_path=lambda path: read_local_path(path, report.warn),
         running=_launches(stack.configs()),
         left_on_hosts=lambda: {row["name"] for row in session.list("volume", removed_null="")},
         is_here=bool(host) and named == {host} and host == _own_host(session),
@@ -185,7 +185,7 @@ def _warnings(each: RelativeMount, stack: RemoteStack) -> Iterator[str]:
     if each.local.obstacle:
         in_place = "on a host, `up --here` mounts it in place"
         yield f"{each.shown} {each.local.obstacle}, so what is in it here does not travel: {bring}; {in_place}"
-    elif each.local.kind == "missing" and not each.said and (each.looks_like_file or not each.is_written):
+    elif each.local.kind == "missing" and not each.declared_as and (each.looks_like_file or not each.is_written):
         yield f"{each.shown} is missing here, so it is an empty folder unless its host or another container fills it"
     elif has_content and not each.has_seed:
         yield f"{each.shown} stays what its host has, and what is in it here does not travel: {follow}"

@@ -32,7 +32,7 @@ class JoinHostIO:
     rng: Random = SystemRandom()
     """Source of the new node's id."""
 
-    async def look(self, local: LocalRequirements, ask_version: AskVersion) -> tuple[Finding, ...]:
+    async def run_preflight(self, local: LocalRequirements, ask_version: AskVersion) -> tuple[Finding, ...]:
         """Run the preflight checks that need only this host."""
         return await check_local(replace(local, find_firewall=find_firewall), ask_version)
 

@@ -379,7 +379,7 @@ async def _check_this_host(
         dns_listen=joining.dns_listen,
         dns_socket=folders.dns_socket,
     )
-    findings = await host_io.look(local, ask_version)
+    findings = await host_io.run_preflight(local, ask_version)
     former = joining.leftovers.check(folders.data, is_joining=True) if joining.leftovers else None
     findings = (*findings, *((former,) if former else ()))
     _, version = await ask_docker(ask_version)

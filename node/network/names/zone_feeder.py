@@ -96,7 +96,7 @@ class DnsProblems:
         self.failures += 1
         return backoff(self.failures, RETRY_AFTER, MAX_RETRY_AFTER)
 
-    def note_mended(self) -> None:
+    def note_recovered(self) -> None:
         self.since, self.failures = inf, 0
 
     def is_serious(self, now: float) -> bool:
@@ -210,10 +210,10 @@ class ZoneFeeder:
                 log.warning("the DNS server does not accept the newest names: %s", error)
                 await self._fail(str(error))
                 continue
-            self._problem.note_mended()
+            self._problem.note_recovered()
             at_most = REACHABILITY_POLL_INTERVAL if self._needs_polling else MAX_ROUND_INTERVAL
             at_most = RETRY_AFTER if self._problem.forwarding else at_most
-            await self.wakeup.wait(at_most=at_most, settle=DEBOUNCE_DELAY, apart=MIN_ROUND_INTERVAL)
+            await self.wakeup.wait(at_most=at_most, debounce=DEBOUNCE_DELAY, min_interval=MIN_ROUND_INTERVAL)
 
     async def _fail(self, why: str) -> None:
         """Close the connection to the server, and wait until the next attempt."""

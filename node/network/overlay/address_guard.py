@@ -95,12 +95,12 @@ class AddressGuard:
         # Rules of an earlier daemon would keep restarted containers from asking.
         self._is_needed = await self.network.has_rules() or self._is_needed
         while not (self._is_needed or any(requests_api_key(row.launch.labels) for row in self._own_rows())):
-            await self.wakeup.wait(at_most=MAX_ROUND_INTERVAL, apart=MIN_ROUND_INTERVAL)
+            await self.wakeup.wait(at_most=MAX_ROUND_INTERVAL, min_interval=MIN_ROUND_INTERVAL)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self.network.watch, self.wakeup.set)
             while True:
                 wait = MAX_ROUND_INTERVAL if await self._attempt() else RETRY_AFTER
-                await self.wakeup.wait(at_most=wait, apart=MIN_ROUND_INTERVAL)
+                await self.wakeup.wait(at_most=wait, min_interval=MIN_ROUND_INTERVAL)
 
     def _own_rows(self) -> list[Container]:
         state = self.replica.state

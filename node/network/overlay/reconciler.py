@@ -79,7 +79,7 @@ class OverlayLoop:
                     task_status.started()
                     while not self._is_ending:
                         wait = MAX_ROUND_INTERVAL if await self._attempt(self._apply) else RETRY_AFTER
-                        await self.wakeup.wait(at_most=wait, settle=0.05)
+                        await self.wakeup.wait(at_most=wait, debounce=0.05)
                     nursery.cancel_scope.cancel()
         finally:
             self._ended.set()

@@ -11,7 +11,7 @@ from typing import Literal
 from protocol.claim import MAX_KNOWN, ClaimReply
 
 
-def judge_replies(
+def evaluate_replies(
     replies: Iterable[ClaimReply], *, has_moved: bool, has_others: bool
 ) -> Literal["run", "wait"] | ClaimReply:
     """Return the refusal if there is one, or whether to take part in the cluster now.

@@ -130,7 +130,7 @@ class OpenEngine(MemoryEngine):
 class NoLink:
     """Reaches no other host."""
 
-    async def open_apart(self, node: object) -> Any:
+    async def open_unpooled(self, node: object) -> Any:
         raise LinkDownError("no host is reached from here")
 
     async def request(self, node: object, kind: object, payload: bytes, *, timeout: float) -> bytes:

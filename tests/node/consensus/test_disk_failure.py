@@ -263,5 +263,5 @@ def test_disk_that_fails_again_soon_is_left_alone_for_longer_than_one_that_worke
     for now, expected in ((1.0, FIRST_RETRY), (3.0, FIRST_RETRY * 2), (5.0, FIRST_RETRY * 4), (500.0, FIRST_RETRY)):
         trouble.note_failed(FULL, now=now)
         assert trouble.retry_in == expected
-        trouble.note_mended(now + 1)
+        trouble.note_recovered(now + 1)
     assert BACKOFF_RESET_AFTER <= 500.0 - 6.0

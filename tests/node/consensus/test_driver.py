@@ -178,7 +178,7 @@ async def test_who_may_not_know_the_clusters_feature_level_refuses_nothing_for_i
         assert not consensus.is_current
         with pytest.raises(Unavailable, match="has just started"):
             await consensus.submit(late)
-        assert consensus._judge({"change": late}, 1) == {"change": None}
+        assert consensus._validate({"change": late}, 1) == {"change": None}
 
 
 async def test_largest_command_that_is_let_in_fits_a_log_entry(autojump_clock: MockClock) -> None:

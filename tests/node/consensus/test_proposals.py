@@ -119,7 +119,14 @@ def test_leader_tries_only_so_much_in_one_step() -> None:
         return commands
 
     proposals = Proposals(
-        A, FakeTransport(), lambda: A, lambda: None, wake=lambda: None, rng=Random(1), retry_interval=0.1, judge=judge
+        A,
+        FakeTransport(),
+        lambda: A,
+        lambda: None,
+        wake=lambda: None,
+        rng=Random(1),
+        retry_interval=0.1,
+        validate=judge,
     )
     raft, sizes = make_leader(1), [100] * 600 + [100_000] * 5 + [1_000_000] * 2
     for number, size in enumerate(sizes):
@@ -148,7 +155,7 @@ async def test_change_that_the_leader_refuses_for_good_is_refused_at_once_on_the
         leader.propose(raft, 1, 2.0)
 
     leader = part(A, FakeTransport())
-    leader.judge, leader.wake = lambda commands, at: dict.fromkeys(commands, refused), propose
+    leader.validate, leader.wake = lambda commands, at: dict.fromkeys(commands, refused), propose
 
     async def answer(kind: Kind, payload: bytes) -> bytes:
         return await SUBMIT.serve(leader.answer)[Kind.SUBMIT](caller, payload)
@@ -206,7 +213,14 @@ async def test_change_that_the_leader_cannot_judge_yet_is_handed_in_again(autoju
         return {each: verdicts.pop(0) for each in commands}
 
     proposals = Proposals(
-        A, FakeTransport(), lambda: A, lambda: None, wake=lambda: None, rng=Random(1), retry_interval=0.1, judge=judge
+        A,
+        FakeTransport(),
+        lambda: A,
+        lambda: None,
+        wake=lambda: None,
+        rng=Random(1),
+        retry_interval=0.1,
+        validate=judge,
     )
     raft, last = make_leader(1), None
     async with trio.open_nursery() as nursery:
@@ -226,7 +240,14 @@ async def test_change_under_way_is_not_refused_with_another_that_came_under_its_
         return {each: refused if command == stack("evil") else command for each, command in commands.items()}
 
     proposals = Proposals(
-        A, FakeTransport(), lambda: A, lambda: None, wake=lambda: None, rng=Random(1), retry_interval=0.1, judge=judge
+        A,
+        FakeTransport(),
+        lambda: A,
+        lambda: None,
+        wake=lambda: None,
+        rng=Random(1),
+        retry_interval=0.1,
+        validate=judge,
     )
     raft, done, told = make_leader(1), list[Done](), list[SubmitReply]()
 

@@ -103,19 +103,19 @@ async def test_leader_names_the_replica_that_differs_and_has_its_state_replaced(
 
         check = consensus._group.state_check
         check.replace = replace
-        await check._judge(Index(9), {A: "x", B: "y", C: "x"})
+        await check._compare_digests(Index(9), {A: "x", B: "y", C: "x"})
         assert replaced == [B]
         assert f"the state of {B[:8]} differs" in " ".join(consensus.alarms)
-        await check._judge(Index(10), {A: "x", B: "x", C: "x"})
+        await check._compare_digests(Index(10), {A: "x", B: "x", C: "x"})
         assert consensus.alarms == ()
-        await check._judge(Index(11), {A: "x", B: "y"})
+        await check._compare_digests(Index(11), {A: "x", B: "y"})
         assert replaced == [B]
         assert len(consensus.alarms) == 2
 
 
 async def test_leader_whose_own_state_differs_goes_on_if_no_other_voter_can_lead(autojump_clock: MockClock) -> None:
     async with leading_alone() as consensus:
-        await consensus._group.state_check._judge(Index(9), {A: "y", B: "x", C: "x"})
+        await consensus._group.state_check._compare_digests(Index(9), {A: "y", B: "x", C: "x"})
         assert consensus.raft.me == A
         assert f"the state of {A[:8]} differs" in " ".join(consensus.alarms)
 

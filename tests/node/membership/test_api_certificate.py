@@ -239,7 +239,7 @@ def test_key_with_a_password_is_refused_without_asking_for_it(files: Files) -> N
 
 @pytest.mark.tier(2)
 async def test_new_files_are_shown_and_broken_ones_are_not(files: Files, caplog: pytest.LogCaptureFixture) -> None:
-    part = FileCertificateSource(files.certificate, files.key, NOW.timestamp, look_every=0.01)
+    part = FileCertificateSource(files.certificate, files.key, NOW.timestamp, poll_interval=0.01)
     async with kept(part):
         first = await part.shown.current()
         files.write(key_too=False)
@@ -258,7 +258,9 @@ async def test_new_files_are_shown_and_broken_ones_are_not(files: Files, caplog:
 async def test_end_of_a_certificate_is_warned_of_once_a_day(
     files: Files, caplog: pytest.LogCaptureFixture, days: int, level: str, said: int
 ) -> None:
-    part = FileCertificateSource(files.certificate, files.key, lambda: NOW.timestamp() + days * DAY, look_every=0.001)
+    part = FileCertificateSource(
+        files.certificate, files.key, lambda: NOW.timestamp() + days * DAY, poll_interval=0.001
+    )
     async with kept(part):
         await trio.sleep(0.05)
     assert part.shown.check(part.now()).level == level

@@ -9,7 +9,7 @@ import pytest
 from node.membership import claims
 from node.membership.claims import Claims, LocationFingerprint, StartRecord, fingerprint_location, read_starts
 from node.model import RefusedError
-from node.plan.host.claims import judge_replies, remember_start
+from node.plan.host.claims import evaluate_replies, remember_start
 from protocol.claim import MAX_KNOWN, Claim, ClaimReply
 from tests.fakes.consensus import ME
 from tests.fakes.states import grown, only_host
@@ -20,11 +20,11 @@ GRANTED, REFUSED, UNSURE, DOUBTFUL = (ClaimReply(word) for word in ("granted", "
 def make_claims(folder: Path, consensus: Any) -> Claims:
     """Return the claims of host h1, whose link reaches no one."""
 
-    async def ask_apart(*question: object) -> None:
+    async def ask_unpooled(*question: object) -> None:
         return None
 
     identity: Any = SimpleNamespace(current=SimpleNamespace(node=ME, name="h1", address="192.0.2.1"))
-    link: Any = SimpleNamespace(ask_apart=ask_apart)
+    link: Any = SimpleNamespace(ask_unpooled=ask_unpooled)
     return Claims(identity, consensus, link, "s1", LocationFingerprint("machine", "folder"), folder / "starts")
 
 
@@ -43,11 +43,11 @@ def make_claims(folder: Path, consensus: Any) -> Claims:
 def test_node_runs_without_a_leader_only_where_it_was(
     replies: tuple[ClaimReply, ...], has_moved: bool, expected: object
 ) -> None:
-    assert judge_replies(replies, has_moved=has_moved, has_others=True) == expected
+    assert evaluate_replies(replies, has_moved=has_moved, has_others=True) == expected
 
 
 def test_only_host_of_a_cluster_waits_for_no_one() -> None:
-    assert judge_replies((), has_moved=True, has_others=False) == "run"
+    assert evaluate_replies((), has_moved=True, has_others=False) == "run"
 
 
 def test_last_granted_start_is_never_forgotten() -> None:

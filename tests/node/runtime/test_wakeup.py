@@ -41,7 +41,7 @@ async def test_burst_makes_one_round(autojump_clock: MockClock) -> None:
                 await trio.sleep(0.1)
 
         nursery.start_soon(burst)
-        await wakeup.wait(at_most=100, settle=1)
+        await wakeup.wait(at_most=100, debounce=1)
         await wakeup.wait(at_most=100)
     assert trio.current_time() == 101, "the whole burst was seen by the first round"
 
@@ -58,7 +58,7 @@ async def test_wakeup_set_during_a_round_makes_another_one(autojump_clock: MockC
 async def test_settling_does_not_reach_beyond_the_longest_wait(autojump_clock: MockClock) -> None:
     wakeup = Wakeup()
     wakeup.set()
-    await wakeup.wait(at_most=2, settle=50)
+    await wakeup.wait(at_most=2, debounce=50)
     assert trio.current_time() == 2
 
 
@@ -67,15 +67,15 @@ async def test_rounds_keep_their_distance_while_they_are_asked_for_all_the_time(
     begun = []
     for _ in range(4):
         wakeup.set()
-        await wakeup.wait(at_most=100, settle=1, apart=10)
+        await wakeup.wait(at_most=100, debounce=1, min_interval=10)
         begun.append(trio.current_time())
     assert begun == [1, 11, 21, 31]
 
 
 async def test_first_round_after_a_quiet_time_is_not_held_back(autojump_clock: MockClock) -> None:
     wakeup = Wakeup()
-    await wakeup.wait(at_most=5, apart=10)
+    await wakeup.wait(at_most=5, min_interval=10)
     await trio.sleep(10)
     wakeup.set()
-    await wakeup.wait(at_most=100, settle=1, apart=10)
+    await wakeup.wait(at_most=100, debounce=1, min_interval=10)
     assert trio.current_time() == 16

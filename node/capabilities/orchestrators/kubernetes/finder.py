@@ -87,7 +87,7 @@ class ApiFinder:
         dialer = TlsDialer(folder, layout.CA, layout.FRONT_PROXY_CLIENT, layout.API_ADDRESS, title="the apiserver")
         self._connect = partial(dialer.connect, port=layout.API_PORT)
 
-    async def look(self, addresses: Sequence[str]) -> None:
+    async def refresh(self, addresses: Sequence[str]) -> None:
         """Probe the current target, then `addresses` in order, and select the first apiserver that is ready."""
         for address in dict.fromkeys(filter(None, (self.target, *addresses))):
             if await self.is_ready_at(address):

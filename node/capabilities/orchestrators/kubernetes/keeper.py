@@ -90,7 +90,7 @@ class KubernetesKeeper:
         plane = control_plane_of(state, host.environment_id)
         if plane and plane.recovery and finder.target not in (each.address for each in hosts):
             finder.target = ""  # Members that were given up may serve their old data there.
-        await finder.look(sorted((each.address for each in hosts), key=host.address.__ne__))
+        await finder.refresh(sorted((each.address for each in hosts), key=host.address.__ne__))
         image = f"{release_of(state, host.environment_id).image_prefix}/{PAUSE_IMAGE}"
         keep = partial(self._worker.keep_running, host, state.cluster.overlay_network, image, finder.target)
         return await self._run_blocking(keep) or ("" if finder.is_ready else "waits for an apiserver")

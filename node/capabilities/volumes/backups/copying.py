@@ -132,14 +132,14 @@ class VolumeTaskRun:
                 raise
             warning = ", without files that went away or could not be read"
         # Restic gives a snapshot with other tags another id.
-        is_set_apart = bool(warning and self.task.keep)
-        name = "a snapshot" if is_set_apart else f"snapshot {saved.snapshot_id[:8]}"
+        is_kept_separately = bool(warning and self.task.keep)
+        name = "a snapshot" if is_kept_separately else f"snapshot {saved.snapshot_id[:8]}"
         self._results.append(f"{volume.title}: {name}, {saved.total_bytes_processed} bytes{warning}")
-        if is_set_apart:
+        if is_kept_separately:
             with suppress(ResticError):  # A repository that refuses this refuses to forget, too.
                 words = ("tag", "--remove", SCHEDULED, "--add", PARTIAL, saved.snapshot_id)
                 await self.restic.run(*words, timeout=STEP_TIMEOUT)
-        return PARTIAL if is_set_apart else SCHEDULED
+        return PARTIAL if is_kept_separately else SCHEDULED
 
     def _open(self, folder: Path) -> int:
         """Open a folder so that restic follows no symlink; if the host cannot enforce that, refuse live backups."""

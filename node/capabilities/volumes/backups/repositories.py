@@ -79,7 +79,7 @@ class Repositories:
     def part(self) -> Part:
         return Part("repositories", handlers=QUERY_REPOSITORY.serve(self._handle_request))
 
-    async def look(
+    async def list_snapshots(
         self, location: str, secret: SealedSecret | None, *, may_create: bool = False, volume: str = ""
     ) -> Sequence[VolumeSnapshot]:
         """Return the snapshots; RefusedError if restic fails, Unavailable if no host can be asked."""

@@ -23,7 +23,7 @@ from tests.node.api.resources.test_methods import add_container, report
 class NoLink:
     """Each host is asked directly."""
 
-    async def open_apart(self, node: object) -> Any:
+    async def open_unpooled(self, node: object) -> Any:
         raise AssertionError("each host is asked directly")
 
 

@@ -81,7 +81,7 @@ class Scene:
         routes = make_routes(admin.api, orchestrators=relay)
         self.pool = ConnectionPool(routes.handle, HttpLimits(), relays=routes.relay)
 
-    async def open_apart(self, node: NodeId) -> Any:
+    async def open_unpooled(self, node: NodeId) -> Any:
         if node == states.node_id(2):
             await trio.sleep_forever()
         raise LinkDownError("it cannot be reached")

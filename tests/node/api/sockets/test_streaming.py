@@ -34,7 +34,7 @@ PATIENCE = 10.0
 class NoLink:
     """All containers run here."""
 
-    async def open_apart(self, node: object) -> Any:
+    async def open_unpooled(self, node: object) -> Any:
         raise AssertionError("all containers run here")
 
 
