@@ -43,6 +43,7 @@ def test_service_names_the_secrets_that_it_refers_to_also_in_its_export(keys: st
         BALANCER + ", load_balancer_config: {haproxy_config: {defaults: 'stats auth a:${secret:a}'}}",
     ],
 )
-def test_reference_where_it_cannot_work_is_an_error_that_says_where_it_does(keys: str) -> None:
+@pytest.mark.parametrize("template", ["", "# file: rancher-compose.yml\n.catalog: {name: a}"], ids=["file", "template"])
+def test_reference_where_it_cannot_work_is_an_error_that_says_where_it_does(keys: str, template: str) -> None:
     with pytest.raises(ComposeError, match="secrets work in the values of environment"):
-        read(f"services: {{web: {{{keys}}}}}")
+        read(f"services: {{web: {{{keys}}}}}\n{template}")
