@@ -60,7 +60,7 @@ def summarize_data(state: State, host_id: int) -> str:
     return ", ".join(found[:MAX_NAMED]) + more
 
 
-def check_has_no_data(state: State, host: Host) -> None:
+def check_safe_to_remove(state: State, host: Host) -> None:
     """Raise RefusedError if the host has data, which the message names, or its orchestrator needs it for a quorum."""
     if data := summarize_data(state, host.id):
         safe = "keep the host, or move its data first (Volumes in docs/services.md)"
@@ -98,7 +98,7 @@ def host_removal(state: State, host: Host, *, lose_data: bool, who: str = "") ->
     """Return the command that removes a host, or raise RefusedError if data would be lost without consent."""
     try:
         if not lose_data:
-            check_has_no_data(state, host)
+            check_safe_to_remove(state, host)
     except RefusedError as error:
         error.field = "loseData"  # Not in the check itself: replicas of all releases must store the same refusal.
         raise

@@ -24,7 +24,7 @@ from node.model import MAX_LEFT_PODS, MAX_STATUS_MESSAGE, SILENT_ENGINE, Contain
 from node.model.cluster import MAX_ONSETS, MAX_PROBLEM_KEY
 from node.model.hosts import MAX_ALARM_TEXT, MAX_HOST_ALARMS
 from node.state.handlers import handles
-from node.state.host_removal import check_has_no_data
+from node.state.host_removal import check_safe_to_remove
 from node.state.jobs import outlives_host, without_host
 from node.state.resources.addresses import lowest_free_subnet, subnet_count
 from node.state.resources.volumes import data_on_host, without_volumes
@@ -291,7 +291,7 @@ def remove_host(txn: Txn, command: RemoveHost) -> Done:
     """Remove the host; its containers count as gone at once, since no one is left to report them."""
     row = live_host(txn, command.id)
     if not command.lose_data:
-        check_has_no_data(txn.view(), row)
+        check_safe_to_remove(txn.view(), row)
     lost = data_on_host(txn.view(), row.id) if command.lose_data else ()
     with_data = {each for data in lost for each in data.container_ids}
     there = txn.allocations.rows_on_host.get(row.id, {}).values()
