@@ -15,6 +15,8 @@ from dns.wire import MalformedError, Query
 PASSED_FLAGS = wire.RD | wire.CD | wire.AD
 RETRIED_RCODES = frozenset({wire.SERVFAIL, wire.REFUSED, wire.NOTIMP, wire.FORMERR})
 MAX_CHASED_RECORDS = 64
+MAX_CHASED_READS = 1024
+"""Most fields read from the response for an alias's target: its names are encoded again, which is slow."""
 MAX_COMPRESSED_BYTES = 0x3FFF
 """The largest offset of a compression pointer.  dnslib writes wrong pointers to names beyond it."""
 
@@ -97,7 +99,7 @@ def answer_chase(chase: ChaseCname, received: bytes | None, limit: int) -> bytes
     wanted_types = {wire.CNAME} | ({query.qtype} & {wire.A, wire.AAAA})
     records = [
         RR(record.owner, record.rtype, ttl=min(record.ttl, TTL), rdata=record.rdata)
-        for record in wire.read_answers(received)[:MAX_CHASED_RECORDS]
+        for record in wire.read_answers(received, MAX_CHASED_READS)[:MAX_CHASED_RECORDS]
         if record.rtype in wanted_types
     ]
 

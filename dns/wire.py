@@ -160,9 +160,9 @@ def _with_edns(query: Query, record: ReceivedRecord) -> Query:
     )
 
 
-def read_answers(message: bytes) -> list[ReceivedRecord]:
-    """Return the records of the answer section, as far as MAX_RESPONSE_READS allows.  Raises MalformedError."""
-    buffer, records = _BoundedBuffer(message, MAX_RESPONSE_READS, MAX_POINTERS), list[ReceivedRecord]()
+def read_answers(message: bytes, max_reads: int = MAX_RESPONSE_READS) -> list[ReceivedRecord]:
+    """Return the records of the answer section, within `max_reads` fields.  Raises MalformedError."""
+    buffer, records = _BoundedBuffer(message, max_reads, MAX_POINTERS), list[ReceivedRecord]()
     try:
         header = DNSHeader.parse(buffer)
         for _ in range(header.q):

@@ -108,3 +108,11 @@ def test_any_bytes_from_outside_are_handed_on_or_refused(rest: bytes, count: int
             assert len(make_reply(received, 512)) <= 512
         except wire.MalformedError:
             pass
+
+
+def test_chase_encodes_a_bounded_number_of_labels() -> None:
+    outside = DNSRecord.question("example.com").reply()
+    outside.add_answer(*(RR(f"{'a.' * 120}{number}", rdata=A("192.0.2.1")) for number in range(60)))
+    chase = ChaseCname(query_of(ask("example.com")), "example.com", ())
+    records = read(foreign.answer_chase(chase, bytes(outside.pack()), wire.STREAM_BYTES)).rr
+    assert 0 < sum(str(record.rname).count(".") for record in records) <= 1024
