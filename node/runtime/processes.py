@@ -1,7 +1,7 @@
 """Runs child processes with a deadline and bounded output.
 
-Each program gets its own process group, which is killed when the caller is done or cancelled.  Servers that must
-outlive the daemon are not started here.
+By default a program gets its own process group, which is killed when the caller is done or cancelled.  Servers that
+must outlive the daemon are not started here.
 """
 
 import os
@@ -77,8 +77,8 @@ async def open_program(
 
     `options` are those of `subprocess.Popen`; all three streams are pipes by default.  The caller sets the deadline.
     """
-    options = {"stdin": PIPE, "stdout": PIPE, "stderr": PIPE, **options}
-    process = await trio.lowlevel.open_process(argv, start_new_session=True, **options)
+    options = {"stdin": PIPE, "stdout": PIPE, "stderr": PIPE, "start_new_session": True, **options}
+    process = await trio.lowlevel.open_process(argv, **options)
     try:
         yield process
     finally:
@@ -86,6 +86,7 @@ async def open_program(
             process.send_signal(stop_signal)
             with trio.move_on_after(STOP_TIMEOUT):
                 await process.wait()
+            process.kill()
             with suppress(ProcessLookupError):
                 os.killpg(process.pid, signal.SIGKILL)
             for stream in filter(None, (process.stdin, process.stdout, process.stderr)):
@@ -93,13 +94,15 @@ async def open_program(
             await process.wait()
 
 
-async def run_program(argv: Sequence[str], *, timeout: float, stdin: bytes = b"") -> CompletedProcess[str]:
+async def run_program(
+    argv: Sequence[str], *, timeout: float, stdin: bytes = b"", start_new_session: bool = True
+) -> CompletedProcess[str]:
     """Run a program to its end, and return its exit status and its output as text.
 
     Raises OSError if the program cannot start, and ProgramLimitError, which after a timeout quotes its last output.
     """
     output = ProgramOutput()
-    async with open_program(argv, stop_signal=signal.SIGTERM) as process:
+    async with open_program(argv, stop_signal=signal.SIGTERM, start_new_session=start_new_session) as process:
         with trio.move_on_after(timeout) as deadline:
             await output.collect(process, stdin)
     if output.is_too_long:
@@ -112,6 +115,10 @@ async def run_program(argv: Sequence[str], *, timeout: float, stdin: bytes = b""
 
 
 def run_program_blocking(argv: Sequence[str], *, timeout: float, stdin: bytes = b"") -> CompletedProcess[str]:
-    """Call `run_program` from synchronous code."""
+    """Call `run_program` from synchronous code.
+
+    Such a call cannot be cancelled, so the program stays in the caller's process group, where Ctrl-C reaches it.
+    """
+    run = partial(run_program, argv, timeout=timeout, stdin=stdin, start_new_session=False)
     with ThreadPoolExecutor(1) as thread:  # The calling thread may have an event loop already.
-        return thread.submit(trio.run, partial(run_program, argv, timeout=timeout, stdin=stdin)).result()
+        return thread.submit(trio.run, run).result()

@@ -33,3 +33,7 @@ async def test_children_of_the_program_are_killed_with_it() -> None:
     with trio.fail_after(60):
         await trio.lowlevel.wait_readable(child)
     os.close(child)
+
+
+def test_blocking_call_stays_in_the_process_group_that_gets_ctrl_c() -> None:
+    assert int(run_program_blocking(["cat", "/proc/self/stat"], timeout=60).stdout.split()[4]) == os.getpgrp()
