@@ -128,6 +128,7 @@ async def _send(
                 if _translate_error(error).code == "certificate":
                     raise
         request.url = request.url.copy_with(host=addresses[-1])
+        del request.extensions["timeout"]  # The last address gets all the time that is left.
     return await transport.handle_async_request(request)
 
 
