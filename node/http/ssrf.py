@@ -10,7 +10,7 @@ from contextlib import suppress
 from ipaddress import IPv4Address, IPv4Network, ip_address
 
 _SPECIAL_NETWORKS = ("0.0.0.0/8", "127.0.0.0/8", "169.254.0.0/16", "224.0.0.0/3")
-_METADATA_ADDRESSES = ("100.100.100.200", "168.63.129.16", "192.0.0.192")
+_METADATA_ADDRESSES = ("100.100.100.200", "168.63.129.16", "192.0.0.192", "fd00:ec2::254")
 """Metadata services of the clouds that do not use a link-local address."""
 _CONTAINER_INTERFACE_PREFIXES = ("docker", "br-", "cni", "flannel")
 
@@ -22,10 +22,11 @@ def resolve_checked(host: str, is_blocked: Callable[[str], bool]) -> tuple[list[
     return [address for address in addresses if address not in blocked], blocked
 
 
-def is_link_local(address: str) -> bool:
-    """Return whether an address is link-local.  Clouds serve the credentials of a machine at such an address."""
+def is_cloud_metadata(address: str) -> bool:
+    """Return whether a cloud may serve a machine's credentials at this address; that includes all link-local ones."""
     parsed = ip_address(address)
-    return (getattr(parsed, "ipv4_mapped", None) or parsed).is_link_local
+    parsed = getattr(parsed, "ipv4_mapped", None) or parsed
+    return parsed.is_link_local or str(parsed) in _METADATA_ADDRESSES
 
 
 def is_internal(address: str, cluster_networks: Sequence[str]) -> bool:

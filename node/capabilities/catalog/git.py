@@ -20,7 +20,7 @@ from urllib.parse import urlsplit
 import msgspec
 
 from node.capabilities.catalog.job import FetchJob, FetchResult
-from node.http.ssrf import is_link_local, resolve_checked
+from node.http.ssrf import is_cloud_metadata, resolve_checked
 
 USER = 65533
 """The uid that git runs as. It belongs to no account, so no other process can read git's environment."""
@@ -155,9 +155,9 @@ def _pin_addresses(url: str) -> dict[str, str]:
     try:
         parts = urlsplit(url)
         host = parts.hostname or ""
-        allowed, blocked = resolve_checked(host, is_link_local)
+        allowed, blocked = resolve_checked(host, is_cloud_metadata)
         if blocked:
-            raise GitError(f"{blocked[0]} is a link-local address, from which no catalog is fetched")
+            raise GitError(f"{blocked[0]} is a link-local or cloud metadata address, from which no catalog is fetched")
         port = parts.port or (443 if parts.scheme == "https" else 80)
     except (OSError, ValueError):  # Git reports the error itself, or a proxy knows the name.
         return {}

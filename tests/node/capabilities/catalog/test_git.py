@@ -61,6 +61,8 @@ async def test_mistakes_are_told_in_plain_words(tmp_path: Path, repository: GitR
             ("not reachable", "http://127.0.0.1:1/shop", {}),
             ("link-local", "http://169.254.169.254/shop", {}),
             ("link-local", "git://[::ffff:a9fe:a9fe]/shop", {}),
+            ("metadata", "http://100.100.100.200/shop", {}),
+            ("metadata", "http://[fd00:ec2::254]/shop", {}),
             ("not allowed", f"file://{repository.root}/shop", {}),
         ):
             assert words in (await fetch(tmp_path, asked, **fields)).error
