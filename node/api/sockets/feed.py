@@ -306,18 +306,26 @@ class Feed:
             views.setdefault(subscriber.view, []).append(subscriber)
         for members in views.values():
             try:
-                await self._publish_to_group(members, changes)
-            except ApiError:
-                # This subscriber's credentials have expired; those of the others have not.
-                continue
+                if (call := self._authorize_group(members)) is not None:
+                    await self._publish_to_group(call, members, changes)
             except Exception:
                 log.exception("changes could not be sent to %d subscribers: they must list again", len(members))
                 for member in members:
                     member.require_resync()
 
-    async def _publish_to_group(self, members: Sequence[Subscriber], changes: Sequence[Change]) -> None:
+    def _authorize_group(self, members: list[Subscriber]) -> Call | None:
+        """Return a current call of the first member that is still authorized; disconnect and remove those before it."""
+        while members:
+            try:
+                return members[0].again()
+            except ApiError as error:
+                members[0].end(error.detail or error.code)
+                self.discard(members.pop(0))
+        return None
+
+    async def _publish_to_group(self, call: Call, members: Sequence[Subscriber], changes: Sequence[Change]) -> None:
         """Send changes to subscribers that see all resources alike."""
-        call, subscription = members[0].again(), members[0].subscription
+        subscription = members[0].subscription
         for changed in affected_resources(call, changes, self._published_state):
             await trio.lowlevel.checkpoint()
             if subscription.types is not None and changed.definition.id not in subscription.types:

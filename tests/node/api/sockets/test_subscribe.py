@@ -54,6 +54,7 @@ from node.commands import (
     UpdateStack,
     UpgradeService,
 )
+from node.http.server.errors import ApiError
 from node.http.server.messages import Request, Response
 from node.http.server.websocket import Socket, run_socket
 from node.model import Domain, ExternalIdentity, MemberRole
@@ -704,3 +705,15 @@ async def test_fields_that_do_not_exist_are_refused(query: str, said: str, autoj
         event = await (await one.open(f"{FOLLOW}&{query}")).receive()
     assert isinstance(event, CloseConnection)
     assert (event.code, said in (event.reason or "")) == (1008, True)
+
+
+async def test_expired_subscriber_costs_its_group_no_events(autojump_clock: MockClock) -> None:
+    def expire() -> Call:
+        raise ApiError("Unauthorized", "the session has expired")
+
+    async with node() as one:
+        expired, sound = await one.open(), await one.open()
+        next(iter(one.feed._subscribers)).again = expire
+        one.with_shop()
+        assert "1s1" in {frame["resourceId"] for frame in await heard(sound)}
+        assert isinstance(await expired.receive(), CloseConnection)
