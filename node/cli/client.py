@@ -50,6 +50,10 @@ RETRY_SECONDS = 8.0
 MAX_JOIN_INFO = 256 * 1024
 STALE_SINCE = "X-Corral-Stale-Since"
 _NOT_OURS = "check the URL: the API of a Corral node has port 8080 by default"
+_CHECK_OUTCOME = "check whether it happened before you try again: `node status`, then list what you changed"
+_READ_METHODS = ("GET", "HEAD")
+_UNAVAILABLE_STATUSES = (502, 503, 504)
+"""Statuses with which a node, or a proxy in front of it, says that the request could not be served."""
 
 
 class ApiFailure(CliError):
@@ -152,7 +156,9 @@ class Client:
         """Send a request and return the JSON response; raises ApiFailure for an error status."""
         content = None if body is None else json.dumps(body).encode()
         response = self.send(method, path, content, params=params, timeout=timeout, is_patient=is_patient)
-        found = _parse(response, self.target)
+        found = (
+            _error_body(response) if response.status_code in _UNAVAILABLE_STATUSES else _parse(response, self.target)
+        )
         if response.status_code >= 400:
             raise failure_of(method, response.status_code, found, self.target)
         return found
@@ -189,7 +195,12 @@ class Client:
                 method, path, content=content, params=params or None, headers=headers, timeout=span
             )
         except httpx.HTTPError as error:
-            raise unreachable(error, self.target) from None
+            if method not in _READ_METHODS and not isinstance(error, httpx.ConnectError | httpx.ConnectTimeout):
+                why = str(error) or type(error).__name__
+                raise CliError(f"{self.target.place} did not answer the request", why, _CHECK_OUTCOME) from None
+            failure = unreachable(error, self.target)
+            failure.is_failed_read = method in _READ_METHODS
+            raise failure from None
 
     def _warn_if_stale(self, response: httpx.Response) -> None:
         since = response.headers.get(STALE_SINCE)
@@ -244,12 +255,16 @@ def failure_of(method: str, status: int, found: Mapping[str, Any], target: Targe
             what = f"{target.place} does not accept this key"
             try_ = "check that its account still has access, or run `node apikey create NAME` on a host of the cluster"
         return ApiFailure(status, found, what, try_)
-    if status == 503 and _may_have_happened(method, found):
-        try_ = "check whether it happened before you try again: `node status`, then list what you changed"
-        return ApiFailure(status, found, "the cluster did not confirm the change in time", try_)
+    is_unavailable = status == 503 or (status in _UNAVAILABLE_STATUSES and "code" not in found)  # A proxy has no code.
+    if is_unavailable and _may_have_happened(method, found):
+        return ApiFailure(status, found, "the cluster did not confirm the change in time", _CHECK_OUTCOME)
     if found.get("reason") == "LoginProviderDown":
         try_ = "an administrator finds the reason in the log of that host"
         return ApiFailure(status, found, "the login provider cannot be asked", try_)
+    if is_unavailable and method in _READ_METHODS:
+        failure = ApiFailure(status, found, f"{target.place} cannot answer now", "see `node status`, and try again")
+        failure.is_failed_read = True
+        return failure
     if status == 503:
         try_ = "see `node status`; containers keep running, and changes work again after a leader is elected"
         return ApiFailure(status, found, "the cluster accepts no changes now; nothing was changed", try_)
@@ -257,8 +272,8 @@ def failure_of(method: str, status: int, found: Mapping[str, Any], target: Targe
 
 
 def _may_have_happened(method: str, error: Mapping[str, Any]) -> bool:
-    """Whether a request that got 503 may have changed something.  Proxies and release 0.4 do not say, so it may."""
-    return method not in ("GET", "HEAD") and error.get("mayHaveHappened") is not False
+    """Whether a request that was not served may have changed something.  Proxies and 0.4 do not say, so it may."""
+    return method not in _READ_METHODS and error.get("mayHaveHappened") is not False
 
 
 def _advice(error: Mapping[str, Any]) -> str | None:

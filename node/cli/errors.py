@@ -34,6 +34,8 @@ class CliError(click.ClickException):
     """A failed command; printed as what, why and try, each on its own line, with the end of a container's log."""
 
     exit_code = FAILED
+    is_failed_read = False
+    """Whether the error is only that a read request found the node unreachable or unavailable."""
 
     def __init__(
         self, what: str, why: str | None = None, try_: str | None = None, *, log: tuple[str, ...] = ()
@@ -63,6 +65,12 @@ class NoNode(CliError):
 
 class NotConverged(CliError):
     """The cluster accepted the change, but it was not complete in time."""
+
+    exit_code = NOT_CONVERGED
+
+
+class ContactLost(CliError):
+    """The cluster accepted the change, but the node became unreachable before the change was complete."""
 
     exit_code = NOT_CONVERGED
 

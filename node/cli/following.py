@@ -1,4 +1,4 @@
-"""The polling loop of all commands that wait for the cluster, modelled on the monitor of Nomad's command line.
+"""The polling loop of the commands that wait for an accepted change, modelled on the monitor of Nomad's command line.
 
 A command supplies one function that reads the current status.  `follow` owns everything else: the pauses, the progress
 display, --no-wait, --wait-timeout and Ctrl-C.  It never cancels the change that it waits for.
@@ -9,7 +9,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Generic, TypeVar
 
-from node.cli.errors import Interrupted, NotConverged
+from node.cli.errors import CliError, ContactLost, Interrupted, NotConverged
 from node.cli.progress import Transfer, display_for
 from node.cli.session import ApiSession
 from node.cli.settings import WAIT_TIMEOUT
@@ -54,8 +54,8 @@ def follow(
     """Poll until a change is done, and return the last value.
 
     With --no-wait the first value is returned, unless the change `must_finish` before the command's next step.
-    Raises NotConverged after the timeout and Interrupted at Ctrl-C.  `subject` names the change for their messages, as
-    in "the drain of h2", and `advice` says how to watch or undo it.
+    Raises NotConverged after the timeout, ContactLost if the node becomes unreachable, and Interrupted at Ctrl-C.
+    `subject` names the change for their messages, as in "the drain of h2", and `advice` says how to watch or undo it.
     """
     settings, display = session.settings, display_for(session)
     timeout = default_timeout if settings.wait_timeout is None else settings.wait_timeout
@@ -76,5 +76,10 @@ def follow(
                 why = status.why or "; ".join(map(str, status.lines))
                 raise NotConverged(f"accepted, but {what} {timeout:g} s", why, f"it continues: {advice}")
             sleep(max(status.min_pause, POLL_SECONDS if waited < SLOW_AFTER else SLOW_POLL_SECONDS))
+    except CliError as error:
+        if not error.is_failed_read:
+            raise
+        why = f"{error.message}: {error.why}"
+        raise ContactLost("accepted, but its progress cannot be read", why, f"{subject} continues: {advice}") from None
     except KeyboardInterrupt:
         raise Interrupted(f"stopped waiting; {subject} continues", try_=advice) from None

@@ -10,7 +10,7 @@ TOPICS = {
 0    done
 1    failed; standard error says what, why and what to try
 2    wrong usage; nothing was sent to the cluster
-3    accepted, but not complete within --wait-timeout; it continues
+3    accepted, but not complete within --wait-timeout, or contact was lost; it continues
 4    `node problems` has listed problems
 130  interrupted with Ctrl-C; accepted changes continue, and the message names them""",
     "environment": """\

@@ -112,7 +112,7 @@ def test_change_has_an_unknown_outcome_if_the_node_does_not_say() -> None:
 
 
 def test_read_never_has_an_unknown_outcome() -> None:
-    assert "nothing was changed" in failure_of("GET", 503, {}, Target("http://h1:8080")).message
+    assert "cannot answer now" in failure_of("GET", 503, {}, Target("http://h1:8080")).message
 
 
 def test_list_follows_every_page(served: Served) -> None:
@@ -181,3 +181,19 @@ def test_login_provider_that_is_down_is_not_taken_for_a_lost_leader() -> None:
     error = provider_failure(ProviderError("connection", "refused"), sets_up=False)
     failure = failure_of("POST", error.status, json.loads(error.response().body), Target("http://h1:8080"))
     assert "the login provider cannot be asked" in failure.message
+
+
+LOST_RESPONSES = (
+    b"",
+    b"HTTP/1.1 201 Created\r\nContent-Length: 9\r\n\r\n{",
+    b"HTTP/1.0 502 Bad Gateway\r\n\r\n<html>",
+    b"HTTP/1.0 503 Service Unavailable\r\n\r\n<html>",
+    b"HTTP/1.0 504 Gateway Timeout\r\n\r\n",
+)
+
+
+@pytest.mark.parametrize("raw", LOST_RESPONSES)
+def test_change_whose_response_is_lost_may_have_happened(raw: bytes) -> None:
+    with answering(raw) as url, closing(Client(Target(url))) as client, pytest.raises(CliError) as caught:
+        client.delete("/v1/services/1s1")
+    assert "check whether it happened" in str(caught.value.try_)

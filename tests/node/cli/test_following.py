@@ -4,6 +4,7 @@ import inspect
 import math
 import re
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 from types import CodeType
 from typing import Any
@@ -11,15 +12,17 @@ from typing import Any
 import pytest
 
 from node import cli
+from node.cli.client import Client
 from node.cli.compose.deployment import Deployment
-from node.cli.errors import INTERRUPTED, NOT_CONVERGED, NotConverged
+from node.cli.errors import INTERRUPTED, NOT_CONVERGED, CliError, NotConverged
 from node.cli.following import PollResult, follow
 from node.cli.progress import PlainDisplay, TerminalDisplay, Transfer
+from node.cli.reach import Target
 from node.cli.session import ApiSession
 from node.cli.settings import Settings
 from tests.node.cli.conftest import Typed
 from tests.node.cli.served import Served
-from tests.node.cli.test_client import Time
+from tests.node.cli.test_client import LOST_RESPONSES, Time, answering
 from tests.node.cli.test_help import COMMANDS
 from tests.node.state.tables.test_volume_backups import with_database
 
@@ -139,3 +142,11 @@ def test_transfer_is_a_bar_with_bytes_and_rate_only_on_a_terminal(capsys: pytest
 def test_terminal_gets_no_more_lines_than_it_can_redraw(capsys: pytest.CaptureFixture[str]) -> None:
     TerminalDisplay(height=10).show(["a host"] * 50)
     assert capsys.readouterr().err.count("\n") == 9
+
+
+@pytest.mark.parametrize("raw", LOST_RESPONSES)
+def test_node_that_is_lost_during_the_wait_does_not_hide_that_the_change_was_accepted(raw: bytes) -> None:
+    with answering(raw) as url, closing(Client(Target(url))) as client, pytest.raises(CliError) as caught:
+        follow(ApiSession(Settings(), {}), lambda: PollResult(client.get("/v1"), True), "the drain", "see `node ps`")
+    assert (caught.value.exit_code, caught.value.try_) == (NOT_CONVERGED, "the drain continues: see `node ps`")
+    assert "nothing was changed" not in str(caught.value.lines())
