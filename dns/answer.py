@@ -23,6 +23,7 @@ MAX_PLAIN_ADDRESSES = 25
 """Most addresses in a UDP reply without EDNS: old musl reads 512 bytes and ignores the truncation bit."""
 
 MAX_ALIASES = 8
+"""Longest chain of CNAME records that one reply follows."""
 SOA_TIMES = (60, 10, 600, TTL)
 """The refresh, retry, expire and minimum fields of the SOA record, in seconds."""
 _ADDRESS_BYTES = {wire.A: 4, wire.AAAA: 16}
@@ -33,11 +34,16 @@ REVERSE_V4, REVERSE_V6 = ".in-addr.arpa", ".ip6.arpa"
 
 @dataclass(frozen=True, slots=True)
 class Reply:
-    """A reply without its id: `head`, then `shown` of the `records` in any order, then `tail`."""
+    """An encoded reply without its two id bytes, split so that its addresses can be reordered.
+
+    The bytes to send are `head`, then `shown` of the `records` in any order, then `tail`.
+    """
 
     head: bytes
     records: tuple[bytes, ...] = ()
+    """One encoded A or AAAA record per address.  If there are none, `head` is the whole reply."""
     shown: int = 0
+    """How many of the `records` go into one reply."""
     tail: bytes = b""
     is_repeatable: bool = True
     """Whether the same query with the same search list gets the same reply until the zone changes."""
@@ -69,6 +75,8 @@ def answer_query(
     """Decide how to answer the query `message`; a result of None means that it gets no reply.
 
     `suffixes` is the client's search list, or None if the client may not query.  `stream` is true for TCP.
+
+    `networks` is `zone.networks`, parsed: reverse (PTR) queries for addresses in them are never forwarded.
     """
     query = wire.parse_query(message)
     if isinstance(query, Rejected):
@@ -191,7 +199,7 @@ def _pack_address(address: str) -> bytes:
 
 
 def parse_reverse(name: str) -> str | None:
-    """Return the address that a complete reverse name means, or None."""
+    """Return the IP address in a PTR name such as `4.3.2.1.in-addr.arpa`, or None for any other name."""
     if name.endswith(REVERSE_V4):
         text = ".".join(reversed(name.removesuffix(REVERSE_V4).split(".")))
     elif name.endswith(REVERSE_V6):

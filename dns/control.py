@@ -2,6 +2,9 @@
 
 Shell.  Daemons normally need only `ControlClient.publish`: it sends the changes since the last time, or the whole zone
 if the server's is too old, both in parts of limited size.
+
+A zone's serial is its version number.  `control` is always the path of the control socket.  The running server holds a
+lock file next to that socket, which keeps a second server from starting.
 """
 
 import fcntl
@@ -51,6 +54,7 @@ LOCK_HELD_TIMEOUT = 15.0
 STOP_TIMEOUT = 5.0
 RETRY_INTERVAL = 0.1
 MAX_SOCKETS = 64
+"""Most listening sockets that `borrow_sockets` can receive."""
 EX_RUNNING = 75
 """Exit status of a server that found another one running."""
 
@@ -79,7 +83,7 @@ class ControlClient:
 
     @classmethod
     async def connect(cls, path: Path) -> "ControlClient":
-        """Connect to the server behind `path`; raise ControlError if none is listening."""
+        """Connect to the server's control socket at `path`; raise ControlError if nothing listens there."""
         sock = trio.socket.socket(trio.socket.AF_UNIX, trio.socket.SOCK_STREAM)
         try:
             await sock.connect(str(path))
@@ -99,7 +103,7 @@ class ControlClient:
         await self.aclose()
 
     async def publish(self, zone: Zone) -> int:
-        """Make the server serve `zone`, in the quickest way, and return its serial afterwards."""
+        """Make the server serve `zone`, sending only the changes if possible; return the server's new serial."""
         published = self._published
         if published is zone:
             return zone.serial
@@ -119,7 +123,10 @@ class ControlClient:
         return serial
 
     async def send_change(self, change: ZoneChange) -> int:
-        """Change the server's zone and return its serial; raise NeedFullError if the change does not fit."""
+        """Apply `change` to the server's zone, and return the new serial.
+
+        Raises NeedFullError if the change does not start from the server's current serial.
+        """
         return await self._send((change,))
 
     async def _send(self, updates: Iterable[Update]) -> int:
@@ -138,7 +145,7 @@ class ControlClient:
         return response
 
     async def borrow_sockets(self) -> list[socket.socket]:
-        """Return the server's listening sockets, which it goes on using; none from a server that hangs."""
+        """Return duplicates of the server's listening sockets, or an empty list if the server hangs."""
         with trio.move_on_after(STATUS_TIMEOUT), suppress(OSError, trio.BrokenResourceError):
             await self._stream.send_all(encode_frame(LendSockets()))
             _, rights, _, _ = await self._stream.socket.recvmsg(4096, socket.CMSG_SPACE(4 * MAX_SOCKETS))
@@ -194,6 +201,7 @@ class ServerOptions:
     control: Path
     listen: tuple[str, ...] = LISTEN
     state: Path | None = None
+    """The file in which the server saves its zone for the next start; None saves nothing."""
     log: Path | None = None
     """The file for the server's output after it has detached; None discards it."""
 
@@ -203,12 +211,15 @@ class ServerOptions:
     bind_any_free: bool = True
     """Whether to bind addresses that no interface has yet (IP_FREEBIND)."""
     launcher: tuple[str, ...] = ()
-    """A command prefix that runs the server elsewhere and exits once it listens; if empty, the server detaches."""
+    """A command prefix that starts the server in the background, and exits once the server listens.
+
+    If it is empty, the server forks into the background by itself.
+    """
     replaces: bool = False
     """Whether the new server replaces a running one and takes over its sockets."""
 
     def environment(self) -> dict[str, str]:
-        """Return the environment in which the command finds this package, and no other one of this name."""
+        """Return the environment variables for `command`, which make it import this copy of the `dns` package."""
         # One heap for all threads: the few threads of the server need no heaps of their own.
         return os.environ | {"MALLOC_ARENA_MAX": "1", "PYTHONPATH": str(Path(__file__).resolve().parent.parent)}
 
@@ -246,7 +257,10 @@ async def ensure_server(options: ServerOptions) -> ControlClient:
 
 
 async def take_over(control: Path) -> list[socket.socket]:
-    """Stop the server behind `control`, and return its sockets: queries wait in them, so none is lost."""
+    """Stop the running server, and return its listening sockets for a new server to use.
+
+    Queries queue up in the sockets meanwhile, so none is lost.
+    """
     sockets = []
     with suppress(ControlError):
         async with await ControlClient.connect(control) as client:
@@ -256,7 +270,7 @@ async def take_over(control: Path) -> list[socket.socket]:
 
 
 async def terminate_server(control: Path) -> None:
-    """Stop the server behind `control`, by a message or else by a signal; ControlError if it keeps running."""
+    """Stop the running server by a request, or else by signals; raise ControlError if it keeps running."""
     with suppress(ControlError):
         async with await ControlClient.connect(control) as client:
             await client.stop()
@@ -275,7 +289,10 @@ def lock_path_of(control: Path) -> Path:
 
 
 def remove_lock(control: Path) -> None:
-    """Remove the files of a server that has stopped, when no other will be started."""
+    """Delete the lock file, the control socket and their empty folder, unless a server still runs.
+
+    Call this only if no other server is going to be started.
+    """
     if not _is_held(control):
         with suppress(OSError):
             control.unlink(missing_ok=True)  # A server that was killed has left it.

@@ -13,8 +13,11 @@ from dns.answer import TTL, ChaseCname
 from dns.wire import MalformedError, Query
 
 PASSED_FLAGS = wire.RD | wire.CD | wire.AD
+"""The header flags that are copied from the client's query to the upstream query."""
 RETRIED_RCODES = frozenset({wire.SERVFAIL, wire.REFUSED, wire.NOTIMP, wire.FORMERR})
+"""The response codes after which the next upstream resolver is tried."""
 MAX_CHASED_RECORDS = 64
+"""Most records of an upstream response that `answer_chase` considers."""
 MAX_CHASED_READS = 1024
 """Most fields read from the response for an alias's target: its names are encoded again, which is slow."""
 MAX_COMPRESSED_BYTES = 0x3FFF
@@ -22,7 +25,10 @@ MAX_COMPRESSED_BYTES = 0x3FFF
 
 
 def encode_question(query: Query, ident: int, target: str | None = None) -> bytes:
-    """Return the upstream query for `query`; `target` replaces the name that the client asked for."""
+    """Encode `query` for an upstream resolver, with `ident` as its message id.
+
+    `target`, if given, replaces the name that the client asked for.
+    """
     header = DNSHeader(ident, query.flags & PASSED_FLAGS)
     question = DNSQuestion(target.encode() if target else query.qname, query.qtype)
     return bytes(DNSRecord(header, [question], ar=wire.edns_records(query, payload=query.payload)).pack())
@@ -52,7 +58,7 @@ def rcode_of(message: bytes) -> int:
 
 
 def is_failure(message: bytes) -> bool:
-    """Return whether a server says that it cannot answer; another one may."""
+    """Return whether the response reports a resolver failure, so that the next resolver should be tried."""
     return rcode_of(message) in RETRIED_RCODES
 
 
@@ -92,7 +98,11 @@ def _truncate(query: Query, received: bytes, flags: int, limit: int) -> bytes:
 
 
 def answer_chase(chase: ChaseCname, received: bytes | None, limit: int) -> bytes:
-    """Return a reply of our aliases and the addresses behind them; if there are none, only the aliases."""
+    """Build the reply, of at most `limit` bytes, for a CNAME of our zone that points to an external name.
+
+    `received` is the upstream response for that name; its CNAME and address records are appended to our CNAME records.
+    If `received` is None, the reply is SERVFAIL.
+    """
     query, limit = chase.query, min(limit, MAX_COMPRESSED_BYTES)
     if not received:
         return wire.encode_reply(query, wire.SERVFAIL, chase.aliases)

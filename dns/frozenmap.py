@@ -22,6 +22,7 @@ class FrozenMap(Mapping[str, V]):
     __slots__ = ("_buckets", "_size")
 
     def __init__(self, buckets: list[dict[str, V]] | None = None, size: int = 0) -> None:
+        """Create an empty map.  Only `Mutation` passes `buckets` and `size`, the total number of entries."""
         self._buckets = buckets or [_EMPTY_BUCKET] * BUCKETS
         self._size = size
 
@@ -58,7 +59,7 @@ class FrozenMap(Mapping[str, V]):
         return list(filter(None, self._buckets))
 
     def changes_since(self, older: "FrozenMap[V]") -> Iterator[tuple[dict[str, V], list[str]]]:
-        """Yield what was set and which keys were removed, for each bucket that differs."""
+        """Yield (added or changed entries, removed keys) for each bucket that is not shared with `older`."""
         for before, after in zip(older._buckets, self._buckets, strict=True):
             if before is not after:
                 known = before.get
@@ -72,6 +73,7 @@ class Mutation(Generic[V]):
     __slots__ = ("_before", "_buckets", "_old", "_size")
 
     def __init__(self, before: FrozenMap[V], buckets: list[dict[str, V]], size: int) -> None:
+        """Start from the map `before`, given its buckets and its length.  Use `FrozenMap.mutate` instead."""
         self._before = before
         self._old = buckets
         self._buckets = buckets
@@ -82,7 +84,7 @@ class Mutation(Generic[V]):
         return self._buckets[hash(key) % BUCKETS].get(key)
 
     def set(self, key: str, value: V) -> None:
-        """Set `key` to this value; an equal one is no change."""
+        """Set `key` to `value`.  Nothing is copied if the key already has an equal value."""
         bucket = self._buckets[hash(key) % BUCKETS]
         if key not in bucket:
             self._size += 1

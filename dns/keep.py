@@ -1,7 +1,7 @@
-"""Keeps the last zone on disk, so that a DNS server that starts without a daemon can answer.
+"""Saves the last zone on disk, so that the DNS server can answer after a restart without the Corral daemon.
 
-Shell.  The file contains the messages that a publisher would send for the zone, each with a checksum, and is replaced
-as a whole.  A damaged file is reported and not used.
+The file contains the messages in which the daemon would send the zone (`dns.messages`), each with a checksum, and is
+replaced as a whole.  A damaged file is reported and not used.
 """
 
 import os
@@ -20,7 +20,7 @@ class ZoneFileError(Exception):
 
 
 def encode_zone_file(zone: Zone) -> Iterator[bytes]:
-    """Yield the file for `zone`, in pieces that take little time each."""
+    """Yield the contents of the zone file in small chunks, so that the caller can answer queries in between."""
     yield MAGIC
     for part in parts_of(zone):
         body = encode_body(part)
@@ -49,7 +49,10 @@ def load_zone(path: Path) -> Zone | None:
 
 
 def load_in_steps(path: Path) -> Generator[None, None, Zone | None]:
-    """Like `load_zone`, but pause after each part: a large zone takes seconds."""
+    """Load the zone like `load_zone`, as a generator whose return value is the result.
+
+    It yields after each stored message so that the caller can run other tasks: a large zone takes seconds.
+    """
     try:
         content = path.read_bytes()
     except FileNotFoundError:

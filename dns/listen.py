@@ -24,6 +24,7 @@ DRAIN_SECONDS = 0.002
 MAX_DATAGRAM_BYTES = 4096
 RECEIVE_BUFFER_BYTES = 1 << 20
 MAX_STREAMS = 128
+"""Most TCP connections that may be open at a time."""
 MAX_STREAMS_PER_CLIENT = 16
 STREAM_IDLE_TIMEOUT = 10.0
 RETRY_INTERVAL = 1.0
@@ -43,14 +44,19 @@ class Listeners:
         bind_any_free: bool,
         borrowed: Iterable[socket.socket] = (),
     ) -> None:
-        """`borrowed` are the sockets of the server before this one."""
+        """Prepare the listeners; `run` binds them.
+
+        With `bind_any_free`, addresses are bound even if no interface has them yet (IP_FREEBIND).  `borrowed` are bound
+        sockets from the previous server process: they are reused if their address is in `addresses`, else closed.
+        """
         self._responder = responder
         self._addresses = addresses
         self._bind_any_free = bind_any_free
         self._streams: Counter[str] = Counter()
         self.bound: dict[str, str] = {}
-        """`udp 169.254.169.250:53` → why it is not bound, empty if it is."""
+        """The last bind error of each listener, by a label such as `udp 169.254.169.250:53`; "" once it is bound."""
         self.sockets = {(each.type, each.getsockname()[:2]): each for each in borrowed}
+        """The bound sockets, by (socket type, address)."""
         self._accept_scope = trio.CancelScope()
         for kind, address in [*self.sockets]:
             if address not in addresses:
@@ -70,7 +76,7 @@ class Listeners:
                 each.close()
 
     def finish(self) -> None:
-        """Take no more queries."""
+        """Stop accepting queries; `run` returns once those in progress are answered."""
         self._accept_scope.cancel()
 
     async def _bind(self, kind: socket.SocketKind, address: Address) -> socket.socket:
@@ -191,7 +197,10 @@ class Listeners:
 
 
 def bind_socket(kind: socket.SocketKind, address: Address, *, any_free: bool) -> socket.socket:
-    """Return a non-blocking socket that listens on `address`; with `any_free`, no interface needs to have it yet."""
+    """Return a non-blocking socket that listens on `address`.
+
+    With `any_free`, binding succeeds even if no interface has that address yet (IP_FREEBIND).
+    """
     sock = socket.socket(socket.AF_INET6 if ":" in address[0] else socket.AF_INET, kind)
     try:
         sock.setblocking(False)

@@ -1,7 +1,8 @@
 """The messages between the daemon and its DNS server on their unix socket, and their encoding.
 
-Pure.  One frame is a length of four bytes and a msgpack list `[kind, version, fields…]`.  The server checks everything
-it reads, and its refusal names a name or address that DNS cannot carry.  The zone file on disk has the same encoding.
+One frame is a length of four bytes and a msgpack list `[kind, version, fields…]`.  Decoding validates zones, and the
+error quotes the invalid name or address.  The zone file on disk has the same encoding.  A zone's serial is its version
+number.  This module does no I/O.
 """
 
 from collections.abc import Callable, Iterator, Mapping
@@ -31,7 +32,7 @@ UNVERSIONED_KINDS = ("Status", "Stop", "Ack", "LendSockets")
 """Message kinds accepted in any version: a daemon must be able to replace a server of another release."""
 
 MAX_FRAME_BYTES = 256 << 10
-"""The size that one step of the server's loop can read; larger content is sent in parts."""
+"""Largest frame body.  Larger zones are sent in parts, so that decoding never blocks the server for long."""
 
 LENGTH_BYTES = 4
 
@@ -46,7 +47,10 @@ class Full:
 
     zone: Zone
     more: bool = False
-    """Whether this is only the first part: changes numbered from 1 follow, and the last one makes the zone valid."""
+    """Whether `zone` is incomplete, and the rest follows as `ZoneChange` parts numbered from 1.
+
+    The server switches to the new zone only after the last part.
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,7 +65,7 @@ class StopServer:
 
 @dataclass(frozen=True, slots=True)
 class LendSockets:
-    """Request from a successor that the server pass its listening sockets along with the Ack."""
+    """Request from a new server process for the listening sockets, whose descriptors accompany the Ack."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,10 +96,13 @@ class StatusReply:
     serial: int
     pid: int
     version: str
+    """The Corral release that the server was started with, not the protocol's VERSION."""
     queries: int
+    """The number of queries handled since the server started."""
     counts: Mapping[str, int]
+    """Counters since the server started, by outcome, such as `answered`, `forwarded` or `dropped`."""
     listening: tuple[str, ...]
-    """`address:port` of each bound address."""
+    """One label per bound socket, such as `udp 169.254.169.250:53`."""
 
     problem: str
     """Why an address is not bound yet, or empty."""

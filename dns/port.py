@@ -45,7 +45,7 @@ logger = logging.getLogger("corral.dns")
 
 
 class ControlPort:
-    """Serves the control socket."""
+    """Serves the DNS server's unix control socket, and passes the zones that arrive to the `Responder`."""
 
     def __init__(
         self,
@@ -54,12 +54,18 @@ class ControlPort:
         bound: Callable[[], dict[str, str]],
         sockets: Callable[[], Iterable[socket.socket]] = tuple,
     ) -> None:
+        """`release` is the Corral version to report in the status.
+
+        `bound` returns the bind error of each DNS listener by its label, "" if it is bound.  `sockets` returns the
+        listening DNS sockets, which are passed to a new server process on request.
+        """
         self.stop = trio.Event()
+        """Set when the server should exit, for example after a client's stop request."""
         self.changed = trio.Event()
-        """Set when the zone has changed; a waiting task replaces it by a new one."""
+        """Set when the zone has changed.  The task that waits for it must then assign a fresh event here."""
 
         self.has_lent_sockets = False
-        """Whether another server has got the sockets."""
+        """Whether the listening DNS sockets were passed to a server process that replaces this one."""
 
         self._sockets = sockets
         self._lent = array("i")

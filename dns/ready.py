@@ -12,20 +12,23 @@ from dns.answer import Reply
 
 MAX_CACHE_BYTES = 2 << 20
 MAX_ROTATION = 256
-"""Addresses in one rotation; a name with more of them shows others in the next one."""
+"""Most addresses to cycle through between two shuffles, unless a single reply holds more.
+
+For a name with more addresses, each shuffle draws a new random sample.
+"""
 
 REPLIES_PER_SHUFFLE = 32
 """The fewest replies between two shuffles: a shuffle costs as much as ten replies."""
 
 ENTRY_BYTES = 400
-"""The approximate size of an entry besides its bytes."""
+"""The estimated memory overhead of one cache entry, on top of its query and reply."""
 
 
 class PreparedReply(Protocol):
     """An encoded reply that lacks only the query's id, and can be sent any number of times."""
 
     def take(self) -> bytes:
-        """Return the bytes that follow the id."""
+        """Return the bytes to send after the query's two id bytes."""
 
 
 class FixedReply:
@@ -57,7 +60,7 @@ class RotatingReply:
         self._ring = b""
 
     def take(self) -> bytes:
-        """Return the bytes that follow the id."""
+        """Return the bytes to send after the query's id, and rotate the addresses for the next call."""
         at = self._offset
         if at == self._end:
             at = 0
@@ -76,7 +79,7 @@ class RotatingReply:
 
 
 def prepare_reply(reply: Reply, rng: Random) -> PreparedReply:
-    """Return `reply` in the form in which it is sent."""
+    """Return a `RotatingReply` if `reply` has several addresses, else a `FixedReply`."""
     if len(reply.records) > 1 and reply.shown:
         return RotatingReply(reply, rng)
     return FixedReply(reply.head + b"".join(reply.records[: reply.shown]) + reply.tail)
@@ -92,11 +95,14 @@ class ReplyCache:
         self._tables: dict[tuple[str, ...], dict[bytes, PreparedReply]] = {}
 
     def table(self, suffixes: tuple[str, ...]) -> dict[bytes, PreparedReply]:
-        """Return the replies for all clients with this search list; the key is `query[2:]`."""
+        """Return the cached replies for clients with the DNS search list `suffixes`, keyed by query without id."""
         return self._tables.setdefault(suffixes, {})
 
     def keep(self, suffixes: tuple[str, ...], key: bytes, reply: Reply) -> PreparedReply:
-        """Store `reply` for the next query with these bytes, and return it ready to send."""
+        """Prepare `reply` for sending, cache it if `reply.is_repeatable`, and return it.
+
+        `suffixes` is the client's DNS search list, and `key` the query's bytes after the id.
+        """
         ready = prepare_reply(reply, self._rng)
         if not reply.is_repeatable:
             return ready

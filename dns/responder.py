@@ -19,6 +19,7 @@ MAX_FORWARDS = 512
 """Most forwarded queries in flight at a time."""
 MAX_FORWARDS_PER_CLIENT = 128
 MAX_CACHED_CLIENTS = 8192
+"""Most clients in `Responder.tables`, which is emptied when it is full."""
 MAX_LOGGED_FAILURES = 20
 
 logger = logging.getLogger("corral.dns")
@@ -31,8 +32,12 @@ class Responder:
 
     def __init__(self, upstreams: Upstreams, rng: Random) -> None:
         self.counts: Counter[str] = Counter()
+        """Counters for the server's status, by outcome, such as `answered`, `forwarded` or `refused`."""
         self.tables: dict[str, dict[bytes, PreparedReply]] = {}
-        """Client → prepared replies by query bytes; the datagram listener looks here first."""
+        """The reply cache: client IP address → query bytes after the id → reply.
+
+        The UDP listener looks here before it calls `respond`.
+        """
 
         self._upstreams = upstreams
         self._custom_upstreams: dict[tuple[str, ...], Upstreams] = {}
@@ -60,7 +65,10 @@ class Responder:
         self._custom_upstreams = {texts: known.get(texts) or self._upstreams.with_servers(texts) for texts in wanted}
 
     def respond(self, message: bytes, asker: str, *, stream: bool = False) -> bytes | UpstreamLookup | None:
-        """Return the reply to `message` from the address `asker`, or the upstream lookup it needs; None is no reply."""
+        """Handle the DNS query `message` from the IP address `asker`; `stream` is true for TCP.
+
+        Returns the encoded reply, or a lookup that the caller must pass to `forward`, or None if nothing is to be sent.
+        """
         try:
             return self._respond(message, asker, stream)
         except Exception:
@@ -104,7 +112,10 @@ class Responder:
         self._forwards_total += 1
 
     async def forward(self, lookup: UpstreamLookup, client: str, *, stream: bool = False) -> bytes:
-        """Query the upstream resolvers and return the reply, or SERVFAIL.  Call `reserve_forward` first."""
+        """Query the upstream resolvers and return the reply, or SERVFAIL.  Call `reserve_forward` first.
+
+        `client` is the IP address that asked.  `stream` is true for TCP, which allows a larger reply.
+        """
         try:
             reply = await self._forward(
                 self._upstreams_of(client), lookup, wire.STREAM_BYTES if stream else lookup.query.payload

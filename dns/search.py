@@ -1,8 +1,8 @@
-"""Finds which of our names a client means: the server applies search lists, so that clients need none.
+"""Expands short DNS names with a client's search list (`suffixes`), so that clients need not do it.
 
-Pure.  The order is Rancher's: the name as it is, with each suffix of the client's list, with the domain.  The first
-name that exists wins, whatever type was asked for.  So an AAAA query for a name with A records never leaves the
-cluster.
+The order is Rancher's: first the name as given, then with each suffix of the search list, then with the zone's domain.
+The first name that exists wins, whatever record type was asked for.  So an AAAA query for a name with A records never
+leaves the cluster.  This module does no I/O.
 """
 
 from collections.abc import Iterator
@@ -11,13 +11,15 @@ from ipaddress import ip_address
 from dns.zone import Aname, Record, Zone, parse_networks, tasks_name
 
 TASKS = "tasks."
+"""The prefix that asks for the addresses of a service's containers instead of its virtual IP."""
 
 
 def find_record(zone: Zone, name: str, suffixes: tuple[str, ...]) -> Record | None:
     """Return the record that `name` resolves to with the search list `suffixes`, or None if the zone has none.
 
-    A client gets container addresses instead of a stable address for `tasks.NAME`, unless that exact name exists, and
-    for its own service, which is in its search list: programs bind to that name.
+    A service with a stable address (virtual IP) resolves to its containers' addresses instead in two cases.  The first
+    is a query for `tasks.NAME`, unless that exact name exists.  The second is a query for the client's own service,
+    whose name is in `suffixes`, because programs bind to that name.
     """
     full = find_name(zone, name, suffixes)
     wants_tasks = full is None and name.startswith(TASKS)
@@ -55,11 +57,11 @@ def expand_name(zone: Zone, name: str, suffixes: tuple[str, ...]) -> Iterator[st
 
 
 def is_internal_name(zone: Zone, name: str) -> bool:
-    """Say whether an unknown `name` is denied here instead of being forwarded.
+    """Return whether `name`, if the zone lacks it, gets NXDOMAIN instead of being forwarded upstream.
 
-    All names of our domain are.  Other unknown names are forwarded, single words too, as Rancher did: a company's
-    resolver may know `intranet`.  A single word with an underscore is not a valid host name (RFC 952) but looks like a
-    container's name: the name of a removed container must not be sent outside.
+    This holds for all names under the zone's domain.  It also holds for a single label with an underscore, which is no
+    valid host name (RFC 952) and may be a removed container's name that must not leak.  Other single labels are
+    forwarded, as in Rancher: a company's resolver may know `intranet`.
     """
     return zone.is_ours(name) or ("." not in name and "_" in name)
 
@@ -81,7 +83,7 @@ class AllowedClients:
         self._allowed = parse_networks(zone.allow)
 
     def suffixes_of(self, client: str) -> tuple[str, ...] | None:
-        """Return the search list of `client`, which may be empty; None means that it may not ask."""
+        """Return the search list, possibly empty, for the IP address `client`; None if that client may not query."""
         suffixes = self._scopes.get(client)
         if suffixes is not None:
             return suffixes

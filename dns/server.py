@@ -29,6 +29,7 @@ from dns.upstream import Upstreams, parse_server
 from dns.zone import Zone
 
 OPEN_FILES = 2048
+"""The value to which the process raises its soft limit of open files (RLIMIT_NOFILE)."""
 LINGER = 10.0
 """Seconds in which a replaced server may finish answering the queries that it has read."""
 
@@ -36,8 +37,7 @@ SAVE_DELAY = 1.0
 """Changes come in bursts: the zone file is written at most once in this many seconds."""
 
 SAVE_SHARE = 0.05
-"""The largest part of the time that may go into writing: a large zone that changes all the time is written less
-often."""
+"""The largest fraction of wall time spent on saving the zone file; slow saves therefore happen less often."""
 
 logger = logging.getLogger("corral.dns")
 

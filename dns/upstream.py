@@ -17,11 +17,13 @@ from dns.wire import HEADER_BYTES, STREAM_BYTES, Query
 from dns.zone import NAMESERVER_ADDRESS
 
 TRY_TIMEOUT = 2.0
+"""Seconds to wait for one resolver before the next is tried."""
 DEMOTION_INTERVAL = 30.0
 """Seconds for which a server that did not respond is tried last."""
 
 MAX_SERVERS = 3
 MAX_STRAY_DATAGRAMS = 32
+"""How many datagrams that do not match the query are read before the resolver is given up."""
 DNS_PORT = 53
 
 Address = tuple[str, int]
@@ -46,6 +48,7 @@ class Upstreams:
     """A list of upstream resolvers, which are queried in order until one answers."""
 
     def __init__(self, own: Iterable[Address], rng: Random) -> None:
+        """Start without resolvers.  `own` are our listen addresses, never queried; `rng` makes the query ids."""
         self._own = {*own, (NAMESERVER_ADDRESS, DNS_PORT)}
         self._rng = rng
         self._wanted: tuple[str, ...] = ()
@@ -53,7 +56,10 @@ class Upstreams:
         self._demoted_until: dict[Address, float] = {}
 
     def use_servers(self, texts: Iterable[str]) -> None:
-        """Use these resolvers from now on, without our own addresses and invalid ones."""
+        """Replace the resolvers by the addresses in `texts`, written as `parse_server` takes them.
+
+        Invalid addresses and our own are skipped, and only the first MAX_SERVERS are kept.
+        """
         wanted = tuple(texts)
         if wanted == self._wanted:
             return
@@ -82,9 +88,10 @@ class Upstreams:
         return self._servers
 
     async def ask(self, query: Query, target: str | None = None) -> bytes | None:
-        """Return the first useful answer to `query` (or for the name `target` instead).
+        """Send `query` to the resolvers in turn, and return the first response that is not a server failure.
 
-        Without one, return the last failure that a server reported, or None if none answered.
+        `target`, if given, replaces the queried name.  If all resolvers fail, return the last failure response (such as
+        SERVFAIL), or None if none responded.
         """
         failure = None
         now = trio.current_time()

@@ -21,18 +21,23 @@ OPT_RECORD_BYTES = 11
 MAX_NAME_CHARS = 253
 MAX_LABEL_BYTES = 63
 MAX_POINTERS = 32
+"""Most compression pointers that are followed in one name of a response."""
 MAX_QUERY_READS = 272
 """Most fields that dnslib may read from a query: enough for the 127 labels of the longest name, and EDNS."""
 MAX_RESPONSE_READS = 8192
 """Most fields that dnslib may read from a response, including those behind pointers."""
 
 QR, AA, TC, RD, RA, AD, CD = 0x8000, 0x0400, 0x0200, 0x0100, 0x0080, 0x0020, 0x0010
+"""The flag bits of the DNS header."""
 OPCODE_MASK, RCODE_MASK = 0x7800, 0x000F
 NOERROR, FORMERR, SERVFAIL, NXDOMAIN, NOTIMP, REFUSED, BADVERS = 0, 1, 2, 3, 4, 5, 16
 A, NS, CNAME, SOA, PTR, AAAA, OPT, ANY = 1, 2, 5, 6, 12, 28, 41, 255
 FIRST_META_TYPE, LAST_META_TYPE = 249, 255
+"""The inclusive range of query types that name no stored record type, from TKEY to ANY."""
 IN = 1
+"""The record class "Internet"."""
 DO = 0x8000
+"""The "DNSSEC OK" bit in the TTL field of an EDNS OPT record."""
 
 
 class MalformedError(Exception):
@@ -57,18 +62,19 @@ class Query:
     qtype: int
     qclass: int
     payload: int
-    """The most bytes in a datagram to the client, at most EDNS_BYTES."""
+    """The size in bytes of the largest UDP reply that this client may get, at most EDNS_BYTES."""
 
     edns: bool = False
     dnssec: bool = False
+    """Whether the client has set the DO bit."""
     edns_version: int = 0
     is_repeatable: bool = True
-    """False if EDNS options (a cookie) make the bytes unique."""
+    """Whether the reply is worth caching: false if EDNS options, such as a cookie, may make the query unique."""
 
 
 @dataclass(frozen=True, slots=True)
 class Rejected:
-    """A message that is refused before its question is read; without `rcode` it gets no reply."""
+    """An invalid or unsupported query.  `rcode` is the error to reply with; None means no reply."""
 
     rcode: int | None
 
@@ -78,6 +84,7 @@ class ReceivedRecord:
     """A record of a received message.  Its data is opaque, except that of a CNAME record."""
 
     owner: DNSLabel
+    """The domain name that the record belongs to."""
     rtype: int
     rclass: int
     ttl: int
@@ -177,7 +184,10 @@ def read_answers(message: bytes, max_reads: int = MAX_RESPONSE_READS) -> list[Re
 
 
 def edns_records(query: Query, rcode: int = NOERROR, payload: int = EDNS_BYTES) -> list[RR]:
-    """Return the additional section of a message: an OPT record without options, if the client uses EDNS."""
+    """Return the additional section of a message: an OPT record without options, if the client uses EDNS.
+
+    The record carries the upper bits of `rcode`, and advertises `payload` as the largest UDP message in bytes.
+    """
     return [EDNS0(ext_rcode=rcode >> 4, flags="do" if query.dnssec else "", udp_len=payload)] if query.edns else []
 
 

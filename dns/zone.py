@@ -22,13 +22,13 @@ MAX_TARGETS = 256
 """Most targets of one `Aname`."""
 
 MAX_REVERSE = 16
-"""Names that are stored for one address; a container has its own and its service's."""
+"""Most names that are stored per address for reverse (PTR) queries."""
 
 PART_BYTES = 32 << 10
 """The approximate size of one part of a change: the server reads it in a few milliseconds."""
 
 ENTRY_BYTES = 128
-"""The least size that counts for an entry, so that the number of entries is limited too."""
+"""The overhead added per entry when a part is measured against PART_BYTES, which also limits its entries."""
 
 DEFAULT_DOMAIN = "rancher.internal"
 NAMESERVER_LABEL = "corral-dns"
@@ -52,9 +52,9 @@ class Alias:
 
 @dataclass(frozen=True, slots=True)
 class Aname:
-    """A name with the addresses that other names have at the time of the query (ANAME).
+    """A record that resolves to the current addresses of the names in `targets` (ANAME).
 
-    Only one step: a target that is itself an `Alias` or an `Aname` adds no address.
+    Resolution is not recursive: a target that is itself an `Alias` or an `Aname` adds no address.
     """
 
     targets: tuple[str, ...]
@@ -65,7 +65,7 @@ Record = tuple[str, ...] | Alias | Aname
 
 
 class GapError(Exception):
-    """A change does not start from the zone's serial: only a whole zone helps."""
+    """A change does not follow from the zone's serial or the previous part; the whole zone must be sent."""
 
 
 def _no_scopes() -> Mapping[str, tuple[str, ...]]:
@@ -77,7 +77,7 @@ class Zone:
     """One version of the names of an environment, as one host serves them."""
 
     serial: int = 0
-    """Grows with each version of one publisher.  0 means that no zone was ever received."""
+    """The version number, which the sending daemon raises with each change; 0 if no zone was ever received."""
 
     domain: str = DEFAULT_DOMAIN
     names: FrozenMap[Record] = field(default_factory=FrozenMap)
@@ -91,10 +91,10 @@ class Zone:
     """Address of a client → the resolvers that it has chosen instead of `upstreams`."""
 
     allow: tuple[str, ...] = ()
-    """Networks whose addresses may ask even without a search list."""
+    """CIDR networks whose clients may query even without an entry in `scopes`."""
 
     networks: tuple[str, ...] = ()
-    """Networks whose reverse names are ours: an unknown address there has no name."""
+    """CIDR networks for which reverse (PTR) queries are never forwarded: an unknown address gets NXDOMAIN."""
 
     reverse: FrozenMap[tuple[str, ...]] = field(default_factory=FrozenMap, compare=False, repr=False)
     """Address → its names, in order; derived from `names`, and only in the server."""
@@ -119,8 +119,11 @@ class Zone:
         return tuple(found)[:MAX_ADDRESSES]
 
     def resolve(self, record: Record) -> tuple[str, ...] | Alias:
-        """Return what a record stands for now.  An `Aname` without any address is the first `Alias` among its targets:
-        a CNAME cannot stand beside other records."""
+        """Resolve an `Aname` to the addresses of its targets; return any other record unchanged.
+
+        If no target has an address, return the first target record that is an `Alias`, if any.  Aliases are only a
+        fallback because a CNAME cannot stand beside other records.
+        """
         if not isinstance(record, Aname):
             return record
         aliases = (each for each in map(self.names.get, record.targets) if isinstance(each, Alias))
@@ -147,7 +150,7 @@ class Zone:
         return min(names, key=lambda name: (len(self._addresses(name)), name.count("."), "_" not in name, name))
 
     def buckets(self) -> list[dict[str, Any]]:
-        """Return the parts of a zone, so that a large one can be freed in short steps."""
+        """Return the hash buckets of `names` and `reverse`, so that a large zone can be freed in short steps."""
         return [*self.names.buckets(), *self.reverse.buckets()]
 
     def _addresses(self, name: str) -> tuple[str, ...]:
@@ -157,7 +160,12 @@ class Zone:
 
 @dataclass(frozen=True, slots=True)
 class ZoneChange:
-    """The change from one zone to a later one, or a part of it; fields with None stay as they are."""
+    """The difference between two versions of a zone, or one part of a large difference.
+
+    `set` adds or replaces entries of `Zone.names`, and `drop` removes names.  The `set_` and `drop_` fields do the same
+    for `Zone.scopes` and `Zone.resolvers`.  `upstreams`, `allow` and `networks` replace the zone's fields unless they
+    are None.
+    """
 
     from_serial: int
     to_serial: int
@@ -189,10 +197,10 @@ def make_zone(
     allow: Iterable[str] = (),
     networks: Iterable[str] = (),
 ) -> Zone:
-    """Return a zone of these names, without those that DNS cannot carry, which are in `skipped`.
+    """Build a `Zone` from the values of its fields, leaving out invalid names and records.
 
-    A container's name is joined with its stack's and service's, and may be too long for a label: one such name must not
-    cost the environment all others.
+    These are listed in `Zone.skipped` instead of raising an error.  A container's name is joined with its stack's and
+    service's and may be too long for a label, which must not break the whole zone.
     """
     valid: dict[str, Record] = {}
     skipped = []
@@ -216,10 +224,10 @@ def make_zone(
 
 
 class ZoneUpdater:
-    """Builds the successor of a zone; it answers no queries before it is finished."""
+    """Builds the next version of a zone from the parts of a change; the original zone stays as it is."""
 
     def __init__(self, zone: Zone, parts: int = 0) -> None:
-        """`parts` is the number of parts already included: those in which `zone` itself came."""
+        """`parts` counts the parts applied so far; pass 1 if `zone` itself arrived as part 0."""
         self._zone = zone
         self.parts = parts
         self._names = zone.names.mutate()
@@ -285,9 +293,9 @@ def apply_change(zone: Zone, change: ZoneChange) -> Zone:
 
 
 def diff_zones(old: Zone, new: Zone, *, part: int = 0) -> Iterator[ZoneChange]:
-    """Return the changes from `old` to `new`, numbered from `part`: one, or the parts of a large one.
+    """Return the difference from `old` to `new`, split into parts of about PART_BYTES, numbered from `part`.
 
-    A change of the domain needs a whole zone and raises ValueError.
+    Raises ValueError if the domains differ; the whole zone must be sent then.
     """
     if old.domain != new.domain:
         raise ValueError(f"a change cannot carry a new domain ({old.domain} -> {new.domain}): send the whole zone")
@@ -344,7 +352,10 @@ def _size_of(value: Record) -> int:
 
 
 def tasks_name(name: str, domain: str = DEFAULT_DOMAIN) -> str:
-    """Return the name that holds the container addresses of a service whose own name has a stable address."""
+    """Return the name under which the container addresses of the service `name` are stored.
+
+    `web.shop.DOMAIN` gives `web.shop._tasks.DOMAIN`.  It is used for services whose own name resolves to a virtual IP.
+    """
     return f"{name.removesuffix(domain)}{TASKS_LABEL}.{domain}"
 
 
@@ -373,7 +384,7 @@ def is_address(text: str) -> bool:
 
 
 def is_prefix(text: str) -> bool:
-    """Say whether `text` is a network, with or without bits of a host."""
+    """Return whether `text` is a valid CIDR network; host bits may be set, as in `10.0.0.5/24`."""
     try:
         return bool(parse_networks((text,)))
     except ValueError:

@@ -1,7 +1,7 @@
-"""The settings of a node (names, addresses, ports, folders), with their defaults and checks.
+"""The settings of a node (one host's Corral daemon): names, addresses, ports and folders, with defaults and checks.
 
-Pure.  The settings of `node start` or `node join` are kept in the node's identity; flags of a later start override
-them.
+Pure. The settings given to `node start` or `node join` are saved in the node's identity file; flags of a later start
+override them.
 """
 
 import re
@@ -11,21 +11,30 @@ from typing import Literal
 
 VERSION = "0.5.0.dev0"
 FEATURE_LEVEL = 5
-"""The feature level of this release; all that is new since the last release has it: see node/model/features.py."""
+"""The highest feature level (cluster-wide protocol version) that this release supports.
+
+Everything added since the last release requires this level: see node/model/features.py.
+"""
 
 API_PORT = 8080
 PEER_PORT = 8090
+"""Default TCP and UDP port for the traffic between nodes."""
 OVERLAY_PORTS = {"wireguard": 51820, "vxlan": 4789}
+"""Default UDP port of the container overlay network, by tunnel type."""
 
 DATA_DIR = Path("/var/lib/corral")
 RUN_DIR = Path("/run/corral")
 KUBELET_MARK = Path("/var/lib/kubelet/made-by-corral")
-"""Marker file showing that Corral owns this host's pods and their rules; it holds the path of the keeper's folder."""
+"""Marker file showing that Corral owns this host's Kubernetes pods and their network rules.
+
+It contains the path of the folder in which Corral keeps its Kubernetes files.
+"""
 
 ACTIVE_STATUS = "this host is active"
-"""What the daemon tells its service manager at the end of a start."""
+"""The sd_notify status with which the daemon reports that its start is complete."""
 
 PlainHttp = Literal["anywhere", "loopback"]
+"""From where the API accepts requests without TLS."""
 
 _HOST_NAME = re.compile(r"[A-Za-z0-9]([A-Za-z0-9.-]{0,61}[A-Za-z0-9])?\Z")
 _QUOTED = re.compile(r"`[^`]*`?")
@@ -41,7 +50,9 @@ class Folders:
     """The folders of a node."""
 
     data: Path = DATA_DIR
+    """The folder for persistent data."""
     run: Path = RUN_DIR
+    """The folder for sockets and other files that need not survive a reboot."""
 
     @property
     def api_socket(self) -> Path:
@@ -49,14 +60,17 @@ class Folders:
 
     @property
     def dns_socket(self) -> Path:
+        """The control socket of the node's DNS server."""
         return self.run / "dns.sock"
 
     @property
     def secrets(self) -> Path:
+        """The folder with the secret files that are mounted into containers."""
         return self.run / "secrets"
 
     @property
     def balancers(self) -> Path:
+        """The folder with the files of this host's load balancers."""
         return self.run / "balancers"
 
     @property
@@ -74,6 +88,7 @@ class ApiTls:
     certificate: str | None = None
     """The operator's certificate file, with its chain; without one the cluster's CA signs a certificate."""
     key: str | None = None
+    """The path of the private key for `certificate`."""
 
 
 DEFAULT_API_TLS = ApiTls()
@@ -86,12 +101,12 @@ def api_url(address: str, port: int, plain_http: PlainHttp = "anywhere") -> str:
 
 
 def client_context_name(environment: str) -> str:
-    """Return an environment's name among the contexts of kubectl or Docker's client."""
+    """Return the name of the kubectl or Docker context for a Corral environment, such as `corral-dev` for `Dev`."""
     return "".join(each if each.isascii() and each.isalnum() else "-" for each in f"corral-{environment.lower()}")
 
 
 def sends_keys_in_clear(address: str, plain_http: PlainHttp) -> bool:
-    """Whether clients of this API may send their keys unencrypted over a network."""
+    """Return whether an API at the IP `address` lets clients send API keys unencrypted over a network."""
     return plain_http == "anywhere" and not is_loopback(address)
 
 

@@ -2,6 +2,9 @@
 
 They are Protocols, defined here with the records that they exchange. Each has an in-memory implementation, and one
 contract test that runs on both.
+
+`external_id` is Docker's id of a container, and `uuid` Corral's. A *launch config* is the user's container settings. A
+*build* is the exact image (id or digest) that a tag stands for. A *move* migrates volumes to another host.
 """
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping, Sequence
@@ -37,6 +40,7 @@ class EngineVersion(msgspec.Struct, frozen=True, kw_only=True):
 
     version: str
     api: str
+    """The version of the Docker API."""
     kernel: str
     os: str
     cpus: int
@@ -59,7 +63,10 @@ class DiskSpace(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class UsageCounters(NamedTuple):
-    """What a host or a container has used since its start, in seconds and bytes."""
+    """Resource usage of a host or container. All fields but `memory` are totals since its start.
+
+    `received` and `sent` are network bytes; `read` and `written` are disk bytes.
+    """
 
     processors: float = 0
     """CPU time in seconds."""
@@ -116,9 +123,9 @@ class ContainerSpec(msgspec.Struct, frozen=True, kw_only=True):
     ignores_health: bool = False
     """Whether the engine leaves out the HEALTHCHECK of the image."""
     is_confined: bool = False
-    """Whether it is refused a volume with options or a driver that `launch` does not declare."""
+    """Whether to refuse volumes whose driver or options `launch` does not declare, as they could expose the host."""
     is_balancer: bool = False
-    """Whether it gets the folders that node.capabilities.balancers has made for it."""
+    """Whether the container is a load balancer, and mounts the folders prepared by node.capabilities.balancers."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -135,6 +142,7 @@ class SecretFiles:
 
     files: tuple[tuple[SecretMount, bytes], ...] = field(repr=False)
     version: int
+    """A number that rises whenever one of the secrets gets a new value."""
 
 
 class EngineContainer(msgspec.Struct, frozen=True, kw_only=True):
@@ -151,12 +159,12 @@ class EngineContainer(msgspec.Struct, frozen=True, kw_only=True):
     """The label USES_LABEL."""
     image_id: str = ""
     engine_image_id: str = ""
-    """The id in the engine's own image store, by which release 0.4 has pinned builds."""
+    """The image's id in the engine's own store, which can differ from `image_id`. Corral 0.4 pinned builds by it."""
     status: Literal["created", "running", "exited"]
     address: str | None = None
     """The container's address on Docker's default bridge, while it runs there."""
     is_paused: bool = False
-    """Such a container has the status `running`."""
+    """Whether the container is paused. Its `status` is still `running` then."""
     health: EngineHealth = ""
     health_output: str = ""
     """What the last check has written, if the container is unhealthy."""
@@ -174,7 +182,10 @@ class EngineContainer(msgspec.Struct, frozen=True, kw_only=True):
     anonymous_volumes: dict[str, str] = {}
     """Anonymous volumes that hold or may hold data: path in the container → name.  Known once it has started."""
     host_volume: str = ""
-    """One of its volumes with options or another driver than `local`.  Known once it has started."""
+    """The name of a mounted volume that has options or a driver other than `local`, and so could expose the host.
+
+    Empty if there is none, or if the container has not started yet.
+    """
 
 
 class EngineVolume(msgspec.Struct, frozen=True, array_like=True):
@@ -182,7 +193,7 @@ class EngineVolume(msgspec.Struct, frozen=True, array_like=True):
 
     name: str
     is_own: bool
-    """Whether this cluster has made it, by its name and without a driver or options."""
+    """Whether this cluster created it as a plain named volume, without a driver or options."""
     size_bytes: int | None = None
     """None until it is measured."""
     left_by: str = ""
@@ -193,6 +204,7 @@ class CopyPass(msgspec.Struct, frozen=True):
     """The sending or receiving side of one copy pass of a volume migration."""
 
     uuid: str
+    """The uuid of the migration."""
     volumes: tuple[str, ...]
     sends: bool
     is_last: bool
@@ -203,18 +215,22 @@ class VolumeCopier(Protocol):
     """Copies volumes from one engine to another; all methods raise EngineError."""
 
     async def make_room(self, uuid: str, volumes: Sequence[str], *, overwrites: bool) -> None:
-        """Create a migration's volumes on the target host; idempotent."""
+        """Create a migration's volumes on the target host; idempotent.
+
+        If another volume has one of the names, it is deleted with `overwrites`, and is an error without.
+        """
 
     async def copy(
         self, job: CopyPass, receive: Callable[[], Awaitable[bytes]], send: Callable[[bytes], Awaitable[None]]
     ) -> bytes:
-        """Run one end of a pass, and return a digest of the files after the last one.
+        """Run this host's side of a copy pass, exchanging data with the other host through `receive` and `send`.
 
-        The target returns when all is on its disk.  The source returns after `receive` has given b"" for that.
+        The target returns once all data is on its disk. The source returns once `receive` signals that with empty
+        bytes. The result is a digest of the files if `job.is_last`, and otherwise empty.
         """
 
     async def discard(self, uuid: str, volumes: Sequence[str]) -> None:
-        """Delete those of these volumes that a move has made."""
+        """Delete each of `volumes` that the migration `uuid` has created."""
 
     async def tidy(self, besides: Sequence[str]) -> None:
         """Delete the leftovers, except volumes, of all migrations but those in `besides`."""
@@ -331,10 +347,13 @@ class Engine(Protocol):
         """Return once the engine answers; if it hangs, this does not return."""
 
     async def find_running(self, external_ids: Collection[str]) -> frozenset[str]:
-        """Return which of these containers run, without the engine: also while it does not answer."""
+        """Return which of these containers are running.
+
+        This bypasses the Docker daemon, so it works while that hangs.
+        """
 
     async def measure(self, external_ids: Sequence[str]) -> Mapping[str, UsageCounters]:
-        """Return the counters of those of these containers that run, likewise without the engine."""
+        """Return the usage of each given container that is running, by id. This also bypasses the Docker daemon."""
 
     async def list_containers(self) -> tuple[EngineContainer, ...]:
         """Return all containers with this cluster's label, in any status."""
@@ -342,21 +361,25 @@ class Engine(Protocol):
     async def has_image(self, image: str) -> bool: ...
 
     async def find_image(self, image: str, platform: str | None = None) -> ImageBuild | None:
-        """Return the build that this host has under a name or an id; error `other-platform` if it is for another."""
+        """Return the build of the image with this name or id on this host, or None if there is none.
+
+        Raises EngineError with the code `other-platform` if the image does not match `platform`.
+        """
 
     async def verify_origin(self, image: str, login: Login | None = None) -> None:
-        """Have `find_image` report the digest of an image that somebody else has pulled to this host.
+        """Establish the registry origin of an image that Corral did not pull, so that `find_image` reports its digest.
 
-        An engine that does not record where its images came from asks the registry, and raises its refusal.
+        An engine that does not record origins asks the registry, and raises EngineError if the registry refuses.
         """
 
     async def ask_registry(self, image: str, login: Login | None = None) -> str:
         """Return the digest that the registry has for an image, without a pull."""
 
     async def pull(self, image: str, login: Login | None = None, platform: str | None = None) -> None:
-        """Pull an image; without a login, anonymously or with the host's own `docker login`.
+        """Pull an image. Without `login`, pull anonymously or with the host's own `docker login`.
 
-        A name with a tag and a digest moves the tag, too, unless that names an image from no registry.
+        Pulling `name:tag@digest` also points the tag at the result, unless the tag names an image that came from no
+        registry.
         """
 
     async def list_pulled(self) -> tuple[PulledImage, ...]:
@@ -366,7 +389,10 @@ class Engine(Protocol):
         """Remove an image if `list_pulled` has it and no container uses it; return whether it was removed."""
 
     async def disk_space(self) -> DiskSpace | None:
-        """Return None if this process cannot see the engine's folder.  Once known, it needs no answer of the engine."""
+        """Return the size and free space of the engine's disk, or None if this process cannot see its data folder.
+
+        Once the folder is known, this works even while the engine does not answer.
+        """
 
     async def write_secrets(self, uuid: str, secrets: SecretFiles) -> None:
         """Provide the files of a container with secrets: before it is created, and before each start."""
@@ -415,13 +441,23 @@ WriteBytes = Callable[[bytes], Awaitable[None]]
 
 
 class ImageStore(Protocol):
-    """The local images of an engine: see node.model.local_images.  Each call may raise EngineError."""
+    """An engine's *local images*, which are built on or pushed to a host instead of pulled from a registry.
+
+    See node.model.local_images. Each call may raise EngineError.
+    """
 
     async def find(self, name: str = "") -> HostImages:
-        """List local images: all, the one with an id, or the one with a tag if that came from no registry."""
+        """List the local images: all if `name` is empty, otherwise the one with that id or tag.
+
+        A tag matches only an image that did not come from a registry.
+        """
 
     async def build(self, options: BuildOptions, logins: Mapping[str, Login], read: ReadBytes, say: WriteBytes) -> str:
-        """Build from a tar archive, with logins by registry; return the id of the image, which has no name yet."""
+        """Build an image, and return its id. The image has no name until `keep` is called.
+
+        `read` supplies the build context as a tar archive, and `say` receives the output. `logins` is keyed by
+        registry.
+        """
 
     async def save(self, image_id: str, write: WriteBytes) -> None:
         """Write the archive of an image."""
@@ -430,15 +466,15 @@ class ImageStore(Protocol):
         """Load an archive without tags, and return the id of its image."""
 
     async def keep(self, image: LocalImage) -> None:
-        """Give an image its name and origin; `other-platform` if this host cannot run it."""
+        """Tag a built or loaded image and record its origin. Fails with `other-platform` if this host cannot run it."""
 
     async def remove(self, image: LocalImage) -> None:
         """Remove an image and its backup, unless a container has it."""
 
     async def back_up(self, references: Collection[str]) -> Mapping[str, str]:
-        """Keep just these images safe from the engine's own pruning; return the reason of each failure, by reference.
+        """Back up exactly these images, so that they survive a prune. Return the reason for each failure, by reference.
 
-        If the engine loses one of them, `find` still lists it, and `keep` and `save` bring it back.
+        If the engine loses one of them, `find` still lists it, and `keep` and `save` restore it.
         """
 
 
@@ -454,7 +490,10 @@ class StackClient(Protocol):
     async def run(
         self, words: Sequence[str], files: Mapping[str, str], variables: Mapping[str, str], logins: Mapping[str, Login]
     ) -> tuple[bool, str]:
-        """Run `docker stack` with only these files and variables; return whether it succeeded, and its last output."""
+        """Run `docker stack` with the arguments `words`. Return whether it succeeded, and the end of its output.
+
+        The command sees only `files` (name → content), the environment `variables`, and `logins` (by registry).
+        """
 
 
 class StreamingEngine(Engine, Protocol):
@@ -475,13 +514,17 @@ class StreamingEngine(Engine, Protocol):
         """Connect to the main process of a container, which need not have started."""
 
     def archive(self, external_id: str, path: str, mode: CopyMode) -> AbstractAsyncContextManager[ExecSession]:
-        """Read a path as a tar archive, or unpack one in a folder; `stat` gives Docker's JSON, if the path exists."""
+        """Copy files from or to a container, through the output or input of the returned session.
+
+        `read` outputs `path` as a tar archive, and `write` unpacks the input into the folder `path`. `stat` outputs
+        Docker's JSON description of `path`, if it exists.
+        """
 
     def stats(self, external_id: str) -> AbstractAsyncContextManager[AsyncIterator[Mapping[str, Any]]]:
         """Read a container's stats about once a second, in the format of Docker's API."""
 
     async def find_network(self, external_id: str) -> ContainerNetwork:
-        """Return how a running container reaches others; EngineError if it does not run."""
+        """Return a container's network namespace and resolv.conf. Raises EngineError if it is not running."""
 
     @property
     def local_images(self) -> ImageStore: ...
@@ -497,11 +540,12 @@ class StreamingEngine(Engine, Protocol):
 
 
 class MountingContainer(msgspec.Struct, frozen=True):
-    """A container that runs with some volume; it need not be the cluster's."""
+    """A running container that mounts a given volume, whether or not Corral manages it."""
 
     external_id: str
     name: str
     writes: bool
+    """Whether the mount is writable."""
     is_paused: bool
 
 
@@ -511,7 +555,8 @@ class VolumeFiles(Protocol):
     def locate(self, name: str, *, create: bool = False) -> Path:
         """Return where this process finds a volume or a folder of the host; `create` makes a missing volume."""
 
-    def containers_with(self, names: Collection[str]) -> list[MountingContainer]: ...
+    def containers_with(self, names: Collection[str]) -> list[MountingContainer]:
+        """Return the running containers that mount any of these volumes or host folders."""
 
     def pause(self, external_id: str) -> None: ...
 
@@ -525,8 +570,9 @@ class FollowerView(msgspec.Struct, frozen=True, kw_only=True):
     match: Index
     """The last entry that the member is known to have."""
     state: str
-    """probe, replicate or snapshot."""
+    """How the leader sends the log to this member: `probe`, `replicate` or `snapshot`."""
     heard_ago: float
+    """Seconds since the leader last heard from the member."""
     is_caught_up: bool
 
 
@@ -560,7 +606,8 @@ class MemberView(msgspec.Struct, frozen=True, kw_only=True):
     status: Literal["alive", "suspect", "dead", "left"]
     version: str
     feature_level: int = 0
-    """The feature level of its release: see node/model/features.py."""
+    """The highest feature level (version of the cluster's commands) that its release supports: node/model/features.py.
+    """
     problem: str = ""
     """The problem code that the node reports (see node.plan.host.problems); empty if there is none."""
 
@@ -599,7 +646,7 @@ class Replica(Protocol):
     def consensus(self) -> ConsensusView: ...
 
     def followers(self) -> Mapping[NodeId, FollowerView]:
-        """Return the other members, if this node leads; that takes long in a large cluster."""
+        """Return the replication status of the other members, if this node is the leader. Slow in a large cluster."""
 
     @property
     def stale_since(self) -> int | None:
@@ -616,7 +663,7 @@ class Replica(Protocol):
         """
 
     async def wait_changed(self, since: State) -> State:
-        """Wait until the state is another than `since`, and return the newest."""
+        """Wait until the state differs from `since`, and return the newest state."""
 
 
 class OrchestratorError(Exception):

@@ -1,7 +1,8 @@
-"""Decides whether a host may join: each side checks the facts of the other, and returns findings with advice.
+"""Decides whether a host may join the cluster. The joining host and a member each run checks on the other.
 
-Pure: facts about host and cluster and `now` are arguments.  A member runs `check_token` first, so that a host without a
-token learns nothing about the cluster; the joiner runs `check_served_ca` before it sends its secret.
+A member runs `check_token` first, so that a host without a token learns nothing about the cluster. The joiner runs
+`check_served_ca` before it sends its secret. Both return a refusal, or None on success; other checks return findings
+with advice. All functions are pure, and times are in seconds since the epoch.
 """
 
 from collections.abc import Iterable, Mapping
@@ -14,10 +15,13 @@ from protocol.tokens import ParsedToken, is_expired, secret_matches, token_secre
 from protocol.wire import OLDEST_FEATURE_LEVEL
 
 CLOCK_WARN_SECONDS = 5.0
+"""A clock difference from the cluster above this causes a warning."""
 CLOCK_FAIL_SECONDS = 30.0
+"""A clock difference from the cluster above this prevents the join."""
 MIN_DOCKER_API = (1, 24)
 
 NEW_TOKEN = "make a new one on a member: `node token create`"
+"""The advice in every refusal of a join token."""
 _DUMMY_HASH = token_secret_hash("")
 
 
@@ -34,7 +38,7 @@ class ClusterFacts(msgspec.Struct, frozen=True):
 
     version: str
     feature_level: int
-    """The level in use: the lowest of all members."""
+    """The version of the feature set that the cluster uses: the highest that all members support."""
 
     overlay_mode: str
     overlay_network: str
@@ -71,7 +75,10 @@ def proof_of(token: ParsedToken) -> TokenProof:
 
 
 def check_token(proof: TokenProof, known: Mapping[str, TokenState], now: float) -> JoinRefused | None:
-    """Refuse a token that is unknown, rotated or expired. Only a caller with the right secret learns which."""
+    """Refuse a token that is unknown, rotated or expired. `known` holds the cluster's tokens by id.
+
+    With a wrong secret, the token is always reported as unknown.
+    """
     token = known.get(proof.token_id)
     # Compared even where there is no such token: the time taken tells nothing about which ids exist.
     is_secret_right = secret_matches(_DUMMY_HASH if token is None else token.secret_hash, proof.secret)
@@ -117,7 +124,7 @@ def check_info(info: JoinInfo, facts: JoinFacts, now: float) -> tuple[Finding, .
 
 
 def refusal_of(findings: Iterable[Finding]) -> JoinRefused | None:
-    """Return the refusal that failed findings amount to, or None where a join can go on."""
+    """Return a refusal that describes the first failed finding, or None if none has failed."""
     failed = [finding for finding in findings if not finding.ok]
     if not failed:
         return None
@@ -143,7 +150,7 @@ def check_identity(facts: JoinFacts, hosts: Iterable[KnownHost]) -> Finding:
 
 
 def check_name(name: str, node_id: str, hosts: Iterable[KnownHost]) -> Finding:
-    """Fail for the name of a member: a live one has it, and one that is down may come back."""
+    """Fail if another member already has `name`, even a member that is down, since it may come back."""
     same = [host for host in hosts if host.name.lower() == name.lower() and host.node_id != node_id]
     if any(host.is_live for host in same):
         return Finding("name", "fail", f"a live host is called {name} already", "choose another with --name")
@@ -158,7 +165,7 @@ def check_name(name: str, node_id: str, hosts: Iterable[KnownHost]) -> Finding:
 
 
 def check_clock(ours: float, theirs: float) -> Finding:
-    """Compare the joining host's clock with the cluster's; certificates and logs need them close."""
+    """Compare the joining host's time `ours` with the cluster's time `theirs`; skew harms certificates and logs."""
     skew = ours - theirs
     # Written so that a NaN from a peer fails too.
     if abs(skew) <= CLOCK_WARN_SECONDS:
@@ -172,7 +179,10 @@ def check_clock(ours: float, theirs: float) -> Finding:
 
 
 def check_docker(api: str, version: str) -> Finding:
-    """Fail where the engine did not answer or speaks an API older than the oldest we know."""
+    """Fail if Docker's API version `api` is below MIN_DOCKER_API, or is empty because Docker did not answer.
+
+    `version`, the engine's version, is only shown.
+    """
     wanted = ".".join(map(str, MIN_DOCKER_API))
     if not api:
         return Finding("docker", "fail", "Docker did not answer", "start it: `systemctl start docker`")
@@ -186,7 +196,10 @@ def check_docker(api: str, version: str) -> Finding:
 
 
 def check_release(facts: JoinFacts, cluster: ClusterFacts) -> Finding:
-    """Fail for a release that does not know what the cluster uses, or for a cluster too old; warn for a newer one."""
+    """Compare the feature levels of the joining host and of the cluster.
+
+    Fail if the host's level is lower, or if the cluster's is below OLDEST_FEATURE_LEVEL. Warn if the host's is higher.
+    """
     if cluster.feature_level < OLDEST_FEATURE_LEVEL:
         what = f"the cluster (level {cluster.feature_level}) is too old for release {facts.version}"
         return Finding("release", "fail", what, "install the cluster's release here, or upgrade the cluster first")
@@ -242,7 +255,7 @@ def check_firewall(kernel: KernelFeatures) -> Finding:
 
 
 def check_range(in_use: tuple[str, ...], network: str) -> Finding:
-    """Fail where something on the host already uses addresses of the overlay."""
+    """Fail unless `in_use` is empty. It describes the host's networks that overlap the overlay `network`."""
     if not in_use:
         return Finding("address range", "ok", f"{network} is free here")
     return Finding(
@@ -254,7 +267,11 @@ def check_range(in_use: tuple[str, ...], network: str) -> Finding:
 
 
 def check_advertise(facts: JoinFacts, network: str) -> Finding:
-    """Fail for an address others cannot use; warn for one the host does not have itself (it may be behind NAT)."""
+    """Check the address that the host advertises to other hosts.
+
+    Fail if it is invalid, not unicast, or inside the overlay `network`. Warn if no local interface has it, as behind
+    NAT.
+    """
     try:
         address = ip_address(facts.advertise)
         is_overlay = address in ip_network(network)

@@ -1,6 +1,7 @@
-"""Messages for clone detection: at each start a node claims to be its host, and not a copy of its data folder.
+"""Messages that detect a daemon (node) which runs from a copy of another's data folder, as on a cloned VM.
 
-Only the records and their codec; `node.plan.host.claims` has the rules.
+At each start, a node sends a Claim to be the rightful owner of its identity. This module has only the records and their
+codec; `node.plan.host.claims` has the rules.
 """
 
 from typing import Annotated, Literal
@@ -11,6 +12,7 @@ from msgspec import Meta
 from protocol.errors import DecodeError
 
 MAX_KNOWN = 32
+"""Maximum number of ids in `Claim.known`."""
 _Word = Annotated[str, Meta(max_length=64)]
 
 
@@ -21,19 +23,27 @@ class Claim(msgspec.Struct, frozen=True, forbid_unknown_fields=True, array_like=
     start: _Word
     """Random id of this start of the daemon."""
     place: _Word
-    """A digest of the machine and folder; a copy has another one."""
+    """A digest that identifies the machine and the data folder. It differs for a copy of the folder."""
     known: Annotated[tuple[_Word, ...], Meta(max_length=MAX_KNOWN)]
-    """Earlier starts from this folder that the cluster may have recorded last."""
+    """The `start` ids of this folder's earlier runs.
+
+    The cluster looks for the last start that it recorded among them.
+    """
     address: _Word = ""
-    """Where the claim comes from, if the leader passes it on to the process that runs as this host."""
+    """The claimant's address. Set only when the leader forwards the claim to the daemon already using this identity."""
 
 
 class ClaimReply(msgspec.Struct, frozen=True, forbid_unknown_fields=True, array_like=True):
     """A node's verdict on a Claim."""
 
     verdict: Literal["granted", "refused", "unsure", "doubtful"]
-    """Only a leader grants.  unsure: it is not the leader and knows nothing against the claim; doubtful: it knows of a
-    start elsewhere, but perhaps not of the last one."""
+    """The answer to the claim.
+
+    `granted`: the leader has recorded this start.
+    `refused`: the claimant runs from a copy.
+    `unsure`: the responder cannot decide, and knows nothing against the claim.
+    `doubtful`: the responder knows of a start from another place, but is not the leader and may be out of date.
+    """
     detail: Annotated[str, Meta(max_length=1024)] = ""
 
 

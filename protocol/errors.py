@@ -6,7 +6,7 @@ class ProtocolError(Exception):
 
 
 class DecodeError(ProtocolError):
-    """Bytes that are no valid frame, datagram, token or certificate of ours."""
+    """The bytes are not a valid frame, datagram, token or certificate."""
 
 
 class AuthenticityError(ProtocolError):

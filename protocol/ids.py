@@ -17,7 +17,7 @@ Index = NewType("Index", int)
 """Raft log index, from 1; 0 is before the first entry."""
 
 Incarnation = NewType("Incarnation", int)
-"""SWIM incarnation number of a member, raised only by the member itself."""
+"""A counter that orders gossip (SWIM) messages about a member. Only that member raises it, as to refute its death."""
 
 NODE_DOMAIN = "node.corral.internal"
 

@@ -14,7 +14,9 @@ from msgspec import Meta
 from protocol.errors import DecodeError
 
 MAX_JOIN_BYTES = 128 * 1024
+"""Maximum encoded size of a JoinMessage."""
 MAX_INFO_BYTES = 256 * 1024
+"""Maximum size of a JoinInfo as JSON."""
 
 Word = Annotated[str, Meta(max_length=128)]
 Text = Annotated[str, Meta(max_length=1024)]
@@ -30,7 +32,7 @@ OverlayMode = Literal["wireguard", "vxlan"]
 
 
 class Endpoint(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """Where a member's peer port is."""
+    """The address and port at which a member accepts TLS connections from other nodes (its peer port)."""
 
     address: Word
     port: Port
@@ -51,13 +53,15 @@ class JoinInfo(msgspec.Struct, frozen=True):
     peers: Endpoints
     version: Word
     feature_level: Annotated[int, Meta(ge=0)]
+    """The version of the feature set that the cluster uses. The joiner's release must support it."""
     overlay_mode: OverlayMode
     overlay_network: Word
     clock: Seconds
+    """The member's current time, for detecting clock skew."""
 
 
 class KernelFeatures(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """What a host can build an overlay from."""
+    """Which of the kernel features and programs for the overlay network are available on a host."""
 
     wireguard_kernel: bool
     wireguard_go: bool
@@ -73,14 +77,18 @@ class JoinFacts(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     node_id: NodeIdText
     version: Word
     feature_level: Annotated[int, Meta(ge=0, le=1_000_000)]
+    """The highest version of the feature set that the host's release supports."""
     clock: Seconds
+    """The host's current time, for detecting clock skew."""
     docker_api: Word
     """The engine's API version, "1.41"; empty when it could not be asked."""
 
     docker_version: Word
     kernel: KernelFeatures
     addresses: Annotated[tuple[Word, ...], Meta(max_length=128)]
+    """The IP addresses of the host's interfaces."""
     advertise: Word
+    """The IP address at which other hosts are to reach this host."""
     api_port: Port
     peer_port: Port
     overlay_port: Port
@@ -88,6 +96,7 @@ class JoinFacts(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """What on the host overlaps the overlay's range, in words: "10.42.7.0/24 on eth1"."""
 
     underlay_mtu: Mtu
+    """The MTU of the network between the hosts, over which the overlay runs; 0 if unknown."""
 
 
 class TokenProof(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -113,9 +122,11 @@ class Finding(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """The result of one check, with advice if it did not pass."""
 
     check: Text
+    """The name of the check, such as "clock"."""
     level: Literal["ok", "warn", "fail"]
     detail: Text = ""
     try_: Text = msgspec.field(default="", name="try")
+    """Advice on what the operator should try; empty if there is none."""
 
     @property
     def ok(self) -> bool:
@@ -145,13 +156,13 @@ class JoinRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True, tag="
     """The host's WireGuard public key."""
 
     seal_key: Key32
-    """Public half of the X25519 key that sealed secrets are opened with."""
+    """The host's X25519 public key, to which other hosts encrypt (seal) secrets for it."""
 
     labels: JoinLabels
 
 
 class GossipKey(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """One key of the gossip ring, as protocol/seal takes it; it never shows in a log."""
+    """A symmetric key that encrypts gossip (see protocol.seal). Its repr hides the key."""
 
     key: Key32
 
@@ -203,7 +214,7 @@ RefusalCode = Literal[
 
 
 class JoinRefused(msgspec.Struct, frozen=True, forbid_unknown_fields=True, tag="refused"):
-    """The response to a refused request, with the reason and advice. Nothing was written."""
+    """The response to a refused request, with advice in `try_`. The cluster's state is unchanged."""
 
     code: RefusalCode
     message: Text

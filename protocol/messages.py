@@ -13,7 +13,7 @@ from protocol.ids import Index, NodeId
 
 MAX_SUBMIT_BYTES = 1024 * 1024 + 1024
 MAX_PROPOSAL = 64
-"""Characters of a proposal's id, of which all replicas remember thousands; ours have 32."""
+"""Maximum length of `Submit.proposal`, in characters. Every host stores thousands of these ids; Corral's have 32."""
 
 
 class Kind(IntEnum):
@@ -22,9 +22,11 @@ class Kind(IntEnum):
     RAFT = 1
     """One way: an encoded message of protocol.raft."""
     REPLY = 2
+    """The successful response to the request with the same number."""
     FAILED = 3
     """The request failed; the payload is a human-readable error message."""
     SUBMIT = 4
+    """Ask the leader to append a command to the Raft log: a Submit, answered by a SubmitReply."""
     PREFLIGHT = 5
     """Run the checks before a join: protocol.join. Needs a join token, but no certificate."""
     JOIN = 6
@@ -32,22 +34,24 @@ class Kind(IntEnum):
     ADMIT = 7
     """A member forwards a join request to the leader."""
     RENEW = 8
+    """Ask the leader to sign a new certificate for the sender: node.membership.admission."""
     PROBE = 9
+    """Ask a host to take part in a test of the network path between two hosts: node.capabilities.monitoring.doctor."""
     # 10 stays unused: releases up to 0.4.0 answer it, though no node sends it.
     READ_INDEX = 11
-    """Ask the leader for the read index; no payload, and the reply is an index."""
+    """Ask the leader which log index must be applied before a linearizable read. Has no payload."""
     TRANSFER = 12
     """Ask the leader to transfer leadership, to the named node if there is one; the reply is a TransferReply."""
     DIGEST = 13
-    """The leader asks for the digest of the state at an index; the reply is empty if that has passed."""
+    """The leader asks for the digest of a host's state at a log index. The reply is empty if the host is past it."""
     STREAM = 14
-    """The first and only request of a connection, which is a stream from then on: node.peers.stream_ends."""
+    """Turn a new connection into a stream: node.peers.stream_ends. It must be the first request."""
     USAGE = 15
     """Ask a host how busy it is; node.capabilities.monitoring.plan.machine has the reply."""
     LOOKUP = 16
     """Ask a host to send a DNS question as one of its containers does; node.network.names.lookups has both messages."""
     CLAIM = 17
-    """A node that starts asks whether it may be its host: protocol.claim."""
+    """A starting node asks for confirmation that it is not a clone of another node: protocol.claim."""
     JOIN_SECRET = 18
     """Ask a host with an environment's key for the secret of a join token."""
     COMPARE_SECRET = 19
@@ -60,8 +64,10 @@ class Kind(IntEnum):
     WHEEL = 22
     """Ask a host for a part of the wheel of an upgrade: node.capabilities.self_upgrade.wheel_store."""
     PROBE_BRIDGE = 23
-    """Ask a host to send from its bridge to that of the caller; the reply is a ProbeReply:
-    node.capabilities.monitoring.doctor."""
+    """Ask a host to probe the caller's container bridge from its own: node.capabilities.monitoring.doctor.
+
+    The reply is a ProbeReply.
+    """
     BALANCER_STATUS = 24
     """Ask a host for the counters of a load balancer, by the id of its service:
     node.capabilities.balancers.counters."""
@@ -70,22 +76,25 @@ class Kind(IntEnum):
     RECOVER = 31
     """Ask the host with the most complete log for the plan of a recovery, or to carry it out."""
     SNAPSHOTS = 46
-    """Ask a host with an environment's key to look into a repository:
-    node.capabilities.volumes.backups.repositories."""
+    """Ask a host that has an environment's key to read the environment's backup repository.
+
+    See node.capabilities.volumes.backups.repositories.
+    """
     KEY_ROTATION = 39
-    """A host without a leader and another one show each other the latest rotation of keys:
-    node.capabilities.keys.key_rotator."""
+    """Exchange the latest rotation of the gossip keys. Sent by a host that knows no leader.
+
+    See node.capabilities.keys.key_rotator.
+    """
     READMIT = 35
     """A host without a valid certificate requests a new one: protocol.readmission."""
     BACKUP_KEY = 42
-    """Ask a host to seal a private key that it holds to the recipient of a backup:
-    node.capabilities.state_backups.keys."""
+    """Ask a host to encrypt one of its private keys for a state backup: node.capabilities.state_backups.keys."""
     UNKNOWN_CONTAINERS = 43
     """Ask a host which of its running containers the restored state does not know; the reply is a list of names."""
     INTRODUCE = 44
     """A leader or candidate announces its address.
 
-    Also accepted from a node with a certificate that is no known host.
+    Accepted from any node with a valid certificate, even if the receiver does not know it as a host.
     """
     CATALOG_PART = 54
     """Ask a host for a part of the archive of a catalog: node.capabilities.catalog.store."""
@@ -94,11 +103,11 @@ class Kind(IntEnum):
     IMAGES = 60
     """Ask a host for its local images: node.capabilities.images.local_images."""
     FIND_BUILDS = 61
-    """Ask which hosts have a build from no registry under a tag: node.capabilities.images.manual_builds."""
+    """Ask which hosts have a locally built image with a given tag: node.capabilities.images.manual_builds."""
     SEEN_FROM = 77
     """Ask for the request's source address: node.cli.joining.nat. Has no payload, and needs no certificate."""
     ORCHESTRATOR = 78
-    """Ask the keeper of Kubernetes or Swarm on a host: node.capabilities.orchestrators.part."""
+    """A request to the component that manages Kubernetes or Swarm on a host: node.capabilities.orchestrators.part."""
     OUTAGE_ALERTS = 82
     """Ask a host which receivers it has alerted that there is no leader: node.capabilities.alerts.outage."""
     USAGE_HISTORY = 84
@@ -112,17 +121,23 @@ class Kind(IntEnum):
 SINCE: Mapping[Kind, int] = {
     Kind.FIND_BUILDS: 5,
 }
-"""The feature level that a new kind needs; all hosts know the others."""
+"""Kind → lowest feature level (the version that all hosts of a cluster support) at which it may be sent.
+
+Kinds that are not listed are understood by all hosts.
+"""
 
 
 class Submit(msgspec.Struct, frozen=True, forbid_unknown_fields=True, array_like=True):
-    """Ask the leader to order a command."""
+    """Asks the leader to append an encoded command to the Raft log."""
 
     proposal: str
     """Random id of the proposal; proposals with the same id are applied once."""
     command: bytes
     since: int | None = None
-    """How many results the sender's state had counted before the first copy was sent; None: it has no state."""
+    """How many proposal results the sender's state had ever recorded at the first attempt; None if it has no state.
+
+    If later results have been evicted since, a duplicate could go unnoticed, so the proposal is refused.
+    """
 
 
 class SubmitReply(msgspec.Struct, frozen=True, forbid_unknown_fields=True, array_like=True):

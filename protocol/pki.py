@@ -29,6 +29,7 @@ BACKDATED = timedelta(hours=1)
 MAX_CERTIFICATE_BYTES = 8 * 1024
 MAX_CSR_BYTES = 4 * 1024
 API_ROLE = "api"
+"""The role (subject OU) in the certificates that `issue_api` makes."""
 _ROLE = re.compile(r"[a-z][a-z0-9-]{0,31}\Z")
 _ENVIRONMENT = NameOID.LOCALITY_NAME
 _CLIENT_AUTH = ExtendedKeyUsageOID.CLIENT_AUTH
@@ -53,7 +54,7 @@ def new_key() -> PrivateKey:
 
 
 def new_ca(cluster_id: str, key: PrivateKey, now: datetime, *, serial: int | None = None) -> Certificate:
-    """Return the self-signed certificate of a new cluster's CA; it may sign hosts and nothing below them."""
+    """Return the self-signed certificate of a new cluster's CA. It cannot sign intermediate CAs."""
     name = x509.Name(
         [
             x509.NameAttribute(NameOID.ORGANIZATION_NAME, cluster_id),
@@ -95,7 +96,7 @@ def new_csr(node_id: NodeId, key: PrivateKey) -> bytes:
 
 
 def csr_public_key(csr_der: bytes) -> ec.EllipticCurvePublicKey:
-    """Return the request's P-256 public key, once its signature shows that the asker holds the private half."""
+    """Verify a CSR's signature and return its P-256 public key; raise DecodeError or AuthenticityError."""
     if len(csr_der) > MAX_CSR_BYTES:
         raise DecodeError(f"expected a certificate request of at most {MAX_CSR_BYTES} bytes, got {len(csr_der)}")
     try:
@@ -123,7 +124,11 @@ def issue(
     valid_for: timedelta = NODE_VALID_FOR,
     serial: int | None = None,
 ) -> Certificate:
-    """Return a node's certificate for the request's public key; what it says of the node is the issuer's decision."""
+    """Issue a node's client and server certificate for the public key in `csr_der`.
+
+    The rest of the CSR is ignored. The subject holds `node_id` (CN), `role` (OU) and `environment_id` (L). The serial
+    number is random unless given.
+    """
     if not _ROLE.match(role):
         raise ValueError(f"expected a role of lower-case letters, digits and hyphens, got {role[:40]!r}")
     return _sign(
@@ -245,7 +250,7 @@ def ca_digest(certificate: Certificate) -> bytes:
 
 
 def node_id_of(certificate_der: bytes) -> NodeId:
-    """Return whose certificate this is, or raise AuthenticityError; says nothing about who signed it."""
+    """Return the node id in a node's certificate, or raise AuthenticityError. The signature is not verified."""
     try:
         certificate = certificate_from_der(certificate_der)
         names = certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
@@ -275,7 +280,7 @@ def role_of(certificate: Certificate) -> str:
 
 
 def environment_of(certificate_der: bytes) -> str | None:
-    """Return in which environment the issuer knew the node, None if the certificate names none."""
+    """Return the id of the node's environment as stated in its certificate, or None if it states none."""
     places = certificate_from_der(certificate_der).subject.get_attributes_for_oid(_ENVIRONMENT)
     return ",".join(str(place.value) for place in places) or None
 
@@ -312,7 +317,7 @@ def key_digest(certificate: Certificate) -> bytes:
 
 
 def verify_key(certificate: Certificate, key: PrivateKey) -> None:
-    """Raise AuthenticityError unless the certificate is for `key`; a joiner checks what it was handed."""
+    """Raise AuthenticityError unless the certificate's public key belongs to the private key `key`."""
     if certificate.public_key() != key.public_key():
         raise AuthenticityError("the certificate is for another key than this host's")
 

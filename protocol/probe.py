@@ -1,9 +1,8 @@
 """Probe datagrams, which test whether packets of a given size get from one host to another.
 
 Both sides share a key for some seconds, derived from a secret and a nonce sent over a verified link. Every probe
-carries an HMAC under it, and a response is never longer than its request, so that no host can be used as a reflector.
-Unknown and forged probes are ignored. Does no I/O; times are the caller's clock.
-The first byte is no WireGuard message type and has no VXLAN flag, so that both drop a probe they see.
+carries an HMAC under that key, and unknown or forged probes are ignored. A response is never longer than its request,
+so no host can be used to amplify traffic. Does no I/O; times are on the caller's clock.
 """
 
 import hashlib
@@ -14,6 +13,7 @@ from dataclasses import dataclass
 import msgspec
 
 MAGIC = b"\xc0CPr"
+"""The prefix of every probe. WireGuard and VXLAN both drop packets that begin with its first byte."""
 _HEADER = struct.Struct(">4sBB8sHH")
 _TAG_BYTES = 16
 RESPONSE_BYTES = _HEADER.size + _TAG_BYTES
@@ -21,6 +21,7 @@ RESPONSE_BYTES = _HEADER.size + _TAG_BYTES
 
 MAX_PROBE_BYTES = 9600
 MAX_KEYS = 64
+"""Maximum number of keys for which a host answers probes at the same time."""
 MAX_RESPONSES_PER_KEY = 256
 _VERSION = 1
 _REQUEST, _RESPONSE = 1, 2
@@ -46,7 +47,7 @@ class ProbeResponse(msgspec.Struct, frozen=True):
 
 
 def encode_probe_request(key: bytes, sequence: int, size: int = RESPONSE_BYTES) -> bytes:
-    """Return a probe of exactly `size` bytes."""
+    """Return a probe of exactly `size` bytes. The response echoes the 16-bit number `sequence`."""
     if not RESPONSE_BYTES <= size <= MAX_PROBE_BYTES:
         raise ValueError(f"expected a probe of {RESPONSE_BYTES} to {MAX_PROBE_BYTES} bytes, got {size}")
     return _seal(key, _REQUEST, sequence, size).ljust(size, b"\0")

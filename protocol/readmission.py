@@ -1,7 +1,8 @@
-"""Messages of readmission, by which a host without a valid certificate requests a new one.
+"""Messages of readmission, by which a member without a valid certificate requests a new one.
 
-It connects unauthenticated, and proves its identity with its X25519 seal key, which depends on no CA: the leader
-encrypts a challenge to the key in the host's row, and the host repeats its request with the decrypted challenge.
+The host connects unauthenticated and proves its identity with its X25519 key, which depends on no CA. The leader
+encrypts a challenge to the public key that the cluster has on record, and the host repeats its request with the
+decrypted challenge. An administrator must also approve.
 """
 
 from typing import Annotated, Literal
@@ -21,6 +22,7 @@ class ReadmitRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True, om
     """The host's last certificate, which names the host but proves nothing."""
     csr: Annotated[bytes, Meta(max_length=MAX_CSR_BYTES)]
     proof: Annotated[bytes, Meta(max_length=64)] = b""
+    """The decrypted `ReadmitReply.challenge`; empty in the first request."""
     address: Annotated[str, Meta(max_length=64)] = ""
     """The request's source address, filled in by the member that receives it."""
 
@@ -29,11 +31,18 @@ class ReadmitReply(msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit
     """The leader's answer."""
 
     verdict: Literal["valid", "removed", "challenge", "waiting", "granted"]
-    """valid: the host's certificate is still accepted; waiting: no administrator has approved yet."""
+    """The outcome of the request.
+
+    `valid`: the host's old certificate is still accepted.
+    `removed`: the host is no longer a member.
+    `challenge`: the host must decrypt `challenge` and ask again.
+    `waiting`: no administrator has approved yet.
+    `granted`: `certificate` holds the new certificate.
+    """
     challenge: Annotated[bytes, Meta(max_length=256)] = b""
     certificate: Der = b""
     ca_step: int = 0
-    """How far rotations of the CA were when the certificate was signed."""
+    """With `valid` and `granted`, the cluster's current count of CA rotation phases, which rises with each phase."""
 
 
 def challenge_context(csr: bytes) -> bytes:

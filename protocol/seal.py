@@ -1,11 +1,11 @@
-"""Authenticated encryption (sealing) of gossip datagrams, stored secrets, and boxes for a single recipient.
+"""Authenticated encryption (sealing) of gossip datagrams, stored secrets, and *boxes* for a single recipient.
 
-Datagrams use AES-256-GCM under a rotating group key, stored secrets under keys derived from it (HKDF-SHA256). Boxes use
-X25519, HKDF-SHA256 and ChaCha20-Poly1305, like RFC 9180's base mode. Random bytes are arguments. A group seal does not
-show which host made it.
-There is no replay window. SWIM tolerates replays as it does duplicates and delays: claims are ordered by incarnation,
-an ack is valid for one probe, and a replayed ping or sync request costs one response. After the key is rotated,
-recorded datagrams are worthless.
+Datagrams use AES-256-GCM under a rotating group key that all hosts share, so they do not prove which host sent them.
+Stored secrets use keys derived from it (HKDF-SHA256). Boxes use X25519, HKDF-SHA256 and ChaCha20-Poly1305, like RFC
+9180's base mode. Callers supply all random bytes.
+
+Replays are not detected. Gossip (SWIM) tolerates them like duplicates: its updates are versioned, an ack fits only one
+probe, and a replayed request costs one response. A key rotation makes recorded datagrams worthless.
 """
 
 import hashlib
@@ -31,11 +31,11 @@ DATAGRAM_SEAL_BYTES: Final = 1 + KEY_ID_BYTES + NONCE_BYTES + TAG_BYTES
 BOX_SEAL_BYTES: Final = 1 + KEY_BYTES + NONCE_BYTES + TAG_BYTES
 """What sealing to a recipient adds to a plaintext."""
 MAX_KEYS: Final = 8
-"""Keys in one keyring: the one in use, the next one, and a few on their way out."""
+"""Maximum number of keys in a Keyring: enough for the current key, the next key and a few old keys."""
 MAX_BOX_BYTES: Final = 512 * 1024
 """Longest plaintext of a box; boxes carry keys, passwords and small files."""
 MAX_STORED_BYTES: Final = 64 * 1024
-"""Longest plaintext of `seal_stored`; nodes of every release open that much."""
+"""Maximum plaintext size for `seal_stored`. Nodes of every release can decrypt this size."""
 
 _KEY_ID_LABEL: Final = b"corral gossip key id v1"
 _BOX_LABEL: Final = b"corral sealed box v1"
@@ -50,7 +50,10 @@ def key_id(key: bytes) -> bytes:
 
 @dataclass(frozen=True, slots=True)
 class Keyring:
-    """The group keys: seals with `primary`, opens with any; rotate by adding to `others`, promoting, removing."""
+    """The group keys. `primary` encrypts, and any key decrypts.
+
+    To rotate, add the new key to `others`, then make it `primary`, then remove the old key.
+    """
 
     primary: bytes = field(repr=False)
     others: tuple[bytes, ...] = field(default=(), repr=False)
@@ -74,7 +77,7 @@ class Keyring:
         return tuple(dict.fromkeys((self.primary, *self.others)))
 
     def cipher(self, wanted: bytes) -> AESGCM | None:
-        """Return the cipher of the key with that id, if the ring holds it."""
+        """Return the cipher of the key whose `key_id` is `wanted`, or None if the ring has no such key."""
         return self._ciphers.get(wanted)
 
 
@@ -89,9 +92,9 @@ def seal_datagram(keyring: Keyring, plaintext: bytes, nonce: bytes) -> bytes:
 
 
 def open_datagram(keyring: Keyring, data: bytes) -> bytes:
-    """Return what a holder of one of our keys sealed, or raise AuthenticityError.
+    """Decrypt the output of `seal_datagram`, or raise AuthenticityError.
 
-    A datagram of another cluster costs a dictionary look-up, one with a forged key id costs one opening.
+    The key is looked up by its id, so a foreign or forged datagram costs at most one decryption.
     """
     if len(data) < DATAGRAM_SEAL_BYTES or data[0] != SEAL_VERSION:
         raise AuthenticityError(f"expected a datagram sealed in version {SEAL_VERSION}, got {len(data)} other bytes")
@@ -106,7 +109,7 @@ def open_datagram(keyring: Keyring, data: bytes) -> bytes:
 
 
 def derive_key(key: bytes, purpose: bytes) -> bytes:
-    """Return a key of its own for `purpose`, from which `key` and those for other purposes cannot be found."""
+    """Derive a subkey of `key` for `purpose`. It reveals neither `key` nor the subkeys for other purposes."""
     if not purpose:
         raise ValueError("expected to be told what the key is for")
     return HKDF(SHA256(), KEY_BYTES, salt=None, info=_DERIVED_LABEL + purpose).derive(key)
@@ -137,7 +140,7 @@ def open_stored(keys: Iterable[bytes], blob: bytes, *, context: bytes) -> bytes:
 
 
 def new_private_key(entropy: bytes) -> bytes:
-    """Return an X25519 private key made of 32 random bytes, in the form everything here takes."""
+    """Return a raw X25519 private key made from `entropy`, which must be 32 random bytes."""
     if len(entropy) != KEY_BYTES or not any(entropy):
         raise ValueError(f"expected {KEY_BYTES} random bytes, got {len(entropy)}")
     return X25519PrivateKey.from_private_bytes(entropy).private_bytes_raw()
@@ -168,7 +171,7 @@ def seal_to(
 
 
 def open_sealed(private_key: bytes, blob: bytes, *, context: bytes = b"") -> bytes:
-    """Return what was sealed to us for `context`, or raise AuthenticityError."""
+    """Decrypt a box from `seal_to` with the recipient's key and the same `context`, or raise AuthenticityError."""
     if not BOX_SEAL_BYTES <= len(blob) <= BOX_SEAL_BYTES + MAX_BOX_BYTES or blob[0] != SEAL_VERSION:
         raise AuthenticityError(f"expected a box sealed in version {SEAL_VERSION}, got {len(blob)} other bytes")
     private = _private(private_key)

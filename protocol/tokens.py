@@ -15,7 +15,7 @@ from random import Random
 from protocol.errors import DecodeError
 
 DIGEST_BYTES = 20
-"""How much of the CA's SHA-256 a token carries: 160 bits, beyond any search for a second CA that fits."""
+"""How many bytes of the CA certificate's SHA-256 a token carries. 160 bits make forging a matching CA infeasible."""
 
 SECRET_BYTES = 20
 TOKEN_ID_BYTES = 5
@@ -27,6 +27,7 @@ _ENVIRONMENT = re.compile(r"[0-9a-z]{1,32}\Z")
 _BASE32 = re.compile(r"[a-z2-7]+\Z")
 _PARTS = (("CA digest", 32), ("token id", 8), ("secret", 32), ("checksum", CHECKSUM_CHARS))
 COPY_HINT = "copy the whole word printed by `node token create`"
+"""The advice in error messages about a token that was copied incorrectly."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,7 +63,10 @@ def render_token(token: ParsedToken) -> str:
 
 
 def parse_token(text: str) -> ParsedToken:
-    """Return the token, or raise DecodeError telling a cut, changed or foreign one apart; never quotes the secret."""
+    """Parse a token's text, or raise DecodeError.
+
+    The error says whether the text is truncated, mistyped or not a join token at all. It never quotes the secret.
+    """
     text = text.strip()
     _refuse_foreign(text)
     parts = text.split("_")[1:]

@@ -1,8 +1,8 @@
-"""The outer envelope of all messages between nodes: frames on the peer link, and datagrams.
+"""The outer envelope of all messages between nodes, both on TLS streams and in datagrams. Does no I/O.
 
-An envelope is the msgpack array [version, kind, number, payload bytes]; on a stream it follows its length as four
-big-endian bytes. Decodes under bounds before anything typed is built, so that no peer can make a node hold more
-than one frame per link. The owner of each kind defines its payload.  Never does I/O.
+An envelope is the msgpack array [version, kind, number, payload bytes]. On a stream it is prefixed with its length, as
+four big-endian bytes. The length is checked before decoding, so a peer cannot make a node buffer more than one frame
+per connection. The payload is opaque here; the module that handles a kind defines it.
 """
 
 from typing import Final
@@ -13,11 +13,15 @@ from protocol.errors import DecodeError
 
 WIRE_VERSION: Final = 1
 OLDEST_FEATURE_LEVEL: Final = 4
-"""The lowest feature level of a cluster that this release can be part of."""
+"""The lowest feature level of a cluster that this release can be part of.
+
+A cluster's feature level is the version of the feature set that all of its hosts support.
+"""
 MAX_FRAME_BYTES: Final = 4 * 1024 * 1024
-"""Longest envelope on a stream, its four length bytes not counted; a longer one is refused by its length alone."""
+"""Maximum size of an envelope on a stream, not counting its length prefix."""
 MAX_KIND: Final = 255
 MAX_NUMBER: Final = 2**64 - 1
+"""The largest value of `Frame.number`."""
 LENGTH_BYTES: Final = 4
 ENVELOPE_BYTES: Final = 19
 """The most that an envelope adds to its payload."""
@@ -36,7 +40,7 @@ class Frame(msgspec.Struct, frozen=True):
 
 
 def encode_envelope(frame: Frame) -> bytes:
-    """Return the envelope alone, as datagrams carry it; raises ValueError for what no peer would accept."""
+    """Encode `frame` without a length prefix, for a datagram; raise ValueError if a field exceeds its limit."""
     if not 0 <= frame.kind <= MAX_KIND:
         raise ValueError(f"expected a kind of 0 to {MAX_KIND}, got {frame.kind}")
     if not 0 <= frame.number <= MAX_NUMBER:
@@ -53,7 +57,7 @@ def encode_frame(frame: Frame) -> bytes:
 
 
 def decode_envelope(data: bytes | bytearray) -> Frame:
-    """Return the one envelope that `data` is, or raise DecodeError."""
+    """Decode `data`, which must be exactly one envelope without a length prefix, or raise DecodeError."""
     try:
         version, kind, number, payload = _envelopes.decode(data)
     except (msgspec.MsgspecError, ValueError, RecursionError) as error:
@@ -74,9 +78,9 @@ def decode_envelope(data: bytes | bytearray) -> Frame:
 
 
 class FrameReader:
-    """Cuts a stream into frames; holds at most one unfinished frame between calls.
+    """Splits a byte stream into frames, buffering at most one incomplete frame between calls.
 
-    After a DecodeError the stream has lost its place: every later `feed` raises again, and the link is to be closed.
+    After a DecodeError the frame boundaries are unknown: every later `feed` raises too, and the caller must disconnect.
     """
 
     __slots__ = ("_broken", "_buffer", "_limit")
@@ -89,7 +93,7 @@ class FrameReader:
 
     @property
     def pending_bytes(self) -> int:
-        """How much of an unfinished frame is held; not 0 at the end of the stream means it was cut short."""
+        """The buffered size of an incomplete frame. If it is not 0 when the stream ends, the stream was truncated."""
         return len(self._buffer)
 
     def feed(self, data: bytes) -> list[Frame]:

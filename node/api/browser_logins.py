@@ -43,7 +43,9 @@ from node.state.site_access import active_provider
 from node.state.tables.audit import LOGIN, MAX_WORD
 
 COOKIE = "login"
+"""The name of the cookie that ties a login in progress to the browser that began it."""
 READ_TIMEOUT = 2.0
+"""Seconds to wait for this node to catch up with the Raft leader before it reads new provider settings."""
 MAX_LOGIN_REQUESTS = 120
 """Most requests per minute from one address, on each host; a login takes two or three."""
 _HEADERS = (("Cache-Control", "no-store"), ("Referrer-Policy", "no-referrer"), ("X-Content-Type-Options", "nosniff"))

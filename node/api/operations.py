@@ -29,10 +29,13 @@ from protocol.ids import NodeId
 from protocol.join import Finding
 
 TRANSFER_TIMEOUT = 30.0
+"""Seconds that a leaving node waits until the Raft group works without it."""
 SECRETS_TIMEOUT = 5.0
+"""Seconds that an environment's last host waits, when leaving, for others to get the keys of its secrets."""
 AUDIT_TIMEOUT = 5.0
+"""Seconds that a leaving node waits for its audit entries to be written."""
 REMOVAL_DELAY = 1.0
-"""How long a removed follower waits: the leader stops sending to it, so it cannot see when its removal is applied."""
+"""Seconds that a leaving node allows for its removal from Raft, of which the leader no longer informs it."""
 
 
 def keeps_majority(voters: Collection[NodeId], alive: Collection[NodeId], leaving: NodeId) -> bool:
@@ -49,6 +52,7 @@ class NodeOperations:
     consensus: Consensus
     audit_writer: AuditWriter
     examine: Callable[[Host | None], Awaitable[Sequence[Mapping[str, Any]]]]
+    """Runs the diagnostic checks on one host, or on all for None, and returns the findings."""
     api_certificate: ActiveCertificate
     copies: Callable[[], Sequence[Finding]]
     """Returns diagnostic findings about clones of this host."""
@@ -56,8 +60,10 @@ class NodeOperations:
     cleanups: Sequence[Callable[[], Awaitable[None]]]
     """Remove the traces of the cluster from this host, in this order; they raise EngineError."""
     wake_leader: Callable[[], None]
+    """Makes the leader's background work run now, if this node is the leader."""
     now_ms: Callable[[], int]
     stop: trio.Event
+    """Set after leaving, to shut the daemon down."""
     join_gossip: Callable[[], None] = lambda: None
     wants_to_leave: bool = False
     """Whether this host's removal is intended, and so is no error to log."""
@@ -65,11 +71,11 @@ class NodeOperations:
     """Whether leaving can no longer be undone."""
 
     async def doctor(self, host_id: int | None) -> Sequence[Mapping[str, Any]]:
-        """Return the findings about one host and its paths to others, or about all."""
+        """Run the diagnostic checks on a host and its connections (None: on all hosts), and return the findings."""
         return await self.examine(self._host(host_id))
 
     def own_findings(self) -> tuple[Finding, ...]:
-        """Return the findings on this node's API, and on copies of it."""
+        """Return diagnostic findings on this node's API certificate, on plain HTTP, and on clones of this host."""
         return *self._examine_api(), *self.copies()
 
     def _host(self, host_id: int | None) -> Host | None:
@@ -89,7 +95,7 @@ class NodeOperations:
         return certificate, Finding("plain HTTP", "warn", why, try_)
 
     async def transfer(self, host_id: int | None) -> None:
-        """Transfer leadership to a host, or to the most up-to-date voter."""
+        """Transfer Raft leadership to the host `host_id`, or for None to the most up-to-date voter."""
         consensus, host = self.consensus, self._host(host_id)
         try:
             await consensus.transfer_leadership(None if host is None else host.node)
@@ -105,7 +111,11 @@ class NodeOperations:
         self.join_gossip()
 
     async def recover(self, founder: str | None, give_up: Sequence[str]) -> Mapping[str, Any]:
-        """Return the plan of a recovery as a JSON object; with its `founder`, carry it out."""
+        """Plan or carry out a recovery from lost quorum, and return the plan as a JSON object.
+
+        If `founder` is None, nothing changes.  Otherwise the node with that id forms a new Raft group without the nodes
+        in `give_up`; both come from an earlier plan.
+        """
         if founder is None:
             plan = await self.recoverer.plan()
         else:
@@ -114,7 +124,11 @@ class NodeOperations:
         return shown
 
     async def leave(self, *, force: bool, lose_data: bool = False) -> None:
-        """Remove this host from the cluster, and all traces of the cluster from this host; then the daemon ends."""
+        """Remove this host from the cluster, and all traces of the cluster from this host; then the daemon ends.
+
+        With `force`, leave even as the last host, if the others lose their majority, or if the cluster is unavailable.
+        `lose_data` accepts the loss of data that only this host has.
+        """
         consensus, me = self.consensus, self.identity.current.node
         host = host_of_node(consensus.state, me)
         others = [h for h in consensus.state.hosts.values() if h.state != "removed" and h.node != me]

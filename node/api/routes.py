@@ -1,7 +1,7 @@
-"""The table of paths on the API's port: one entry for each prefix.
+"""The routing table of the API's port, which maps URL path prefixes to handlers.
 
-What a node serves besides `/v1` gets an entry in `make_routes`, and a folder beside this file.  Only the path counts
-here; each entry does its own authentication.
+To serve a new prefix, add an entry to `make_routes` and a package beside this file. Routing looks only at the path;
+each handler does its own authentication.
 """
 
 from functools import cache
@@ -39,7 +39,11 @@ def _metrics(api: Api) -> Handler:
 
 
 def make_routes(api: Api, container_proxy: Tunneller | None = None, orchestrators: Relay | None = None) -> Routes:
-    """Return the table with everything that a node serves."""
+    """Return the table with everything that a node serves.
+
+    `container_proxy` forwards requests to containers' web pages, and `orchestrators` to the APIs of Kubernetes and
+    Swarm. None leaves that proxy out.
+    """
     return Routes(
         PathRoute("/v1", api.handle, upgrade=api.upgrade),
         PathRoute(LOGIN, api.answer_login),

@@ -1,4 +1,8 @@
-"""The API as a part of the daemon: puts the v1 API, its websockets and the other paths on the node's listeners."""
+"""Runs the HTTP server of the API, with its websockets and proxies, as a part (supervised task) of the daemon.
+
+Throughout, `context` has the node's components that the API uses, `feed` publishes state changes to subscribers, and
+`streams` connects to any host for logs, exec and proxying.
+"""
 
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
@@ -40,7 +44,11 @@ def api_part(
     contexts: TlsContextProvider | None,
     stop: trio.Event,
 ) -> Part:
-    """Return the part that serves until `stop`; each start opens new listeners."""
+    """Return the part that serves the API until `stop` is set.
+
+    `listen` opens the listening sockets, and is called again at each restart. `contexts` supplies the TLS contexts;
+    None means no TLS.
+    """
 
     async def run(*, task_status: trio.TaskStatus[None]) -> None:
         api = Api(context, _sockets(context, feed, streams))
@@ -75,7 +83,10 @@ def orchestrator_relay(context: NodeContext, api: Api, streams: Streams) -> Rela
 
 
 def client_issuer(state: State) -> str | None:
-    """Return the issuer of the certificates of Docker's clients, if an environment has chosen Swarm."""
+    """Return the CA certificate (PEM) with which the API accepts the TLS client certificates of Docker CLIs.
+
+    Return None if no environment uses Swarm, since only Swarm's clients authenticate this way.
+    """
     if not any(row.orchestration == "swarm" for row in state.environments.values()):
         return None
     from node.auth.client_certificates import issuer_pem

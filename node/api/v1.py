@@ -63,9 +63,9 @@ from node.ports import Unavailable
 READ_TIMEOUT = 5.0
 """How long a linearizable read waits for a majority."""
 FREED_AT_ONCE = 50
-"""Results for an earlier state, such as the volumes of one host, that are freed in one step."""
+"""Number of cached results of an outdated state that are freed before other tasks get to run."""
 SMALL_PAGE_BYTES = 64 * 1024
-"""JSON up to this size is rendered as a page in the event loop, larger JSON in a thread."""
+"""Largest JSON response that is turned into HTML for browsers in the event loop; larger ones use a thread."""
 Answer = tuple[int, Json | Response]
 """An HTTP status with either a JSON body or a complete response, such as a file."""
 OtherApi = Callable[[Call, Request, str], Awaitable[Response]]
@@ -93,17 +93,18 @@ class Api:
     """The request handler of the v1 API; one instance per node."""
 
     def __init__(self, context: NodeContext, sockets: SocketRoutes | None = None) -> None:
-        """The node must have a state."""
+        """Create the handler; the node must already have loaded or received the cluster state."""
         self._node, self._replica, self._sockets = context, context.replica, sockets or {}
         self._index = Index(context.replica.state)
         self.context = context
         self.webhooks = Webhooks(context)
         self.answer_login = partial(answer_login, context, RateLimit(MAX_LOGIN_REQUESTS))
+        """The request handler for OAuth browser logins under `/v1/login`."""
         self._compressor = Compressor(context.offload)
         self._catch_up = CatchUp(context.linearizable_read)
 
     async def upgrade(self, request: Request) -> Response | SocketServer:
-        """Check the handshake of a websocket."""
+        """Authenticate a websocket handshake; return the function that serves the socket, or an error response."""
         try:
             return await self._open_socket(request)
         except ApiError as error:
@@ -125,7 +126,10 @@ class Api:
         return lambda socket: found.route.serve(call, socket, params)
 
     async def authenticate(self, request: Request) -> Caller:
-        """Authenticate a proxied request, ignoring its query; raises ApiError or Unavailable."""
+        """Return the caller of a request to the Kubernetes or Swarm proxy; raises ApiError or Unavailable.
+
+        A token in the query is ignored.
+        """
         return await self._latest_caller(request, {})
 
     def _call_from_ticket(self, request: Request, claim: str, token: str) -> Call:
@@ -137,9 +141,10 @@ class Api:
         return replace(self._call(ANONYMOUS, Scope(), urls_of(request, Scope()), "admin"), ticket=claims)
 
     async def handle(self, request: Request, other: OtherApi | None = None) -> Response:
-        """Handle one request.
+        """Handle one HTTP request; API errors are returned as responses.
 
-        If `other` is given, it responds, with the same authentication, CSRF and error handling.
+        If `other` is given, that handler builds the response instead of the v1 API, with the same authentication, CSRF
+        check and error handling.
         """
         exchange = _Exchange(request, {"X-API-Client-IP": request.client})
         headers = exchange.headers

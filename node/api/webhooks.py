@@ -23,8 +23,11 @@ from node.ports import Unavailable
 from node.state.tables.redeploys import is_requested, next_number
 
 READ_TIMEOUT = 5.0
+"""Seconds to wait for this node's state to catch up with the leader before a call is acted on."""
 WAIT_TIMEOUT = 1800.0
+"""Seconds for which a call with `?wait=true` waits for the redeploy to finish; then it gets a 504."""
 POLL_INTERVAL = 0.25
+"""Seconds between a waiting call's checks of the redeploy."""
 MAX_WAITING = 16
 """Maximum number of `wait=true` calls per stack on this node."""
 MAX_AUDITED = 10
@@ -43,7 +46,7 @@ class Webhooks:
         self._minute = 0
 
     async def handle(self, request: Request) -> Response:
-        """Answer one request."""
+        """Verify the URL's secret and request a redeploy. Respond with 202 or, with `?wait=true`, with the outcome."""
         try:
             if request.method != "POST":
                 raise ApiError("Method not allowed", "send a POST", headers=(("Allow", "POST"),))

@@ -63,6 +63,7 @@ class Node:
         self._woken_for: State | None = None
         base = self._base = BaseParts(identity, folder, adapters, self._later_parts())
         self.identity, self.consensus, self.gossip, self.link = base.identity, base.consensus, base.gossip, base.link
+        """This node's identity, its Raft driver, its SWIM gossip, and its TLS connections to other nodes."""
         self.audit_writer = AuditWriter(base.me, base.consensus)
         self._feed = Feed(adapters.now_ms, lambda: base.consensus.applied_index)
         self._host: HostParts = HostParts(base, options, self._feed)
@@ -71,13 +72,17 @@ class Node:
         self._integrations = IntegrationParts(base)
         self._monitoring = self._make_monitoring(options)
         self.host_reporter = self._host.reporter
+        """Reports this host's addresses, hardware and versions to the cluster."""
         self.claims: Claims = self._membership.claims
+        """Detects clones: other machines that claim to be this host, with a copy of its data folder."""
         self._leader_loop = self._make_leader_loop(options)
         self._comparer = SecretComparer(base.me, base.seal_private, lambda: base.consensus.state, base.link)
         self._wheels = WheelStore(folder.path / "upgrade", base.link, adapters.offload)
         trial = (self._is_healthy, self.stop, adapters.rng, options.is_trial)
         self.upgrader = Upgrader(base.me, base.consensus, self._wheels, adapters.release, *trial)
+        """Upgrades Corral itself on this host."""
         self.operations: NodeOperations = self._make_operations()
+        """The API actions on this node itself: diagnostics, leadership transfer, recovery and leaving."""
         self._context: NodeContext = self._make_context()
         self.parts: Parts = Parts(self._list_parts(), adapters.supervisor)
         self.consensus.listen(self._on_state)

@@ -61,11 +61,17 @@ if TYPE_CHECKING:
     from node.network.overlay.overlay import Overlay
 
 TIMING = Timing(election_timeout=0.7, election_spread=0.4, heartbeat_interval=0.25)
-"""A killed leader is noticed at once by its broken connections.  Heartbeats are only for leaders that hang or are cut
-off: with these values writes mostly continue within a second, and a delay of half a second causes no election."""
+"""Raft's timing, in seconds.
+
+A killed leader is noticed at once by its broken connections, so heartbeats only detect leaders that hang or are cut
+off. With these values writes mostly resume within a second, and a delay of half a second causes no election.
+"""
 GOSSIP_TIMING = SwimTiming(probe_interval=0.75, suspicion_multiplier=3, silent_after=TIMING.heartbeat_interval + 0.1)
-"""A third fewer probes than by default, to spare idle hosts.  A confirmed suspicion then lasts 2.25 s.  A host that
-Raft hears counts as silent when a heartbeat is 0.1 s late."""
+"""Timing of the SWIM failure detector, with a third fewer probes than by default, to spare idle hosts.
+
+A host that several peers suspect is declared dead after 2.25 s. A host that exchanges Raft heartbeats with this one
+counts as silent once a heartbeat is 0.1 s late.
+"""
 
 
 class Options(msgspec.Struct, frozen=True):
@@ -73,12 +79,13 @@ class Options(msgspec.Struct, frozen=True):
 
     folders: Folders
     engine: str = "docker"
+    """`docker`, or `memory` for a fake engine whose containers run nothing."""
     bind: str = "0.0.0.0"
     dns_listen: tuple[str, ...] = LISTEN
     voters: int | None = None
-    """The number of voters while this node leads; None leaves it to protocol.raft.voters."""
+    """The number of Raft voters to maintain while this node leads; None chooses it by the cluster's size."""
     is_trial: bool = False
-    """Whether this run only shows that the release works here: node.installation.trial."""
+    """Whether this is a trial start, which only tests that a new release works here (node.installation.trial)."""
 
 
 def now_ms() -> int:
@@ -91,28 +98,35 @@ class Adapters:
     """The I/O dependencies of one node run. The defaults are the real implementations for a host without Docker."""
 
     storage: Storage
+    """Stores the Raft log and snapshots."""
     applying: memoryview
     """A buffer that survives a crash and records the log entry being applied; see node.consensus.crash_loop."""
     place: LocationFingerprint
+    """Identifies this machine and its data folder, to detect cloned hosts."""
     datagrams: Datagrams
+    """The UDP socket for gossip."""
     peer_listeners: list[trio.SocketListener]
     open_api_listeners: Callable[[], Awaitable[Sequence[trio.abc.Listener[Any]]]]
     engine: StreamingEngine
     overlay: "Overlay | None" = None
     forwarder: Forwarder | None = None
+    """Forwards the virtual IPs of services to their containers."""
     find_address: Callable[[Identity], str | None] = lambda identity: identity.address
     """Returns the address that this host has now, or None if that is unclear."""
     host_answers: Callable[[str, int], Awaitable[bool]] | None = None
-    """Whether the kernel at an address and port answers; None if containers end with their daemon anyway."""
+    """Probes whether a host is up, given an address and port, even if its daemon is down.
+
+    None with a fake engine, whose containers end with the daemon anyway.
+    """
     tunnel_answers: Callable[[str, int], Awaitable[bool]] = is_host_reachable
     """Like `host_answers`, for an overlay address."""
     has_lost_rules: Callable[[], bool] | None = None
     """Whether Docker's firewall rules are gone; blocks."""
     find_firewall: FindFirewall = find_no_firewall
     stand_in: StandIn | None = None
-    """Acts as a container on the overlay's bridge."""
+    """A fake container on the overlay's bridge, from which `node doctor` tests the network."""
     balancers: Path | None = None
-    """Where load balancers get their files; None if containers run nothing."""
+    """The directory for load balancers' HAProxy files; None with a fake engine."""
     usage: Path | None = None
     """Where a day of resource usage history is stored; None disables storing it."""
     volume_files: VolumeFiles | None = None
@@ -121,18 +135,21 @@ class Adapters:
     dial: Dial = dial_loopback
     """Opens sockets to containers and to the DNS server.  Only a host with an overlay dials beyond loopback."""
     check_health: Callable[[str, HealthCheck], Awaitable[str | None]] = check_health_in_memory
+    """Runs a health check against a container's address; returns why it failed, or None if it passed."""
     internet: AcmeNetwork | None = None
-    """Checks domains and orders their certificates; None where no balancer could answer a challenge."""
+    """Checks domains and orders their ACME certificates; None if no load balancer could answer a challenge."""
     connect_as_stranger: Callable[[Sequence[Endpoint], str], Awaitable[AnonymousConnection]] | None = None
-    """Connects to a member without a certificate; None where there is no TLS."""
+    """Connects to a cluster member without a client certificate, to ask for a new one; None without TLS."""
     release: Path = field(default_factory=running_release)
-    """The environment that this process runs from."""
+    """The directory of the Python environment that this process runs from."""
     machine: Machine = field(default_factory=Machine)
+    """Reads this machine's hardware facts and load."""
     resolvers: HostResolvers = field(default_factory=HostResolvers)
     now_ms: Callable[[], int] = now_ms
     rng: Random = field(default_factory=SystemRandom)
     """The source of all randomness, including keys and nonces."""
     offload: Offload = trio.to_thread.run_sync
+    """Runs a blocking function in a thread."""
     slow_steps: Callable[[], int] = int
     """Returns the number of slow event loop steps that node.runtime.watchdog has counted."""
     supervisor: Supervisor = field(default_factory=Supervisor)
@@ -141,12 +158,17 @@ class Adapters:
     timing: Timing = TIMING
     gossip_timing: SwimTiming = GOSSIP_TIMING
     limits: Limits = DEFAULT_LIMITS
+    """Raft's bounds on messages and on retained log entries."""
     snapshot_every: int = SNAPSHOT_EVERY
+    """Number of Raft log entries between two snapshots."""
 
 
 @asynccontextmanager
 async def open_adapters(identity: Identity, folder: DataFolder, options: Options) -> AsyncIterator[Adapters]:
-    """Open the log and bind the peer port; CannotRunError says why a port cannot be used."""
+    """Yield the real adapters, with the Raft log open and the peer port bound.
+
+    Raises CannotRunError if a port cannot be bound.
+    """
     snapshot_every = entries_per_snapshot(SNAPSHOT_EVERY)
     with closing(LogStore(folder.log_file, must_exist=True)) as store:
         adapters = Adapters(

@@ -1,4 +1,7 @@
-"""Builds what talks to other nodes: gossip, the link and consensus.  All other groups of parts get this one."""
+"""Builds the base parts of a node: SWIM gossip, the link (TLS connections to peers) and Raft consensus.
+
+A *part* is a long-running component of the daemon. All other modules of this package build on `BaseParts`.
+"""
 
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from dataclasses import dataclass
@@ -29,6 +32,7 @@ from protocol.ids import Incarnation, NodeId
 from protocol.swim.messages import Meta
 
 MAX_SEEDS = 64
+"""Maximum number of addresses that are contacted to join gossip."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,10 +41,12 @@ class LaterParts:
 
     parts: Callable[[], Parts]
     claim: Callable[[], Awaitable[None]]
+    """Waits until this node may take part in the cluster; raises CannotRunError if a clone acts as this host."""
     serve_stream: Streamer
+    """Serves a stream, such as logs or exec, that another node has opened."""
     is_leaving: Callable[[], bool]
     introduced: Callable[[], Mapping[NodeId, tuple[str, int]]]
-    """The addresses that hosts have told this one after a restore."""
+    """Returns the address and port of each node that has announced itself directly, after a restore from backup."""
 
 
 class BaseParts:
@@ -48,6 +54,7 @@ class BaseParts:
 
     def __init__(self, identity: Identity, folder: DataFolder, adapters: Adapters, later: LaterParts) -> None:
         self.me, self.seal_private = identity.node, identity.seal_private
+        """This node's id, and the private key that decrypts secrets sent to it."""
         self.folder, self.adapters, self.later = folder, adapters, later
         self.identity = LocalIdentity(folder, identity, adapters.offload)
         self.keys = SharedKeys(identity, folder.rotation_file, lambda: self.consensus, adapters.now_ms)
@@ -55,6 +62,7 @@ class BaseParts:
         self.credentials = TlsContexts(key_and_certificate=folder.tls_file, ca_pem=identity.ca_pem)
         self.overlay_port = identity.overlay_port if adapters.overlay else None
         self.probes = ProbeService(overlay_port=self.overlay_port)
+        """Answers other hosts' tests of whether this host's ports are reachable."""
         self.gossip = self._make_gossip(identity)
         self.link = adapters.make_link(self.credentials, self._link_hooks(), self.invalid_inputs)
         self.consensus: Consensus = self._make_consensus(identity)
@@ -139,23 +147,26 @@ class BaseParts:
         )
 
     def waker(self, topic: Topic) -> Callable[[], None]:
-        """Return a function that wakes the parts that wait for a topic."""
+        """Return a callback that wakes every part with `topic` in its `wakes_on`."""
         return lambda: self.later.parts().wake(topic)
 
     def removal_alarms(self) -> tuple[str, ...]:
+        """Return an alarm message if peers reject this host as removed, or as dropped by `node recover`."""
         return given_up_alarms(self.link.refusals) or removal_alarms(self.link.refused_by, self.consensus.consensus)
 
     def connect_to_voters(self) -> None:
+        """Keep connections open to all other Raft voters if this node is a voter; otherwise stop doing so."""
         voters = set(self.consensus.raft.config.voters)
         self.link.keep_warm(voters - {self.me} if self.me in voters else ())
 
     async def join_cluster(self, *, task_status: trio.TaskStatus[None]) -> None:
+        """Join gossip, and report the task as started once this node has the cluster state."""
         self.join_gossip()
         await self.consensus.wait_state()
         task_status.started()
 
     def join_gossip(self) -> None:
-        """Contact the addresses that are saved in the identity, and those in the state."""
+        """Join gossip through the seed addresses saved in this node's identity, and the hosts in the cluster state."""
         hosts = self.consensus.state.hosts.values() if self.consensus.has_state else ()
         known = [(host.address, host.peer_port) for host in hosts if host.state != "removed" and host.node != self.me]
         self.gossip.join(tuple(dict.fromkeys((*self.identity.current.seeds, *known)))[:MAX_SEEDS])
@@ -164,7 +175,7 @@ class BaseParts:
         return host_of_node(self.consensus.state, node) if self.consensus.has_state else None
 
     def address_of(self, node: NodeId) -> tuple[str, int] | None:
-        """Return the address that a node gossips, or has told this one, or else the one in the state."""
+        """Return a node's address and port: from gossip, else from `LaterParts.introduced`, else from the state."""
         if (address := self.gossip.address_of(node) or self.later.introduced().get(node)) is not None:
             return address
         return (host.address, host.peer_port) if (host := self.host_of(node)) and host.address else None
@@ -178,7 +189,7 @@ class BaseParts:
 
 
 def meta_of(identity: Identity) -> Meta:
-    """Return what gossip says about this node."""
+    """Return the metadata that this node advertises through gossip."""
     return Meta(
         name=identity.name,
         address=identity.address,

@@ -1,4 +1,4 @@
-"""Builds the parts that look after data: volumes, their backups, and backups of the state."""
+"""Builds the daemon's parts (long-running components) for volumes, their backups, and cluster state backups."""
 
 from node.assembly.base import BaseParts
 from node.assembly.host import HostParts
@@ -18,6 +18,7 @@ class DataParts:
         self.repositories = Repositories(
             me, base.seal_private, lambda: consensus.state, link, base.folder.path / "restic", adapters.offload
         )
+        """Queries the restic repositories that hold volume backups."""
         self.volume_backups = VolumeBackups(
             me,
             consensus,
@@ -32,4 +33,6 @@ class DataParts:
         )
         outside = (adapters.now_ms, adapters.rng, adapters.offload, host.orchestrator.ask)
         self.backups = StateBackups(base.identity, consensus, link, *outside)
+        """Makes backups of the cluster state."""
         self.restored = RestoredHosts(me, consensus, adapters.engine, link, adapters.offload, base.gossip.join)
+        """After a restore of the state, tells hosts the leader's address and lists their unknown containers."""

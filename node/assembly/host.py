@@ -1,4 +1,4 @@
-"""Builds the parts that run containers on this host, with their network, names, images and streams."""
+"""Builds the daemon's parts (long-running components) for this host's containers, network, DNS and images."""
 
 from dns.control import ServerOptions
 from dns.messages import VERSION as DNS_PROTOCOL
@@ -23,7 +23,11 @@ from node.peers.streams import Streams
 
 
 class HostParts:
-    """The agent, and the parts that it needs or that need it."""
+    """The agent, which makes this host's Docker match the cluster state, and the parts that work with it.
+
+    Besides the attributes below, `streams` carries logs and exec between hosts, `mover` migrates volumes, `images`
+    copies images between hosts, and `manual_builds` finds images built with Docker directly.
+    """
 
     def __init__(self, base: BaseParts, options: Options, feed: Feed) -> None:
         self._base = base
@@ -32,9 +36,12 @@ class HostParts:
         self.balancers = self._make_balancers()
         network = adapters.metadata_network
         self.guard = None if network is None else AddressGuard(me, consensus, adapters.engine, network)
+        """Keeps containers from spoofing IP addresses to the metadata server; None without that server."""
         self.quiescer = self._make_quiescer()
+        """Pauses or stops containers while their volumes are backed up or restored."""
         self.agent: Agent = self._make_agent()
         self.names: ZoneFeeder = self._make_names(options, feed)
+        """Keeps the records of this host's DNS server up to date."""
         self.reporter = HostReporter(
             base.identity,
             consensus,
@@ -43,8 +50,10 @@ class HostParts:
             machine=adapters.machine,
             is_leaving=base.later.is_leaving,
         )
+        """Reports this host's addresses, hardware and versions to the cluster."""
         outside = (base.folder.path / FOLDER, base.seal_private, adapters.now_ms, adapters.rng, adapters.offload)
         self.orchestrator = Orchestrator(me, consensus, adapters.engine, link, *outside)
+        """Runs Kubernetes or Swarm on this host, if its environment uses one."""
         self._make_streams()
 
     def _make_overlay_loop(self) -> OverlayLoop | None:
@@ -163,5 +172,6 @@ class HostParts:
         )
 
     async def has_lost_rules(self) -> bool:
+        """Whether Docker's firewall rules have disappeared from this host."""
         check = self._base.adapters.has_lost_rules
         return check is not None and bool(await self._base.adapters.offload(check))

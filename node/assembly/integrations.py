@@ -18,5 +18,7 @@ class IntegrationParts:
         store = ArchiveStore(base.folder.path / "catalogs", base.link, adapters.offload)
         self.catalogs = Catalogs(me, consensus, store, self.secrets, adapters.rng)
         self.providers = ProviderCalls(self.secrets)
+        """Calls login providers: LDAP, GitHub and OpenID Connect."""
         self.machines = CloudMachines(me, consensus, self.secrets, adapters.now_ms, adapters.rng)
         self.post = AlertSender(self.secrets, adapters.now_ms)
+        """Delivers alerts by webhook or mail."""

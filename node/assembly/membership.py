@@ -1,4 +1,4 @@
-"""Builds the parts that let hosts into the cluster and keep them in it: admission, certificates, claims, recovery."""
+"""Builds the daemon's parts (long-running components) for joins, certificates, clone detection and recovery."""
 
 from pathlib import Path
 
@@ -27,6 +27,7 @@ class MembershipParts:
         self._base = base
         identity, consensus, link, adapters = base.identity, base.consensus, base.link, base.adapters
         self.admission = self._make_admission(audit_writer)
+        """Checks and admits hosts that ask to join."""
         self.renewal = CertificateRenewal(
             identity, consensus, link, self.admission, base.credentials, base.now, base.waker("trust")
         )
@@ -34,10 +35,13 @@ class MembershipParts:
         self.join_secrets = JoinSecrets(base.me, base.seal_private, lambda: consensus.state, link)
         connect = adapters.connect_as_stranger
         self.rejoiner = None if connect is None else Rejoiner(consensus, self.renewal, connect)
+        """Requests a new certificate while this host is locked out for lack of a valid one."""
         start = f"{adapters.rng.getrandbits(128):032x}"
         cut = host.overlay.cut if host.overlay else trio.lowlevel.checkpoint
         self.claims = Claims(identity, consensus, link, start, adapters.place, base.folder.starts_file, cut)
+        """Detects clones: other machines that claim to be this host, with a copy of its data folder."""
         self.recoverer = self._make_recoverer()
+        """Forms a new Raft group after a loss of quorum (`node recover`)."""
 
     def _make_admission(self, audit_writer: AuditWriter) -> Admission:
         base = self._base
@@ -76,14 +80,20 @@ class MembershipParts:
         return Recoverer(base.me, base.consensus, base.link, takes_part, *outside, met)
 
     async def describe_firewall(self) -> tuple[Finding, ...]:
+        """Return findings that name this host's firewall, if any, and the commands that open the cluster's ports."""
         me, find = self._base.identity.current, self._base.adapters.find_firewall
         row = self._base.consensus.state.environments.get(me.environment_id)
         ports = (me.api_port, me.peer_port, me.overlay_port)
         return await check_host_firewall(find, *ports, row.orchestration if row else "")
 
     def certificates(self) -> dict[str, Certificate | None]:
+        """Return this host's node and API certificates, keyed by the phrase that names each in warnings."""
         own = certificate_from_pem(self._base.identity.current.certificate_pem.encode())
         return {"its certificate": own, "the certificate of its API": self.api_certificate.shown.certificate}
 
     def is_api_renewed(self) -> bool:
+        """Whether a CA rotation is done with the API's certificate.
+
+        That is so if the certificate is from the current CA, or was supplied by the operator.
+        """
         return isinstance(self.api_certificate, FileCertificateSource) or not self.api_certificate.has_old_ca

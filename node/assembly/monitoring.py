@@ -1,4 +1,4 @@
-"""Builds the parts that observe: usage, the doctor, problems, alerts and debug bundles."""
+"""Builds the daemon's parts (long-running components) for usage, `node doctor`, alerts and debug bundles."""
 
 from collections.abc import Awaitable, Callable
 from functools import partial
@@ -23,7 +23,11 @@ from protocol.join import Finding
 
 
 class MonitoringParts:
-    """The parts that measure this host and detect problems. `own_findings` and `scrape` call parts built later."""
+    """The parts that measure this host and detect problems.
+
+    `post` delivers alerts. `own_findings` returns diagnostics of this node's API and clones, and `scrape` returns the
+    text of `/metrics`; both call parts that are built later.
+    """
 
     def __init__(
         self,
@@ -42,11 +46,14 @@ class MonitoringParts:
         outside = (adapters.machine.read_counters, adapters.usage, now_ms, offload)
         self.history = UsageHistory(me, consensus, engine, link, *outside)
         self.counters = BalancerCounters(host.balancers.status_of, link, offload)
+        """Collects the traffic counters of load balancers."""
         stand_in = None if adapters.overlay else options.dns_listen[0]
         self.lookups = Lookups(
             me, consensus, engine, link, lambda: adapters.resolvers.current().servers, stand_in, adapters.dial
         )
+        """Runs diagnostic DNS lookups from a container's network namespace."""
         self.doctor = _make_doctor(base, host, membership, options)
+        """Runs the checks of `node doctor` on this host; `cluster_doctor` collects those of all hosts."""
         self.cluster_doctor = ClusterDoctor(self.doctor, own_findings)
         probes = TargetProbes(host.balancers.targets, adapters.check_health)
         self.reporter = ProblemReporter(
@@ -58,6 +65,7 @@ class MonitoringParts:
             membership.certificates,
             probes,
         )
+        """Publishes the problems that only this host can see to the cluster state."""
         self.problems = ProblemList(consensus, now_ms, lambda: host.names.lost, self.reporter.view)
         sending = (post.send, link, base.folder.path / "alerts.json", offload)
         self.alerts = AlertDispatcher(consensus, self.problems.current, *sending, lambda: bool(base.removal_alarms()))

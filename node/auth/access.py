@@ -19,7 +19,7 @@ from node.state.tables.members import find_account
 
 MAX_AUTHORIZATION_CHARS = 4096
 BEARER_USER = "X-API-BEARER="
-"""Basic authentication with this prefix and a project's id as the user: the password is a session token."""
+"""Marks a Basic user name of the form `X-API-BEARER=ENVIRONMENT_ID`, whose password is a session token."""
 
 _DUMMY_HASH = hash_secret("", bytes(SALT_BYTES))
 
@@ -29,8 +29,9 @@ class Credentials:
     """The credentials in a request."""
 
     authorization: str | None = None
+    """The value of the Authorization header."""
     is_local: bool = False
-    """Whether it came over the unix socket, which only root can open."""
+    """Whether the request came over the unix socket, which only root can open."""
     enforce: bool = False
     """X-ENFORCE-AUTHENTICATION: require credentials even if access control is off."""
     token: str | None = None
@@ -47,13 +48,15 @@ class Caller:
 
     kind: Literal["admin", "user", "environment", "anonymous"]
     environment_id: int | None = None
+    """The environment to which the API key is confined; set only for the kind `environment`."""
     is_local: bool = False
+    """Whether the caller is root on this host, connected over the unix socket."""
     key_id: int | None = None
     account_id: int | None = None
     """The account of the session or key; None for an administrator without an account."""
     session: Session | None = None
     project: str | None = None
-    """The project in Basic `X-API-BEARER=PROJECTID`, as written."""
+    """The environment id that followed BEARER_USER in the user name, not yet validated."""
     role: MemberRole | None = None
     """The member role of a restricted environment key; None if the key may do everything."""
     container_id: int | None = None
@@ -61,12 +64,12 @@ class Caller:
 
     @property
     def is_unproven(self) -> bool:
-        """Whether it is an administrator only because access control is off."""
+        """Whether the caller counts as an administrator only because access control is off."""
         return self.kind == "admin" and not self.is_local and self.key_id is None and self.account_id is None
 
     @property
     def auth_type(self) -> AuthType:
-        """How it has authenticated, as written in audit logs."""
+        """The authentication method, as the audit log names it."""
         if self.session is not None:
             return "TokenAuth"
         return "AdminAuth" if self.key_id is None and self.container_id is None else "BasicAuth"
@@ -81,6 +84,8 @@ def authenticate_caller(
     """Return the caller that the credentials identify. A wrong secret takes as long to reject as an unknown key.
 
     `keys` verify session tokens. `lasting` is the key from which the API keys of containers are derived.
+
+    Without valid credentials the result is ANONYMOUS or, if access control is off and not enforced, an administrator.
     """
     if credentials.is_local:
         return Caller("admin", is_local=True)

@@ -6,9 +6,13 @@ Pure. The CLI keeps a secret; the approval page's URL contains only its hash, th
 from hashlib import sha256
 
 REQUEST_CHARS = 32
+"""Length of a request id, in hex digits."""
 APPROVAL_MS = 120_000
+"""How long after the approval the CLI can exchange its secret for a session."""
 PAGE = "/cli-login"
+"""The path of the approval page in the web UI."""
 PENDING = "AuthorizationPending"
+"""The API error code that the polling CLI gets until the login is approved."""
 
 
 def request_of(secret: str) -> str:

@@ -2,6 +2,8 @@
 
 Pure. The nonce and the PKCE verifier are derived from `state` and its signing key, so every host can compute them and
 nobody else can. `state` is valid only with a cookie of the browser that started the login (RFC 9700, 4.7).
+
+Throughout, `keys` are the cluster's signing keys: the first signs, and any of them verifies.
 """
 
 import base64
@@ -16,27 +18,32 @@ from node.auth.access import Caller
 from node.auth.providers.provider import Redirect
 
 PATH = "/v1/login"
+"""The URL path at which a browser starts a login."""
 CALLBACK = f"{PATH}/callback"
 LIFETIME_MS = 600_000
+"""How long a pending login or a setup ticket is valid."""
 MAX_CHARS = 2048
+"""Maximum length of a signed login."""
 
 Purpose = Literal["state", "ticket"]
-"""A ticket lets its holder begin the login that turns a provider on."""
+"""What a signed login is used as: the OAuth `state`, or the setup `ticket` in a URL from `setup_url`."""
 
 
 class BrowserLogin(msgspec.Struct, frozen=True, array_like=True):
     """A pending login, as the callback needs it. Signed, not encrypted: the browser and the provider can read it."""
 
     provider: str
-    """The uuid of the provider's row, which changes with its settings."""
+    """The uuid of the login provider's configuration; new settings get a new uuid."""
     ends: int
     """Expiry time, in milliseconds since the epoch."""
     page: str = "/"
+    """The path in the web UI to which the browser is sent after the login."""
     is_setup: bool = False
+    """Whether this login tests a newly configured provider, and enables it on success."""
     back_url: str = ""
     """The OAuth `redirect_uri`."""
     browser: str = ""
-    """The digest of the cookie."""
+    """The digest of the cookie of the browser that started the login."""
     salt: str = ""
     asker: Caller | None = None
     """The caller who requested the setup ticket; it is valid only while that caller is an administrator."""
@@ -54,7 +61,11 @@ def sign_login(keys: Sequence[bytes], purpose: Purpose, login: BrowserLogin) -> 
 
 
 def setup_url(keys: Sequence[bytes], site: str, draft_uuid: str, asker: Caller, now_ms: int) -> str:
-    """Return a login URL that enables a draft provider, and makes whoever uses it an administrator."""
+    """Return a login URL that enables a newly configured provider, and makes its user an administrator.
+
+    `site` is Corral's base URL, `draft_uuid` identifies the configuration that is not enabled yet, and `asker` is the
+    administrator who requests the URL.
+    """
     ticket = sign_login(keys, "ticket", BrowserLogin(draft_uuid, now_ms + LIFETIME_MS, is_setup=True, asker=asker))
     return f"{site.rstrip('/')}{PATH}?ticket={ticket}"
 

@@ -19,12 +19,15 @@ _ISSUER_KEY = ec.derive_private_key(1, ec.SECP256R1())
 
 @cache
 def issuer_pem() -> str:
-    """Return the certificate with which a server accepts those of `new_client_certificate`."""
+    """Return the CA certificate that a TLS server must trust to accept these client certificates."""
     return certificate_to_pem(_issue(_ISSUER, _ISSUER_KEY)).decode()
 
 
 def new_client_certificate(access_key: str) -> tuple[bytes, dict[str, str]]:
-    """Return a certificate as DER, and with its private key as the files that Docker expects."""
+    """Create a client certificate with `access_key` as its common name.
+
+    Return the certificate in DER, and the contents of Docker's `cert.pem` and `key.pem` by file name.
+    """
     key = new_key()
     made = _issue(access_key, key)
     return certificate_to_der(made), {

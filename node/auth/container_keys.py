@@ -1,6 +1,7 @@
-"""API keys for containers that request one by label; derived from the cluster's first key, and never stored.
+"""API keys for containers that request one by label. They are derived, and never stored. Pure.
 
-An access key names its container, and is valid as long as that container should be running. Pure.
+An API key is a pair: the access key names the container, and the secret is an HMAC of its uuid. It is valid while the
+container should be running. The parameter `key` is the cluster-wide HMAC key, which key rotations do not change.
 """
 
 import hmac
@@ -16,7 +17,10 @@ _ACCESS = re.compile(r"container-1i([0-9]{1,18})")
 
 
 def derive_secret(key: bytes, purpose: str, uuid: str) -> str:
-    """Return the secret of a row.  No token is signed with the same text: those have no spaces."""
+    """Derive the secret for one `purpose`, such as "API key", of the object with this uuid.
+
+    The result cannot be abused as a token's signature: the hashed text contains spaces, and tokens never do.
+    """
     return hmac.new(key, f"{purpose} of {uuid}".encode(), "sha256").hexdigest()[:SECRET_CHARS]
 
 
@@ -26,7 +30,7 @@ def container_secret(key: bytes, uuid: str) -> str:
 
 
 def key_holder(state: State, container_id: int) -> Container | None:
-    """Return a container if its key works now."""
+    """Return the container if it has requested an API key and should be running; otherwise None."""
     row = state.containers.get(container_id)
     if row is None or row.removed is not None or row.desired != "running":
         return None
@@ -34,7 +38,7 @@ def key_holder(state: State, container_id: int) -> Container | None:
 
 
 def authenticate_container(access: str, secret: str, state: State, key: bytes) -> Container | None:
-    """Return the container whose key this is, or None."""
+    """Return the container whose valid API key is the pair `access` and `secret`, or None."""
     named = _ACCESS.fullmatch(access)
     row = None if named is None or not key else key_holder(state, int(named[1]))
     given = secret.encode(errors="replace")

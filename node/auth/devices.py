@@ -1,8 +1,8 @@
 """Device cookies: they prove to any node that an account has logged in from this browser before.
 
-A device cookie does not authenticate, and does not end with a session.  The throttle treats its browser apart from
-unknown clients, so that others who guess a password do not lock out its owner (OWASP: slow down online guessing attacks
-with device cookies).  Pure.
+A device cookie does not authenticate, and outlives sessions. The login rate limiter counts such a browser separately
+from unknown clients, so that attackers who guess a password do not lock out its owner (OWASP: slow down online guessing
+attacks with device cookies). Pure.
 """
 
 import hmac
@@ -26,10 +26,11 @@ class Device(msgspec.Struct, frozen=True):
 
     account_id: int
     nonce: str
+    """Random hex digits that tell one account's browsers apart."""
 
 
 def sign_device(keys: Sequence[bytes], device: Device) -> str:
-    """Return the cookie's value."""
+    """Return the cookie's value, signed with the first of the cluster's signing `keys`."""
     return f"{device.account_id}-{device.nonce}-{_mac(keys[0], device)}"
 
 

@@ -24,6 +24,7 @@ class ApiKeySecret:
     """A new key, with its secret in clear text."""
 
     access: str
+    """The access key: the public half, which acts as the user name."""
     secret: str = field(repr=False)
     stored: bytes = field(repr=False)
     """The stored form: see `hash_secret`."""
@@ -44,7 +45,10 @@ def hash_secret(secret: str, salt: bytes) -> bytes:
 
 
 def hash_certificate(certificate: bytes) -> bytes:
-    """Return the stored form of a client certificate that stands for a secret; no secret matches it."""
+    """Return the digest to store for an API key that uses a TLS client certificate (DER) instead of a secret.
+
+    `secret_matches` is always False for such a digest.
+    """
     return hashlib.sha256(certificate).digest()
 
 

@@ -3,12 +3,13 @@
 from collections.abc import Mapping
 
 SETTING = "password.min.length"
-"""The setting for the minimum password length.
+"""The name of the cluster setting for the minimum password length.
 
-A value below the default, meant for old scripts, also allows a password equal to the login.
+A value below the default, meant for old scripts, also allows a password equal to the login name.
 """
 DEFAULT_MIN_LENGTH = 8
 MAX_MIN_LENGTH = 128
+"""The highest value that SETTING may have."""
 
 
 def read_length(value: str) -> int | None:

@@ -42,7 +42,7 @@ class Verdict(msgspec.Struct, frozen=True):
 
     is_right: bool
     is_old: bool = False
-    """Whether the password is right, but its hash has other costs than today's and should be replaced."""
+    """Whether the password is right, but was hashed with outdated argon2 parameters and should be rehashed."""
 
 
 class Passwords:
@@ -55,11 +55,15 @@ class Passwords:
         self._waiting = Counter[Lane]()
 
     async def hash(self, password: str) -> str:
-        """Return the hash of a password, for the state."""
+        """Return the argon2id hash to store for a new password; raises TooManyWaiting."""
         return await self._run(lambda: _hasher().hash(password), "changes")
 
     async def verify(self, stored: str | None, password: str, lane: Lane = "strangers") -> Verdict:
-        """Verify a password; without an account, `stored` is None, and the result takes as long."""
+        """Check a password against its `stored` hash; raises TooManyWaiting if `lane` is full.
+
+        Pass None for an unknown account. The check then fails but takes as long, so timing does not reveal which
+        accounts exist.
+        """
         if len(password) > MAX_PASSWORD_CHARS:
             stored, password = None, ""
         compared = _DUMMY_HASH if stored is None else stored

@@ -1,7 +1,8 @@
 """The cluster's shared key ring: the gossip key, and the keys derived from it to sign tokens and to seal (encrypt).
 
-A rotation generates one new gossip key. The state stores it sealed to each host, and the earlier keys that are still
-needed sealed with it. New signatures use the newest key; earlier keys verify for one session's lifetime. Pure.
+A rotation generates a new gossip key. The cluster state stores one *copy* of that key per host, encrypted to the host's
+public key, and one *box*: the whole ring, encrypted under the new key. New signatures use the newest key; earlier keys
+still verify for the lifetime of a login session. Pure.
 """
 
 from contextlib import suppress
@@ -27,9 +28,10 @@ from protocol.seal import (
 )
 
 SIGNING = b"sign tokens"
+"""The label with which the signing key is derived from a gossip key; SEALING is that of the encryption key."""
 SEALING = b"seal secrets at rest"
 MAX_RETIRED_KEYS = 32
-"""Earlier signing keys; after more rotations than this in a session's lifetime, the oldest sessions end early."""
+"""Maximum number of retired signing keys that are kept; sessions signed with older keys end early."""
 
 _CONTEXT = b"corral shared keys"
 
@@ -39,17 +41,18 @@ class SigningKeys(Protocol):
 
     @property
     def signing(self) -> tuple[bytes, ...]:
-        """Sign with the first, verify with each."""
+        """The valid keys, newest first. The first signs new tokens, and any of them verifies."""
 
 
 class RingOwner(Protocol):
-    """A host's identity."""
+    """The parts of a host's identity that are needed to decrypt the ring."""
 
     @property
     def node(self) -> NodeId: ...
 
     @property
-    def seal_private(self) -> bytes: ...
+    def seal_private(self) -> bytes:
+        """The private key that decrypts this host's copy."""
 
     @property
     def gossip_key(self) -> bytes:
@@ -61,6 +64,7 @@ class Ring:
     """The shared keys after one rotation."""
 
     newest: bytes
+    """The gossip key that this rotation has generated; `previous` is the key that it replaces."""
     previous: bytes
     first: bytes
     """The cluster's original key; retained because the credentials of running containers are derived from it."""
@@ -68,13 +72,20 @@ class Ring:
     """Retired signing keys, newest first, each with its expiry time in milliseconds since the epoch."""
 
     def gossip(self, step: KeyStep) -> Keyring:
-        """Return the keys of gossip at a step of the rotation."""
+        """Return the keys with which gossip sends and receives during a step of the rotation.
+
+        In `install` it sends with the previous key, and in `use` with the newest; both steps accept either key. In
+        `done` only the newest is left.
+        """
         if step == "install":
             return Keyring(self.previous, (self.newest,))
         return Keyring(self.newest, (self.previous,) if step == "use" else ())
 
     def rotate(self, rng: Random, now_ms: int, *, ends_sessions: bool) -> "Ring":
-        """Return the next ring; `rng` must be the system's."""
+        """Return the ring with a new gossip key; `rng` must be a SystemRandom.
+
+        With `ends_sessions`, all earlier signing keys are dropped, which logs everybody out.
+        """
         latest = (derive_key(self.newest, SIGNING), now_ms + SESSION_MS + MAX_AHEAD_MS)
         fading = () if ends_sessions else (latest, *(each for each in self.fading if now_ms < each[1]))
         return Ring(rng.randbytes(KEY_BYTES), self.newest, self.first, fading[:MAX_RETIRED_KEYS])
@@ -93,7 +104,10 @@ class Ring:
 
 
 def open_ring(owner: RingOwner, rotation: KeyRotation | None) -> Ring | None:
-    """Return the ring of a rotation, with the host's copy or the key that it joined with; None if neither opens it."""
+    """Decrypt the ring stored in `rotation`, using the host's copy or else the gossip key that it joined with.
+
+    Return None if the keys were never rotated, or if the ring cannot be decrypted.
+    """
     if rotation is None or not rotation.number:
         return None
     key = owner.gossip_key
@@ -109,5 +123,5 @@ def open_ring(owner: RingOwner, rotation: KeyRotation | None) -> Ring | None:
 
 
 def ring_of(owner: RingOwner, rotation: KeyRotation | None) -> Ring:
-    """Return the ring of a rotation; if there is none that the host can open, a ring of the key it joined with."""
+    """Like `open_ring`, but instead of None return a ring that has only the gossip key that the host joined with."""
     return open_ring(owner, rotation) or Ring(owner.gossip_key, owner.gossip_key, owner.gossip_key)

@@ -2,6 +2,8 @@
 
 Pure, apart from PyJWT.  A token contains the account and its session counter.  Raising that counter ends all sessions
 of the account; a logout revokes one session.
+
+`keys` are the cluster's signing keys: the first signs, and any of them verifies.
 """
 
 from collections.abc import Sequence
@@ -25,7 +27,10 @@ class Session(msgspec.Struct, frozen=True):
 
     account_id: int
     sessions: int
-    """The account's session counter plus that of the cluster, when the token was issued."""
+    """The sum of the account's and the cluster's session counters when the token was issued.
+
+    The token is revoked when that sum changes.
+    """
     session_id: str
     ends: int
     """Expiry time, in milliseconds since the epoch."""
@@ -86,7 +91,10 @@ def _session_of(claims: dict[str, object], now_ms: int) -> Session | None:
 
 
 def cluster_session_counter(state: State) -> int:
-    """Return how often all sessions were revoked. This also closes websockets, whose signatures are not rechecked."""
+    """Return how often a key rotation has revoked all sessions of the cluster.
+
+    Replacing the signing key is not enough: open websockets recheck this counter, but not their token's signature.
+    """
     return 0 if state.cluster.key_rotation is None else state.cluster.key_rotation.sessions
 
 

@@ -1,10 +1,9 @@
-"""Slows down password guessing, without locking out the owner of the password.
+"""Login rate limiter: slows down password guessing, without locking out the owner of the password.
 
-Pure; times are in seconds.  Three rules, after OWASP's device cookies:
-
-- A client from which the account has logged in before is slowed down only by its own failures.
-- Unknown clients take turns for each login, one turn for each address, so that fast clients gain nothing.
-- Each address is slowed down over all logins that it tries.
+Pure; times are in seconds. A *login* is a user name. Three rules, after OWASP's device cookies:
+- A *known* client, from which the account has logged in before, is slowed down only by its own failures.
+- Unknown clients queue per login. Each IP address holds one *turn* (time slot), so fast clients gain nothing.
+- Each address is also slowed down by its failures across all logins.
 
 An attempt counts as a failure from its start, so that parallel attempts gain nothing; success removes it again.
 """
@@ -24,22 +23,24 @@ K = TypeVar("K")
 V = TypeVar("V")
 
 MAX_KEYS = 10_000
-"""The most addresses, and the most accounts with known clients, that are remembered; the oldest is forgotten first.
+"""Size of the LRU tables of addresses, and of accounts with known clients.
 
-A forgotten address gets new free attempts, but a client with that many addresses has enough of those anyway."""
+An evicted address gets new free attempts, but an attacker with that many addresses has enough attempts anyway.
+"""
 MAX_CLIENTS = 8
 """The known clients that are remembered for one account."""
 QUEUES = 1024
-"""Number of login queues. A keyed hash maps every login, existing or not, to one, so a flood cannot evict any."""
+"""Number of queues. Logins, existing or not, are hashed onto them, so a flood of names cannot evict a queue."""
 MAX_TURNS = 40
-"""Maximum turns in one queue. When it is full, an address takes a turn from the network that has the most."""
+"""Maximum turns in one queue. In a full queue, a newcomer takes over a turn of the subnet that holds the most."""
 FORGET_AFTER = 900.0
+"""Seconds after the last failure at which a failure count is reset."""
 KEEP_TURN = 120.0
-"""Seconds for which a turn is kept for its address."""
+"""Seconds for which a due turn stays reserved for its address."""
 
 
 class BackoffRule(msgspec.Struct, frozen=True):
-    """The first `free` failures cause no wait; each further one doubles it, up to `longest` seconds."""
+    """Exponential backoff: no wait before `free` failures, then 1 s, doubling up to `longest` seconds."""
 
     free: int
     longest: float
@@ -50,8 +51,9 @@ class BackoffRule(msgspec.Struct, frozen=True):
 
 
 BY_LOGIN = BackoffRule(free=5, longest=60.0)
-"""The wait of an unknown client for each other address that is trying the same login."""
+"""The backoff between the turns of one login's queue, and between the failures of one known client."""
 BY_ADDRESS = BackoffRule(free=20, longest=300.0)
+"""The backoff for one address, across all logins."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,7 +129,7 @@ class RateLimit:
         """Address → the start of its minute, and its requests since then."""
 
     def take(self, address: str, now: float) -> float:
-        """Count a request; return 0, or the seconds to wait."""
+        """Count a request; return 0 if it is allowed, or else the seconds until the address may try again."""
         key = address_key(address)
         start, count = self._counts.get(key, (now, 0))
         if not 0 <= now - start < 60:
@@ -153,7 +155,10 @@ class Throttle:
         return attempt.device is not None or _client(attempt) in self._clients.get(attempt.account_id, ())
 
     def start(self, attempt: LoginAttempt, now: float) -> float:
-        """Start an attempt; return 0, or the seconds to wait, in which case the attempt does not count."""
+        """Ask whether an attempt may proceed; return 0 if so, or else the seconds that the client must wait.
+
+        An attempt that proceeds counts as a failure until `succeed` is called.
+        """
         if self.knows(attempt):
             return self._start_known(attempt, now)
         address, queue = address_key(attempt.address), self._queue(attempt.login)
@@ -215,7 +220,10 @@ def _client(attempt: LoginAttempt) -> str:
 
 
 def address_key(address: str) -> str:
-    """Return the address, for IPv6 its /64 network, which usually belongs to one customer."""
+    """Return the key under which an IP address is rate-limited: the address itself, or for IPv6 its /64.
+
+    One customer usually has a whole /64.
+    """
     return _masked(address, v4=32, v6=64)
 
 

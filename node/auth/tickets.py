@@ -25,7 +25,7 @@ def issue(keys: SigningKeys, claims: Mapping[str, Any], now: int) -> str:
 
 
 def read(keys: SigningKeys, token: str, now: int) -> Mapping[str, Any] | None:
-    """Return the claims of a valid ticket, or None."""
+    """Verify a ticket and return its claims; None if it is invalid, or expired at `now` (epoch milliseconds)."""
     import jwt
 
     if len(token) > MAX_TOKEN_CHARS:

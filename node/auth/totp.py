@@ -10,11 +10,13 @@ from node.auth.throttle import BackoffRule
 from node.model import SecondFactor
 
 KEY_CHARS = 32
-"""160 bits in base 32, as RFC 4226 recommends."""
+"""Length of a TOTP key in base 32: 160 bits, as RFC 4226 recommends."""
 DIGITS = 6
 STEP_MS = 30_000
 RECOVERY_CODES = 10
+"""Number of recovery codes that an account gets."""
 GUESSES = BackoffRule(free=5, longest=3600.0)
+"""The backoff after wrong codes, in seconds."""
 
 
 def new_key(rng: Random) -> str:
@@ -28,7 +30,7 @@ def key_uri(key: str, login: str) -> str:
 
 
 def code_at(key: str, step: int) -> str:
-    """Return the code of a time step."""
+    """Return the TOTP code for a time step, which is the time since the epoch divided by STEP_MS."""
     from cryptography.hazmat.primitives.hashes import SHA1
     from cryptography.hazmat.primitives.twofactor.hotp import HOTP
 
@@ -36,14 +38,18 @@ def code_at(key: str, step: int) -> str:
 
 
 def step_of(key: str, code: str, now: int, *, after: int = -1) -> int | None:
-    """Return the time step of a code, if that is the present one or its neighbour, and later than `after`."""
+    """Verify a TOTP code; return the time step that it matches, or None if it is wrong.
+
+    The current step and the steps just before and after it are accepted. To prevent replay, pass the last used step as
+    `after`: only later steps then match.
+    """
     typed, present = _normalize(code).encode(errors="replace"), now // STEP_MS
     steps = range(present + 1, max(after, present - 2), -1)
     return next((step for step in steps if hmac.compare_digest(code_at(key, step).encode(), typed)), None)
 
 
 def new_recovery_codes(rng: Random) -> dict[str, bytes]:
-    """Return codes with their hashes; 80 random bits need no slow hash."""
+    """Return new recovery codes, each mapped to the hash to store. With 80 random bits they need no slow hash."""
     texts = [b32encode(rng.randbytes(10)).decode().lower() for _ in range(RECOVERY_CODES)]
     return {
         "-".join(text[at : at + 4] for at in range(0, len(text), 4)): hash_secret(text, rng.randbytes(SALT_BYTES))
@@ -57,7 +63,7 @@ def recovery_hash_of(row: SecondFactor, code: str) -> bytes | None:
 
 
 def seconds_to_wait(row: SecondFactor, now: int) -> float:
-    """Return how long the app's codes are still refused."""
+    """Return for how many more seconds an account's TOTP codes are refused after wrong guesses; 0 if they are not."""
     pause = GUESSES.pause(row.failures)
     return max(0.0, min(pause, pause - (now - row.failed) / 1000))
 

@@ -4,11 +4,17 @@ import os
 import sys
 
 INTERRUPT_REPEAT_DELAY = 0.01
-"""Seconds until a lost Ctrl-C is repeated: the code that has lost it has returned by then."""
+"""Seconds after which SIGINT is raised again if Python has swallowed a KeyboardInterrupt in a finalizer.
+
+The finalizer has returned by then.
+"""
 
 
 def main() -> None:
-    """Run the command and exit with its code."""
+    """Run the command and exit with its code.
+
+    If Corral's `node` link shadows another `node` on PATH, such as Node.js, that program is run instead.
+    """
     _yield_to_node_js()
     sys.unraisablehook = _repeat_lost_interrupt
     try:

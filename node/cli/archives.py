@@ -16,7 +16,11 @@ from node.cli.output import clean
 
 
 def unpack(source: IO[bytes], top: Path, *, needs_folder: bool = False) -> None:
-    """Unpack the archive of one file or folder, which becomes `top` whatever the archive calls it."""
+    """Unpack the tar stream `source`, which holds one file or folder, to the path `top`.
+
+    The archive's top-level name is replaced by `top`. With `needs_folder`, an archive of a single file is refused.
+    Raises CliError for that, and for unsafe entries.
+    """
     top = top.parent.resolve() / top.name
     with tarfile.open(fileobj=source, mode="r|") as archive:
         while (member := archive.next()) is not None:

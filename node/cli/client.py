@@ -48,7 +48,9 @@ CONNECT_TIMEOUT = 5.0
 RETRY_SECONDS = 8.0
 """How long to retry if a node answers with Retry-After."""
 MAX_JOIN_INFO = 256 * 1024
+"""Size limit of the response to `GET /v1/join`, in bytes."""
 STALE_SINCE = "X-Corral-Stale-Since"
+"""The response header in which a node without a leader says since when its data may be outdated."""
 _NOT_OURS = "check the URL: the API of a Corral node has port 8080 by default"
 _CHECK_OUTCOME = "check whether it happened before you try again: `node status`, then list what you changed"
 _READ_METHODS = ("GET", "HEAD")
@@ -57,7 +59,10 @@ _UNAVAILABLE_STATUSES = (502, 503, 504)
 
 
 class ApiFailure(CliError):
-    """The API answered with an error; `body` has its fields."""
+    """The API answered with an error; `body` has its fields.
+
+    `what` is the message for the user, and `try_` the advice on what to do next.
+    """
 
     def __init__(self, status: int, body: Mapping[str, Any], what: str, try_: str | None = None) -> None:
         self.status = status
@@ -79,12 +84,19 @@ def tls_context(target: Target) -> ssl.SSLContext:
 
 @cache
 def find_authority(base: str, named: str) -> str:
-    """Return the PEM certificate of the authority that the user named for this URL."""
+    """Return the PEM certificate of the CA to trust for the API URL `base`.
+
+    `named` is a file path, PEM text or a `sha256:` digest. For a digest, the certificate is fetched from the node and
+    checked against it.
+    """
     return read_authority(named, partial(_fetch_authority, base))
 
 
 class Client:
-    """Synchronous HTTP client for one node's v1 API."""
+    """Synchronous HTTP client for one node's v1 API.
+
+    `target` holds the node's address and the credentials. `note` receives warnings and retry notices for the user.
+    """
 
     def __init__(
         self,
@@ -128,7 +140,10 @@ class Client:
         return self.ask("GET", path, params=params)
 
     def post(self, path: str, body: Mapping[str, Any] | None = None, **more: Any) -> Json:
-        """Create a resource, or run an action with `?action=`."""
+        """Create a resource, or run an action with `?action=`.
+
+        `more` is passed on to `ask`.
+        """
         return self.ask("POST", path, body=body or {}, **more)
 
     def put(self, path: str, body: Mapping[str, Any]) -> Json:
@@ -136,7 +151,7 @@ class Client:
         return self.ask("PUT", path, body=body)
 
     def delete(self, path: str) -> Json:
-        """Remove."""
+        """Delete the resource at `path`."""
         return self.ask("DELETE", path)
 
     def list(self, path: str, **params: str) -> list[Json]:
@@ -153,7 +168,10 @@ class Client:
         timeout: float | None = None,
         is_patient: bool = True,
     ) -> Json:
-        """Send a request and return the JSON response; raises ApiFailure for an error status."""
+        """Send a request and return the JSON response; raises ApiFailure for an error status.
+
+        With `is_patient`, a 503 with Retry-After is retried for up to RETRY_SECONDS, if that is safe.
+        """
         content = None if body is None else json.dumps(body).encode()
         response = self.send(method, path, content, params=params, timeout=timeout, is_patient=is_patient)
         found = (
@@ -242,7 +260,7 @@ def _parse(response: httpx.Response, target: Target) -> Json:
 
 
 def failure_of(method: str, status: int, found: Mapping[str, Any], target: Target) -> ApiFailure:
-    """Convert an error response into an ApiFailure with advice."""
+    """Convert an error response, whose JSON body is `found`, into an ApiFailure with advice."""
     field = f" ({found['fieldName']})" if found.get("fieldName") else ""
     if status == 401 and target.session is not None:
         return ApiFailure(status, found, f"the session at {target.place} has ended", "log in: `node login`")
@@ -356,10 +374,10 @@ def _error_body(response: httpx.Response) -> Json:
 
 
 def fetch_join_info(base: str) -> bytes:
-    """Return what a node tells a host that wants to join.
+    """Return the body of `GET /v1/join` at the API URL `base`: JSON for joining hosts, with the cluster's CA.
 
-    The answer is not secret, and the caller verifies it with a digest.  So plain HTTP is used for an https URL too,
-    before there is a trusted certificate.  A proxy that speaks only TLS needs a certificate that this machine trusts.
+    The response is not secret, and the caller verifies it with a digest. So plain HTTP is tried first even for an https
+    URL, as no certificate is trusted yet. A proxy that speaks only TLS needs a certificate that this machine trusts.
     """
     if not base.startswith("https:"):
         return _fetch_public(base)

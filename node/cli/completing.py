@@ -1,4 +1,7 @@
-"""Completes names in the shell, from the running cluster and the saved contexts; ignores all errors."""
+"""Shell completion of resource names, which are read from the cluster's API or the CLI's config file.
+
+After any error, nothing is completed and nothing is printed.
+"""
 
 import os
 from collections.abc import Callable, Iterator, Sequence
@@ -14,10 +17,11 @@ if TYPE_CHECKING:
     from node.cli.session import ApiSession
 
 Complete = Callable[[click.Context, click.Parameter, str], "list[CompletionItem]"]
+"""A callback for click's `shell_complete`."""
 
 
 def complete_names(*nouns: str) -> Complete:
-    """Return a completion function for arguments that name such resources."""
+    """Return a callback that completes the names of resources of the types `nouns`, such as "service"."""
     return _complete(lambda session: (name for noun in nouns for name in _names(session, noun)))
 
 
@@ -27,7 +31,7 @@ def complete_stacks(ctx: click.Context, param: click.Parameter, incomplete: str)
 
 
 def complete_scales(ctx: click.Context, param: click.Parameter, incomplete: str) -> "list[CompletionItem]":
-    """Complete `web/nginx=2`, with the present scale."""
+    """Complete a `STACK/SERVICE=SCALE` argument, such as `web/nginx=2`, with each service's current scale."""
 
     def scales(session: "ApiSession") -> Iterator[str]:
         for each in session.candidates("service"):

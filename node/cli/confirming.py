@@ -42,7 +42,11 @@ def confirm(
 ) -> None:
     """List the resources in `found` and ask for confirmation; raise CliError if the user declines.
 
-    `texts` are the names as typed. With `only_short`, ask only if one of them was abbreviated.
+    The prompt says "this `verb`:" (such as "removes"). One line per resource follows, with its type `noun`, its name
+    and the text from `detail`. `note` is printed before the final question.
+
+    `texts` are the names as the user typed them. With `only_short`, the prompt appears only if one is abbreviated.
+    Without a terminal, an abbreviated name raises CliError. `yes` skips all of this.
     """
     short = [text for text in texts if not any(each.is_full(text) for each in found)]
     if yes or (only_short and not short):
@@ -80,7 +84,11 @@ def lose_data_option() -> Callable[[F], F]:
 def check_data_loss(
     session: ApiSession, host_path: str, name: str, *, lose_data: bool, hands_over: bool = False
 ) -> None:
-    """Raise CliError if removing a host would lose data; with `lose_data`, only print what is lost."""
+    """Raise CliError if removing a host would lose data; with `lose_data`, only print what is lost.
+
+    `host_path` is the host's API path, and `name` its name for messages. `hands_over` says that the host will first
+    pass its Kubernetes or Swarm control role to another host, so the orchestrator's own data does not count as lost.
+    """
     data = session.client.get(f"{host_path}/localdata")
     if hands_over and data["isOnlyControl"]:
         data = {"count": data["count"] - 1, "volumes": data["volumes"][1:]}

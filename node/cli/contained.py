@@ -1,7 +1,7 @@
 """Support for `start` and `join` inside Corral's Docker image, where each restart reruns the same command.
 
-A container runs a node only if it has all the required `docker run` options, and it creates or joins a cluster only
-once.
+A container runs a node (the Corral daemon) only if it has all the required `docker run` options, and it creates or
+joins a cluster only once. `folders` are always the node's data and runtime folders.
 """
 
 import os
@@ -17,13 +17,15 @@ from node.installation import container
 from node.installation.container import DOCKER_SOCKET, IMAGE, LEFT, docker_run_command, missing_options, on_host
 
 VARIABLES = ("CATTLE_AGENT_IP", "CATTLE_HOST_LABELS")
+"""The environment variables that are carried over into a suggested `docker run` command."""
 _MOUNTED_URL = f"unix://{DOCKER_SOCKET}"
 
 
 def check_container(folders: Folders) -> Mapping[str, Any]:
-    """Check that a node can run in this container, and return its `docker inspect` data.
+    """Check that a node can run in this container, and return the container's `docker inspect` data.
 
-    Raises CliError otherwise; if options are missing, it shows the correct `docker run` command.
+    Also links the host's programs into the container. Raises CliError if no node can run. If `docker run` options are
+    missing, the error shows the correct command, and the container's restart policy is turned off if possible.
     """
     from node.engine.own_containers import disable_own_restart, inspect_self
     from node.ports import EngineError
@@ -57,9 +59,10 @@ def _missing_options_error(missing: list[str], folders: Folders, own: Mapping[st
 
 
 def prepare_flags(folders: Folders, flags: Mapping[str, Any]) -> dict[str, Any]:
-    """Check this container, and return the effective options for this start, including CATTLE_* variables.
+    """Run `check_container`, and return the parsed command-line options `flags`, adjusted for this start.
 
-    Raises CliError if no node may start here.
+    CATTLE_AGENT_IP is the default of --advertise, and CATTLE_HOST_LABELS adds labels. Name and labels apply only to the
+    first start. Raises CliError if this container was in a cluster and has left it or lost its data.
     """
     name = check_container(folders)["Name"].lstrip("/")
     chosen = {**flags, "advertise": flags["advertise"] or os.environ.get("CATTLE_AGENT_IP") or None}
@@ -98,7 +101,11 @@ def _name_and_image() -> tuple[str, str]:
 
 
 def save_welcome(folders: Folders, welcome: str, url: str, token: str) -> str:
-    """Write a new cluster's welcome message to a root-only file; return one without secrets, for Docker's log."""
+    """Write a new cluster's `welcome` message, which contains secrets, to a file that only root can read.
+
+    A `docker run` command that joins with the API `url` and the join `token` is appended. Returns a message for
+    Docker's log, which has no secrets and says how to read the file.
+    """
     from node.store.files import write_private
 
     name, image = _name_and_image()

@@ -1,6 +1,7 @@
-"""Saved contexts: clusters by name, in a file that only its owner can read.
+"""Loads and saves the CLI's contexts: named API URLs with credentials, like the contexts of kubectl.
 
-`$XDG_CONFIG_HOME/corral/config.json`, 0600; it holds secret keys and sessions, so a file others can read is refused.
+They are stored in `$XDG_CONFIG_HOME/corral/config.json` with mode 0600. The file holds secret keys and session tokens,
+so it is refused if others can read it.
 """
 
 import json
@@ -16,15 +17,16 @@ from node.cli.errors import CliError
 
 @dataclass(frozen=True, slots=True)
 class Context:
-    """One cluster's API, and a key or a session for it."""
+    """A cluster's API URL, with the API key or session token to use for it."""
 
     name: str
     url: str
     access_key: str | None = None
     secret_key: str | None = field(default=None, repr=False)
     environment: str | None = None
+    """The Corral environment (an isolated set of hosts and services) in which commands work by default."""
     session: str | None = field(default=None, repr=False)
-    """The session of `login`; it takes precedence over the key."""
+    """The session token from `node login`; it takes precedence over the API key."""
     ca: str | None = field(default=None, repr=False)
     """PEM certificate of the CA to trust for the URL; None uses the system's trust store."""
 
@@ -36,7 +38,7 @@ class SavedContexts:
     contexts: tuple[Context, ...] = ()
     current: str | None = None
     local_environment: str | None = None
-    """The environment for the local socket, when no context is chosen."""
+    """The default environment when no context is chosen and the CLI uses the local daemon's Unix socket."""
 
     def put(self, context: Context) -> "SavedContexts":
         """Return a copy with `context` added, replacing any of the same name."""
@@ -45,13 +47,16 @@ class SavedContexts:
 
 
 def config_file(variables: Mapping[str, str]) -> Path:
-    """Return the path of the file with contexts."""
+    """Return the path of the config file, given the process's environment `variables`."""
     home = variables.get("XDG_CONFIG_HOME") or os.path.join(variables.get("HOME") or os.path.expanduser("~"), ".config")
     return Path(home) / "corral" / "config.json"
 
 
 def load(path: Path) -> SavedContexts:
-    """Read the file; a missing one has no contexts."""
+    """Read the config file, or return no contexts if it is missing.
+
+    Raises CliError if the file is malformed or accessible to other users.
+    """
     try:
         with path.open("rb") as file:
             mode = stat.S_IMODE(os.fstat(file.fileno()).st_mode)

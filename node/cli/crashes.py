@@ -2,6 +2,8 @@
 
 A service's container is restarted when it exits, so a crash loop looks like a service that runs most of the time. The
 state and the start count tell them apart.
+
+A `row` is a container's JSON object in the API.
 """
 
 import time
@@ -18,13 +20,23 @@ from node.cli.session import ApiSession
 Json = dict[str, Any]
 
 START_ONCE = "io.rancher.container.start_once"
+"""The label that marks a container as a job, which runs once and is expected to exit."""
 CRASH_TIMEOUT = 4.0
-"""Grace period in seconds after a container's first exit: it may need retries until a dependency is ready."""
+"""Seconds after its first exit from which a container that is down counts as crashed.
+
+Until then it may be retrying while a dependency starts.
+"""
 START_TIMEOUT = 30.0
-"""Grace period in seconds for a container that may have been stopped: a busy host is slow to start it."""
+"""Replaces CRASH_TIMEOUT for a starting container whose exit may have been a deliberate stop.
+
+It is longer because a busy host is slow to start containers.
+"""
 MAX_RESTARTS = 3
+"""Number of observed restarts at which a container counts as being in a crash loop."""
 LAST_LINES = 10
+"""Number of log lines that `last_lines` fetches."""
 READ_TIMEOUT = 5.0
+"""Seconds that `last_lines` spends reading a log at most."""
 
 
 def has_exited_unexpectedly(row: Json) -> bool:
@@ -63,7 +75,7 @@ class CrashWatch:
     starts: dict[str, int] | None = None
     """The start count of each container at the last poll, by id; None before the first poll."""
     is_new: bool = False
-    """Whether none of the containers had started before the change."""
+    """Whether the command has just created the containers, so that no exit can stem from an earlier run."""
     changed_at: float = -inf
     """When any container was last seen to start or exit."""
     ended_at: dict[str, float] = field(default_factory=dict)

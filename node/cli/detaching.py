@@ -2,6 +2,8 @@
 
 Where systemd runs, the daemon becomes a service. Elsewhere it is a plain process with a log file, and does not survive
 a reboot.
+
+The host is active once the daemon has reported that status through sd_notify. "The unit" is the daemon's systemd unit.
 """
 
 import os
@@ -21,10 +23,12 @@ from node.installation import unit
 from node.installation.layout import find_install_dir, installed_by
 
 ACTIVE_TIMEOUT = 300.0
+"""Seconds to wait for the host to become active."""
 HINT_DELAY = 30.0
 """Seconds before a hint is printed: a leaderless or rejected host would otherwise wait silently until the timeout."""
 POLL_INTERVAL = 0.25
 LOG_LINES = 12
+"""Number of lines from the end of the daemon's log that are shown after a failed start."""
 LOG_FILE = "daemon.log"
 JOURNAL = "journalctl -u corral"
 
@@ -42,7 +46,10 @@ def program_argv() -> tuple[str, ...]:
 
 
 def refuse_other_unit(folders: Folders) -> None:
-    """Raise CliError if the unit starts a member with another data folder: a host has only one unit."""
+    """Raise CliError if the installed unit runs a cluster member whose data is not in `folders.data`.
+
+    A host has only one unit, which must not be taken from that member.
+    """
     identity = unit.identity_of(unit.UNIT.read_text()) if unit.UNIT.exists() else None
     if identity is not None and identity.parent != folders.data and identity.exists():
         try_ = f"`node start --detach --data-dir {identity.parent}`, or `node leave` first"
@@ -60,7 +67,10 @@ def read_unit_options() -> list[str]:
 
 
 def install_unit(text: str) -> None:
-    """Write and enable a unit; a package's own unit is used if it says the same."""
+    """Install `text` as the unit file, and enable the unit.
+
+    If an OS package ships an identical unit file, that file is used instead.
+    """
     if any(each.is_file() and each.read_text() == text for each in unit.PACKAGED):
         unit.UNIT.unlink(missing_ok=True)
     else:
@@ -72,7 +82,10 @@ def install_unit(text: str) -> None:
 
 
 def start_unit() -> None:
-    """Start the unit, or start it again, and wait until the host is active; CliError with the journal's end if not."""
+    """Start or restart the unit, and wait until the host is active.
+
+    Raises CliError with the journal's last lines if the daemon exits or ACTIVE_TIMEOUT passes.
+    """
     systemctl("stop", unit.NAME)
     since = f"--since=@{time.time():.3f}"
     systemctl("start", "--no-block", unit.NAME)
@@ -98,7 +111,11 @@ def start_unit() -> None:
 
 
 def start_process(argv: Sequence[str], variables: Mapping[str, str], folders: Folders) -> None:
-    """Start the daemon in a session of its own, and wait until the host is active; CliError with its log if not."""
+    """Spawn the daemon with the environment `variables` and `setsid`, and wait until the host is active.
+
+    Its output goes to LOG_FILE in the data folder. Raises CliError with the log's last lines if the daemon exits or
+    ACTIVE_TIMEOUT passes.
+    """
     log, address = folders.data / LOG_FILE, f"corral-{secrets.token_hex(16)}"
     with suppress(FileNotFoundError):
         log.replace(f"{log}.1")

@@ -19,7 +19,7 @@ NOT_CONVERGED = 3
 HAS_PROBLEMS = 4
 INTERRUPTED = 130
 LOST_STREAM_ADVICE = "see `node host ls` and `node container ls`"
-"""What to try after the stream of a container was cut off."""
+"""The advice to print when a websocket to a container, as for logs or exec, breaks off."""
 
 
 def say(text: str, file: IO[Any] | None = None) -> None:
@@ -31,7 +31,11 @@ def say(text: str, file: IO[Any] | None = None) -> None:
 
 
 class CliError(click.ClickException):
-    """A failed command; printed as what, why and try, each on its own line, with the end of a container's log."""
+    """The failure of a CLI command, printed without a traceback.
+
+    `what` says what failed, `why` gives the cause, and `try_` tells the user what to do next. `log` holds the last
+    lines of a relevant log, such as a crashed container's. Each part is printed on its own lines.
+    """
 
     exit_code = FAILED
     is_failed_read = False
@@ -60,7 +64,7 @@ class CliError(click.ClickException):
 
 
 class NoNode(CliError):
-    """Nothing listens on this host's socket."""
+    """The local Corral daemon (the node) is not running: nothing listens on its Unix socket."""
 
 
 class NotConverged(CliError):

@@ -1,6 +1,6 @@
 """Implements --format templates and --filter conditions, which name API fields or table columns.
 
-Pure.
+A `row` is a resource's JSON object, and `columns` are those of the table that the command would print. No I/O.
 """
 
 import difflib
@@ -17,6 +17,7 @@ from node.cli.output import Column, clean, pluck
 Json = dict[str, Any]
 
 MAX_LISTED = 12
+"""Maximum number of valid names that the error about an unknown field lists."""
 _FIELD = re.compile(r"\{\{\s*(json\s+)?\.([A-Za-z0-9_./-]*)\s*\}\}")
 _DOCKER_ALIASES = {"names": "name", "status": "state", "ancestor": "image"}
 """What Docker calls some columns."""
@@ -53,7 +54,10 @@ def _unknown(name: str, columns: Sequence[Column], row: Json) -> CliError:
 
 
 def check_template(template: str) -> str:
-    """Return a template that can be filled in; a usage error for one that is not closed or has no field."""
+    """Validate a --format template, and return it unchanged.
+
+    Raises click.UsageError if it has unbalanced braces, unsupported syntax or no placeholder.
+    """
     rest = _FIELD.sub("", template)
     if "{{" in rest or "}}" in rest:
         if template.count("{{") != template.count("}}"):
@@ -79,7 +83,10 @@ def render_template(template: str, row: Json, columns: Sequence[Column] = ()) ->
 
 
 def template_columns(template: str, columns: Sequence[Column]) -> list[Column]:
-    r"""Return the columns of `table {{.name}}\t{{.state}}`, titled by their fields."""
+    """Split a --format table template at its tabs, and return one new column for each part.
+
+    Each column is titled with the names in its placeholders, which may refer to fields or to the existing `columns`.
+    """
 
     def column(text: str) -> Column:
         title = " ".join(match[2] for match in _FIELD.finditer(text)).upper()
@@ -89,7 +96,11 @@ def template_columns(template: str, columns: Sequence[Column]) -> list[Column]:
 
 
 def parse_filters(texts: Iterable[str]) -> tuple[tuple[str, str | None], ...]:
-    """Parse `key=value` filters. `label=key` gets the value None, and only requires that the label exists."""
+    """Parse --filter arguments of the form `key=value` into (key, value) pairs.
+
+    `label=NAME=VALUE` gets the key `labels.NAME`. A bare `label=NAME` gets the value None, which only requires that the
+    label exists.
+    """
     found: list[tuple[str, str | None]] = []
     for text in texts:
         key, equals, value = text.partition("=")
@@ -104,7 +115,10 @@ def parse_filters(texts: Iterable[str]) -> tuple[tuple[str, str | None], ...]:
 
 
 def matches(row: Json, filters: Iterable[tuple[str, str | None]], columns: Sequence[Column] = ()) -> bool:
-    """Whether a row has these values, in its fields or as the table shows them; a missing field never matches."""
+    """Return whether `row` satisfies all `filters`, as returned by `parse_filters`.
+
+    A value may equal the row's field or the text in the column of that name. If neither exists, the row does not match.
+    """
     return all(_matches(row, key, value, find_column(columns, key)) for key, value in filters)
 
 

@@ -23,7 +23,7 @@ from node.cli.session import ApiSession
 
 @dataclass(frozen=True, slots=True)
 class Selection:
-    """The named containers and services, without duplicates."""
+    """The containers and services that the user named on the command line, without duplicates."""
 
     containers: tuple[NamedRow, ...]
     """Containers that were named directly, not through their service."""
@@ -31,7 +31,10 @@ class Selection:
 
 
 def find_named(session: ApiSession, texts: Iterable[str]) -> Selection:
-    """Return the named containers and services."""
+    """Resolve each of `texts` (a name, an id or a prefix of either) to a container or a service.
+
+    Raises NameNotFound or AmbiguousName.
+    """
     rows = candidates_of(session.list("container"))
     containers: dict[str, NamedRow] = {}
     services: dict[str, NamedRow] = {}
@@ -66,7 +69,10 @@ def _find(session: ApiSession, rows: Sequence[NamedRow], text: str) -> tuple[Nam
 
 
 def find_running(session: ApiSession, text: str, *, or_stopped: bool = False) -> NamedRow:
-    """Return the named container, or a running one of the named service; `or_stopped` falls back to a stopped one."""
+    """Return the container that `text` names, in any state, or a running container of the service it names.
+
+    With `or_stopped`, a service's stopped container is returned if none runs. Raises CliError if none qualifies.
+    """
     named = find_named(session, [text])
     if named.containers:
         return named.containers[0]
@@ -81,9 +87,10 @@ def find_running(session: ApiSession, text: str, *, or_stopped: bool = False) ->
 
 
 def check_role(session: ApiSession, noun: str, found: NamedRow, action: str) -> None:
-    """Raise the API's 403 error if the user's role is why a resource offers no actions but `logs`.
+    """Raise the API's 403 error if the user's role forbids `action` on `found`, a resource of type `noun`.
 
-    Only the API knows the reason, so in that case the action is attempted.
+    Does nothing if the resource offers any action besides `logs`. Otherwise the action is really sent, because only the
+    API knows whether the role is the reason. Other API errors are ignored.
     """
     from node.cli.client import ApiFailure
 
@@ -112,7 +119,7 @@ def containers_of(session: ApiSession, service: NamedRow) -> list[NamedRow]:
 
 
 def all_containers(session: ApiSession, named: Selection) -> list[NamedRow]:
-    """Return all containers that match now, without duplicates."""
+    """Return the containers in `named` and the current containers of its services, without duplicates."""
     own = (each for service in named.services for each in containers_of(session, service))
     return list({each.id: each for each in (*named.containers, *own)}.values())
 

@@ -30,10 +30,11 @@ class PollResult(Generic[T]):
     """What `follow` returns if this poll is the last."""
     is_done: bool
     lines: Sequence[str | Transfer] = ()
+    """The progress lines to display."""
     why: str = ""
-    """What is not complete, for the error after a timeout; by default the lines."""
+    """The explanation for the error if the wait times out; if empty, `lines` are used."""
     milestone: object = None
-    """If given, the timeout starts again whenever this value changes."""
+    """Any value that represents the progress so far. The timeout restarts whenever it differs from the last poll's."""
     extra_timeout: float = 0.0
     """Seconds that are added to the timeout, because the cluster itself waits that long."""
     min_pause: float = 0.0
@@ -51,9 +52,11 @@ def follow(
     sleep: Callable[[float], None] = time.sleep,
     must_finish: bool = False,
 ) -> T:
-    """Poll until a change is done, and return the last value.
+    """Call `poll` until it reports that a change is done, and return the last result's `value`.
 
-    With --no-wait the first value is returned, unless the change `must_finish` before the command's next step.
+    With --no-wait, returns after the first poll, unless `must_finish` is set. `default_timeout` is the limit in seconds
+    if --wait-timeout is not given.
+
     Raises NotConverged after the timeout, ContactLost if the node becomes unreachable, and Interrupted at Ctrl-C.
     `subject` names the change for their messages, as in "the drain of h2", and `advice` says how to watch or undo it.
     """

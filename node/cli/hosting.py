@@ -1,7 +1,10 @@
 """Shared code of `start` and `join`: their options, preflight checks of this host, and the exec into the daemon.
 
-The daemon is a separate program. Its welcome message contains secrets, so it is passed through a pipe and never as an
-argument.
+The daemon (the node) is a separate program. Its welcome message contains secrets, so it is passed through a pipe and
+never as an argument.
+
+The overlay is the container network between hosts. A host's identity is the file with its name, addresses and keys as a
+cluster member. Leftovers are containers, networks and processes that remain from an earlier membership.
 """
 
 import os
@@ -34,7 +37,7 @@ if TYPE_CHECKING:
 F = TypeVar("F", bound=Callable[..., Any])
 
 AUTO = "auto"
-"""For --advertise: the address that the cluster sees a joining host come from."""
+"""The --advertise value that makes a joining host advertise its source address as the cluster observes it."""
 PORT = click.IntRange(1, 65535)
 FOLDER = click.Path(path_type=Path, readable=False)
 """A path type without click's readability check: our own check reports unreadable files, with advice."""
@@ -49,21 +52,25 @@ class DaemonSettings:
 
     folders: Folders
     engine: str
+    """The container engine: "docker", or "memory" for a simulation without real containers."""
     bind: str | None
+    """The only IP address to listen on; None listens on all."""
     dns_listen: tuple[str, ...]
+    """The `ADDRESS:PORT` pairs on which the DNS server listens; empty for the default."""
     log_format: str
     log_level: str
     voters: int | None = None
+    """The wanted number of Raft voters; None derives it from the number of hosts."""
     detach: bool = False
 
     @property
     def has_overlay(self) -> bool:
-        """Whether there are real containers, which need a network between hosts."""
+        """Whether the host needs the overlay network, which is the case only with the Docker engine."""
         return self.engine == "docker"
 
     @property
     def wants_unit(self) -> bool:
-        """Whether the node becomes a systemd service; one with the in-memory engine is only a trial."""
+        """Whether the daemon is to run as a systemd service, which takes --detach, systemd and the Docker engine."""
         return self.detach and self.has_overlay and SYSTEMD.is_dir()
 
 
@@ -73,11 +80,13 @@ class HostFlags:
 
     name: str | None
     advertise: str | None
+    """The address or interface at which other hosts reach this one, or AUTO."""
     api_port: int | None
     peer_port: int | None
     overlay_port: int | None
     labels: tuple[str, ...]
     api_http: PlainHttp | None = None
+    """From where the API may be used without TLS."""
     api_cert: Path | None = None
     api_key_file: Path | None = None
 
@@ -130,7 +139,11 @@ def host_options() -> Callable[[F], F]:
 
 
 def split_flags(flags: dict[str, Any]) -> tuple[DaemonSettings, HostFlags]:
-    """Return the options of `host_options` in two groups; in the image, CliError if no node may start there."""
+    """Split the parsed options of `host_options` into the daemon's settings and the host's.
+
+    For a systemd service, daemon options that were not given are taken from the installed unit. Raises CliError if that
+    unit belongs to another data folder, or if this process is in a Docker container that cannot run a node.
+    """
     daemon_settings = _settings(flags)
     if daemon_settings.detach and IS_IMAGE:
         raise click.UsageError("the container would end with this command: leave --detach out, and use `docker run -d`")
@@ -167,7 +180,10 @@ def _settings(flags: dict[str, Any]) -> DaemonSettings:
 
 
 def choose_api_tls(host: HostFlags, now: ApiTls | None = None) -> ApiTls:
-    """Return the new TLS settings of the API; CliError for a certificate that does not work."""
+    """Return the API's current TLS settings `now` (None for the defaults) with the options in `host` applied.
+
+    Raises CliError if the given certificate or key is unusable.
+    """
     chosen = now or ApiTls()
     if host.api_http is not None:
         chosen = replace(chosen, plain_http=host.api_http)
@@ -188,7 +204,7 @@ def choose_api_tls(host: HostFlags, now: ApiTls | None = None) -> ApiTls:
 
 
 def host_name(wanted: str | None) -> str:
-    """Return the name that was chosen, or the first part of the hostname."""
+    """Return `wanted`, or by default the hostname up to its first dot. Raises UsageError if it is invalid."""
     try:
         return check_host_name(wanted or socket.gethostname().partition(".")[0])
     except ConfigError as error:
@@ -215,10 +231,10 @@ def load_identity(daemon_settings: DaemonSettings) -> "Identity | None":
 
 @contextmanager
 def locked_data_folder(daemon_settings: DaemonSettings) -> "Iterator[DataFolder]":
-    """Lock the data folder while it may be written; if it was created and remains unused, remove it again.
+    """Create and lock the data folder for the block. A new folder is removed again if it gets no identity.
 
-    Create it before contacting a cluster: if the cluster admits this host and it cannot save its identity, that would
-    leave the cluster with a host that never starts.
+    Enter the block before contacting a cluster: a host that is admitted and then cannot save its identity would remain
+    a member that never starts. Raises CliError if the folder is in use or not writable.
     """
     from node.store.identity import DataFolder, FolderInUseError
 
@@ -245,7 +261,11 @@ def locked_data_folder(daemon_settings: DaemonSettings) -> "Iterator[DataFolder]
 
 
 def choose_address(wanted: str | None, overlay_network: str) -> "AdvertiseAddress":
-    """Return the address for the other hosts; never guess between several."""
+    """Return the address to advertise to other hosts, given the value of --advertise in `wanted`.
+
+    With None, a local address outside the CIDR `overlay_network` is chosen. Raises CliError if the choice is ambiguous,
+    or if `wanted` is AUTO.
+    """
     from node.network.addresses import AdvertiseAddressError, local_interfaces, pick_advertise_address
 
     if wanted == AUTO:
@@ -291,7 +311,7 @@ async def clear_leftovers(leftovers: "Leftovers") -> None:
 
 
 def find_overlapping_routes(network: str, leftovers: "Leftovers | None" = None) -> tuple[str, ...]:
-    """Return the routes of this host that overlap with a network, except those of an earlier node."""
+    """Return this host's routes that overlap the CIDR `network`, except those of Corral's tunnels and `leftovers`."""
     from node.network.addresses import find_overlaps, local_routes
     from node.plan.host.overlay_model import TUNNELS
 
@@ -299,7 +319,10 @@ def find_overlapping_routes(network: str, leftovers: "Leftovers | None" = None) 
 
 
 async def probe_kernel(daemon_settings: DaemonSettings, network: str, port: int) -> "KernelFeatures":
-    """Return which kinds of overlay this host supports."""
+    """Detect this host's support for WireGuard, VXLAN, TUN and nftables.
+
+    `network` and `port` are the overlay's CIDR and UDP port. With the in-memory engine, everything counts as supported.
+    """
     from protocol.join import KernelFeatures
 
     if not daemon_settings.has_overlay:
@@ -341,7 +364,10 @@ def print_findings(findings: "Sequence[Finding]", *, file: Any = None) -> None:
 
 
 def daemon_argv(daemon_settings: DaemonSettings, welcome_fd: int | None) -> list[str]:
-    """Return the daemon's command line."""
+    """Return the daemon's command line.
+
+    `welcome_fd` is the pipe from which the daemon reads its welcome message; None if there is no message.
+    """
     folders = daemon_settings.folders
     words = [sys.executable, "-P", "-m", "node.daemon", "--data-dir", str(folders.data), "--run-dir", str(folders.run)]
     words += [
@@ -360,7 +386,10 @@ def daemon_argv(daemon_settings: DaemonSettings, welcome_fd: int | None) -> list
 
 
 def unit_command(daemon_settings: DaemonSettings) -> list[str]:
-    """Return the unit's command line, with the settings that are neither defaults nor kept in the identity."""
+    """Return the argv for the systemd unit's ExecStart: `start` with the daemon settings that are not defaults.
+
+    Host options are left out, since they are stored in the identity.
+    """
     settings = (
         ("--data-dir", daemon_settings.folders.data, DATA_DIR),
         ("--run-dir", daemon_settings.folders.run, RUN_DIR),
@@ -375,9 +404,10 @@ def unit_command(daemon_settings: DaemonSettings) -> list[str]:
 
 
 def daemon_variables(variables: dict[str, str], path: Sequence[str]) -> dict[str, str]:
-    """Return the daemon's environment variables, so that it runs the same code as this process.
+    """Return the environment `variables` for the daemon, adjusted so that it runs the same code as this process.
 
-    `path` is our sys.path; its first entry is the checkout when we run as `python -m node` from one.
+    `path` is `sys.path`. If its first entry is the source checkout, as with `python -m node`, the checkout is prepended
+    to PYTHONPATH.
     """
     import node
 
@@ -409,7 +439,10 @@ def _detach(daemon_settings: DaemonSettings, welcome: str) -> NoReturn:
 
 
 def become_daemon(daemon_settings: DaemonSettings, welcome: str) -> NoReturn:
-    """Replace this process with the daemon, which prints `welcome` when it is ready; or detach the daemon."""
+    """Replace this process with the daemon, which prints `welcome` when it is ready.
+
+    With --detach, start the daemon in the background instead, wait for it, print `welcome` and exit.
+    """
     if daemon_settings.detach:
         _detach(daemon_settings, welcome)
     if IS_IMAGE:

@@ -1,4 +1,7 @@
-"""Resolves a name to an identity: a local account, or a user or group of the login provider."""
+"""Resolves a name to an identity: a local account, or a user or group of the login provider.
+
+The login provider is the external service that authenticates users: LDAP, GitHub or OpenID Connect (OIDC).
+"""
 
 import re
 from collections.abc import Sequence
@@ -16,7 +19,10 @@ _ANY_NAME = "with OpenID Connect any name may be a group or a person: a person i
 
 
 def fetch_identity(session: ApiSession, kind: str, external_id: str) -> Json:
-    """Return an identity; its login is None if nobody knows it, or the provider is down."""
+    """Fetch the API's identity of the type `kind`, such as `github_user`, with the provider's id `external_id`.
+
+    If the identity is unknown or the provider is down, returns a stub whose `login` is None.
+    """
     from node.cli.client import ApiFailure
 
     try:
@@ -28,10 +34,13 @@ def fetch_identity(session: ApiSession, kind: str, external_id: str) -> Json:
 
 
 def find_identity(session: ApiSession, text: str, listed: Sequence[Json], *, removes: bool = False) -> Json:
-    """Resolve a full login, an account id, `TYPE:ID`, or the id of a row in `listed` to an identity.
+    """Resolve `text` to an identity. It is a full login, an account id, `TYPE:ID`, or the id of a row in `listed`.
 
-    For granting access, a login must match exactly one identity and must not be one that users can choose themselves,
-    as with OIDC. `removes` says that access is being revoked instead.
+    `listed` holds the identities that already have the access that is being changed. Set `removes` when revoking
+    access: a login is then looked up in `listed` first.
+
+    Raises CliError unless a login matches exactly one identity. When granting access, OIDC logins are refused too,
+    because users can choose them freely.
     """
     if row := next((row for row in listed if row.get("id") == text), None):
         return {**row, "login": row["login"] or text}

@@ -21,6 +21,7 @@ F = TypeVar("F", bound=Callable[..., Any])
 Json = dict[str, Any]
 
 NAME_CHARS = 63
+"""Maximum length of a resource's name."""
 _NAME = re.compile(r"[A-Za-z0-9]([A-Za-z0-9-]*[A-Za-z0-9])?\Z")
 _CONTAINER = re.compile(r"[A-Za-z0-9]([A-Za-z0-9_-]*[A-Za-z0-9])?\Z")
 _SIZE = re.compile(r"([0-9]{1,15}(?:\.[0-9]{1,3})?) ?([kmgt]?)i?b?\Z")
@@ -52,7 +53,7 @@ _HEALTH_OPTIONS = (
 
 
 def health_options() -> Callable[[F], F]:
-    """The options that `read_health_check` reads."""
+    """Return a decorator that adds --health-port, --health-path and --health-interval."""
     return all_options(_HEALTH_OPTIONS)
 
 
@@ -123,7 +124,10 @@ def read_pairs(texts: Iterable[str], flag: str, known: Mapping[str, str] = Mappi
 
 
 def check_name(name: str, noun: str) -> str:
-    """Return the name if the cluster would accept it, else raise UsageError. node/state/rules is authoritative."""
+    """Return `name` if it is valid for the resource type `noun`, such as "container"; else raise UsageError.
+
+    This is only an early check: node/state/rules is authoritative.
+    """
     pattern, signs = (_CONTAINER, "hyphens and underscores") if noun == "container" else (_NAME, "hyphens")
     if not pattern.match(name) or len(name) > NAME_CHARS:
         raise click.UsageError(
@@ -134,7 +138,7 @@ def check_name(name: str, noun: str) -> str:
 
 
 def check_port(text: str) -> str:
-    """Return a valid port, such as `10086:80`, `80` or `10086:80/udp`."""
+    """Return a --port value such as `10086:80`, `80` or `10086:80/udp` unchanged; raise UsageError if invalid."""
     numbers = [int(each) for each in re.findall(r"(?<![0-9.])[0-9]{1,5}(?![0-9.])", text.rpartition("]")[2])]
     if not _PORT.match(text) or not all(0 < number < 65536 for number in numbers):
         raise click.UsageError(f"--port takes PUBLIC:PRIVATE such as 10086:80 or 10086:80/udp, not {text!r}")
@@ -181,7 +185,7 @@ def check_image(image: str) -> None:
 
 
 def read_env_file(path: Path) -> list[str]:
-    """Return the lines of a file of variables, without comments; they are never quoted, as in Docker."""
+    """Return the lines of an env file, without blank lines and comments. As in Docker, quotes are not removed."""
     try:
         lines = path.read_text().splitlines()
     except (OSError, ValueError) as error:
@@ -190,7 +194,7 @@ def read_env_file(path: Path) -> list[str]:
 
 
 def read_size(text: str) -> int:
-    """Read a size as Docker does: `512m`, `2g`, or a number of bytes."""
+    """Parse a size in Docker's syntax, such as `512m`, `2g` or `1024`, into bytes."""
     match = _SIZE.match(text.lower())
     if match is None:
         raise click.BadParameter(f"write a size such as 512m or 2g, not {text[:40]!r}")
@@ -198,7 +202,10 @@ def read_size(text: str) -> int:
 
 
 def read_health_check(port: int | None, path: str | None, interval: float | None) -> Json:
-    """Return the healthCheck of a launchConfig, nothing if there is none."""
+    """Convert the --health-* options to `{"healthCheck": ...}`, or to an empty dict if none was given.
+
+    `interval` is in seconds. Raises UsageError if `port` is missing or `path` is invalid.
+    """
     if port is None:
         if path is not None or interval is not None:
             raise click.UsageError("a health check needs a port: add --health-port, such as --health-port 80")
@@ -227,7 +234,12 @@ def launch_config(
     reserve_cpu: float | None = None,
     secrets: Sequence[str] = (),
 ) -> Json:
-    """Return the launchConfig for these options."""
+    """Build the API's launchConfig (a container's settings) from `image` and the values of `launch_options`.
+
+    `variables` and `files` come from --env and --env-file. The command is either `command`, a shell-quoted string, or
+    `words`, the arguments after `--`. `health_interval` is in seconds, `reserve_memory` in bytes and `reserve_cpu` in
+    CPUs. Options that were not given are left out of the result.
+    """
     check_image(image)
     from node.model.images import image_from_user_input
 

@@ -46,7 +46,10 @@ class CliCommand(click.Command):
 
 
 class CliGroup(click.Group):
-    """A command group with examples, and with `hints`: the command to suggest for each name known from other tools."""
+    """A command group whose help ends with `examples`.
+
+    `hints` maps command names that users know from other tools to the command that the usage error suggests instead.
+    """
 
     command_class = CliCommand
 
@@ -106,15 +109,16 @@ class LazyGroup(CliGroup):
         alone: Mapping[str, str] = MappingProxyType({}),
         **kwargs: Any,
     ) -> None:
-        """`verbs` maps aliases to commands; `alone` has the usage error for an alias that is given no arguments.
+        """Create a group of the commands in `entries`, a table keyed by command name.
 
-        The help does not list aliases.
+        `verbs` maps aliases to the commands that they run, such as `ps` to `container ls`; the help does not list them.
+        `alone` maps an alias to the usage error to show if it is called without arguments.
         """
         super().__init__(*args, **kwargs)
         self.entries, self.verbs, self.alone = entries, verbs, alone
 
     def list_commands(self, ctx: click.Context) -> list[str]:
-        """List commands in the order of the table."""
+        """Return the command names in the order of `entries`."""
         return list(self.entries)
 
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
@@ -142,7 +146,7 @@ class LazyGroup(CliGroup):
         return super().resolve_command(ctx, args)
 
     def format_commands(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        """Write the table, importing nothing."""
+        """Write the help's list of commands from `entries`, without importing them."""
         with formatter.section("Commands"):
             formatter.write_dl([(name, entry.help) for name, entry in self.entries.items()])
 

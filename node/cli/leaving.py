@@ -19,7 +19,11 @@ from node.store.identity import Identity
 
 
 def leave_stopped(session: ApiSession, folders: Folders, engine: str, *, yes: bool) -> None:
-    """Ask, then remove containers, overlay, DNS server and data; volumes stay.  CliError says what is in the way."""
+    """Take this host out of its cluster while its daemon is stopped, after a confirmation that `yes` skips.
+
+    Removes the containers, the overlay network, the DNS server and the daemon's data; volumes stay. `engine` is
+    "docker" or "memory" (simulated). Raises CliError if something cannot be removed.
+    """
     settings = DaemonSettings(folders, engine, bind=None, dns_listen=(), log_format="text", log_level="info")
     if IS_IMAGE:
         check_container(folders)
@@ -44,6 +48,8 @@ async def remove_orchestrator(folders: Folders, cluster_id: str = "") -> None:
     """Remove Kubernetes or Swarm from this host.
 
     Call it before deleting the data folder, where pods may have mounts.
+
+    `cluster_id` is the id of the Corral cluster that the host was in; empty if unknown.
     """
     from node.capabilities.orchestrators.part import remove_stopped
     from node.engine.dockerd import DockerEngine

@@ -22,7 +22,9 @@ from node.cli.sockets import ClientSocket, SocketEnded, connect_with
 
 Json = dict[str, Any]
 CHUNK_BYTES = 96 * 1024
+"""Maximum number of archive bytes in one websocket message, before base64 encoding."""
 SHOW_EVERY_BYTES = 8 * 1024 * 1024
+"""Number of uploaded bytes between two updates of the progress display."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,11 +48,14 @@ class ImageInventory:
         return str(row.get("name") or row.get("hostname") or host_id)
 
     def newest(self, name: str) -> Json | None:
+        """Return the newest build of the image `name`, or None if there is none."""
         return next((each for each in self.images if each["name"] == name), None)
 
     def pick_host(self, name: str, architecture: str | None = None) -> str:
-        """Return the id of the host that last built this image, for its cache; else one of the most common
-        architecture.
+        """Return the id of the active host that should build or load the image `name`.
+
+        Prefers the host that built it last, which has the build cache, and then a host of the most common CPU
+        architecture. If `architecture` is given, only such hosts qualify. Raises CliError if no host does.
         """
         kinds = list(self.architectures.values())
         if architecture is not None and kinds and architecture not in kinds:
@@ -65,7 +70,11 @@ class ImageInventory:
 
 
 def add_image(session: ApiSession, host_id: str, action: str, body: Json, pack: Callable[[IO[bytes]], None]) -> str:
-    """Send what `pack` writes to a host, print the host's output, and return the reference of the new image."""
+    """Build or load an image on a host, print the host's output, and return the new image's reference.
+
+    `action` is the host's API action, such as "buildimage", and `body` is its request, with the image's `name`. `pack`
+    must write the archive to upload to the file that it is given. Raises CliError on failure.
+    """
     access = session.client.post(f"{session.path('host', host_id)}/?action={action}", body)
     with closing(connect_with(session.target, access)) as websocket:
         upload = _Upload(session, websocket)

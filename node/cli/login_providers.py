@@ -1,4 +1,7 @@
-"""`access-control enable openldap` and its siblings: one command for each provider, made from its Settings struct."""
+"""The `access-control enable PROVIDER` commands for OpenLDAP, Active Directory, GitHub and OpenID Connect.
+
+Each command's options are generated from the fields of that login provider's settings struct.
+"""
 
 import re
 import time
@@ -19,7 +22,9 @@ from node.model import ProviderKind
 
 Json = dict[str, Any]
 POLL_SECONDS, WAIT_SECONDS = 1.0, 600.0
+"""How often to check for, and how long to await, the browser login that activates a provider."""
 MODES = ("restricted", "unrestricted")
+"""The values of --site-access: only admitted users and groups may log in, or everybody whom the provider accepts."""
 
 _DIRECTORY = "--server ldap.example.com --domain dc=example,dc=com --certificate-authority ca.pem"
 _SITE = "--client-id ID --site-url https://corral.example.org"

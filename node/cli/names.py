@@ -18,11 +18,12 @@ REMOVAL_STATES = REMOVED_STATES | {"removing"}
 UNREACHABLE_STATES = frozenset({"reconnecting", "disconnected"})
 """The `agentState` of a host that does not answer."""
 MAX_LISTED = 8
+"""Maximum number of resources that an error message lists."""
 
 
 @dataclass(frozen=True, slots=True)
 class NamedRow:
-    """A row with its names; the first one is displayed."""
+    """An API resource with all names by which a user may refer to it. `names[0]` is used in output."""
 
     row: Json
     names: tuple[str, ...]
@@ -31,7 +32,7 @@ class NamedRow:
 
     @property
     def id(self) -> str:
-        """Return its id."""
+        """The resource's API id."""
         return str(self.row["id"])
 
     def is_full(self, text: str) -> bool:
@@ -47,7 +48,7 @@ def candidates_of(rows: Iterable[Json]) -> list[NamedRow]:
 
 
 def service_candidates(services: Iterable[Json], stacks: Iterable[Json]) -> list[NamedRow]:
-    """Return services by `stack/service`, `service.stack`, and the service's name alone."""
+    """Wrap the services that are not removed as NamedRows, named `stack/service`, `service.stack` and `service`."""
     names = {stack["id"]: str(stack.get("name")) for stack in stacks}
     found = []
     for row in services:
@@ -61,7 +62,7 @@ class NameNotFound(CliError):
     """No resource matches a name."""
 
     has_suggestion = False
-    """Whether `try_` offers similar names."""
+    """Whether the error's advice suggests similar names."""
 
 
 class AmbiguousName(CliError):
@@ -72,6 +73,8 @@ def pick(candidates: Sequence[NamedRow], text: str, noun: str, where: str = "") 
     """Return the candidate that matches `text`: by exact id or name, else by a unique prefix.
 
     A row that is being removed loses to another of the same name. Raises NameNotFound or AmbiguousName.
+
+    For the error message, `noun` is the resource type, and `where` is a suffix such as " in environment dev".
     """
     named = [each for each in candidates if text in each.names]
     steps = (

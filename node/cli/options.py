@@ -1,6 +1,7 @@
-"""Options that many commands share, collected in Settings while they are parsed.
+"""Decorators that add the click options which many commands share.
 
-They may come before or after the name of the command; the later one counts.
+The values are not passed to the command's function, but collected for `node.cli.settings.Settings`. An option may come
+before or after the command's name; if it is given in both places, the later value wins.
 """
 
 import math
@@ -152,7 +153,10 @@ def timeout_option(default: float, help: str = "How long to wait") -> Callable[[
 
 
 def wait_options(default_timeout: float = WAIT_TIMEOUT) -> Callable[[F], F]:
-    """Add the options that control whether and how a command waits for its change."""
+    """Add --wait/--no-wait, --detach, --quiet and `progress_options`, for a command that changes resources.
+
+    `default_timeout`, in seconds, only appears in the help text.
+    """
     return all_options(
         [
             _option("--wait/--no-wait", help="Wait until it is done (the default), or return once it is accepted."),
@@ -164,7 +168,10 @@ def wait_options(default_timeout: float = WAIT_TIMEOUT) -> Callable[[F], F]:
 
 
 def follow_options(default_timeout: float = WAIT_TIMEOUT) -> Callable[[F], F]:
-    """Add the options that control whether and how long a command follows an operation that the cluster runs."""
+    """Add only --wait/--no-wait, --wait-timeout and --progress, for a long operation such as a backup.
+
+    `default_timeout`, in seconds, only appears in the help text.
+    """
     return all_options(
         [
             _option("--wait/--no-wait", help="Wait until it is done (the default), or return once it has begun."),
@@ -175,7 +182,10 @@ def follow_options(default_timeout: float = WAIT_TIMEOUT) -> Callable[[F], F]:
 
 
 def progress_options(timeout: str, *, steady: float, default_timeout: float = WAIT_TIMEOUT) -> Callable[[F], F]:
-    """Add --wait-timeout, --steady, --progress and --json. The arguments only affect the help text."""
+    """Add --wait-timeout, --steady, --progress and --json. The arguments only affect the help text.
+
+    `timeout` is the description of --wait-timeout. `default_timeout` and `steady` are the defaults to show, in seconds.
+    """
     return all_options(
         [
             timeout_option(default_timeout, timeout),

@@ -1,4 +1,8 @@
-"""Shared code of `swarm` and `kubernetes`: the orchestrator check, `status`, and the handover of a control role."""
+"""Shared code of `swarm` and `kubernetes`: the orchestrator check, `status`, and the handover of a control role.
+
+An environment (an isolated set of hosts) may run one of these two orchestrators. A host has the control role if it is a
+Swarm manager or runs the Kubernetes control plane. A `host_path` is a host's path in the API.
+"""
 
 import shlex
 from collections.abc import Sequence
@@ -17,7 +21,9 @@ from node.cli.session import ApiSession, pass_session
 
 Json = dict[str, Any]
 READY_SECONDS = 600.0
+"""Default timeout of `status --wait`."""
 HAND_OVER_SECONDS = 300.0
+"""Default timeout of `hand_over`."""
 COLUMNS = (
     Column("ID", lambda row: row["id"]),
     Column("HOST", lambda row: row["host"]),
@@ -36,7 +42,10 @@ def require_orchestrator(session: ApiSession, name: str) -> None:
 
 
 def host_status(host: Json, name: str) -> Json:
-    """Return a host's row in the `status` table. An unreachable host is shown as down, not with its stale report."""
+    """Convert the API resource `host` to a row of the `status` table for the orchestrator `name`.
+
+    An unreachable host is shown as down, not with its stale report.
+    """
     status = host.get("orchestration") or {"phase": "starting", "message": "", "control": False, "api": False}
     if host.get("agentState") in UNREACHABLE_STATES:
         status = {**status, "phase": "down", "message": host.get("transitioningMessage") or "", "api": False}
@@ -45,7 +54,7 @@ def host_status(host: Json, name: str) -> Json:
 
 
 def not_ready_reason(rows: Sequence[Json]) -> str:
-    """Return why the orchestrator is not ready; empty if it is."""
+    """Return why the orchestrator is not ready, given each host's `host_status`; empty if it is ready."""
     if not rows:
         return "the environment has no hosts"
     waiting = [f"{clean(row['host'])}: {row['phase']}" for row in rows if row["phase"] != "ready"]
@@ -90,7 +99,10 @@ def _is_needed(session: ApiSession, host: Json) -> bool:
 
 
 def can_hand_over(session: ApiSession, host_path: str) -> bool:
-    """Whether a host is needed as a manager or a control host, and another one can take its place."""
+    """Return whether a host should hand its control role over before it leaves, and another host can take it.
+
+    False if the host has no control role, or if at least two other hosts serve the orchestrator's API.
+    """
     if not _is_needed(session, host := session.client.get(host_path)):
         return False
     others = _others(session, host)
@@ -100,7 +112,10 @@ def can_hand_over(session: ApiSession, host_path: str) -> bool:
 
 
 def hand_over(session: ApiSession, host_path: str, name: str) -> None:
-    """Deactivate a host, and return when it is not needed as a manager or control host any more."""
+    """Deactivate a host, and wait until other hosts have taken over its control role.
+
+    `name` is the host's name, for messages.
+    """
     if session.client.get(host_path)["state"] == "active":
         session.client.post(f"{host_path}/?action=deactivate")
 
@@ -115,7 +130,7 @@ def hand_over(session: ApiSession, host_path: str, name: str) -> None:
 
 
 def status_command(name: str) -> click.Command:
-    """Return `status` for the group `name`."""
+    """Build the `status` subcommand for the orchestrator `name`: "swarm" or "kubernetes"."""
 
     @click.command("status", cls=CliCommand, examples=(f"node {name} status", f"node {name} status --wait"))
     @click.option("--wait/--no-wait", "waits", help="Wait until all hosts are ready, and the API is served.")
@@ -124,7 +139,10 @@ def status_command(name: str) -> click.Command:
     @connection_options()
     @pass_session
     def status(session: ApiSession, waits: bool) -> None:
-        """Show each host's role, and what it waits for or lacks.  Exits with 1 unless all is ready; --wait with 3."""
+        """Show each host's role, and what it waits for or lacks.
+
+        If not all is ready, the exit code is 1, or 3 after --wait has timed out.
+        """
         require_orchestrator(session, name)
         if waits:
             _wait(session, name)

@@ -38,14 +38,18 @@ class Column:
 
     title: str
     value: Callable[[Json], object]
+    """Returns the cell's value for a row, which is a resource's JSON object."""
     is_state: bool = False
-    """Coloured on a terminal."""
+    """Whether the cells are states such as `running`, which are coloured by `tone_of`."""
     is_whole: bool = False
-    """Never shortened: if a terminal has no room for it, its text goes below the row.  Left out if no row has any."""
+    """Whether the cells must never be truncated.
+
+    If the terminal is too narrow, each is printed below its row. The column is omitted if all its cells are empty.
+    """
     is_wide: bool = False
-    """Left out on a terminal that is too narrow for all columns."""
+    """Whether the column is omitted if the terminal is too narrow for the whole table."""
     is_extra: bool = False
-    """Shown only with `-o wide`; filters and templates always know it."""
+    """Whether the column is shown only with `-o wide`. --filter and --format can always refer to it."""
 
 
 def clean(text: str) -> str:
@@ -54,12 +58,12 @@ def clean(text: str) -> str:
 
 
 def paint(text: str, kind: str) -> str:
-    """Colour text for a terminal."""
+    """Wrap `text` in the ANSI colour for `kind`: "good", "moving" (in transition), "bad" or "alarm"."""
     return f"{_COLOURS[kind]}{text}{_RESET}"
 
 
 def tone_of(state: str) -> str | None:
-    """Return the colour for a state, if it has one."""
+    """Return the `kind` with which `paint` should colour a resource's state; None for no colour."""
     if state in _GOOD:
         return "good"
     if state.rpartition(", ")[2] in _BAD:
@@ -68,7 +72,11 @@ def tone_of(state: str) -> str | None:
 
 
 def state_of(row: Json) -> str:
-    """Return the state of a container, a service or a stack, or its condition where the state would mislead."""
+    """Return the text for the STATE column of a container, a service or a stack.
+
+    This is the API's lifecycle `state`, such as `active`. Where that would mislead, the API's `condition`, such as
+    `unhealthy`, replaces it or is appended.
+    """
     state, condition = str(row["state"]), row.get("condition")
     if condition in (None, "ok", "changing") or state == "error":
         return state
@@ -80,7 +88,7 @@ def state_of(row: Json) -> str:
 def render_table(
     columns: Sequence[Column], rows: Iterable[Json], *, colour: bool = False, width: int | None = None
 ) -> str:
-    """Return upper-case headers over rows, in columns two spaces apart, that fit a terminal's width."""
+    """Format `rows` as a text table with a header line, fitted to `width` characters (None for no limit)."""
     rows = list(rows)
     columns = [each for each in columns if not each.is_whole or any(each.value(row) for row in rows)]
     table = [[_cell(column.value(row)) for column in columns] for row in rows]
@@ -158,7 +166,10 @@ def wrap_message(text: str, width: int) -> list[str]:
 
 
 def render_age(created_ms: object, now: float) -> str:
-    """Return the age, in the largest unit that fits."""
+    """Format the time from `created_ms` (Unix milliseconds) to `now` (Unix seconds), such as `3h`.
+
+    Returns `-` if `created_ms` is not a number.
+    """
     if not isinstance(created_ms, int | float):
         return "-"
     return render_span(max(0.0, now - created_ms / 1000))
@@ -179,7 +190,10 @@ def message_of(row: Json) -> str:
 
 
 def render_moment(at: float, now: float, *, is_short: bool = False) -> str:
-    """Format a Unix time as local time, such as `03:12:04 (5h ago)`; with the date if it is 12 hours old or more."""
+    """Format a Unix time as local time, such as `03:12:04 (5h ago)`; with the date if it is 12 hours old or more.
+
+    `at` and `now` are in seconds. `is_short` omits the part in parentheses.
+    """
     shown = datetime.fromtimestamp(at).strftime("%H:%M:%S" if now - at < 12 * 3600 else "%Y-%m-%d %H:%M:%S")
     return shown if is_short else f"{shown} ({render_span(max(0.0, now - at))} ago)"
 
@@ -193,7 +207,10 @@ def parse_span(text: str) -> float:
 
 
 def pluck(row: Mapping[str, Any], path: str) -> Any:
-    """Return the value at a dotted path; keys may contain dots, as labels do."""
+    """Return the value at a dotted path; keys may contain dots, as labels do.
+
+    An empty path returns `row` itself. Raises KeyError if the path does not exist.
+    """
     if not path:
         return row
     if path in row:
@@ -206,10 +223,11 @@ def pluck(row: Mapping[str, Any], path: str) -> Any:
 
 
 UNKNOWN = "--"
+"""The text shown for a size or measurement that is not known."""
 
 
 def render_size(count: int | None) -> str:
-    """Return a size in a readable unit."""
+    """Format `count` bytes, such as `1.5 MiB`; None gives UNKNOWN."""
     if count is None:
         return UNKNOWN
     size = float(count)
@@ -221,7 +239,7 @@ def render_size(count: int | None) -> str:
 
 
 def render_sizes(first: int | None, second: int | None) -> str:
-    """Return used and total size, such as `1.0 GiB / 4.0 GiB`."""
+    """Format two byte counts, such as used and total memory, as `1.0 GiB / 4.0 GiB`."""
     return f"{render_size(first)} / {render_size(second)}"
 
 

@@ -17,7 +17,10 @@ STDIN_HELP = "Read the password from a line of standard input."
 
 
 def read_password(prompt: str, *, from_stdin: bool, is_new: bool = False) -> str:
-    """Return a password; a new one is typed twice on a terminal."""
+    """Prompt for a password, or with `from_stdin` read it from one line of standard input.
+
+    With `is_new`, the prompt asks twice. Raises CliError if the password is empty or there is no terminal to prompt on.
+    """
     if from_stdin:
         password = sys.stdin.readline().rstrip("\r\n")
     elif sys.stdin.isatty():
@@ -38,7 +41,10 @@ def read_code(prompt: str = "Code of your authenticator app, or a recovery code"
 
 
 def post_with_second_factor(client: "Client", path: str, body: dict[str, str]) -> dict[str, Any]:
-    """Send a password; if the account has a second factor, ask for a code and send both."""
+    """POST `body`, which contains a password, and return the response.
+
+    If the API demands a second factor, ask the user for a code and repeat the request with it.
+    """
     from node.cli.client import ApiFailure
 
     try:
@@ -50,9 +56,9 @@ def post_with_second_factor(client: "Client", path: str, body: dict[str, str]) -
 
 
 def post_until_code_accepted(client: "Client", path: str, body: dict[str, str]) -> dict[str, Any]:
-    """POST the first code of a new authenticator key.
+    """Confirm the setup of an authenticator app: ask for its code, POST it with `body`, and return the response.
 
-    On a terminal, retry a wrong code: the app already has the key.
+    On a terminal, ask again after a wrong code, so that the user need not set the app up again.
     """
     from node.cli.client import ApiFailure
 
@@ -66,7 +72,7 @@ def post_until_code_accepted(client: "Client", path: str, body: dict[str, str]) 
 
 
 def read_login(login: str | None, prompt: str = "Login") -> str:
-    """Return the login; ask for it if it was not given."""
+    """Return the user name `login`, or prompt for one if it is None. Refuses an empty name or one with a colon."""
     if login is None:
         if not sys.stdin.isatty():
             raise CliError("a login is needed and there is no terminal", None, "give it on the command line")

@@ -1,6 +1,9 @@
 """Parses and formats the CLI syntax of load balancer port rules: `https://shop.example.com/api=shop/api:8000`.
 
 Pure. The API checks names, paths and ranges.
+
+A rule is `LISTENER=TARGET`. The listener says which requests match. The target is the service that gets them, or `@`
+and a label selector, with an optional port.
 """
 
 import re
@@ -12,6 +15,7 @@ import click
 Json = dict[str, Any]
 
 RULE = "LISTENER=TARGET"
+"""The syntax of a rule, as shown in help and error messages."""
 _LISTENER = re.compile(
     r"(?:(?P<protocol>https?|tcp|tls)://)?(?:(?P<lone>[0-9]{1,5})|(?P<host>[^:/]*)(?::(?P<port>[0-9]{1,5}))?)(?P<path>/.*)?"
 )
@@ -22,7 +26,10 @@ _PORTS = {"http": 80, "https": 443}
 
 
 def read_listener(text: str) -> Json:
-    """Read `[PROTOCOL://][HOST][:PORT][/PATH]`; port 443 is HTTPS unless the protocol is named."""
+    """Parse `[PROTOCOL://][HOST][:PORT][/PATH]` into the listener fields of the API's portRule.
+
+    The protocol defaults to HTTPS for port 443, and to HTTP otherwise.
+    """
     match = _LISTENER.fullmatch(text)
     if match is None or not text:
         raise click.UsageError(f"expected [http|https|tcp|tls://][HOST][:PORT][/PATH] as a listener, got {text[:80]!r}")
@@ -39,7 +46,7 @@ def read_listener(text: str) -> Json:
 
 
 def read_rule(text: str, find_service: Callable[[str], str]) -> Json:
-    """Return the API's portRule; `find_service` gives the id for a name."""
+    """Parse `LISTENER=TARGET` into the API's portRule. `find_service` returns the id for a service's name."""
     listener, _, target = text.partition("=")
     match = _TARGET.fullmatch(target)
     if match is None:
@@ -55,13 +62,13 @@ def read_rule(text: str, find_service: Callable[[str], str]) -> Json:
 
 
 def listener_text(rule: Json) -> str:
-    """Return what a rule listens to, as `read_listener` takes it."""
+    """Format the listener of an API portRule in the syntax that `read_listener` parses."""
     path = "" if rule.get("path") == "/" else rule.get("path") or ""
     return f"{rule['protocol']}://{rule.get('hostname') or ''}:{rule['sourcePort']}{path}"
 
 
 def rule_text(rule: Json, names: Mapping[str, str]) -> str:
-    """Return a rule as `read_rule` takes it; `names` are those of services by their ids."""
+    """Format an API portRule in the syntax that `read_rule` parses. `names` maps service ids to names."""
     target = f"@{rule['selector']}" if rule.get("selector") else names.get(rule["serviceId"], rule["serviceId"])
     priority = f",priority={rule['priority']}" if rule.get("priority") else ""
     return f"{listener_text(rule)}={target}:{rule['targetPort']}{priority}{',send-proxy' if rule['sendProxy'] else ''}"
@@ -73,6 +80,6 @@ def listener_port(text: str) -> int:
 
 
 def port_entries(rules: list[Json]) -> dict[int, str]:
-    """Return the entries of `ports` that publish these rules, by their ports."""
+    """Map each source port of `rules` to the entry that publishes it in a balancer's `ports`: `80`, `5432/tcp`."""
     ends = {rule["sourcePort"]: "" if rule["protocol"] in _PORTS else "/tcp" for rule in rules}
     return {port: f"{port}{end}" for port, end in ends.items()}

@@ -14,7 +14,7 @@ from node.cli.output import Column, render_table
 Json = dict[str, Any]
 
 TABLE = "table "
-"""A template that begins with this is a table with a header, as in Docker."""
+"""The prefix of a --format template that asks for a table with a header, as in Docker."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,16 +24,19 @@ class Printer:
     json: bool = False
     yaml: bool = False
     quiet: bool = False
+    """Whether to print only ids."""
     template: str | None = None
+    """The --format template, such as `{{.name}}`."""
     filters: tuple[tuple[str, str | None], ...] = ()
+    """The (field, value) pairs of --filter. A value of None only requires that the field exists."""
     wide: bool = False
-    """Whether tables have their extra columns."""
+    """Whether tables include the columns marked `is_extra` (`-o wide`)."""
     width: int | None = None
     """The terminal width that tables must fit; None for no limit."""
     colour: bool = False
 
     def rows(self, columns: Sequence[Column], rows: Sequence[Json]) -> None:
-        """Print a list."""
+        """Print the `rows` that match `filters` in the requested format; by default as a table of `columns`."""
         check_filters(self.filters, rows, columns)
         chosen = [row for row in rows if matches(row, self.filters, columns)]
         if self.json:
@@ -51,7 +54,7 @@ class Printer:
             self.table(columns, chosen)
 
     def table(self, columns: Sequence[Column], rows: Sequence[Json]) -> None:
-        """Print a table."""
+        """Print all `rows` as a table, regardless of `filters` and the requested format."""
         columns = [each for each in columns if self.wide or not each.is_extra]
         click.echo(render_table(columns, rows, colour=self.colour, width=self.width), color=True)
 

@@ -61,7 +61,7 @@ class TerminalDisplay:
         self._bar_ids: dict[int, TaskID] = {}
 
     def show(self, lines: Sequence[str | Transfer]) -> None:
-        """Go back to the first line and write all lines again; long ones are folded, so that their number is known."""
+        """Redraw the display with `lines`, wrapped to the terminal's width and cut off at its height."""
         folded = [part for place, line in enumerate(lines) for part in self._render(place, line)]
         if len(folded) >= self._height:  # Lines that scroll off the screen cannot be redrawn.
             folded[self._height - 2 :] = ["…"]

@@ -1,6 +1,9 @@
 """Selects the API endpoint and credentials: from options, environment variables, a saved context, or the local socket.
 
 Earlier sources take precedence. Pure: reads neither os.environ nor files itself.
+
+A context is a named URL with credentials in the CLI's config file. A Corral environment, which the API calls a project,
+is an isolated set of hosts and services.
 """
 
 import re
@@ -14,6 +17,7 @@ from node.cli.settings import Settings
 from node.config import API_PORT, RUN_DIR
 
 SOCKET = str(RUN_DIR / "api.sock")
+"""Default path of the local daemon's Unix socket."""
 
 _HOST = re.compile(r"[A-Za-z0-9]([A-Za-z0-9._-]{0,252}[A-Za-z0-9])?\Z|\[[0-9A-Fa-f:.%a-z0-9]+\]\Z")
 _PROJECT = re.compile(r"/v1/projects?/([0-9a-z]{1,32})(/|\Z)")
@@ -27,6 +31,7 @@ class Target:
     base: str
     """The base URL, such as `http://h1:8080`; for a socket, a placeholder that is never resolved."""
     socket: str | None = None
+    """The path of the Unix socket to connect to; None connects to `base` over TCP."""
     access_key: str | None = field(default=None, repr=False)
     secret_key: str | None = field(default=None, repr=False)
     session: str | None = field(default=None, repr=False)
@@ -36,7 +41,7 @@ class Target:
     why: str = ""
     """Where this target comes from, for messages."""
     authority: str | None = field(default=None, repr=False)
-    """The CA to trust for https, in the format of node.cli.trust; None uses the system's trust store."""
+    """The CA to trust for https, as PEM text, a file path or `sha256:DIGEST`; None uses the system's trust store."""
     context_name: str | None = None
     """The saved context that this target comes from, if any."""
 
@@ -51,7 +56,9 @@ class ApiUrl:
     """A parsed URL."""
 
     base: str
+    """Scheme, host and port, without a path."""
     project: str | None = None
+    """The environment id from a path such as `/v1/projects/1a5`, if the URL has one."""
 
 
 MAX_LABEL = 63
@@ -84,7 +91,11 @@ def parse_url(text: str) -> ApiUrl:
 
 
 def pick_target(settings: Settings, variables: Mapping[str, str], saved: SavedContexts) -> Target:
-    """Return the API from options, variables, the chosen context, or else this host's socket."""
+    """Return the endpoint and credentials to use, from the first source that names an endpoint.
+
+    The sources are the command-line `settings`, the environment `variables`, the chosen context in `saved`, and this
+    host's socket. Raises CliError if options contradict each other or only half of an API key is set.
+    """
     target = _pick(settings, variables, saved)
     if settings.authority is not None and not target.base.startswith("https:"):
         raise CliError("--ca is for https", f"{target.place} is asked without TLS", "give --url https://…")

@@ -30,13 +30,22 @@ from node.store.errors import StoreFailedError
 from protocol.pki import certificate_from_der, certificate_to_pem
 
 ProbeOutcome = Literal["silent", "leaderless", "working", "other CA"]
-"""The result of probing a host that the backup lists."""
+"""The result of probing a host that the backup lists.
+
+"silent": it does not answer as a member of this cluster. "working": it still has a Raft leader. "leaderless": it has no
+leader, and trusts the backup's CA. "other CA": it has no leader, and trusts a different CA.
+"""
 PROBE_TIMEOUT = 5.0
 WELCOME = "The cluster is restored, and paused.  When `node status` shows its hosts, run `node backup resume`.\n"
+"""The message that is printed once the restored daemon is ready."""
 
 
 def restore_here(session: ApiSession, open_: Callable[[], OpenedBackup], flags: dict[str, Any]) -> None:
-    """Restore the backup that `open_` returns on this machine; `flags` are the options of `backup restore`."""
+    """Restore a cluster on this machine, and start its daemon. Returns only with --dry-run.
+
+    `open_` reads and decrypts the backup. `flags` are the parsed options of `backup restore`. Raises CliError if this
+    machine is already in a cluster, or if the old cluster still has a leader.
+    """
     daemon_settings, chosen = split_flags(flags)
     _refuse_member(daemon_settings)
     backup = open_()

@@ -78,6 +78,7 @@ ENTRIES = {
     "version": _entry("version", "Show the version of this program and of every node."),
     "help": _entry("helps", "Help on a command, or on exit-codes and environment."),
 }
+"""The top-level commands by name, each with its module and its one-line help."""
 
 
 DOCKER_VERBS = {
@@ -153,7 +154,7 @@ def cli() -> None:
 
 
 def run(args: list[str] | None = None) -> NoReturn:
-    """Run the command and exit; known errors never cause a traceback."""
+    """Run the CLI with `args` (None for `sys.argv`), and exit. Known errors never cause a traceback."""
     sys.exit(run_args(args))
 
 

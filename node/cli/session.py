@@ -1,6 +1,9 @@
 """What a command needs to use the API: the connection, the environment, and the printer.
 
 Everything is loaded when it is first needed, so that help and usage errors send no request.
+
+An environment is an isolated set of hosts and services in the cluster; the API calls it a project. A context is a named
+API URL with credentials in the CLI's config file.
 """
 
 import functools
@@ -61,6 +64,7 @@ PLURALS = {
 COMMON_NOUNS = ("service", "stack", "container", "host")
 """The resource types that commands take most often, and whose names users confuse."""
 CLUSTER = "/v1/clusters/cluster"
+"""The API path of the cluster resource."""
 
 
 def own_member(cluster: Json) -> Json:
@@ -76,7 +80,10 @@ def open_access_alarms(cluster: Json) -> tuple[str, ...]:
 
 
 def equivalent_command(noun: str) -> str:
-    """Return the equivalent of the current command for another resource type, or else that type's `inspect`."""
+    """Return the command to suggest when the user has named a resource of the other type `noun`.
+
+    This is `node NOUN VERB` with the verb of the running command, or with `inspect` if `noun` has no such verb.
+    """
     ctx = click.get_current_context()
     group = ctx.find_root().command
     other = group.get_command(ctx, noun) if isinstance(group, click.Group) else None
@@ -86,7 +93,11 @@ def equivalent_command(noun: str) -> str:
 
 
 def is_coloured(file: Any, chosen: Settings, variables: Mapping[str, str]) -> bool:
-    """Whether output may have colours: options count more than variables, and NO_COLOR more than FORCE_COLOR."""
+    """Return whether output to `file` should be coloured.
+
+    The command-line options `chosen` decide first, then NO_COLOR and FORCE_COLOR in the environment `variables`, and
+    last whether `file` is a terminal.
+    """
     if chosen.color is not None:
         return chosen.color
     if variables.get("NO_COLOR"):
@@ -102,7 +113,9 @@ class ApiSession:
 
     def __init__(self, chosen: Settings, variables: Mapping[str, str]) -> None:
         self.settings = chosen
+        """The values of the shared command-line options."""
         self.variables = variables
+        """The process's environment variables."""
 
     @cached_property
     def saved(self) -> contexts.SavedContexts:
@@ -158,7 +171,11 @@ class ApiSession:
 
     @cached_property
     def environment(self) -> Json:
-        """The environment to work in: the chosen one, else that of this host, else the only one."""
+        """The row of the environment to work in.
+
+        In order of preference: the one that the user chose, this host's (on the local socket), the only visible one, or
+        the cluster's default. Raises CliError if none applies.
+        """
         rows = self.environments
         if self.target.environment is not None:
             return pick(candidates_of(rows), self.target.environment, "environment").row
@@ -188,21 +205,23 @@ class ApiSession:
         return f" in environment {self.environment.get('name') or self.environment['id']}"
 
     def path(self, noun: str, identity: str | None = None) -> str:
-        """Return the path of a collection or of a resource in it."""
+        """Return the API path of the current environment's `noun` collection, or of its resource with the id
+        `identity`.
+        """
         root = f"{self.scope}/{PLURALS[noun]}"
         return root if identity is None else f"{root}/{identity}"
 
     def list(self, noun: str, **params: str) -> list[Json]:
-        """Return the rows of the environment, without removed ones."""
+        """Fetch the current environment's rows of type `noun`, except removed ones. `params` are query parameters."""
         rows = self.client.list(self.path(noun), **params)
         return [row for row in rows if row.get("state") not in REMOVED_STATES]
 
     def find(self, noun: str, text: str) -> NamedRow:
-        """Return the row with this name or id."""
+        """Return the row whose name or id is, or uniquely starts with, `text`. Raises NameNotFound or AmbiguousName."""
         return self.find_all(noun, [text])[0]
 
     def find_all(self, noun: str, texts: Sequence[str], **params: str) -> Sequence[NamedRow]:
-        """Return the rows with these names or ids, each once."""
+        """Resolve each of `texts` like `find`, and drop duplicates. `params` are query parameters, as for `list`."""
         known = self.candidates(noun, **params)
         found = {}
         for text in texts:
@@ -215,7 +234,7 @@ class ApiSession:
         return list(found.values())
 
     def candidates(self, noun: str, **params: str) -> Sequence[NamedRow]:
-        """Return the rows of the environment with the names that a command takes."""
+        """Fetch rows like `list`, each paired with the names by which a user may refer to it."""
         rows = self.list(noun, **params)
         return service_candidates(rows, self.list("stack")) if noun in ("service", "lb") else candidates_of(rows)
 
@@ -228,7 +247,7 @@ class ApiSession:
                 return
 
     def act(self, noun: str, identity: str, action: str, body: Mapping[str, Any] | None = None) -> Json:
-        """Call an action of a resource."""
+        """POST the API action `action` to the resource with the id `identity`, and return the response."""
         return self.client.post(f"{self.path(noun, identity)}/?action={action}", body)
 
     def close(self) -> None:
@@ -241,7 +260,7 @@ class ApiSession:
         say(text)
 
     def confirm(self, question: str, *, yes: bool) -> None:
-        """Ask for confirmation; without a terminal --yes is required."""
+        """Ask `question` unless `yes` is set. Raises CliError if the user declines or there is no terminal."""
         if yes:
             return
         if not sys.stdin.isatty():

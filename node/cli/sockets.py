@@ -20,7 +20,9 @@ from node.http.rendering import render_request
 
 CONNECT_TIMEOUT = 10.0
 RECEIVE_BYTES = 64 * 1024
+"""The buffer size of one `recv` call."""
 MAX_MESSAGE = 4 * 1024 * 1024
+"""Maximum size of a received message: in bytes if it is binary, in characters if it is text."""
 _WOULD_BLOCK = (TimeoutError, BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError)
 
 
@@ -40,6 +42,7 @@ class ClientSocket:
     """One open websocket, for one thread."""
 
     def __init__(self, connection: socket.socket, trailing: bytes = b"") -> None:
+        """Wrap a `connection` whose handshake is done. `trailing` holds the bytes already read past the handshake."""
         from wsproto.connection import CLIENT, Connection
 
         self._connection = connection
@@ -54,7 +57,7 @@ class ClientSocket:
 
     @property
     def is_behind(self) -> bool:
-        """Whether some data has not been sent yet."""
+        """Whether outgoing data is still buffered, so that `flush` must be called again."""
         return bool(self._outgoing)
 
     def post(self, message: str) -> None:
@@ -129,7 +132,10 @@ class ClientSocket:
 
 
 def connect_with(target: Target, access: Mapping[str, Any], extra_query: str = "") -> ClientSocket:
-    """Open the websocket whose URL and token an API action returned in `access`."""
+    """Open the websocket whose URL and token an API action returned in `access`.
+
+    `extra_query` is appended to the query string as it is, so it must start with `&`.
+    """
     return connect(target, f"{urlsplit(str(access['url'])).path}?token={access['token']}{extra_query}")
 
 

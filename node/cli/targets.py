@@ -1,4 +1,9 @@
-"""CLI options and table columns for the selectors of a service and the targets of an external service."""
+"""CLI options and table columns for the selectors of a service and the targets of an external service.
+
+A selector is a condition on labels. A service links to the services that match its link selector, and its DNS name also
+resolves to the containers that match its container selector. An external service is a DNS name for targets outside the
+cluster: IP addresses or one host name. A `row` is a service's JSON object in the API.
+"""
 
 from collections.abc import Callable, Sequence
 from typing import Any, TypeVar
@@ -11,11 +16,12 @@ Json = dict[str, Any]
 F = TypeVar("F", bound=Callable[..., Any])
 
 WITHOUT_CONTAINERS = {"dnsService": "an alias", "externalService": "an external service"}
+"""The API's kinds of service that run no containers, each with its description for messages."""
 _SELECTORS = {"selectorLink": "link", "selectorContainer": "container"}
 
 
 def selector_options(*, containers: bool = True) -> Callable[[F], F]:
-    """Add --selector-link, and --selector-container for services that can adopt containers."""
+    """Return a decorator that adds --selector-link and, if `containers` is true, --selector-container."""
     link = click.option(
         "--selector-link",
         metavar="SELECTOR",
@@ -30,12 +36,12 @@ def selector_options(*, containers: bool = True) -> Callable[[F], F]:
 
 
 def selector_fields(link: str | None, container: str | None = None) -> Json:
-    """Return the API's fields for the selectors that were given; an empty one removes a selector."""
+    """Return the API fields that set the two selectors. None leaves a selector unchanged, and "" removes it."""
     return {name: text for name, text in zip(_SELECTORS, (link, container), strict=True) if text is not None}
 
 
 def external_fields(targets: Sequence[str]) -> Json:
-    """Return the API's fields for addresses or one host name."""
+    """Return the API fields that point an external service at `targets`; an empty dict if there are none."""
     if not targets:
         return {}
     if all(":" in each or each.replace(".", "").isdigit() for each in targets):

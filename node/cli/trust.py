@@ -14,7 +14,9 @@ from pathlib import Path
 from node.cli.errors import CliError
 
 PEM = "-----BEGIN CERTIFICATE-----"
+"""The first line of a certificate in PEM format."""
 MAX_FILE_BYTES = 1024 * 1024
+"""How much of a CA file is read; the rest is ignored."""
 _DIGEST = re.compile(r"sha256:([0-9a-f]{64})\Z")
 _DIGEST_LIKE = re.compile(r"(sha256:.*|[0-9A-Fa-f:]{64,95})\Z")
 _NAME_MISMATCH = (62, 64)
@@ -24,7 +26,11 @@ _WRONG_TIME = (9, 10)
 
 
 def read_authority(named: str, fetch: Callable[[], str]) -> str:
-    """Return the PEM certificates for `named`: PEM text, a file, or the digest of a certificate to fetch."""
+    """Return the CA to trust as PEM text. `named` is PEM text, a file path, or `sha256:DIGEST`.
+
+    For a digest, `fetch` is called to download the server's CA certificate as PEM. Raises CliError if it does not match
+    the digest, or if the file is unusable.
+    """
     if named.startswith(PEM):
         return named
     if (digest := _DIGEST.match(named.strip().lower())) is not None:
@@ -72,7 +78,7 @@ def have_same_subjects(one: str, other: str) -> bool:
 
 
 def explain_verify_error(error: ssl.SSLCertVerificationError, base: str) -> CliError:
-    """Explain why a server's certificate was refused, and what would help."""
+    """Return a CliError that explains why the certificate of the server at the URL `base` was refused."""
     if error.verify_code in _NAME_MISMATCH:
         advice = (
             "use a name or address that `node host ls` shows; or add this one to the host's certificate: "

@@ -11,9 +11,10 @@ Json = dict[str, Any]
 
 
 def list_volumes(session: ApiSession) -> list[NamedRow]:
-    """Return the volumes, by `HOST:NAME` and by their name alone; each row gets the name of its `host`.
+    """Fetch the volumes of all hosts, each with the names that a user may type: `HOST:NAME` and `NAME`.
 
-    An anonymous one that a container has left is called after that container, too.
+    An anonymous volume that a container left behind can also be named by its description, which refers to that
+    container. Each volume's JSON gets an extra key `host` with its host's name.
     """
     hosts = {row["id"]: row.get("name") or row["hostname"] for row in session.list("host")}
     found = []

@@ -1,6 +1,8 @@
 """Waits until an accepted change is complete, and shows the progress.  The change continues if the user stops waiting.
 
 Each resource shows whether it is still changing (`transitioning`), and why.
+
+A `row` is a resource's JSON object in the API.
 """
 
 import math
@@ -29,8 +31,9 @@ from node.cli.settings import WAIT_TIMEOUT
 Json = dict[str, Any]
 
 GLOBAL_LABEL = "io.rancher.scheduler.global"
+"""The label that makes a service run on every host."""
 MIN_UPTIME = 2.0
-"""Seconds that started containers must keep running."""
+"""Seconds that started containers must keep running before a wait succeeds; the default of --steady."""
 _RUNNING_STATES = ("active", "upgraded", "canceled-upgrade")
 COUNT_EVERY = 1.0
 """Seconds between two counts of a service's containers: they are expensive for the node."""
@@ -41,13 +44,14 @@ class Goal:
     """One resource that should become stable, or disappear."""
 
     noun: str
+    """The resource type, such as "service" or "container"."""
     name: str
     id: str
     is_removal: bool = False
     is_new: bool = False
     """Whether the resource has never been started before."""
     may_exit: bool = False
-    """Whether its containers need not run afterwards."""
+    """Whether the resource's containers may exit without failing the wait."""
     auto_rollback: bool = False
     """Whether a failed upgrade rolls back automatically; crashes during the upgrade then do not abort the wait."""
     may_be_unhealthy: bool = False
@@ -60,17 +64,19 @@ class GoalStatus:
 
     is_done: bool
     text: str
+    """The state to display, such as `activating, 1 of 3 containers run`."""
     reason: str = ""
-    """Why it is not done."""
+    """The API's status message in parentheses, to append to `text`; empty if there is none."""
     error: str | None = None
+    """Why the goal has failed; None unless it has."""
     containers: tuple[Json, ...] = ()
     """The containers that are expected to keep running."""
     undo: str = ""
     """Suffix for an error's hint, with the command that undoes the change; empty if there is none."""
     lacks_only_health: bool = False
-    """Whether it would be done if its containers were healthy."""
+    """Whether the goal only waits for containers to pass their health checks."""
     monitored: float = 0.0
-    """Seconds for which its upgrade monitors new containers: a timeout is that much longer."""
+    """Total seconds that a running upgrade spends observing its new containers; they are added to the timeout."""
 
 
 _IN_PROGRESS_VERBS = {
@@ -103,6 +109,8 @@ def wait_for(
     """Wait until every goal is reached and the started containers keep running.
 
     Raises NotConverged after the timeout, and CliError if a goal has failed or a container keeps crashing.
+
+    Returns at once with --no-wait. `default_timeout` is the limit in seconds if --wait-timeout is not given.
     """
     if not session.settings.wait or not goals:
         return
@@ -143,7 +151,11 @@ def wait_for(
 
 
 def poll_goal(session: ApiSession, goal: Goal, before: GoalStatus | None = None) -> GoalStatus:
-    """Fetch the progress of a goal; an unfinished `before` is reused while the resource is still transitioning."""
+    """Fetch the resource of `goal`, and return its progress.
+
+    `before` is the previous result. If it is not done and the resource is still transitioning, it is returned again,
+    which saves fetching a service's containers.
+    """
     row = _row_of(session, goal)
     if row is not None and before is not None and not before.is_done and row.get("transitioning") == "yes":
         return before
@@ -153,7 +165,10 @@ def poll_goal(session: ApiSession, goal: Goal, before: GoalStatus | None = None)
 
 
 def progress_of(goal: Goal, row: Json | None) -> GoalStatus:
-    """Return the progress that a resource shows; a service must include its instances."""
+    """Derive the progress of `goal` from its resource's `row`, which is None if the resource is gone.
+
+    A service's row must have been fetched with its containers (`include=instances`).
+    """
     if row is None or row.get("state") in REMOVED_STATES:
         return GoalStatus(goal.is_removal, "removed", error=None if goal.is_removal else "it was removed")
     state = str(row.get("state"))
@@ -242,12 +257,12 @@ def is_global(row: Json) -> bool:
 
 
 def is_rolled_back(row: Json) -> bool:
-    """Whether a service that has settled after an upgrade has an earlier version again."""
+    """Return whether a service's upgrade was rolled back. Only meaningful right after the upgrade has ended."""
     return row["state"] == "active" or bool(row.get("upgradeFailure"))
 
 
 def count_running(row: Json) -> int:
-    """Count a service's running containers as its scale does: without sidekicks."""
+    """Return the number of a service's running containers, not counting sidekicks (sidecars)."""
     return int(row.get("currentScale") or 0)
 
 

@@ -13,6 +13,7 @@ class ClusterWelcome:
     """The values in the welcome message of a new cluster."""
 
     name: str
+    """The name of the cluster's first host."""
     url: str
     join_token: str = field(repr=False)
     access_key: str
@@ -20,7 +21,7 @@ class ClusterWelcome:
     is_open: bool
     """Whether access control is off."""
     is_clear: bool = False
-    """Whether keys that are sent to that URL can be read on the network."""
+    """Whether API keys sent to `url` would cross the network unencrypted."""
 
 
 def render_join_line(url: str, token: str) -> str:

@@ -1,4 +1,7 @@
-"""Defers Ctrl-C during imports: C code that builds types swallows a KeyboardInterrupt, or raises another error."""
+"""Defers Ctrl-C until a running import has finished.
+
+If a KeyboardInterrupt arrives while C code builds a type, that code may swallow it or raise another error instead.
+"""
 
 import builtins
 import signal
@@ -9,7 +12,7 @@ _import = builtins.__import__
 
 
 def defer_sigint_in_imports() -> None:
-    """Have every later import statement of this process end before a KeyboardInterrupt is raised."""
+    """Patch `builtins.__import__` for the whole process, so that SIGINT is blocked while a module is imported."""
     builtins.__import__ = _import_uninterrupted
 
 

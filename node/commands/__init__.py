@@ -53,11 +53,14 @@ else:
 
 
 class Batch(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True, tag=True):
-    """Several commands in one log entry, each refused or done on its own; batches do not nest."""
+    """Several commands in one log entry. Each is applied or refused on its own. Batches do not nest."""
 
     commands: "tuple[SingleCommand, ...]"
     plan: int | None = None
-    """Number of the leader's plan, by which node.state.plans detects an outdated one; None in other batches."""
+    """A compare-and-swap number if the leader's planner (its reconciler) made this batch; otherwise None.
+
+    The whole batch is refused if another plan took effect after it was made: see node.state.plans.
+    """
 
 
 AnyCommand = SingleCommand | Batch
@@ -71,7 +74,11 @@ class Proposal(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
     """Milliseconds since the epoch by the leader's clock; `node.state.clock` derives the time of the entry from it."""
     command: AnyCommand
     since: int | None = None
-    """Number of results in the submitter's state before its first attempt; this proposal's is not among them."""
+    """How many proposal results the submitter's state had recorded before the first attempt; None skips the check.
+
+    The state remembers only recent results. If it has forgotten more than this number, it cannot tell whether the
+    proposal is a retry, and refuses it.
+    """
 
 
 _WITH_METADATA = (Batch, CreateService, UpdateService, CreateStack)
@@ -91,7 +98,11 @@ def encode_proposal(proposal: Proposal) -> bytes:
 
 
 def decode_proposal(data: bytes) -> Proposal:
-    """Read a log entry; raises an error of msgspec, or RecursionError, if this version does not know all of it."""
+    """Decode a Raft log entry.
+
+    Raises a msgspec error or RecursionError if it is malformed, too deeply nested, or has a command or field that this
+    release does not know.
+    """
     proposal = _proposals.decode(data)
     if isinstance(proposal.command, _WITH_METADATA):
         _check_levels(proposal.command)

@@ -1,4 +1,7 @@
-"""Commands for accounts, passwords and sessions."""
+"""Raft log commands for accounts, passwords and sessions.
+
+A password row, also called a login, holds an account's user name and password hash.
+"""
 
 from typing import Literal
 
@@ -17,6 +20,7 @@ class CreateAccount(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     name: str | None = None
     description: str | None = None
     external_id: str | None = None
+    """The account's id at an external login provider; `external_id_type` says which kind of id it is."""
     external_id_type: str | None = None
 
 
@@ -33,7 +37,7 @@ class UpdateAccount(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tr
 
 
 class SetAccountState(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Activate, deactivate, remove or purge an account; all but the first end its sessions."""
+    """Activate, deactivate, remove or purge an account. Every state except `active` ends its sessions."""
 
     BY = "people"
 
@@ -42,7 +46,7 @@ class SetAccountState(Command, frozen=True, kw_only=True, forbid_unknown_fields=
 
 
 class CreatePassword(Command, PasswordConfig, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Give an account a login; `secret_hash` as made by node.auth.passwords."""
+    """Add a user name and password to an account. The inherited `secret_hash` comes from node.auth.passwords."""
 
     BY = "people"
     MAKES = "passwords"
@@ -63,8 +67,7 @@ class UpdatePassword(Command, frozen=True, kw_only=True, forbid_unknown_fields=T
 
 
 class SetPassword(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Replace a login's hash if it still is `old_hash`; a new password ends the account's sessions, a new hash of the
-    same password (`is_same`) does not."""
+    """Set the hash of the password row `id` to `secret_hash`, provided that it is still `old_hash`."""
 
     BY = "people"
     CHANGES = "passwords"
@@ -73,21 +76,27 @@ class SetPassword(Command, frozen=True, kw_only=True, forbid_unknown_fields=True
     old_hash: str
     secret_hash: str
     is_same: bool = False
+    """Whether the same password was only rehashed. Unless this is set, the account's sessions end."""
 
 
 class EnableLocalAuth(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Turn access control on: the first administrator gets this login, and every client must authenticate from now
-    on."""
+    """Turn access control on, so that every client must authenticate.
+
+    The built-in administrator account gets the display `name`, the user name `login` and the password hash
+    `secret_hash`.
+    """
 
     BY = "people"
 
     uuid: str
+    """The uuid of the new password row."""
     member_uuid: str
-    """Environments without an owner go to the first administrator; uuids of new rows are derived from this one."""
+    """Seed for the uuids of the membership rows that make the administrator own each environment without an owner."""
     login: str
     name: str
     secret_hash: str
     access_mode: str = "unrestricted"
+    """The value of the setting `api.auth.local.access.mode`, which the API reports as `accessMode`."""
     is_trial: bool = False
     """Only create the login, so that the administrator can try it before access control is turned on."""
 
@@ -116,4 +125,4 @@ class EndSession(Command, frozen=True, kw_only=True, forbid_unknown_fields=True,
     session_id: str
     account_id: int
     ends: int
-    """Time at which the session would have expired."""
+    """When the session would have expired, in epoch milliseconds."""

@@ -1,4 +1,7 @@
-"""Commands for the receivers of alerts, and for silences."""
+"""Raft log commands for alert receivers, and for silences, which suppress new alerts for a time.
+
+`id` is the id of a receiver, except in RemoveAlertSilence.
+"""
 
 from node.commands.command import Command
 from node.model import AlertItem, AlertMessage, ReceiverConfig, ToldProblem
@@ -30,10 +33,13 @@ class AddAlertSilence(Command, frozen=True, kw_only=True, forbid_unknown_fields=
 
     uuid: str
     scope: int
+    """The id of the environment whose problems are silenced; 0 for the whole cluster."""
     problem: str = ""
+    """The key of the problem to silence; empty for all problems in the scope."""
     seconds: int
     description: str = ""
     is_by_admin: bool = False
+    """Whether an administrator created the silence. Only then does it apply to cluster-wide receivers too."""
 
 
 class RemoveAlertSilence(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
@@ -51,7 +57,7 @@ class QueueAlerts(Command, frozen=True, kw_only=True, forbid_unknown_fields=True
 
     id: int
     revision: int
-    """Revision of the receiver's row on which this command is based."""
+    """The receiver's revision as the sender read it. The command increments it, and is refused if it has changed."""
     told: tuple[ToldProblem, ...]
     messages: tuple[AlertMessage, ...]
 
@@ -63,8 +69,11 @@ class RecordAlertDelivery(Command, frozen=True, kw_only=True, forbid_unknown_fie
 
     id: int
     message: str
+    """The id of the message in the receiver's outbox."""
     error: str = ""
+    """Why the attempt failed; empty if the message was delivered."""
     gives_up: bool = False
+    """Whether to drop the message despite the error, instead of retrying it."""
 
 
 class ReportOutageAlert(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
@@ -75,5 +84,9 @@ class ReportOutageAlert(Command, frozen=True, kw_only=True, forbid_unknown_field
     node: NodeId
     id: int
     outages: int
-    """The receiver's outage count at that time; it deduplicates the reports of several surviving hosts."""
+    """The number of outages recorded for the receiver when the alert was sent.
+
+    The first report increments that count, so that other hosts' reports of the same outage are ignored.
+    """
     item: AlertItem
+    """The problem that the alert described."""

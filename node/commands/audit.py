@@ -11,4 +11,5 @@ class RecordAudit(Command, frozen=True, kw_only=True, forbid_unknown_fields=True
     BY = "host"
 
     node: NodeId = NodeId("")
+    """The node id of the host that recorded the entries; may be empty if there are none."""
     entries: tuple[AuditEntry, ...] = ()

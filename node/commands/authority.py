@@ -1,4 +1,8 @@
-"""Commands that replace the cluster's CA, and that let a host without a valid certificate return."""
+"""Raft log commands that rotate the cluster's CA, and that let a host without a valid certificate return.
+
+A rotation has three phases: hosts trust the new CA, get certificates from it, and drop the old CA. `step` is a counter
+that grows with each phase of each rotation. A command whose `step` is not the current one is refused.
+"""
 
 from node.commands.command import Command
 from node.model import NextCa
@@ -6,16 +10,19 @@ from protocol.ids import NodeId
 
 
 class RotateCa(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Begin to replace the CA, unless that is under way."""
+    """Request a CA rotation, which the leader then starts. During a rotation, only `without` takes effect."""
 
     BY = "people"
 
     without: tuple[int, ...] = ()
-    """Hosts not to wait for."""
+    """Ids of further hosts that the rotation must not wait for."""
 
 
 class AnnounceCa(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Announce the next CA.  No RotateCa is needed first if the key of the current CA is lost."""
+    """Publish the new CA `next`, and begin the phase in which hosts add it to the CAs they trust.
+
+    This normally follows a RotateCa, but needs none if the key of the current CA is lost.
+    """
 
     BY = "leader"
 
@@ -24,14 +31,14 @@ class AnnounceCa(Command, frozen=True, kw_only=True, forbid_unknown_fields=True,
 
 
 class ReportCaStep(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Report that a host has completed a step of the CA rotation and saved the result to disk."""
+    """Report that the host `node` has completed the current phase and saved the result to disk."""
 
     BY = "host"
 
     node: NodeId
     step: int
     key: bytes
-    """The digest of the public key in its certificate."""
+    """The digest of the public key in the host's certificate."""
 
 
 class FinishCaStep(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):

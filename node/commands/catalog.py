@@ -1,4 +1,8 @@
-"""Commands for the sources of catalogs.  A host has fetched the repository before it sends one."""
+"""Raft log commands for catalog sources, which are git repositories with application templates.
+
+A host fetches the repository before it sends a command. `copy` describes the resulting archive of one commit, which
+other hosts then get from each other.
+"""
 
 from node.commands.command import Command
 from node.model import CatalogCopy, GitRemote
@@ -41,7 +45,11 @@ class ReportCatalogRefresh(Command, frozen=True, kw_only=True, forbid_unknown_fi
 
     id: int
     after: int
-    """The row's `fetched` when the refresh began: a slow one must not undo a later one, or a new URL."""
+    """The source's `fetched` timestamp when this refresh began.
+
+    The report is ignored if that has changed, so that a slow refresh cannot undo a later one or a new URL.
+    """
     copy: CatalogCopy | None = None
     """The newly fetched copy of the repository; None keeps the previous one."""
     error: str = ""
+    """Why the refresh failed; empty if it succeeded."""

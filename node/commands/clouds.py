@@ -1,4 +1,8 @@
-"""Commands for machines at cloud providers."""
+"""Raft log commands for machines at cloud providers.
+
+A machine is the cluster's record of a requested VM, and its instance is the VM at the provider. Once it runs, the VM
+joins the cluster as a host.
+"""
 
 from node.commands.command import Command
 from node.model import MachineInstance, MachineSpec, MachineState, SealedSecret
@@ -14,7 +18,7 @@ class CreateMachine(Command, MachineSpec, frozen=True, kw_only=True, forbid_unkn
 
 
 class SetMachineKeys(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Replace the keys with which the provider is called."""
+    """Replace a machine's credentials for the provider's API with the encrypted `secret`."""
 
     BY = "people"
     CHANGES = "machines"
@@ -24,7 +28,7 @@ class SetMachineKeys(Command, frozen=True, kw_only=True, forbid_unknown_fields=T
 
 
 class RemoveMachine(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Have a machine destroyed; refused while it has a host."""
+    """Ask the leader to destroy a machine. Refused while the machine is still a host of the cluster."""
 
     BY = "people"
 
@@ -34,7 +38,11 @@ class RemoveMachine(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tr
 
 
 class ClaimMachine(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Claim the exclusive right to call the provider's `create` for a machine, and add its join token."""
+    """Record that the leader is about to create a machine's instance; refused if that was recorded before.
+
+    Also creates the single-use token with which the VM joins, from `token_uuid` (the row's uuid), `token_id` (the
+    token's public part), `secret_hash` and `expires` (epoch milliseconds).
+    """
 
     BY = "leader"
 
@@ -44,7 +52,7 @@ class ClaimMachine(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     secret_hash: bytes
     expires: int
     quiet_ms: int
-    """How long the `create` call may be in flight."""
+    """For how long from now an instance that the provider does not list may still be on its way."""
 
 
 class ReportMachine(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
@@ -57,5 +65,5 @@ class ReportMachine(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     state: MachineState
     message: str = ""
     quiet_after: int = 0
-    """Time from which an empty instance list of the provider is trusted."""
+    """From when, in epoch milliseconds, an instance that the provider does not list is taken not to exist."""
     instance: MachineInstance | None = None

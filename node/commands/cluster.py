@@ -1,4 +1,8 @@
-"""Commands about the cluster itself."""
+"""Raft log commands about the cluster itself.
+
+The feature level is a version number for commands and fields. The cluster uses only a level that the releases of all
+its hosts support.
+"""
 
 from node.commands.command import Command
 from node.model import OverlayMode
@@ -6,17 +10,20 @@ from protocol.ids import NodeId
 
 
 class InitCluster(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """The first entry of every cluster: makes the cluster record and environment 5, `Default`."""
+    """Create the cluster record and the environment `Default` (id 5). This is every cluster's first command."""
 
     BY = "leader"
 
     cluster_id: str
     ca: bytes
+    """The cluster's CA certificate, in DER."""
     environment_uuid: str = "adminProject"
     overlay_network: str = "10.42.0.0/16"
     overlay_mode: OverlayMode = "wireguard"
     overlay_subnet_bits: int = 24
+    """Prefix length of each host's own subnet inside `overlay_network`."""
     open_access: bool = False
+    """Whether access control is off, so that the API needs no authentication."""
     feature_level: int = 1
     """The feature level of the first host's release: there is no other host yet."""
 
@@ -28,7 +35,7 @@ class RaiseFeatureLevel(Command, frozen=True, kw_only=True, forbid_unknown_field
 
     level: int
     hosts: tuple[int, ...]
-    """The hosts that reported it; refused if another one has joined."""
+    """Ids of the hosts known to support `level`. The command is refused if another host has joined since."""
 
 
 class SetSetting(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
@@ -41,7 +48,7 @@ class SetSetting(Command, frozen=True, kw_only=True, forbid_unknown_fields=True,
 
 
 class PurgeRows(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Planner: drop rows that were `removed` long enough ago."""
+    """Permanently delete rows that were marked `removed` long enough ago."""
 
     BY = "leader"
 
@@ -57,4 +64,4 @@ class SealCaKey(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, 
     node: NodeId
     sealed: bytes | None
     ca_step: int = 0
-    """`Cluster.ca_step` of the state that the key is from."""
+    """The CA rotation counter (`Cluster.ca_step`) when the key was read. The command is refused if it has changed."""

@@ -41,24 +41,30 @@ class Command(
     tag=True,
     metaclass=CommandType,
 ):
-    """Base of all commands except Batch.  Its subclasses are the complete list."""
+    """Base class of all commands except Batch. Defining a direct subclass registers it for decoding."""
 
     BY: ClassVar[Literal["people", "host", "leader"]]
     """Who may submit the command, as enforced by node.plan.authorization.
 
-    `people`: any node, for an API client.  `host`: a host, about itself.  `leader`: the leader's planners and
-    admission.
+    `people`: any node, on behalf of an API client. `host`: a host, about itself. `leader`: only the Raft leader, when
+    it reconciles the state or admits a host.
     """
     SINCE: ClassVar[int] = 1
-    """The feature level that introduced the command."""
+    """The feature level (the cluster-wide protocol version) that all hosts must support before the command is used."""
     MAKES: ClassVar[Table | None] = None
-    """The table to which it adds one row, if that row has only the command's fields and planners add nothing."""
+    """For storage quotas: the table to which the command adds one row.
+
+    Set only if that row holds just the command's fields and the leader adds nothing for it later.
+    """
     CHANGES: ClassVar[Table | None] = None
-    """The table in which it changes fields of the row `id`.  The quotas derive the needed room from these two, unless
-    node.plan.leader.quotas.growth has a rule for the command."""
+    """For storage quotas: the table whose row `id` the command updates.
+
+    The space that a command needs is estimated from MAKES and CHANGES, unless node.plan.leader.quotas.growth has a rule
+    for it.
+    """
 
     if TYPE_CHECKING:
         who: str = ""
-        """The requester, as shown in the history of the changed resources; empty: the cluster itself."""
+        """The requester, as shown in the history of the changed resources; empty if the cluster acts by itself."""
         is_restricted: bool = False
-        """Whether the requester is a restricted member; node.state.protection then checks what is written."""
+        """Whether the requester has the `restricted` role, so that node.state.protection must check the change."""

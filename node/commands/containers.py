@@ -1,4 +1,9 @@
-"""Commands for containers: clients ask for them, the planner places them, agents report them."""
+"""Raft log commands for containers: clients request them, the leader places them, and hosts report on them.
+
+The planner is the leader's scheduler. A slot is a replica's number in its service, from 1. Sidekicks are sidecars of a
+service's primary container. An `address` is an IP on the overlay network, or None for a container that is not on it.
+`why` is a reason for users and logs.
+"""
 
 from typing import Literal
 
@@ -36,7 +41,7 @@ class Placement(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
 
 
 class AddContainer(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Planner: fill a service's slot with a new container and its sidekicks, already placed."""
+    """Create a container and its sidekicks in the slot `number` of a service, on the host in `placement`."""
 
     BY = "leader"
 
@@ -52,16 +57,20 @@ class AddContainer(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tru
 
 
 class MoveContainer(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Have a service's container move to another host, with its sidekicks; None: it stays where it is."""
+    """Request that a service's container and its sidekicks be replaced by new ones on another host."""
 
     BY = "people"
 
     id: int
     host_id: int | None
+    """The target host; None cancels an earlier request."""
 
 
 class DelayMove(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Record that no other host fits a container.  On a drained host it waits for one; otherwise it does not move."""
+    """Record that a container cannot move, because no other host fits.
+
+    If its host is being drained, the move waits until one does. Otherwise the move is given up.
+    """
 
     BY = "leader"
 
@@ -70,7 +79,7 @@ class DelayMove(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, 
 
 
 class PlaceContainer(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Planner: give a stand-alone container its host, or say why none fits (`placement` None)."""
+    """Assign a stand-alone container to a host, or with `placement` None record `why` no host fits."""
 
     BY = "leader"
 
@@ -138,7 +147,7 @@ class HealthVerdict(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
 
 
 class ReportHealth(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """A host reports the health of containers that it checks for the cluster, changes only."""
+    """Report the changed results of the health checks that the host `node` runs for the cluster."""
 
     BY = "host"
 

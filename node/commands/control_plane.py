@@ -1,4 +1,8 @@
-"""Commands with which the hosts of an environment manage its Kubernetes control plane."""
+"""Commands with which the hosts of an environment manage its Kubernetes control plane.
+
+An environment is an isolated set of hosts. Its control hosts run etcd and the Kubernetes control plane, as services of
+the system stack, which Corral manages and users cannot change.
+"""
 
 from node.commands.command import Command
 from node.model import ControlHost, LaunchConfig, SealedSecret
@@ -13,6 +17,7 @@ class AddControlPlane(Command, frozen=True, kw_only=True, forbid_unknown_fields=
     uuid: str
     environment_id: int
     secret: SealedSecret
+    """The CAs and their keys, encrypted."""
 
 
 class SetControlHosts(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
@@ -22,7 +27,7 @@ class SetControlHosts(Command, frozen=True, kw_only=True, forbid_unknown_fields=
 
     id: int
     revision: int
-    """Revision of the row on which this change is based."""
+    """The revision of the control plane record `id` as the sender read it."""
     hosts: tuple[ControlHost, ...]
 
 
@@ -33,14 +38,21 @@ class RecoverEtcd(Command, frozen=True, kw_only=True, forbid_unknown_fields=True
 
     host_id: int
     epoch: int
-    """The epoch of the control plane as the sender last saw it."""
+    """The timestamp of the previous recovery as the sender read it; 0 if there was none.
+
+    The command is refused if another recovery has begun since.
+    """
     snapshot: str = ""
+    """The name of the snapshot to restore; empty continues from the host's own etcd data."""
     holder_id: int = 0
     """Id of the host that has the snapshot."""
 
 
 class KeepSystemServices(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Declare which services of the system stack a host runs; sent once their files are in place."""
+    """Set the system stack's services on the host `node` to `services`, which are keyed by name.
+
+    The host sends this once it has written the files that they need.
+    """
 
     BY = "host"
 

@@ -1,4 +1,9 @@
-"""Commands for the certificates of domains.  A host sends them for its own environment, with the keys sealed."""
+"""Raft log commands for the TLS certificates of domains. A host sends them for its own environment.
+
+A domain (`name`) first gets a certificate from the environment's own CA. A host then checks that the name leads to the
+environment's hosts, and orders one through ACME. `secret` holds encrypted private keys. `revision` is that of the
+domain's certificate row as the sender read it; the command is refused if the row has changed since.
+"""
 
 from typing import Literal
 
@@ -14,7 +19,9 @@ class AddDomainIssuer(Command, frozen=True, kw_only=True, forbid_unknown_fields=
     uuid: str
     environment_id: int
     cert: str
+    """The CA's certificate, in PEM."""
     thumbprint: str
+    """The thumbprint of the ACME account key (RFC 7638)."""
     secret: SealedSecret
 
 
@@ -32,12 +39,18 @@ class StoreDomainCertificate(Command, frozen=True, kw_only=True, forbid_unknown_
     chain: str
     secret: SealedSecret
     begins: int
+    """Start of the certificate's validity, in epoch milliseconds."""
     ends: int
+    """End of the certificate's validity, in epoch milliseconds."""
     directory: str = ""
+    """The URL of the ACME server that issued the certificate; empty if the environment's own CA did."""
 
 
 class ClaimDomainOrder(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Claim the next ACME order for a domain.  It counts as placed even if the host dies before reporting a result."""
+    """Reserve the next ACME order of a domain for the sender, so that no other host orders too.
+
+    The order counts against the rate limits even if the host dies before reporting a result.
+    """
 
     BY = "host"
 
@@ -47,7 +60,7 @@ class ClaimDomainOrder(Command, frozen=True, kw_only=True, forbid_unknown_fields
     wait_ms: int
     """How long no other order may begin."""
     is_checked: bool = True
-    """False if the name has failed its check."""
+    """Whether the domain passed its check. After repeated failed checks, an order is tried anyway."""
 
 
 class ReportDomainProblem(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
@@ -59,9 +72,10 @@ class ReportDomainProblem(Command, frozen=True, kw_only=True, forbid_unknown_fie
     name: str
     revision: int
     step: Literal["check", "order", "unknown"]
-    """`unknown`: an order that the server may have fulfilled."""
+    """What failed. `unknown` is a failed order for which the ACME server may still have issued a certificate."""
     problem: str
     wait_ms: int
+    """How long to wait before the next attempt."""
 
 
 class DropDomainCertificate(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):

@@ -1,4 +1,8 @@
-"""Commands for environments, their members, join tokens and API keys."""
+"""Commands for environments, their members, join tokens and API keys.
+
+An environment is an isolated set of hosts and services. Its members are the users and groups with a role in it. Each is
+identified by `external_id` and `external_id_type`; the type `rancher_id` means a local account.
+"""
 
 from typing import Literal
 
@@ -28,11 +32,16 @@ class CreateEnvironment(Command, frozen=True, kw_only=True, forbid_unknown_field
     description: str | None = None
     members: tuple[Member, ...] = ()
     creator: int | None = None
+    """The id of the account whose storage quota the environment uses while it has no hosts."""
     orchestration: Orchestration = "cattle"
+    """The orchestrator; `cattle` means only Corral's own scheduler."""
 
 
 class CreateOwnEnvironment(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Create `<login>-Default` for an account without an environment; no effect if it is a member anywhere."""
+    """Create a personal environment, named `<login>-Default`, for an account that is a member of none.
+
+    Has no effect for any other account. `member_uuid` is the uuid of the account's new membership row.
+    """
 
     BY = "people"
 
@@ -52,7 +61,7 @@ class UpdateEnvironment(Command, frozen=True, kw_only=True, forbid_unknown_field
     name: str | None = None
     description: str | None = None
     orchestration: Orchestration | None = None
-    """Changes only while the environment is empty."""
+    """The new orchestrator, which can be changed only while the environment is empty."""
     kubernetes_version: str | None = None
     kubernetes_image_prefix: str | None = None
 
@@ -98,7 +107,7 @@ class ChangeMember(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tru
 
 
 class CreateToken(Command, JoinTokenConfig, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Allow hosts to join an environment with the secret behind `secret_hash`."""
+    """Create a join token, with which new hosts can join an environment."""
 
     BY = "people"
     MAKES = "tokens"
@@ -127,10 +136,14 @@ class CreateApiKey(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     name: str | None = None
     description: str | None = None
     public: str
+    """The access key, which is the public half of the API key."""
     secret_hash: bytes
     role: MemberRole | None = None
+    """The member role that the key has in its environment; None grants all rights there."""
     metrics_only: bool = False
+    """Whether the key works only for `/metrics`."""
     proxy_for: int | None = None
+    """If set, the key works only at the Kubernetes or Swarm API proxy of the environment with this id."""
 
 
 class UpdateApiKey(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):

@@ -1,4 +1,8 @@
-"""Commands for hosts: the leader admits them, they report about themselves, clients change them."""
+"""Commands for hosts: the leader admits them, they report about themselves, clients change them.
+
+`node` is the id of a host's daemon, and `id` that of the host's row in the cluster state. The overlay is the container
+network between hosts. `why` is a reason for users and logs.
+"""
 
 from typing import Literal
 
@@ -9,7 +13,7 @@ from protocol.ids import NodeId
 
 
 class AdmitHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Add a host.  If the node is known, its row is updated; `apply` chooses the lowest free subnet."""
+    """Add a host, and give it the lowest free overlay subnet. If `node` is already known, update its row."""
 
     BY = "leader"
 
@@ -22,15 +26,17 @@ class AdmitHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, 
     api_port: int
     overlay_port: int
     overlay_key: bytes
+    """The host's WireGuard public key."""
     seal_key: bytes
+    """The X25519 public key with which secrets are encrypted for the host."""
     labels: dict[str, str] = {}
     facts: HostFacts = HostFacts()
     feature_level: int = 1
-    """The feature level of its release; refused if the cluster uses a higher one."""
+    """The highest feature level (protocol version) that the host supports. Refused if the cluster uses a higher one."""
     counted_token: int | None = None
-    """Id of the join token of which a new host consumes one use; refused if none is left."""
+    """The id of the join token to charge one use to, if any. Refused if the token has no use left."""
     ca_step: int = 0
-    """`Cluster.ca_step` when its certificate was signed."""
+    """The CA rotation counter (`Cluster.ca_step`) when the host's certificate was signed. Refused if it has changed."""
 
 
 class ReportHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
@@ -45,6 +51,7 @@ class ReportHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True,
     overlay_port: int | None = None
     facts: HostFacts | None = None
     engine_trouble: EngineProblem | None = None
+    """What keeps the host's Docker from running containers; empty if it works."""
     disk_is_full: bool | None = None
     is_tunnel_down: bool | None = None
 
@@ -59,7 +66,7 @@ class ReportOrchestrator(Command, frozen=True, kw_only=True, forbid_unknown_fiel
 
 
 class ReportAlarms(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """A host reports all its alarms."""
+    """Replace a host's list of alarms, which are warnings for the operator."""
 
     BY = "host"
 
@@ -73,17 +80,24 @@ class NoteOnsets(Command, frozen=True, kw_only=True, forbid_unknown_fields=True,
     BY = "leader"
 
     onsets: dict[str, int] = {}
+    """When each current problem began, in epoch milliseconds, by the problem's key."""
 
 
 class ClaimHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Record a start of a host's node; refused if it is from a copy of the data folder."""
+    """Record a start of a host's daemon, in order to detect daemons that run from a stale copy of its data.
+
+    Refused if `place` has changed and the last recorded start is neither `start` nor in `known`.
+    """
 
     BY = "leader"
 
     node: NodeId
     start: str
+    """The unique id of this start."""
     place: str
+    """A fingerprint of the machine and the data folder."""
     known: tuple[str, ...] = ()
+    """The ids of earlier starts that the data folder has recorded."""
 
 
 class UpdateHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
@@ -118,7 +132,7 @@ class DrainHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, 
 
 
 class StopDrainedHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Planner: the deadline of a drain has passed, so the host stops what it still runs until it is activated."""
+    """Stop the containers left on a host whose drain deadline has passed, until the host is activated again."""
 
     BY = "leader"
 
@@ -135,7 +149,7 @@ class RemoveHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True,
     lose_data: bool = False
     """Whether to remove the host even if it holds data."""
     machine: Literal["", "destroy", "keep"] = ""
-    """What becomes of its machine at a cloud provider; empty: that stays, and is reported."""
+    """What to do with the host's cloud VM, if it has one. If empty, the VM stays and is reported as left over."""
 
 
 class ForgetVolume(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):

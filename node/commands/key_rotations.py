@@ -1,4 +1,8 @@
-"""Commands that replace the keys of gossip and sessions."""
+"""Raft log commands that rotate the gossip key, from which the keys that sign login sessions are derived.
+
+Rotations are counted by `number`, and each has three steps. In `install`, hosts accept both keys and send with the old
+one. In `use`, they send with the new one. In `done`, the old key is dropped.
+"""
 
 from typing import Literal
 
@@ -8,7 +12,7 @@ from protocol.ids import NodeId
 
 
 class RotateKeys(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Ask for new keys; with `sessions`, all sessions end."""
+    """Request a key rotation. With the `cause` "sessions", it also ends all login sessions."""
 
     BY = "people"
 
@@ -16,7 +20,7 @@ class RotateKeys(Command, frozen=True, kw_only=True, forbid_unknown_fields=True,
 
 
 class InstallKeys(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Planner: begin the rotation that is due; refused unless the copies are for exactly the present hosts."""
+    """Begin a requested rotation by distributing the new key."""
 
     BY = "leader"
 
@@ -25,8 +29,9 @@ class InstallKeys(Command, frozen=True, kw_only=True, forbid_unknown_fields=True
     number: int
     cause: KeyCause
     copies: dict[NodeId, bytes]
+    """The new gossip key, encrypted for each host. Refused unless these are exactly the cluster's current hosts."""
     box: bytes
-    """The other keys, sealed with the new gossip key."""
+    """The earlier keys that are still needed, encrypted with the new gossip key."""
 
 
 class ConfirmKeyStep(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
@@ -40,7 +45,7 @@ class ConfirmKeyStep(Command, frozen=True, kw_only=True, forbid_unknown_fields=T
 
 
 class EndKeyStep(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Advance a key rotation to its next step, once it waits for no more hosts."""
+    """End `step` and advance to the next, once the rotation waits for no more hosts."""
 
     BY = "leader"
 

@@ -1,4 +1,7 @@
-"""Commands for the login provider and its accounts."""
+"""Raft log commands for the external login provider (LDAP, GitHub or OpenID Connect) and its accounts.
+
+The draft is a provider configuration that is saved but not active.
+"""
 
 from node.commands.command import Command
 from node.model import AccessMode, ExternalIdentity, ProviderConfig, SealedSecret
@@ -22,16 +25,20 @@ class SetSiteAccess(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     id: int
     access_mode: AccessMode
     allowed: tuple[ExternalIdentity, ...] = ()
+    """The users and groups that may log in when `access_mode` is "restricted"."""
 
 
 class DisableProvider(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Make the active provider the draft; its accounts lose their access.  Access control stays on."""
+    """Deactivate the login provider, and keep its settings as the draft.
+
+    Its accounts lose their access. Access control stays on.
+    """
 
     BY = "people"
 
 
 class AdmitPerson(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Record a login through a provider; the first one makes the account."""
+    """Record that a user has logged in through a provider, and create the account at the first login."""
 
     BY = "people"
 
@@ -40,19 +47,24 @@ class AdmitPerson(Command, frozen=True, kw_only=True, forbid_unknown_fields=True
     identity: ExternalIdentity
     groups: tuple[ExternalIdentity, ...] = ()
     secret: SealedSecret | None = None
+    """The encrypted token with which the account is later revalidated at the provider, if there is one."""
     valid_ms: int
+    """For how long the account's sessions and API keys work without a revalidation (ConfirmPerson)."""
     sets_up: bool = False
     """Whether this is an administrator's test of the draft, which activates it and makes the account an admin."""
 
 
 class ConfirmPerson(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Record an account's revalidation by its provider; ignored if it was confirmed or has logged in meanwhile."""
+    """Record the result of asking the provider whether the account `id` is still valid."""
 
     BY = "leader"
 
     id: int
     before: int
-    """Its `confirmed_until` when the provider was asked."""
+    """The account's `confirmed_until` timestamp when the provider was asked.
+
+    The command is ignored if a login or another confirmation has changed it since.
+    """
     identity: ExternalIdentity
     groups: tuple[ExternalIdentity, ...] = ()
     secret: SealedSecret | None = None

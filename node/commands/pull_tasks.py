@@ -1,4 +1,7 @@
-"""Commands for images that hosts pull before a container needs them."""
+"""Raft log commands for pull tasks, which pull an image on hosts before a container needs it.
+
+`id` is the id of a task.
+"""
 
 from node.commands.command import Command
 from node.model import ImageBuild, PullTaskConfig
@@ -6,7 +9,7 @@ from protocol.ids import NodeId
 
 
 class CreatePullTask(Command, PullTaskConfig, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Pull an image on hosts; `apply` selects them."""
+    """Create a pull task. Its hosts are selected when the command is applied."""
 
     BY = "people"
 
@@ -22,12 +25,13 @@ class ReportPull(Command, frozen=True, kw_only=True, forbid_unknown_fields=True,
     id: int
     error: str | None = None
     warning: str | None = None
-    """Why the host could only keep the image that it had."""
+    """Why the pull failed, if the host already had a version of the image and keeps that."""
     build: ImageBuild | None = None
+    """The id and digest of the image that the host now has."""
 
 
 class GiveUpPull(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Planner: stop waiting for a host."""
+    """Stop waiting for one host's pull, and record the reason `why`."""
 
     BY = "leader"
 

@@ -1,4 +1,8 @@
-"""Commands for the webhooks and redeploys of a stack; `id` is that of the stack."""
+"""Commands for the webhooks and redeploys of a stack; `id` is that of the stack.
+
+A redeploy resolves the image tags of a stack (a group of services) again, and upgrades the services whose image has
+changed. A webhook is a secret URL that triggers a redeploy.
+"""
 
 from node.commands.command import Command
 from node.model import RedeployStep, Webhook
@@ -20,10 +24,11 @@ class RemoveWebhook(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tr
 
     id: int
     key: str
+    """The webhook's identifier within its stack; not its secret."""
 
 
 class RedeployStack(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Ask for the next redeploy; all requests before it begins share it."""
+    """Request a redeploy. All requests that arrive before it begins are served by that one redeploy."""
 
     BY = "people"
 
@@ -31,12 +36,15 @@ class RedeployStack(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tr
 
 
 class AdvanceRedeploy(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Leader: begin the redeploy with this number, note the step of a service, or end it."""
+    """Begin the requested redeploy, or record the progress of the running one."""
 
     BY = "leader"
 
     id: int
     number: int
+    """The redeploy's sequence number in its stack. The next unused number begins a new redeploy."""
     service_id: int = 0
     step: RedeployStep | None = None
+    """The new status of the service `service_id` in the running redeploy; None updates no service."""
     ends: bool = False
+    """Whether the running redeploy is now finished."""

@@ -1,4 +1,8 @@
-"""Commands for second factors, and for approvals of logins."""
+"""Raft log commands for two-factor authentication (TOTP), and for login approvals.
+
+A `step` is a TOTP time step. A login approval is a one-time permission to log in as an account, granted to the client
+that holds a certain secret.
+"""
 
 from node.commands.command import Command
 from node.model import LoginApproval, SealedSecret, SparedSession
@@ -13,8 +17,11 @@ class AddSecondFactor(Command, frozen=True, kw_only=True, forbid_unknown_fields=
     uuid: str
     account_id: int
     secret: SealedSecret
+    """The encrypted TOTP key."""
     step: int
+    """The time step of the code that confirmed the setup; only codes of later steps are accepted."""
     recovery_hashes: tuple[bytes, ...]
+    """The hashes of the single-use recovery codes."""
     spared_session: SparedSession | None = None
 
 
@@ -27,7 +34,11 @@ class RemoveSecondFactor(Command, frozen=True, kw_only=True, forbid_unknown_fiel
 
 
 class TrySecondFactor(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Use up the code of a time step, or a recovery code; with neither, count a wrong code."""
+    """Record one attempt to pass the second factor `id`.
+
+    A correct code is marked as used: `step` identifies a TOTP code, and `recovery_hash` a recovery code. If both are
+    None, the code was wrong and a failure is counted.
+    """
 
     BY = "people"
 
@@ -54,3 +65,4 @@ class UseLoginApproval(Command, frozen=True, kw_only=True, forbid_unknown_fields
 
     account_id: int
     request: str
+    """The hash of the secret that the client presented."""

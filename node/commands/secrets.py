@@ -1,6 +1,8 @@
-"""Commands for registries, logins, certificates, secrets for containers, and the keys to which they are sealed.
+"""Raft log commands for image registries, their logins, certificates, container secrets and encryption keys.
 
-Secrets are sealed before they become part of a command; that needs only the environment's public key.
+Each environment (an isolated set of hosts) has a key pair, the environment key. Secret values are sealed (encrypted) to
+its public key before they enter a command. `copies` holds the private key, sealed to each host separately and keyed by
+`Host.seal_name`.
 """
 
 from typing import Literal
@@ -15,6 +17,7 @@ SecretTable = Literal[
     "backup_repositories", "catalog_sources", "second_factors", "login_providers", "external_accounts", "machines",
     "control_planes", "alert_receivers",
 ]  # fmt: skip
+"""The names of the state's tables whose rows hold a sealed secret."""
 
 
 class CreateRegistry(Command, RegistryConfig, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
@@ -120,7 +123,10 @@ class UpdateSecret(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     description: str | None = None
     secret: SealedSecret | None = None
     same_as: int | None = None
-    """A version with this same value, as the sender has found: if that is still the latest, the value is not new."""
+    """The secret's version number, if the sender found that it already has the value in `secret`.
+
+    If that version is still the latest, the value does not count as changed.
+    """
 
 
 class RemoveSecret(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
@@ -132,15 +138,19 @@ class RemoveSecret(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tru
 
 
 class AddEnvironmentKey(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Add an environment's first encryption key, or a new one because a host that should not have the key has it."""
+    """Add an environment's first key, or a successor because a host that should not have the current key has it."""
 
     BY = "host"
 
     uuid: str
     environment_id: int
     after: int
-    """The newest key that the host knows, 0 for none: if two hosts do this at once, the second is refused."""
+    """The id of the newest key that the sender knows; 0 for none.
+
+    Refused if there is a newer key, so that only one of two racing hosts succeeds.
+    """
     public: bytes
+    """The X25519 public key."""
     copies: dict[str, bytes]
 
 
@@ -154,7 +164,7 @@ class ShareEnvironmentKey(Command, frozen=True, kw_only=True, forbid_unknown_fie
 
 
 class Resealed(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
-    """One secret, sealed to another key; ignored if the secret is not `before` any more."""
+    """The re-encrypted secret for the row `id` of `table`. Ignored if the row no longer holds `before`."""
 
     table: SecretTable
     id: int

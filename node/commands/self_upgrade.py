@@ -1,4 +1,8 @@
-"""Commands for the upgrade of Corral itself on all hosts."""
+"""Commands for the upgrade of Corral itself on all hosts.
+
+`number` identifies a rollout. It grows with each upgrade and each rollback, so that late commands from an earlier
+rollout do not count.
+"""
 
 from typing import Literal
 
@@ -8,7 +12,7 @@ from protocol.ids import NodeId
 
 
 class UpgradeCluster(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Bring all hosts to the release in a wheel, which the host of `source` has."""
+    """Start a rolling upgrade of all hosts to the release in `wheel`, whose file is on the host `source`."""
 
     BY = "people"
 
@@ -23,7 +27,7 @@ class RollBackClusterUpgrade(Command, frozen=True, kw_only=True, forbid_unknown_
 
 
 class FinishClusterUpgrade(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Confirm the upgrade: it can no longer be rolled back, and the feature level may rise."""
+    """Confirm the upgrade. It can then no longer be rolled back, and the new release's features may be enabled."""
 
     BY = "people"
 
@@ -36,9 +40,14 @@ class ReportHostUpgrade(Command, frozen=True, kw_only=True, forbid_unknown_field
     node: NodeId
     number: int
     status: Literal["ready", "done", "failed", "manual"]
+    """`ready` means that the release is installed beside the running one, and the host awaits its turn to restart.
+
+    `manual` means that Corral was installed on the host in a way that only a person can upgrade.
+    """
     running: str = ""
-    """The folder of the release that it runs."""
+    """The installation folder of the release that the host runs now."""
     message: str = ""
+    """Why the upgrade failed; for `manual`, how Corral was installed."""
 
 
 class GiveUpgradeTurn(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):

@@ -1,4 +1,8 @@
-"""Commands for stacks, their services, and links between services."""
+"""Commands for stacks, their services, and links between services.
+
+A stack is a named group of services. A link makes another service reachable under an alias. `pace` is a service's
+default settings for rolling upgrades. `routes` are keyed by the name of a load balancer service.
+"""
 
 import msgspec
 
@@ -17,7 +21,10 @@ from node.model import (
 )
 
 StackLinks = dict[str, tuple[tuple[str, str], ...]]
-"""All links of services, by their names: alias and target as in StackService, but an alias may have several targets."""
+"""The links of each service, by its name, as (alias, target) pairs.
+
+A target is `SERVICE` or `STACK/SERVICE`. Unlike in `StackService.links`, an alias may have several targets.
+"""
 
 
 class StackService(ServiceConfig, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -30,9 +37,13 @@ class StackService(ServiceConfig, frozen=True, kw_only=True, forbid_unknown_fiel
 
 
 class StackRoutes(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
-    """The rules of a load balancer, whose targets may be made by the same command; they are named as in links."""
+    """The routing rules of a load balancer.
+
+    Targets are given as `SERVICE` or `STACK/SERVICE` rather than by id, because the same command may create them.
+    """
 
     link_ports: dict[str, tuple[str, ...]] = {}
+    """The port rules attached to the balancer's links, in Rancher 1.0's syntax, by target."""
     port_rules: tuple[tuple[str, PortRule], ...] | None = None
     """Pairs of target name and rule; the name is empty for a rule with a selector.  None keeps the current rules."""
 
@@ -47,8 +58,10 @@ class StackSecret(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
 
 
 class CreateStack(Command, StackConfig, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Create a stack with all its services, or nothing; the name must be unique in the environment, without regard to
-    case."""
+    """Atomically create a stack with its services, links and secrets.
+
+    The stack's name must be unique in its environment, ignoring case.
+    """
 
     BY = "people"
     MAKES = "stacks"
@@ -70,6 +83,7 @@ class UpdateStack(Command, frozen=True, kw_only=True, forbid_unknown_fields=True
     name: str | None = None
     description: str | None = None
     variables: dict[str, str] | None = None
+    """The values for `${NAME}` in the stack's compose files."""
 
 
 class RemoveStack(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
@@ -99,7 +113,7 @@ class CreateService(Command, ServiceConfig, frozen=True, kw_only=True, forbid_un
 
 
 class AddBuiltInBalancer(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Planner: make the balancer that serves the domains of an environment, and its stack if that is missing."""
+    """Create the load balancer that serves an environment's public domains, and its stack if that is missing."""
 
     BY = "leader"
 
@@ -139,7 +153,7 @@ class AddServiceLink(Command, frozen=True, kw_only=True, forbid_unknown_fields=T
 
 
 class RemoveServiceLink(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Remove a link; without a name, all links to that service."""
+    """Remove a link from the service `id`. If `link` has no name, remove all links to its target service."""
 
     BY = "people"
 
@@ -172,12 +186,15 @@ class RemoveService(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tr
 
 
 class SetServiceState(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Planner: set the service's state, or the reason why it has not changed."""
+    """Record a service's state and health, as the leader has determined them."""
 
     BY = "leader"
 
     id: int
     state: ServiceState
     message: str | None = None
+    """Why the service is not ready, for users."""
     health: ServiceHealth = ""
+    """The health aggregated from the containers; empty if it adds nothing to `state`."""
     is_stuck: bool = False
+    """Whether the service may wait for ever: no host has room, a dependency has failed, or its rollback fails."""

@@ -10,9 +10,12 @@ class RecordBackup(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     BY = "host"
 
     node: NodeId
+    """The node id of the host that made the backup."""
     place: str = ""
+    """Where a scheduled backup was stored; empty if a user downloaded the backup."""
     size_bytes: int = 0
     problem: str = ""
+    """Why the backup failed or is incomplete; empty if it is complete."""
 
 
 class ResumeCluster(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):

@@ -1,4 +1,8 @@
-"""Commands that decide which host founds an environment's swarm.  Each names the epoch that its sender has seen."""
+"""Raft log commands that decide which host founds (initialises) the Docker Swarm of an environment.
+
+Each command carries two values as its sender read them, and is refused if either has changed. `epoch` is incremented by
+each ClaimSwarm and RecoverSwarm. `chosen_at` is when the environment's orchestrator was last changed.
+"""
 
 from node.commands.command import Command
 from protocol.ids import NodeId
@@ -11,9 +15,9 @@ class ClaimSwarm(Command, frozen=True, kw_only=True, forbid_unknown_fields=True,
 
     node: NodeId
     chosen_at: int
-    """When the environment's orchestration last changed."""
+    """When the environment's orchestrator was last changed, in Unix milliseconds."""
     epoch: int
-    """The swarm's epoch as the sender last saw it; 0 if it saw no record."""
+    """How many times a founder has been chosen so far; 0 for the first claim."""
 
 
 class RecordSwarm(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
@@ -36,4 +40,4 @@ class RecoverSwarm(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     chosen_at: int
     epoch: int
     is_empty: bool = False
-    """Whether it founds a new swarm, without the services of the old one."""
+    """Whether the host creates a new swarm, without the services of the old one."""

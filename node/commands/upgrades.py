@@ -1,4 +1,8 @@
-"""Commands for rolling upgrades, restarts and rollbacks of services and stacks."""
+"""Commands for rolling upgrades, restarts and rollbacks of services and stacks.
+
+A stack is a group of services. A launch config holds a container's settings. Sidekicks are a service's sidecar
+containers. Arrows show the states that the service goes through.
+"""
 
 from typing import Literal
 
@@ -26,7 +30,7 @@ class UpgradeService(Command, UpgradePace, frozen=True, kw_only=True, forbid_unk
     roll_back_after_ms: int | None = None
     """How long new containers may take to run and be healthy before an automatic rollback; None disables it."""
     builds: dict[str, ImageBuild] = {}
-    """Pinned builds by image name; all other images are resolved again."""
+    """The exact digests to use, by image name. The tags of all other images are resolved again."""
     monitor_ms: int = 0
     """How long the new containers of each batch must keep running before the upgrade continues."""
     abandon_data: bool = False
@@ -36,7 +40,10 @@ class UpgradeService(Command, UpgradePace, frozen=True, kw_only=True, forbid_unk
 
 
 class UpgradeToService(Command, UpgradePace, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Let another service take over, by changing the scales of both step by step (active → upgrading → upgraded)."""
+    """Replace the service `id` by the service `to_id` (active → upgrading → upgraded).
+
+    Batch by batch, the old service is scaled down and its successor is scaled up to `final_scale`.
+    """
 
     BY = "people"
 
@@ -44,7 +51,7 @@ class UpgradeToService(Command, UpgradePace, frozen=True, kw_only=True, forbid_u
     to_id: int
     final_scale: int
     update_links: bool = False
-    """Link the successor to all services that have a link to this one."""
+    """Whether each service that links to the old service also gets a link to the successor."""
 
 
 class RestartService(Command, UpgradePace, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
@@ -72,9 +79,10 @@ class RollBackUpgrade(Command, frozen=True, kw_only=True, forbid_unknown_fields=
 
 
 class RollBackFailedUpgrade(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Roll back a failed upgrade that has automatic rollback or created no container (upgrading → rolling-back).
+    """Roll back a failed upgrade on the leader's initiative (upgrading → rolling-back).
 
-    If it created none, the upgrade that it superseded is reinstated, provided that one has containers.
+    This happens if automatic rollback is enabled, or if the upgrade has created no container. In the latter case, an
+    earlier upgrade that it superseded is reinstated, provided that the earlier upgrade has containers.
     """
 
     BY = "leader"
@@ -100,7 +108,7 @@ class ContinueUpgrade(Command, frozen=True, kw_only=True, forbid_unknown_fields=
 
 
 class UpgradeStack(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Give a stack new compose files, and change all its services to match them, or none."""
+    """Atomically replace a stack's compose files and change its services to match them."""
 
     BY = "people"
 
@@ -111,11 +119,12 @@ class UpgradeStack(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     changes: tuple[UpdateService | UpgradeService, ...] = ()
     links: StackLinks = {}
     routes: dict[str, StackRoutes] = {}
+    """The routing rules of each load balancer, by service name."""
     secrets: tuple[StackSecret, ...] = ()
 
 
 class ChangeStackUpgrade(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Finish, roll back, cancel or continue the upgrades of all services of a stack, or of none."""
+    """Atomically finish, roll back, cancel or continue the upgrades of all services of a stack."""
 
     BY = "people"
 

@@ -1,4 +1,7 @@
-"""Commands for the repository of an environment, and for backups and restores of volumes."""
+"""Raft log commands for an environment's restic repository, and for backups and restores of volumes.
+
+A volume task is one backup or restore on one host.
+"""
 
 from typing import Literal
 
@@ -8,7 +11,7 @@ from protocol.ids import NodeId
 
 
 class SetBackupRepository(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Give an environment a repository, in place of the one that it has."""
+    """Set the restic repository of an environment, replacing any previous one."""
 
     BY = "people"
     MAKES = "backup_repositories"
@@ -17,6 +20,7 @@ class SetBackupRepository(Command, frozen=True, kw_only=True, forbid_unknown_fie
     environment_id: int
     location: str
     secret: SealedSecret
+    """The repository's password and storage credentials, as encrypted JSON."""
 
 
 class RemoveBackupRepository(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
@@ -28,14 +32,14 @@ class RemoveBackupRepository(Command, frozen=True, kw_only=True, forbid_unknown_
 
 
 class CreateVolumeTask(Command, VolumeTaskConfig, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Have a host back up or restore volumes; hosts send it too, for their schedules."""
+    """Ask a host to back up or restore volumes. Hosts also send this themselves, for scheduled backups."""
 
     BY = "people"
     MAKES = "volume_tasks"
 
     uuid: str
     lose_data: bool = False
-    """Whether the dead host may have data that is not restored."""
+    """For a restore that replaces a dead host (`dead_host_id`): whether to accept losing its unrestored data."""
 
 
 class CancelVolumeTask(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):

@@ -1,4 +1,7 @@
-"""Commands that move volumes to another host: a person asks, and the two hosts report."""
+"""Commands that move volumes to another host: a person asks, and the two hosts report.
+
+`uuid` identifies a move. `host_id` is the source host, `target_id` the target host, and `node` the reporting host.
+"""
 
 from typing import Literal
 
@@ -7,7 +10,7 @@ from protocol.ids import NodeId
 
 
 class MoveVolume(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Move a volume of a host, and all that must move with it; refused unless `volumes` are exactly those."""
+    """Start to move volumes to another host, together with the containers that use them."""
 
     BY = "people"
 
@@ -15,7 +18,9 @@ class MoveVolume(Command, frozen=True, kw_only=True, forbid_unknown_fields=True,
     host_id: int
     target_id: int
     volumes: tuple[str, ...]
+    """The names of the volumes. Refused unless they are exactly one group that must move together."""
     overwrites: bool = False
+    """Whether volumes of the same names on the target may be deleted."""
 
 
 class CancelVolumeMove(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
@@ -28,13 +33,17 @@ class CancelVolumeMove(Command, frozen=True, kw_only=True, forbid_unknown_fields
 
 
 class ReportVolumeMove(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    """Report the source host's progress.  `done` is the point of no return; `progress` changes only `sent_bytes`."""
+    """Report the source host's progress with a move."""
 
     BY = "host"
 
     node: NodeId
     uuid: str
     step: Literal["copying", "progress", "stopping", "done", "failed"]
+    """`copying`: data is sent while the containers run. `stopping`: they stop, and the rest is sent.
+
+    `done` is the point of no return. `progress` keeps the current step and only updates `sent_bytes`.
+    """
     sent_bytes: int = 0
     error: str = ""
 

@@ -1,8 +1,10 @@
 """Plans how a compose project's relative bind mounts (`./conf`) reach the cluster's hosts (docs/projects.md).
 
-A *copy* is uploaded as a secret and mounted read-only on any host.  *Data* remains a bind mount, and so is tied to one
-host; a *seed* is a secret with its initial contents.  The running stack takes precedence over the project's folder, so
-no path switches between copy and data by itself.  Pure: the caller reads the files and the cluster.
+A *copy* is uploaded as a secret and mounted read-only on any host. *Data* remains a bind mount, and so is tied to one
+host; a *seed* is a secret with its initial contents. A path mounted *in place* is used as it is on the host.
+
+A path that the running stack (the deployed project) already mounts never switches between copy and data just because
+local files changed. Pure: the caller reads the files and the cluster.
 """
 
 import hashlib
@@ -50,11 +52,11 @@ class MountContext:
     read_path: Callable[[str], LocalPath]
     """Reads a path on the user's machine."""
     running: Sequence[LaunchConfig] = ()
-    """The launch configs that the stack currently has in the cluster."""
+    """The container settings of the stack's currently deployed services."""
     left_on_hosts: Callable[[], Collection[str]] = tuple
-    """Returns the paths that containers have written to, also removed ones."""
+    """Returns the host paths that containers have written to, including containers that no longer exist."""
     is_here: bool = False
-    """Whether the stack is kept on the machine that has the project's folder."""
+    """Whether the stack is pinned to the machine that has the project's folder."""
 
 
 class RelativeMountError(Exception):
@@ -69,21 +71,25 @@ class RelativeMount:
     shown: str
     """The path for messages, relative to the project's folder."""
     declared_as: str
-    """`copy` or `data` if `x-corral` declares the path as such, else empty."""
+    """`copy` or `data` if the compose file's `x-corral` section declares the path as such; otherwise empty."""
     local: LocalPath
     is_written: bool = False
-    """Whether a mount lacks `:ro`."""
+    """Whether any mount of the path is writable, that is, lacks `:ro`."""
     needs_path: bool = False
-    """Whether a container probably writes to it, or has it in a way that a copy does not allow."""
+    """Whether a copy would not do: the mount is probably written to, is inherited, or has another mount below it."""
     looks_like_file: bool = False
+    """Whether the name of the source or a target suggests a file, such as `nginx.conf`."""
     way: Literal["copy", "data", "in place"] = "data"
+    """How the path is deployed."""
     is_settled: bool = False
     """Whether `way` is fixed by the user's declaration or by the running stack."""
     is_running: bool = False
     """Whether the running stack already bind-mounts this host path."""
     has_seed: bool = False
     secret: str = ""
+    """The name of the secret that carries the copy or seed; empty if there is none."""
     value: bytes | None = field(default=None, repr=False)
+    """The content of that secret; None if there is nothing to upload."""
 
 
 def plan_relative_mounts(project: Project, context: MountContext) -> tuple[Project, list[RelativeMount]]:

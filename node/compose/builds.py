@@ -16,7 +16,10 @@ _URL = re.compile(r"(?:https?|git|ssh)://|git@|github\.com/")
 
 
 def read_builds(stack: str, entries: Iterable[ServiceEntry]) -> dict[str, ComposeBuild]:
-    """Return the builds by image reference.  An entry without `image` is assigned a generated name."""
+    """Return the builds of the services in `entries`, keyed by the image reference that each produces.
+
+    An entry without `image` is modified in place: it gets an image named after the project (`stack`) and the service.
+    """
     found: dict[str, ComposeBuild] = {}
     for entry in (each for each in entries if is_built(each.raw)):
         name = re.sub(r"[^a-z0-9]+", "-", f"{stack}-{entry.name}".lower()).strip("-")

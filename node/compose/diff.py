@@ -17,7 +17,11 @@ from node.state.service_kinds import has_no_image
 from node.state.traffic.domains import format_domain
 
 Effect = Literal["upgrade", "update", "scale", "links", "route", "recreate"]
-"""What a change takes: new containers; a change of the service, its scale, its links or its routing; or a new one."""
+"""What is needed to apply a difference.
+
+`upgrade` replaces the containers. `update` changes the service's own fields and keeps its containers. `scale`, `links`
+and `route` change only its replica count, links or routing. `recreate` means that a new service is needed.
+"""
 
 _SETS = ("ports", "expose", "volumes", "cap_add", "cap_drop", "devices", "extra_hosts", "security_opt", "secrets")
 

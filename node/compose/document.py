@@ -1,7 +1,9 @@
 """A compose file as a tree of values that know their file, line and column.
 
-Scalars stay text until a key says what it expects: so `22:22` is no number, and `yes` is true only where a boolean is
-meant.  Variables are replaced when a value is used.  All work is counted, since aliases make small files huge.
+Scalars stay text until their key's parser converts them, so `22:22` is never a number, and `yes` is true only where a
+boolean is expected. Variables are replaced when a value is used. Parsing is charged to a work budget, since YAML
+aliases can make small files huge. Catalog templates (third-party compose files written for Rancher) are parsed
+leniently: many errors become warnings.
 """
 
 import difflib
@@ -18,7 +20,7 @@ MAX_FILE_BYTES = 4 << 20
 MAX_VALUES = 1_000_000
 """Maximum number of values in all files of a project; each repetition by an alias or `extends` counts."""
 CHARACTERS_PER_VALUE = 64
-"""A long text counts as several values."""
+"""Number of characters of text that cost as much as one value in the work budget."""
 MAX_WARNINGS = 100
 
 _INVALID_CHARACTER = re.compile("[\0\ud800-\udfff]")
@@ -38,9 +40,10 @@ class ComposeError(Exception):
 
 
 class MisplacedSecretError(ComposeError):
-    """A secret is referenced in a setting that cannot take one.
+    """A `${secret:NAME}` reference appears in a setting that does not support secrets.
 
-    This is an error even in a catalog template: to ignore the setting would drop a password that Rancher had used.
+    This is an error even in a catalog template, because ignoring the setting would drop a password that Rancher had
+    used.
     """
 
 
@@ -51,11 +54,13 @@ class ParseContext:
     read_file: ReadFile | None
     """Reads referenced files; None where there is no file access, as in the API."""
     budget: int = MAX_VALUES
+    """The most work that parsing may take, counted in values."""
     spent: int = 0
+    """The part of `budget` that is used up."""
     warnings: dict[str, str] = field(default_factory=dict)
     """The first `file:line:column` of each warning, by its message."""
     references: set[str] = field(default_factory=set)
-    """The secrets that the files or their variables refer to; `$${secret:NAME}` refers to none."""
+    """The names in all `${secret:NAME}` references found so far, not counting the escaped form `$${secret:NAME}`."""
     is_lenient: bool = False
     """Whether errors that Rancher tolerated are only warnings: set for catalog templates, which users cannot fix."""
 
@@ -69,8 +74,9 @@ class SourceFile:
     """The folder against which the file's relative paths are resolved."""
     variables: Mapping[str, str]
     reading: ParseContext
+    """The parser state of the whole project."""
     is_legacy: bool = False
-    """Whether it has version 1, with services at its top."""
+    """Whether the file has compose format 1, in which services are top-level keys."""
     lines: Sequence[int] = ()
     """For a Go template, the source line of each rendered line."""
 
@@ -90,18 +96,22 @@ class Value:
     is_plain: bool = False
     """Whether it is a scalar without quotes."""
     tag: str | None = None
+    """The YAML tag, such as `!reset`."""
     weight: int = 1
     """Cost of this value and its children in the work budget."""
     key: str = ""
+    """The mapping key under which this value, or the list that contains it, appears."""
     key_at: tuple[int, int] | None = None
+    """Line and column of `key`, if known."""
     is_expanded: bool = False
+    """Whether `content` is final, so that `text` must not replace variables in it."""
 
     def error(self, message: str, kind: type[ComposeError] = ComposeError) -> ComposeError:
-        """Return an error about the value."""
+        """Return, without raising it, an error located at this value and prefixed with its key."""
         return kind(self.source.name, *self.at, f"{self.key[:80]}: {message}" if self.key else message)
 
     def key_error(self, message: str, kind: type[ComposeError] = ComposeError) -> ComposeError:
-        """Return an error about its key."""
+        """Return, without raising it, an error located at this value's key."""
         return kind(self.source.name, *(self.key_at or self.at), message)
 
     def expected(self, what: str) -> ComposeError:
@@ -122,7 +132,10 @@ class Value:
         warnings.setdefault(message[:400], f"{self.source.name}:{line}:{column}")
 
     def tolerate(self, error: ComposeError, outcome: str = "it is ignored") -> None:
-        """Raise `error`, or only warn of it in a catalog template."""
+        """Raise `error`, or in a catalog template record it as a warning.
+
+        `outcome` tells the user what happens instead. A MisplacedSecretError is always raised.
+        """
         if not self.source.reading.is_lenient or isinstance(error, MisplacedSecretError):
             raise error
         self.warn(f"{error.message} ({outcome})")
@@ -137,7 +150,7 @@ class Value:
             self.spend(0)
 
     def spend(self, values: int) -> None:
-        """Count work against the budget of the project."""
+        """Charge `values` to the project's work budget. Raises ComposeError if the budget is exceeded."""
         reading = self.source.reading
         reading.spent += values
         if reading.spent > reading.budget:
@@ -169,7 +182,7 @@ class Value:
         self.warn(f"variable {name} is not set: using an empty string")
 
     def items(self) -> "list[Value]":
-        """Return the items of a list; a scalar is a list of one, and an empty text one of none."""
+        """Return this value as a list. A scalar becomes a single item; null and an empty string give an empty list."""
         if isinstance(self.content, dict):
             raise self.expected("a list")
         if isinstance(self.content, list) and self.source.reading.is_lenient and self.key in _WITHOUT_BLANKS:
@@ -191,7 +204,7 @@ class Value:
         return fits
 
     def path(self) -> str:
-        """Return a scalar as an absolute path on the machine that has the file."""
+        """Return this scalar as an absolute path, resolved against the compose file's folder."""
         text = self.text()
         if self.source.reading.read_file is None:
             raise self.error(f"the API has no file or folder {text[:80]}: use `node compose up` where it is")
@@ -200,7 +213,7 @@ class Value:
         return posixpath.normpath(posixpath.join(self.source.folder, text))
 
     def read(self, *, is_required: bool = True) -> bytes:
-        """Return the file that a scalar names; one that is missing and not required is empty."""
+        """Return the content of the file at this scalar's path; empty if it is missing and not `is_required`."""
         if self.source.reading.read_file is None and not is_required:
             return b""
         path, read_file = self.path(), self.source.reading.read_file
@@ -217,7 +230,10 @@ class Value:
         return content
 
     def read_variables(self, *, is_required: bool = True, is_raw: bool = False) -> dict[str, str]:
-        """Return the variables of the env file that a scalar names."""
+        """Read the env file at this scalar's path, as `read` does, and return its variables.
+
+        With `is_raw`, quotes and dollar signs in the file have no special meaning.
+        """
         text = decode(self.read(is_required=is_required), self.text())
         try:
             found = parse_env_file(text, self.source.variables, self._missing, is_raw=is_raw)
@@ -239,7 +255,7 @@ def decode(content: bytes, name: str) -> str:
 
 
 def error_at_byte(name: str, content: bytes, offset: int, message: str) -> ComposeError:
-    """Return an error about one byte of a file."""
+    """Return an error located at the byte `offset` in `content`, which is that of the file `name`."""
     return ComposeError(name, content.count(b"\n", 0, offset) + 1, offset - content.rfind(b"\n", 0, offset), message)
 
 

@@ -1,6 +1,9 @@
 """Parses one entry under `services` of a compose file, together with its section of rancher-compose.yml.
 
 References to other entries stay unresolved: node.compose.units combines the entries into services.
+
+A stack is the deployed project. A launch config holds a container's settings. A sidekick is a sidecar container of
+another service. A catalog template is a third-party compose file, in which many errors are only warnings.
 """
 
 import re
@@ -27,17 +30,18 @@ from node.state.rules.configs import MAX_SCALE
 from node.state.rules.options import is_alias
 
 CPU_PERIOD = 100_000
-"""Microseconds; Docker's default."""
+"""The CFS period with which `cpus` is converted to a quota, in microseconds; Docker's default."""
 ROLL_BACK_AFTER_MS = 120_000
+"""How long an upgrade's containers may take to run before `failure_action: rollback` rolls it back."""
 LEGACY_BATCH_SIZE = 2
-"""Files of version 1 keep the default of rancher-compose."""
+"""Default number of containers that are upgraded at a time for files of format 1, as in rancher-compose."""
 _PULLS = ("always", "missing", "if_not_present")
 _AFFINITY = "io.rancher.scheduler.affinity:"
 _CONSTRAINT = re.compile(r"([^=!]++)([=!])=(.+)\Z")
 _TEMPLATE = re.compile(r"\{\{ ?\.(?:Node|Service|Task)\.")
 
 Converters = Mapping[str, tuple[str, Callable[[Value], Any]]]
-"""For each key the field that it sets, and how its value is read."""
+"""Maps a compose key to the name of the field that it sets and the function that parses its value."""
 
 
 def _capabilities(value: Value) -> tuple[str, ...]:
@@ -143,7 +147,7 @@ LAUNCH_KEYS: Converters = {
     "log_opt": ("log_options", values.mapping),
     "stop_grace_period": ("stop_timeout", values.seconds),
 }
-"""Keys of a service that are one field of its launch config, in the order in which they are written."""
+"""The service keys that each set one LaunchConfig field, in the order in which they are exported."""
 HEALTHCHECK_KEYS: Converters = {
     "test": ("health_cmd", _health_test),
     "interval": ("health_interval_millis", values.milliseconds),
@@ -151,17 +155,20 @@ HEALTHCHECK_KEYS: Converters = {
     "start_period": ("health_start_period_millis", values.milliseconds),
     "retries": ("health_retries", values.integer),
 }
+"""The keys under `healthcheck`, which set LaunchConfig fields."""
 RANCHER_LAUNCH_KEYS: Converters = {
     **_same_name_keys("health_check", _health_check),
     **_same_name_keys("start_on_create", values.boolean),
     **_same_name_keys("milli_cpu_reservation", values.integer),
 }
+"""The keys of rancher-compose.yml that set LaunchConfig fields."""
 SERVICE_KEYS: Converters = {
     **_same_name_keys("scale", values.integer),
     **_same_name_keys("description", values.text),
     **_same_name_keys("retain_ip", values.boolean),
     **_same_name_keys("metadata", _metadata),
 }
+"""The keys that set ServiceConfig fields."""
 _BALANCER_KEYS: Converters = {**LAUNCH_KEYS, **_same_name_keys("ports expose", lambda value: read_ports(value, ""))}
 """Launch keys of a balancer: `ports` and `expose` both define listeners, which default to HTTP."""
 _LOGGING: Converters = {"driver": LAUNCH_KEYS["log_driver"], "options": LAUNCH_KEYS["log_opt"]}
@@ -188,6 +195,7 @@ class ServiceEntry:
     """A partly parsed entry under `services`; it becomes a service or a sidekick."""
 
     value: Value
+    """The entry's YAML node in the compose file."""
     raw: dict[str, Value]
     """The keys that the entry sets in both files, with their values."""
     name: str
@@ -197,21 +205,24 @@ class ServiceEntry:
     """Fields of LaunchConfig, except for labels and aliases."""
     labels: dict[str, str] = field(default_factory=dict)
     aliases: set[str] = field(default_factory=set)
+    """Additional DNS names of the entry's containers."""
     service: dict[str, Any] = field(default_factory=dict)
     """Fields of ServiceConfig."""
     strategy: dict[str, Any] = field(default_factory=dict)
     """Fields of UpgradeStrategy."""
     places: dict[str, Value] = field(default_factory=dict)
-    """Where each field is set, for errors."""
+    """The YAML node that set each field, by field name, so that errors can give its position."""
     sets_scale: bool = False
+    """Whether the compose file itself, rather than rancher-compose.yml, sets `scale` or `deploy.replicas`."""
     sets_restart: bool = False
+    """Whether the files specify a restart policy."""
     networks: frozenset[str] = frozenset({"default"})
     addresses: set[str] = field(default_factory=set)
     """The static IPv4 addresses that the entry requests."""
     own_volumes: dict[str, Value] = field(default_factory=dict)
-    """The names of its `per_container` volumes, by their paths."""
+    """The names of the entry's `per_container` volumes, which replicas do not share, by mount path."""
     network_of: Value | None = None
-    """Names the entry whose network it shares."""
+    """The NAME in `network_mode: service:NAME` or `container:NAME`, if any."""
 
     def take(self, fields: dict[str, Any], raw: Mapping[str, Value], converters: Converters) -> None:
         """Convert each key of `raw` that has a converter, and store the result in `fields`."""
@@ -222,7 +233,7 @@ class ServiceEntry:
                     fields[name], self.places[name] = convert(value), value
 
     def items(self, key: str) -> list[Value]:
-        """Return the items of a list that may be missing."""
+        """Return the items of the list under `key`, or an empty list if the entry lacks that key."""
         if key in self.raw:
             with self.raw[key].optional():
                 return self.raw[key].items()
@@ -236,7 +247,10 @@ def name_of(value: Value) -> str:
 
 
 def read_entry(value: Value, rancher: Value | None, mounts: MountParser) -> ServiceEntry:
-    """Parse a service's entries in the compose file and in rancher-compose.yml.  Raises ComposeError."""
+    """Parse a service from its node `value` in the compose file and its node `rancher` in rancher-compose.yml.
+
+    Raises ComposeError.
+    """
     own, of_rancher = read_keys(value, "service"), read_keys(rancher, "rancher-compose.yml")
     settings = own | of_rancher
     entry = ServiceEntry(value, settings, name_of(value), places=dict(settings), sets_scale="scale" in own)
@@ -262,7 +276,11 @@ def read_entry(value: Value, rancher: Value | None, mounts: MountParser) -> Serv
 
 
 def is_built(settings: Mapping[str, Value]) -> bool:
-    """Whether the image of an entry is built: with `build` it comes from a registry only if the files ask for that."""
+    """Return whether the image of a service with these keys is built rather than pulled.
+
+    That needs `build` and access to local files. A service that also has `image` is pulled instead if its `pull_policy`
+    is `always`, `missing` or `if_not_present`.
+    """
     is_named = "image" in settings and settings["image"].content != local_reference("")
     pulls = is_named and "pull_policy" in settings and settings["pull_policy"].text() in _PULLS
     return "build" in settings and settings["build"].source.reading.read_file is not None and not pulls

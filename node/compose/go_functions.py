@@ -11,7 +11,9 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 MAX_TEXT = 1 << 20
+"""Size limit, in characters, for the text that a template generates."""
 MAX_ITEMS = 10_000
+"""Maximum length of the lists that `until` and `untilStep` generate."""
 
 _VERB = re.compile(r"%(-?0?[0-9]{0,2})(?:\.([0-9]{1,4}))?(.?)", re.DOTALL)
 
@@ -138,7 +140,11 @@ FUNCTIONS: Mapping[str, tuple[str, Callable[..., object]]] = {
     "max": ("nn*", max),
     "min": ("nn*", min),
 }
-"""Signature and implementation by name.  Argument types: `t` text, `n` number, `a` any; `*` repeats the last."""
+"""The (signature, implementation) of each template function, by name.
+
+A signature has one letter per argument: `t` for text, `n` for a number, `a` for any value. A final `*` allows more
+arguments of the last type.
+"""
 _CONVERTERS: Mapping[str, Callable[[object], object]] = {"t": to_text, "n": _to_number, "a": lambda value: value}
 
 

@@ -14,7 +14,9 @@ from node.compose.document import CHARACTERS_PER_VALUE, ComposeError, suggest
 from node.compose.go_functions import FUNCTIONS, MAX_TEXT, call, to_text
 
 MAX_STEPS = 100_000
+"""The work budget of one rendering. Each token, executed node and evaluated value costs steps."""
 MAX_DEPTH = 32
+"""Maximum nesting of blocks and parentheses."""
 
 _TEMPLATE_MARKER = re.compile(r"""\{\{(?:[^{}]*?\.(?:Values|Stack|Release)\b|-? ?["`]\{\{)""")
 _OPT_OUT = re.compile(r"\s*# ?notemplating")
@@ -50,7 +52,11 @@ def is_go_template(text: str) -> bool:
 
 
 def render(text: str, name: str, values: Mapping[str, object]) -> tuple[str, list[int]]:
-    """Render a template; return the output and the source line of each output line.  Raises ComposeError."""
+    """Render the template `text` with `values` as its root object (`.`).
+
+    Returns the output, and the template's line number for each output line. Raises ComposeError, with `name` as the
+    file name.
+    """
     template = _Template()
     try:
         nodes, end = template.parse(template.scan(text), 0)

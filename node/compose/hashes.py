@@ -1,8 +1,9 @@
 """Computes the config hashes by which rancher-compose 0.7 detects unchanged services (docs/compose.md).
 
-They are stored for that program; Corral compares field by field.  It hashes its Go structs under their YAML names:
-sorted keys, a zero byte after every key and value, empty values omitted.  A launch config is hashed as `POST
-scripts/transform` returns it, so fields unknown to the program do not count.
+The hashes are stored only for rancher-compose; Corral itself compares field by field. rancher-compose hashes its Go
+structs under their YAML names: keys are sorted, a zero byte follows every key and value, and empty values are omitted.
+Container settings are hashed as `POST scripts/transform` returns them, so fields that rancher-compose does not know are
+left out.
 """
 
 import hashlib
@@ -27,7 +28,11 @@ _VERBATIM_FIELDS = (
 
 
 def with_hashes(config: ServiceConfig, health_checks: Mapping[str, Mapping[str, Any]]) -> ServiceConfig:
-    """Return a service with hashes added.  `health_checks` has the keys set in the file, by service or sidekick."""
+    """Return `config` with the service's hash in its metadata, and each container's hash in its labels.
+
+    `health_checks` maps the name of the service or of a sidekick (sidecar) to the `health_check` settings that the file
+    sets explicitly.
+    """
     own = health_checks.get(config.name)
     service = _struct({"name": config.name, "metadata": config.metadata, "retain_ip": config.retain_ip})
     metadata = {**config.metadata, HASH: _digest({"service": service, **_health_check(own)})}

@@ -11,6 +11,7 @@ import msgspec
 from node.compose.document import Value, suggest
 
 SupportLevel = Literal["honoured", "translated", "ignored", "refused"]
+"""What happens to a key: it works as specified, is mapped to a similar feature, causes a warning, or is an error."""
 
 
 class KeySupport(msgspec.Struct, frozen=True):
@@ -249,9 +250,11 @@ _MAY_BE_EMPTY = frozenset({"entrypoint", "content"})
 
 
 def read_keys(value: Value | None, section: str) -> dict[str, Value]:
-    """Return the entries of a mapping that have an effect; null and empty texts count as not set.
+    """Check the mapping `value` against `KEYS[section]`, and return its honoured and translated entries.
 
-    Warns of ignored keys, and raises ComposeError for refused ones, and outside of a catalog for unknown ones.
+    Null values and most empty strings are dropped, and a `value` of None gives an empty result. Ignored keys cause a
+    warning. Refused and unknown keys raise ComposeError. In a template from an application catalog, unknown keys and a
+    few refused keys of Rancher only cause a warning.
     """
     keys, found = KEYS[section], {}
     for name, entry in (value.entries() if value is not None and value.is_mapping() else {}).items():
@@ -280,7 +283,7 @@ def _path(section: str, name: str) -> str:
 
 
 def required(value: Value, entries: Mapping[str, Value], name: str) -> Value:
-    """Return an entry that the mapping `value` must have."""
+    """Return `entries[name]`. If it is missing, raise ComposeError at `value`, the mapping that `entries` came from."""
     if name not in entries:
         raise value.error(f"expected the key {name}")
     return entries[name]

@@ -1,6 +1,9 @@
 """Repairs catalog templates that Rancher accepted and Corral would reject, with a warning for each change.
 
 Images, data and secrets are never dropped: an error in them fails the template.
+
+A catalog template is a third-party compose file, which the user cannot fix. A sidekick is a sidecar container that is
+written as a service of its own and listed in a label of its primary service.
 """
 
 from collections.abc import Callable, Iterator, Sequence
@@ -19,7 +22,11 @@ _INDIVISIBLE_FIELDS = ("command", "entry_point", "health_cmd")
 
 
 def build_leniently(unit: Sequence[ServiceEntry], build: Callable[[], T]) -> T:
-    """Return `build()` for a service and its sidekicks.  In a catalog template, drop rejected settings and retry."""
+    """Call `build`, which makes a service from `unit` (its entry, then its sidekicks'), and return the result.
+
+    If `build` raises ComposeError for a catalog template, the offending settings are removed from the entries in place,
+    and it is called again. The error is re-raised for other files, or if no removal helps.
+    """
     where, outcome = unit[0].value, _attempt(build)
     while isinstance(error := outcome, ComposeError):
         for entry, settings, key, less in _omissions(unit, error) if where.source.reading.is_lenient else ():
@@ -63,7 +70,11 @@ def _omissions(
 
 
 def copy_shared_sidekicks(entries: Sequence[ServiceEntry]) -> list[ServiceEntry]:
-    """Return a copy of a sidekick for each further service that names it, which then uses the copy."""
+    """Duplicate each sidekick that several services list, and return only the new entries.
+
+    The first such service keeps the original. The other services' entries are modified in place to use their own
+    copies.
+    """
     named, owned, copies = {each.value.key: each for each in entries}, set[str](), []
     for entry in entries:
         own = [each for each in dict.fromkeys(map(str.strip, entry.labels.get(SIDEKICKS, "").split(","))) if each]

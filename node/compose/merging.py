@@ -14,6 +14,7 @@ from node.compose.values import pairs
 from node.compose.variables import layered
 
 MAX_FILES = 1000
+"""Maximum number of files that one project may open through `include` and `extends`."""
 MAX_CHAIN = 128
 """Maximum length of a chain of `include` or `extends`."""
 SECTIONS = ("services", "volumes", "networks", "secrets", "configs")
@@ -25,11 +26,14 @@ _NOT_INHERITED = ("links", "volumes_from")
 """Keys that `extends` does not inherit in version 1."""
 
 Tree = dict[str, dict[str, Value]]
-"""Services, volumes and the other SECTIONS, each by name."""
+"""The merged files, as `tree[section][name]` for each of SECTIONS."""
 
 
 def top_level(document: Value) -> dict[str, Value]:
-    """Return the top-level entries of a document of any version; version 1 gets the key `services`."""
+    """Return the top-level entries of a compose document.
+
+    In format 1, services are top-level keys. They are moved under `services`, and `document.source.is_legacy` is set.
+    """
     if not isinstance(document.content, dict | None):
         raise document.error("expected a mapping with the key services")
     entries = document.entries()
@@ -56,7 +60,10 @@ def is_legacy(entries: Mapping[str, Value]) -> bool:
 
 
 def merge(base: Value | None, over: Value, depth: int = 0) -> Value:
-    """Merge a later file's value `over` onto `base`, which is a service or another entry of a section."""
+    """Return the result of merging a later file's value `over` onto the earlier value `base`, if there is one.
+
+    `depth` is 0 for an entry of a section, such as a service, 1 for the values of its keys, and so on.
+    """
     if base is not None and over.content is None and depth < (1 if over.key in _REPLACED else 2):
         return base
     if depth > MAX_DEPTH:
@@ -105,7 +112,7 @@ def _long_build(value: Value) -> object:
 
 
 def host_entries(value: Value) -> list[Value]:
-    """Return `extra_hosts` as a list."""
+    """Return the entries of an `extra_hosts` value as a list. A mapping is converted to `NAME=ADDRESS` items."""
     if not isinstance(value.content, dict):
         return value.items()
     return [each.holding(f"{name}={each.text()}") for name, given in value.content.items() for each in given.items()]
@@ -127,13 +134,17 @@ class Merger:
     """Follows `include` and `extends` for one project, and reads each file once.  Raises ComposeError."""
 
     def __init__(self, folder: str) -> None:
+        """`folder` is the project's folder; file names in messages are relative to it."""
         self._folder = folder
         self._opened = 0
         self._included: dict[tuple[str, ...], Tree] = {}
         self._extended: dict[tuple[str, int], tuple[SourceFile, dict[str, Value]]] = {}
 
     def tree(self, documents: Iterable[Mapping[str, Value]], chain: tuple[str, ...] = ()) -> Tree:
-        """Merge the top levels of documents, later ones over earlier ones; `chain` are the files that include them."""
+        """Merge `documents`, as returned by `top_level`, so that later ones override earlier ones.
+
+        `chain` names the files whose `include` led to these documents, in order to detect cycles.
+        """
         found: Tree = {section: {} for section in SECTIONS}
         for top in documents:
             for each in top["include"].items() if "include" in top else ():

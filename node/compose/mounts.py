@@ -24,7 +24,11 @@ class MountParser:
     """Reads the mounts of a project's services, and collects the values of the secrets that they use."""
 
     def __init__(self, stack: str, tree: Tree, in_use: Collection[str]) -> None:
-        """`in_use` are the named volumes that the stack's services have in the cluster."""
+        """Prepare to parse the mounts in `tree`, the merged compose files.
+
+        `stack` is the project's name, which prefixes the names of volumes and secrets. `in_use` names the volumes that
+        the deployed project mounts; an undeclared volume that is in use without the prefix keeps that name.
+        """
         self._stack = stack
         self._in_use = in_use
         self._tree = tree
@@ -34,10 +38,15 @@ class MountParser:
         }
         self._secret_names: dict[tuple[str, str], str] = {}
         self.secrets: dict[str, bytes | None] = {}
+        """The content of each secret and config seen so far, by its name in the cluster; None if it is external."""
         self.relative_mounts: set[str] = set()
+        """The absolute source paths of the bind mounts seen so far that were written as relative paths."""
 
     def read(self, raw: Mapping[str, Value]) -> dict[str, Any]:
-        """Return the fields of a launch config for a service's `volumes`, `tmpfs`, `secrets` and `configs`."""
+        """Parse `volumes`, `tmpfs`, `secrets` and `configs` among a service's keys `raw` into LaunchConfig fields.
+
+        Also adds to `self.secrets` and `self.relative_mounts`.
+        """
         tmpfs = dict(each.partition(":")[::2] for each in values.texts(raw["tmpfs"])) if "tmpfs" in raw else {}
         mounts = map(_parse_mount, raw["volumes"].items()) if "volumes" in raw else ()
         volumes = []
@@ -56,7 +65,7 @@ class MountParser:
         return {"data_volumes": tuple(volumes), "volume_options": options, "tmpfs": tmpfs, "secrets": secrets}
 
     def per_container(self, settings: Mapping[str, Value]) -> dict[str, Value]:
-        """Return the names of the volumes that each container of a service has for itself, by their paths."""
+        """Return the names of a service's `per_container` volumes, which replicas do not share, by mount path."""
         mounts = map(_parse_mount, settings["volumes"].items()) if "volumes" in settings else ()
         return {target: source for _, source, target, _ in mounts if source and self._is_per_container(source)}
 
@@ -139,7 +148,10 @@ class MountParser:
 
 
 def read_driver(value: Value) -> str | None:
-    """Return the name of a volume driver; None, with a warning, for Rancher's own drivers in a catalog template."""
+    """Return the name of a volume driver.
+
+    In a template from an application catalog, a driver that needs Rancher gives None and a warning.
+    """
     if value.text().startswith(("rancher-", "convoy-")) and value.source.reading.is_lenient:
         value.warn(f"the volume driver {value.text()} needs Rancher: the volume is on the host of its container")
         return None
@@ -240,7 +252,10 @@ def read_devices(value: Value) -> tuple[str, ...]:
 
 
 def read_gpus(value: Value, implied: tuple[str, ...] = ("gpu",)) -> tuple[DeviceRequest, ...]:
-    """Return `gpus` or the `devices` of reservations; the `implied` capabilities stand for missing ones."""
+    """Parse `gpus` or `deploy.resources.reservations.devices` into Docker device requests.
+
+    `implied` is the default for an entry without `capabilities`.
+    """
     found = []
     for each in value.items():
         settings = read_keys(each, "service.gpus") if isinstance(each.content, dict) else {"count": each}

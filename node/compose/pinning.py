@@ -1,4 +1,7 @@
-"""Pins a whole stack to one host, by giving each service a scheduling rule on its name (docs/projects.md)."""
+"""Pins all services of a compose project to one host (docs/projects.md).
+
+Each service gets a scheduling rule: a label that constrains it to the host of that name.
+"""
 
 import re
 from collections.abc import Iterable, Iterator, Mapping
@@ -15,11 +18,15 @@ from node.state.rules.affinity import is_global, pinned_host, pinned_to
 from node.state.units import launches_of
 
 ON_LABEL = "corral.on"
-"""Label with the host given to `up --on`; by it a later `up` recognises a rule that is not in the files."""
+"""The label that remembers the host given to `up --on`, so that a later `up` keeps the project there."""
 
 
 def with_settings(project: Project, documents: Iterable[Mapping[str, Value]]) -> Project:
-    """Return the project with what the top-level `x-corral` of its files says.  Raises ComposeError."""
+    """Return the project with the top-level `x-corral` sections of its compose `documents` applied.
+
+    `on` pins the project to a host. `copy` and `data` declare relative bind mounts as uploaded read-only copies or as
+    writable data on a host. Raises ComposeError.
+    """
     sections = [read_keys(top.get("x-corral"), "x-corral") for top in documents]
     ways = {
         path.path(): way for each in sections for way in ("copy", "data") if way in each for path in each[way].items()
@@ -34,7 +41,7 @@ def with_settings(project: Project, documents: Iterable[Mapping[str, Value]]) ->
 
 
 def pin_project(project: Project, host: str, labels: Mapping[str, str]) -> Project:
-    """Return the project with a rule for this host, and the labels, on each service that names no host itself."""
+    """Return the project with each service that is not pinned yet pinned to `host`, and given the extra `labels`."""
 
     def change(config: ServiceConfig, launch: LaunchConfig) -> LaunchConfig:
         if launch is not config.launch or host_of(config):
@@ -45,12 +52,15 @@ def pin_project(project: Project, host: str, labels: Mapping[str, str]) -> Proje
 
 
 def host_of(config: ServiceConfig) -> str:
-    """Return the name of the host that the rules of a service or its sidekicks name, in lower case."""
+    """Return the lower-case name of the host to which a service or one of its sidecars is pinned; empty if none."""
     return max(pinned_host(each.labels) for each in launches_of(config.launch, config.sidekicks))
 
 
 def find_host_dependencies(project: Project) -> Iterator[str]:
-    """Describe each Docker socket, device or host folder that a service without host rules depends on."""
+    """Yield `SERVICE uses PATH` for each Docker socket, device or host folder that a service mounts.
+
+    Services that run on every host or have a scheduling rule on hosts are skipped.
+    """
     for config in (each.config for each in project.services.values()):
         labels = config.launch.labels
         if is_global(labels) or any(":host_label" in name for name in labels):

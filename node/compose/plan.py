@@ -2,6 +2,9 @@
 
 Callers describe the stack, and execute or print the steps.  Planning again after execution yields no steps, unless the
 options force some.
+
+The project is what the files describe, and the stack is its deployed group of services. An upgrade replaces a service's
+containers, and keeps the old ones until it is confirmed or rolled back.
 """
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -21,13 +24,18 @@ from node.state.service_kinds import runs_containers
 from node.state.units import launches_of
 
 Step = Literal["create", "update", "upgrade", "scale", "link", "route", "confirm", "rollback", "start", "remove"]
+"""One operation of a plan. `update` changes a secret's value, or service fields that need no new containers.
+
+`link` sets a service's links, and `route` its domains, selectors and load balancer rules.
+"""
 STOPPED = ("inactive", "deactivating")
+"""The states in which a service counts as stopped."""
 _BY_EVERY_UP: Mapping[str, Step] = {"scale": "scale", "links": "link", "route": "route"}
 """The effects that need no --upgrade, each with its step."""
 
 
 class RunningService(NamedTuple):
-    """A service of the cluster, with its state and its actions as the API names them."""
+    """A deployed service, with its API state and the API actions that it currently allows."""
 
     service: ComposeService
     state: str
@@ -42,9 +50,9 @@ class RunningStack:
 
     services: Mapping[str, RunningService] = field(default_factory=dict)
     secrets: Mapping[str, bool] = field(default_factory=dict)
-    """For each secret of `secrets_of` that exists: False if the files give it another value, else True."""
+    """Whether each existing secret is up to date, by name: false if the files give it another value."""
     link_targets: Collection[str] = ()
-    """The environment's services, as `stack/service`."""
+    """The services that links may point to, including those of other stacks, as `stack/service`."""
     certificates: Collection[str] = ()
     """The names of the environment's certificates."""
 
@@ -55,25 +63,36 @@ class PlanOptions:
 
     command: Literal["up", "create", "start", "diff"] = "up"
     services: Sequence[str] = ()
-    """The selected services; empty: all.  Unless `no_deps`, dependencies are created and started, but not upgraded."""
+    """The selected services; empty selects all.
+
+    Unless `no_deps` is set, their dependencies are created and started too, but not upgraded.
+    """
     no_deps: bool = False
     upgrade: bool = False
+    """Whether to upgrade services that differ from the files, instead of warning about them."""
     force_upgrade: bool = False
+    """Whether to upgrade unchanged services too."""
     new_builds: Collection[str] = ()
-    """Services with an image that has another digest by now."""
+    """The services that count as changed because their image tag now has another digest."""
     abandon_data: bool = False
+    """Whether an upgrade may drop volumes that the old containers write to."""
     confirm_upgrade: bool = False
     rollback: bool = False
     prune: bool = False
+    """Whether to remove the stack's services that are not in the files."""
     batch_size: int | None = None
+    """Containers to upgrade at a time; None uses the files' value."""
     interval_ms: int | None = None
+    """The pause between upgrade batches; None uses the files' value."""
     start_stopped: bool = True
     upgrade_unhashed: bool = True
-    """As in rancher-compose, a service that was not made from files counts as changed."""
+    """Whether a service without a config hash, which was not made from files, counts as changed, as in rancher-compose.
+    """
     is_atomic: bool = False
-    """Whether all steps are submitted as one command.
+    """Whether the caller submits all steps as one atomic command.
 
-    They then need no order, and validation is left to the state machine, except for `immutable`.
+    The plan is then not ordered and leaves out secrets. Most validation is left to the cluster, but a change that no
+    upgrade can make still raises PlanError.
     """
 
 
@@ -86,13 +105,15 @@ class PlanEntry:
     steps: dict[Step, str] = field(default_factory=dict)
     differences: Sequence[Difference] = ()
     warning: str = ""
+    """A warning that the service differs from the files and is not being upgraded; otherwise empty."""
     note: str = ""
     """A note for the user on effects that are not evident from the files."""
     abandons_data: bool = False
+    """Whether the upgrade is allowed to drop volumes that the old containers write to."""
     wanted: ComposeService | None = None
-    """The values for the steps; None unless the files describe the service.  `create` includes its links."""
+    """The desired service, which the steps apply; None unless the files describe it. `create` includes its links."""
     after: Collection[str] = ()
-    """The services whose steps end first.  Secrets, creations and removals come before all other steps."""
+    """The services whose steps must finish before this entry's. Secrets, creations and removals precede all others."""
 
 
 @dataclass(eq=False)
@@ -103,12 +124,21 @@ class PlanError(Exception):
         "no service", "no secret", "no link target", "no upgrade", "removing", "busy", "immutable", "data", "hyphens",
         "no certificate",
     ]  # fmt: skip
+    """What is wrong. `no …` means that this thing is missing; for `no upgrade`, there is none to roll back.
+
+    `removing` and `busy`: the service's state forbids the change. `immutable`: no upgrade can change a differing field.
+    `data`: the upgrade would abandon data. `hyphens`: a new name contains `--`.
+    """
     name: str = ""
     why: str = ""
+    """Details for the reasons `immutable` and `data`."""
 
 
 def plan_project(project: Project, stack: RunningStack, options: PlanOptions) -> list[PlanEntry]:
-    """Return plan entries, even without steps, for secrets, selected services and removals.  Raises PlanError."""
+    """Return the plan: one entry for each used secret, each selected service and each service to remove.
+
+    An entry that needs no change has no steps. Raises PlanError.
+    """
     names = _chosen(project, options)
     if options.rollback:
         return _plan_rollback(stack, names)
@@ -137,7 +167,7 @@ def _check_references(
 
 
 def secrets_of(project: Project, options: PlanOptions) -> list[str]:
-    """Return the names of the secrets that the plan looks at."""
+    """Return the names of the secrets that the selected services use; none for rollback, `start` or atomic plans."""
     if options.rollback or options.command == "start" or options.is_atomic:
         return []
     configs = (each.config for each in _described(project, _chosen(project, options)))
@@ -268,7 +298,10 @@ def _changed(differences: Sequence[Difference], effect: str) -> str:
 
 
 def needed_by(project: Project, name: str, *, links: bool = True, dependencies: bool = True) -> set[str]:
-    """Return the other services of the files that a service links to or depends on."""
+    """Return the project's services that the service `name` directly needs.
+
+    `links` includes the targets of its links and port rules, and `dependencies` those of its `depends_on`.
+    """
     service = project.services.get(name)
     if service is None:
         return set()

@@ -10,13 +10,16 @@ from node.state.resources.ports import LAST_PORT
 from node.state.rules.configs import MAX_PORTS
 
 PORT_WEIGHT = 16
-"""Cost of one port in the parser's work budget: every replica checks it for conflicts."""
+"""How many YAML values one published port counts as in the parser's limit on a project's size.
+
+Ports are expensive because every Raft replica checks each for conflicts.
+"""
 
 _RANGE = re.compile(r"([0-9]{1,5})(?:-([0-9]{1,5}))?\Z")
 
 
 def read_ports(value: Value, suffix: str = "/tcp") -> tuple[str, ...]:
-    """Return the published ports, ranges port by port; those that name no protocol get the suffix."""
+    """Parse `ports`, expanding ranges into single ports. `suffix` is appended to those without a protocol."""
     found: list[str] = []
     for each in value.items():
         with each.optional():
@@ -25,7 +28,7 @@ def read_ports(value: Value, suffix: str = "/tcp") -> tuple[str, ...]:
 
 
 def read_exposed(value: Value) -> tuple[str, ...]:
-    """Return the exposed ports, ranges port by port."""
+    """Parse `expose`, expanding ranges into single ports."""
     found = []
     for each in value.items():
         ports, slash, protocol = each.text().partition("/")

@@ -1,4 +1,9 @@
-"""The data model of a parsed compose project: the services and secrets of one stack."""
+"""The data model of a parsed compose project: the services and secrets of one stack.
+
+A stack is a project's deployed group of services. A launch config holds a container's settings. Sidekicks are sidecar
+containers of a service. A balancer is a load balancer service, whose port rules forward traffic to other services. A
+selector chooses services or containers by their labels.
+"""
 
 import re
 from collections.abc import Callable, Iterable, Mapping
@@ -25,7 +30,7 @@ from node.state.units import launches_of
 
 DOCKER_FILE, RANCHER_FILE = "docker-compose.yml", "rancher-compose.yml"
 HASH = "io.rancher.service.hash"
-"""The label, and the key in a service's metadata, by which rancher-compose knows what it has deployed."""
+"""The label and metadata key for the config hash with which rancher-compose detects changed services."""
 SIDEKICKS = "io.rancher.sidekicks"
 """The label of a service that names its sidekicks, which are services of their own in the file."""
 IMAGES: Mapping[ServiceKind, str] = {
@@ -38,13 +43,14 @@ SELECTORS = {
     "io.rancher.service.selector.link": "selector_link",
     "io.rancher.service.selector.container": "selector_container",
 }
-"""Labels that are fields of the service."""
+"""Maps each label that sets a selector in compose files to the ServiceConfig field that stores it."""
 TARGET_LABEL = "io.rancher.loadbalancer.target."
 """Prefix of the label that holds the `ports` of a balancer's link; the target's name follows it."""
 ROUTING = ("has_vip", "domains", "selector_link", "selector_container", "balancer", "external")
-"""The fields of a service that say how traffic reaches it or where it goes on; every `up` sets them."""
+"""The ServiceConfig fields that control traffic to or through a service. `up` applies them without --upgrade."""
 
 NameLookup = Callable[[int], str | None]
+"""Returns the name of the resource with a given id, or None if it is gone."""
 
 
 class NamedLink(NamedTuple):
@@ -53,11 +59,11 @@ class NamedLink(NamedTuple):
     target: str
     alias: str
     ports: tuple[str, ...] = ()
-    """Of a balancer: its rules for the target, as in Rancher 1.0."""
+    """For a balancer's link, the rules for forwarding to `target`, in Rancher 1.0's syntax."""
 
 
 class NamedRule(NamedTuple):
-    """A port rule without the id of its service; the target is as in a link, or empty if the rule has a selector."""
+    """A port rule whose service is given by name, as in NamedLink. `target` is empty if the rule has a selector."""
 
     target: str
     rule: PortRule
@@ -89,12 +95,15 @@ class UpgradeStrategy:
     batch_size: int = 1
     interval_ms: int = 1000
     start_first: bool = False
+    """Whether each new container starts before the old one stops."""
     roll_back_after_ms: int | None = None
+    """How long new containers may take to run and be healthy before an automatic rollback; None disables it."""
     monitor_ms: int = 0
+    """How long each batch of new containers must keep running before the upgrade continues."""
 
     @property
     def default_pace(self) -> UsualPace | None:
-        """The strategy as a new service stores it; None if it has only default values."""
+        """This strategy as the default upgrade settings to store with a new service; None if nothing is customised."""
         return None if self == UpgradeStrategy() else UsualPace(**asdict(self))
 
 
@@ -106,7 +115,7 @@ class ComposeService:
     links: tuple[NamedLink, ...] = ()
     strategy: UpgradeStrategy = field(default_factory=UpgradeStrategy)
     sets_scale: bool = False
-    """Whether the scale also applies to an existing service."""
+    """Whether `up` also sets the scale of an existing service, and not only that of a new one."""
     sets_restart: bool = field(default=True, compare=False)
     """Whether the files specify a restart policy."""
     routes: NamedRoutes = field(default_factory=NamedRoutes)
@@ -114,7 +123,7 @@ class ComposeService:
     keeps_domains: bool = field(default=False, compare=False)
     """Whether the files omit domains, so that an existing service keeps its own."""
     keeps_vip: bool = field(default=False, compare=False)
-    """Whether an existing service keeps its `has_vip`, because the files do not specify it."""
+    """Whether an existing service keeps its virtual IP setting (`has_vip`), because the files do not specify it."""
 
     @property
     def targets(self) -> set[str]:
@@ -129,7 +138,7 @@ class ComposeBuild:
     name: str
     options: BuildOptions
     folder: str
-    """The context; empty if that is a URL."""
+    """The folder of the build context; empty if the context is a URL."""
     inline: str | None = None
     """The text of the Dockerfile, if the compose file has it."""
     is_always: bool = False
@@ -144,17 +153,23 @@ class Project:
     services: Mapping[str, ComposeService]
     """The services of the active profiles, by their name in the stack."""
     names: Mapping[str, str]
-    """The service in the stack for each name in the files or in the stack: also for sidekicks, and other profiles."""
+    """Maps each service name, as spelled in the files or in the stack, to its name in the stack.
+
+    A sidekick maps to its primary service. Services of inactive profiles are included.
+    """
     placeholders: tuple[str, ...] = ()
-    """Services of which the files have only the name: they must exist."""
+    """The services that the files list without any settings, and that must therefore already exist in the stack."""
     secrets: Mapping[str, bytes | None] = field(default_factory=dict, repr=False)
-    """The secrets and configs that the services use, by their name in the environment; None: it must exist."""
+    """The content of each secret and config in use, by its name in the cluster; None if it must already exist."""
     warnings: tuple[str, ...] = ()
     from_stack: tuple[str, ...] = ()
-    """The names of the variables that came from the stack in the cluster."""
+    """The names of the interpolation variables whose values were taken from the deployed stack."""
     folder: str = "/"
     relative_mounts: Mapping[str, str] = field(default_factory=dict)
-    """The source paths of relative bind mounts, each mapped to its declared `copy` or `data`, or to an empty string."""
+    """Maps the source path of each relative bind mount to how the files declare it, or to "" if they do not.
+
+    `copy` is an uploaded read-only copy, and `data` is writable data on a host.
+    """
     host: str = ""
     """The host to which the files pin the stack, if any."""
     builds: Mapping[str, ComposeBuild] = field(default_factory=dict, repr=False)
@@ -162,7 +177,7 @@ class Project:
 
 
 def to_compose_service(state: State, service: Service) -> ComposeService:
-    """Return a service of the cluster with names for what it refers to."""
+    """Convert a deployed service to a ComposeService, looking up the names of its targets and certificates."""
 
     def target_name(service_id: int) -> str | None:
         target = state.services.get(service_id)
@@ -180,9 +195,10 @@ def to_compose_service(state: State, service: Service) -> ComposeService:
 def with_names(
     config: ServiceConfig, links: Iterable[ServiceLink], target: NameLookup, certificate: NameLookup
 ) -> ComposeService:
-    """Return a service with names instead of ids, omitting references to removed resources.
+    """Build a ComposeService in which link targets, rule targets and certificates are names instead of ids.
 
-    Links created by its selector are omitted too: compose files do not set them.
+    `target` looks up service names, and `certificate` certificate names. References to removed resources are omitted.
+    So are links created by a selector, since compose files do not set them.
     """
     named = tuple(
         NamedLink(name, (config.balancer is None and link.name) or name.rpartition("/")[2], link.ports)
@@ -202,7 +218,10 @@ def with_names(
 
 
 def with_launches(project: Project, change: Callable[[ServiceConfig, LaunchConfig], LaunchConfig]) -> Project:
-    """Return the project with a change to each launch config that runs containers; hashes stay those of the files."""
+    """Return the project with each launch config, including sidekicks', replaced by `change(service, launch)`.
+
+    Services without containers are skipped. The HASH labels are not recomputed.
+    """
     services = dict(project.services)
     for name, each in project.services.items():
         if runs_containers(config := each.config):

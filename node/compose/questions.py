@@ -1,7 +1,8 @@
-"""The `.catalog` of a template's compose files: its questions, and the check of answers (docs/catalog.md).
+"""Parses the questions of a catalog template, and validates a user's answers (docs/catalog.md).
 
-The section is cut out of its file by lines, as Rancher does: the rest may be a Go template, and so no YAML yet.
-Nothing in it is expanded.  Errors never quote an answer, which may be a password.
+A template is a set of compose files whose `.catalog` section declares input parameters, called questions. The section
+is cut out of its file by lines, as Rancher does, because the rest may be a Go template and not valid YAML yet.
+Variables in it are not expanded. Errors never quote an answer, which may be a password.
 """
 
 import re
@@ -18,6 +19,7 @@ TYPES = (
     *("string", "multiline", "password", "int", "float", "boolean", "enum"),
     *("service", "certificate", "secret", "host", "domain"),
 )
+"""The supported values of a question's `type`."""
 MAX_QUESTIONS = 500
 MAX_VALUES = 20_000
 """Maximum number of YAML values in a `.catalog` section or a config.yml."""
@@ -57,19 +59,26 @@ class Question:
     required: bool = False
     default: str = ""
     options: tuple[str, ...] = ()
+    """The allowed answers if `type` is "enum"."""
     min: int | None = None
     max: int | None = None
     min_length: int | None = None
     max_length: int | None = None
     valid_chars: str = ""
-    """Characters and ranges, such as `a-z0-9_`."""
+    """The characters and ranges that an answer may contain, such as `a-z0-9_`; empty allows all."""
     invalid_chars: str = ""
     generate: str = ""
-    """How a fresh default is made: node.capabilities.catalog.templates.generating."""
+    """How to generate an answer such as a password, as `KIND[:ARGUMENT]`; empty for none.
+
+    See node.capabilities.catalog.templates.generating.
+    """
 
 
 def read_mapping(content: bytes, name: str, warnings: dict[str, str] | None = None) -> dict[str, Value]:
-    """Return the top of a YAML file that describes a template.  Raises ComposeError."""
+    """Parse the YAML `content` of the file `name`, and return its top-level entries. Raises ComposeError.
+
+    Warnings are added to `warnings`, which maps each message to its position.
+    """
     reading = ParseContext(None, MAX_VALUES, warnings={} if warnings is None else warnings, is_lenient=True)
     source = SourceFile(name, "/", {}, reading)
     return {key: each for document in parse_yaml(content, source) for key, each in document.entries().items()}
@@ -82,7 +91,10 @@ def text_of(settings: Mapping[str, Value], key: str) -> str:
 
 
 def split_catalog(text: str, name: str, warnings: dict[str, str] | None = None) -> tuple[dict[str, Value] | None, str]:
-    """Return the `.catalog` of a file, if it has one, and the file with empty lines in its place."""
+    """Split a file's `text` into its parsed `.catalog` section (None if absent) and the remaining text.
+
+    Blank lines replace the section, so that line numbers stay valid. `name` and `warnings` are as in `read_mapping`.
+    """
     first = _INDENT.search(text) if "catalog" in text else None
     matches = re.finditer(_SECTION.format(first[1][:16]), f"{text}\n", re.MULTILINE) if first else ()
     # In version 1, `catalog` without the dot may be a service.
@@ -97,7 +109,7 @@ def split_catalog(text: str, name: str, warnings: dict[str, str] | None = None) 
 
 
 def find_catalog(files: ComposeFiles) -> dict[str, Value] | None:
-    """Return the `.catalog` of the files; None: they are no template.  Raises ComposeError."""
+    """Return the parsed `.catalog` section of either file, or None if neither has one. Raises ComposeError."""
     found = split_catalog(files.rancher.removeprefix("\ufeff"), RANCHER_FILE)[0]
     return split_catalog(files.docker.removeprefix("\ufeff"), DOCKER_FILE)[0] if found is None else found
 
@@ -108,7 +120,10 @@ def read_questions(files: ComposeFiles) -> tuple[Question, ...]:
 
 
 def questions_of(catalog: Mapping[str, Value]) -> tuple[Question, ...]:
-    """Return the questions of a `.catalog`; of two for one variable the later counts.  Raises ComposeError."""
+    """Return the questions of a parsed `.catalog` section. Raises ComposeError.
+
+    If two questions set the same variable, the later one wins.
+    """
     items = catalog["questions"].items() if "questions" in catalog else []
     if len(items) > MAX_QUESTIONS:
         raise catalog["questions"].error(f"expected at most {MAX_QUESTIONS} questions")
@@ -157,7 +172,8 @@ def defaults(questions: Iterable[Question]) -> dict[str, str]:
 def check_answers(questions: Iterable[Question], answers: Mapping[str, str]) -> None:
     """Raise AnswerError for the first question whose answer is invalid, or required and missing.
 
-    A missing answer takes the default, which is not validated.  Callers must omit questions whose answers are sealed.
+    `answers` is keyed by variable. A missing answer takes the default, which is not validated. Callers must omit
+    questions whose answers are already stored as encrypted secrets.
     """
     for each in questions:
         answer = answers.get(each.variable, each.default)

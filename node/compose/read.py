@@ -1,6 +1,7 @@
-"""Reads compose files of all versions into a Project: the one reader of `node compose` and of the API.
+"""Reads compose files of all versions into a Project, for both `node compose` and the API.
 
-The steps: syntax (YAML), merging (several files), entry (the keys of one service), units (services together).
+Sibling modules do the stages: `syntax` parses YAML, `merging` combines files, `entry` parses each service, and `units`
+resolves references between services. A stack is a project as deployed in the cluster.
 """
 
 import posixpath
@@ -29,13 +30,13 @@ from node.state.rules.secret_references import references_in
 
 MAX_SERVICES = 5000
 MAX_COMPARED = 100_000
-"""Maximum number of pairs of services whose networks are compared."""
+"""Maximum number of service pairs that are examined for the warning that `networks` do not isolate services."""
 
 _ADDRESS = re.compile(r"(?<![0-9.])[0-9]{1,3}(?:\.[0-9]{1,3}){3}(?![0-9])")
 
 
 class ComposeFile(msgspec.Struct, frozen=True):
-    """A file with the name that messages call it by."""
+    """The content of a compose file, and the name to show for it in errors and warnings."""
 
     name: str
     content: bytes
@@ -47,21 +48,26 @@ class ComposeInput(msgspec.Struct, frozen=True, kw_only=True):
     files: Sequence[ComposeFile]
     """The compose files, at least one; later files override earlier ones."""
     rancher_file: ComposeFile | None = None
+    """The rancher-compose.yml, which adds Rancher's settings such as scale and health checks."""
     name: str | None = None
     """The stack's name; None: COMPOSE_PROJECT_NAME, else the files' `name`, else the folder's name."""
     folder: str = "/"
+    """The project's folder, against which relative paths are resolved."""
     read_file: ReadFile | None = None
+    """Reads the files that the compose files refer to; None if there is no file access, as in the API."""
     variables: Mapping[str, str] = msgspec.field(default_factory=dict)
+    """The interpolation variables of the highest precedence, such as the shell's environment."""
     env_files: Sequence[str] = ()
     """Absolute paths of files with more variables; without any, `.env` in the folder counts if it is there."""
     stack_variables: Callable[[str], Mapping[str, str]] = lambda name: {}
     """Returns the variables stored with the deployed stack of this name; they have the lowest precedence."""
     stack_volumes: Callable[[], Collection[str]] = tuple
-    """Returns the named volumes of that stack's services; it is called after `stack_variables`."""
+    """Returns the named volumes that the deployed stack uses. It is called after `stack_variables`."""
     profiles: Collection[str] = ()
     named: Collection[str] = ()
     """Services that the user named: they and their dependencies are active regardless of profiles."""
     max_values: int = MAX_VALUES
+    """Maximum number of YAML values in the project, counting each repetition by an alias or `extends`."""
     max_services: int = MAX_SERVICES
 
 

@@ -1,4 +1,8 @@
-"""Finds the secrets that the services of compose files refer to with `${secret:NAME}`, also through variables."""
+"""Finds the secrets that the services of compose files refer to with `${secret:NAME}`, also through variables.
+
+`entries` are the parsed services of the files. `reading` is the parser's state, which has collected the names in all
+unescaped references. A launch config holds a container's settings.
+"""
 
 from collections.abc import Iterable, Mapping, Sequence
 
@@ -17,7 +21,11 @@ from node.state.service_kinds import NO_LAUNCH, runs_containers
 def mark_references(
     entries: Sequence[ServiceEntry], contents: Mapping[str, bytes | None], reading: ParseContext
 ) -> None:
-    """Give each entry its `secret_references`; `contents` are those of the project's secrets and configs."""
+    """Store the names of the secrets that each entry refers to in `entry.launch["secret_references"]`.
+
+    References count in the entry's settings, in its `x-corral.secrets` list, and in the secrets and configs that it
+    mounts. `contents` holds the content of those by name; None for an external one.
+    """
     in_files = {
         name: set(references_in(content.decode(errors="replace")))
         for name, content in contents.items()
@@ -39,7 +47,10 @@ def _listed(entry: ServiceEntry) -> set[str]:
 
 
 def check_services(services: Iterable[ComposeService], entries: Sequence[ServiceEntry], reading: ParseContext) -> None:
-    """Refuse references outside of launch configs and their metadata, as in the configuration of a load balancer."""
+    """Raise ComposeError if a service refers to a secret outside of its launch configs and its metadata.
+
+    An example is a load balancer's configuration. `entries` only supplies the error's position.
+    """
     places = {each.name: each.value for each in entries}
     for service in services if reading.references else ():
         config = service.config

@@ -17,10 +17,11 @@ from node.compose.questions import check_answers, defaults, read_questions, spli
 from node.compose.syntax import parse_yaml, render_yaml
 
 EXTERNAL_ID = "io.corral.external_id"
-"""The label of a service that names the template of its stack."""
+"""The service label that records from which catalog template its stack was deployed."""
 VERSION = "3.8"
 """The file format version used unless a file names 3.1 or later: the latest that Docker 19.03 supports."""
 MAX_FILES = 64
+"""Maximum number of env files, secret files and config files that a stack may refer to."""
 
 _INTEGER = re.compile(r"0|-?[1-9][0-9]{0,17}")
 _OCTAL = re.compile(r"0o?[0-7]{1,4}")
@@ -33,13 +34,18 @@ class SwarmFiles:
     """The sanitised files and environment variables for `docker stack deploy`."""
 
     files: Mapping[str, str] = field(repr=False)
-    """DOCKER_FILE, and those that it names."""
+    """The content of each file to write, by name: docker-compose.yml and the files that it refers to."""
     variables: Mapping[str, str] = field(repr=False)
     warnings: tuple[str, ...]
 
 
 def prepare_stack(name: str, templates: Mapping[str, str], answers: Mapping[str, str], external_id: str) -> SwarmFiles:
-    """Check the answers, and rewrite the files of a stack.  Raises ComposeError and AnswerError."""
+    """Return the sanitised files and variables with which to deploy the stack `name`.
+
+    `templates` holds the text of the uploaded files by name, including docker-compose.yml. `answers` holds the values
+    of their variables, which are validated against the questions in the files' `.catalog` section. A non-empty
+    `external_id` becomes each service's EXTERNAL_ID label. Raises ComposeError and AnswerError.
+    """
     text = templates.get(DOCKER_FILE, "").removeprefix("\ufeff")
     questions = read_questions(ComposeFiles(text, templates.get(RANCHER_FILE, "")))
     check_answers(questions, answers)

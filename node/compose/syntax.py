@@ -1,7 +1,7 @@
 """Parses and renders YAML; the only module that uses PyYAML.
 
-Compose files use only its event API: its loaders drop source positions, keep the last of duplicate keys, guess types,
-and overflow the C stack on deep nesting.
+Compose files are parsed with PyYAML's event API, because its loaders drop source positions, keep the last of duplicate
+keys, guess types, and overflow the C stack on deep nesting.
 """
 
 import re
@@ -118,7 +118,7 @@ class _Parser:
 
 
 def parse_plain_yaml(content: bytes) -> Any:
-    """Return the JSON values of another program's file, without variables.  Raises ValueError."""
+    """Parse YAML that is not a compose file into plain dicts, lists and scalars. Raises ValueError."""
     try:
         return msgspec.to_builtins(yaml.safe_load(content))
     except (yaml.YAMLError, RecursionError) as error:
@@ -128,7 +128,7 @@ def parse_plain_yaml(content: bytes) -> Any:
 
 
 def render_yaml(values: Mapping[str, Any]) -> str:
-    """Return JSON values as block-style YAML that every reader reads back the same; nothing for an empty mapping."""
+    """Render `values` as block-style YAML that means the same in YAML 1.1 and 1.2. An empty mapping gives ""."""
     if not values:
         return ""
     events = [yaml.StreamStartEvent(), yaml.DocumentStartEvent(), *_events(values)]

@@ -1,4 +1,8 @@
-"""Loads a project's compose files.  If one has a `.catalog` section, all may be Go templates, and are rendered."""
+"""Loads a project's compose files, and renders those that are Go templates.
+
+Go templates are recognised only if some file has a `.catalog` section. That section marks the project as coming from an
+application catalog, and declares its questions: variables whose values the user is asked for.
+"""
 
 from collections.abc import Iterable, Mapping
 
@@ -11,9 +15,13 @@ from node.compose.variables import layered
 
 
 class ProjectFiles:
-    """The texts of the files, without their `.catalog`.  Raises ComposeError."""
+    """A project's compose files, decoded and with the `.catalog` section split off. Methods raise ComposeError."""
 
     def __init__(self, files: Iterable[tuple[str, bytes]], folder: str, reading: ParseContext) -> None:
+        """Load `files`, which are (name, content) pairs, for the project in `folder`.
+
+        If there is a `.catalog` section, the shared parser state `reading` is switched to lenient parsing.
+        """
         self._folder, self._reading = folder, reading
         self._catalog: Mapping[str, Value] = {}
         self._texts: list[tuple[str, str]] = []
@@ -25,13 +33,16 @@ class ProjectFiles:
         self.has_go_template = reading.is_lenient and any(is_go_template(text) for _, text in self._texts)
 
     def defaults(self) -> dict[str, str]:
-        """Return the variables of the questions that need no answer."""
+        """Return the default value of each question that is optional or has a default, by variable name."""
         return {
             each.variable: each.default for each in questions_of(self._catalog) if each.default or not each.required
         }
 
     def parse(self, variables: Mapping[str, str]) -> list[list[dict[str, Value]]]:
-        """Return the top levels of the documents of each file."""
+        """Render and parse the files with `variables`.
+
+        The result is indexed as `[file][YAML document][top-level key]`.
+        """
         found = []
         for name, text in self._texts:
             source, output = SourceFile(name, self._folder, variables, self._reading), text

@@ -1,6 +1,9 @@
 """Parses the routing settings of a compose service: kind, selectors, domains, load balancer and external target.
 
 Services and certificates remain names here; the code that executes a plan resolves them.
+
+The kind says whether a service is ordinary, a load balancer, a DNS alias, or external (a name for addresses outside the
+cluster). Domains are the public host names under which it is served. `launch` holds its container settings.
 """
 
 import re
@@ -32,6 +35,7 @@ from node.state.traffic.external import check_external
 from node.state.traffic.selectors import parse_selector
 
 EntrySettings = Mapping[str, Value]
+"""The keys of one service in the compose file and in rancher-compose.yml, with their values."""
 
 _OWN_KEYS: Mapping[ServiceKind, tuple[str, ...]] = {
     "loadBalancerService": ("load_balancer_config", "lb_config", "certs", "default_cert"),
@@ -65,7 +69,11 @@ def is_haproxy_image(image: str) -> bool:
 
 
 def read_kind(image: str, settings: EntrySettings, of_rancher: EntrySettings) -> ServiceKind:
-    """Return the kind that an image stands for, and refuse the keys of other kinds."""
+    """Return a service's kind, which placeholder images such as `rancher/external-service` select.
+
+    `of_rancher` is the part of `settings` from rancher-compose.yml. A key that belongs to another kind raises
+    ComposeError, or only causes a warning in lenient parsing.
+    """
     kind: ServiceKind = next((each for each, name in IMAGES.items() if name == image), "service")
     kind = "loadBalancerService" if is_haproxy_image(image) else kind
     owners = {key: (settings[key], owner) for owner, keys in _OWN_KEYS.items() for key in keys if key in settings}
@@ -85,12 +93,12 @@ def read_selector(where: Value, text: str) -> str:
 
 
 def declares_domains(settings: EntrySettings) -> bool:
-    """Whether an entry has the key for domains, also with an empty list."""
+    """Return whether a service sets `x-corral.domains`, even to an empty list."""
     return "domains" in read_keys(settings.get("x-corral"), "service.x-corral")
 
 
 def read_domains(settings: EntrySettings, launch: LaunchConfig) -> tuple[Domain, ...]:
-    """Return the domains of a service; its launch config may have the port that they leave out."""
+    """Parse a service's `x-corral.domains`. A domain without a port takes it from `launch`."""
     own, found = read_keys(settings.get("x-corral"), "service.x-corral"), dict[Domain, None]()
     for each in own["domains"].items() if "domains" in own else ():
         with locate_errors(each):
@@ -111,7 +119,11 @@ def read_external(settings: EntrySettings, launch: Mapping[str, Any]) -> Externa
 
 
 def read_balancer(settings: EntrySettings, target_of: Callable[[Value], str]) -> tuple[BalancerConfig, NamedRoutes]:
-    """Return the settings of a balancer, from the keys of Rancher 1.0 and those of 1.2."""
+    """Parse a load balancer's keys, in the syntax of Rancher 1.0 or 1.2.
+
+    Returns its HAProxy settings, and its port rules and certificates. `target_of` converts a rule's `service` value to
+    the target's name, `SERVICE` or `STACK/SERVICE`.
+    """
     old, new = (read_keys(settings.get(key), key) for key in ("load_balancer_config", "lb_config"))
     custom = read_keys(old.get("haproxy_config"), "load_balancer_config.haproxy_config")
     policy = new.get("stickiness_policy") or old.get("lb_cookie_stickiness_policy")

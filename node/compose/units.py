@@ -1,7 +1,8 @@
-"""Combines parsed compose entries into services, resolving sidekicks, links and dependencies.
+"""Combines the parsed entries under `services` into services, resolving sidekicks, links and dependencies.
 
-Entries that share volumes or a network must run on one host, so they form a *unit*: a primary with its sidekicks.  The
-result is validated with the rules of node.state, so that errors have a line number and precede any change.
+Entries that share volumes or a network namespace must run on one host, so they form a *unit*, like a pod: one primary
+entry and its sidekicks (sidecars). The result is validated with the rules of node.state, so that errors have a line
+number and precede any change.
 """
 
 import re
@@ -57,6 +58,7 @@ from node.state.traffic.traefik import is_traefik, read_labels
 from node.state.units import MAX_SIDEKICKS, check_unit, launches_of
 
 CONDITIONS = {"service_started": "started", "service_healthy": "healthy", "service_completed_successfully": "completed"}
+"""Maps each `depends_on` condition of the Compose specification to Corral's name for it."""
 _KEY_OF_FIELD = {
     "data_volumes": "volumes",
     "volume_options": "volumes",
@@ -78,7 +80,11 @@ class UnitResolver:
     def __init__(
         self, stack: str, entries: Sequence[ServiceEntry], placeholders: Collection[str], off: Collection[str]
     ) -> None:
-        """`placeholders` and `off` are names in the files: those without settings, and those of other profiles."""
+        """Group `entries`, which are modified in place, for the project named `stack`.
+
+        `placeholders` names the services that the files list without settings, and that must already be deployed. `off`
+        names the services of inactive profiles.
+        """
         self._stack, self._placeholders, self._off = stack, placeholders, off
         self._named = {each.raw["container_name"].text(): each for each in entries if "container_name" in each.raw}
         self._named |= {each.value.key: each for each in entries}
@@ -86,11 +92,12 @@ class UnitResolver:
         self._uses = {each: self._read_uses(each) for each in entries}
         self._units = [self._arrange(group) for group in self._groups(entries)]
         self.primary = {each: unit[0] for unit in self._units for each in unit}
+        """Maps each entry to the primary entry of its unit; a primary maps to itself."""
         for unit in self._units:
             self._share_own_volumes(unit)
 
     def services(self) -> dict[str, ComposeService]:
-        """Return the services by name."""
+        """Build and validate one service for each unit, and return them by name."""
         # Both change other entries, so they come before any launch config is made.
         links = {unit[0]: sorted({link for each in unit for link in self._links(each)}) for unit in self._units}
         needs = {unit[0]: dict(need for each in unit for need in self._dependencies(each)) for unit in self._units}

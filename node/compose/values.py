@@ -33,11 +33,12 @@ _JSON_NUMBER = re.compile(r"-?(?:0|[1-9][0-9]{0,18})(\.[0-9]{1,30}(?:e[-+][0-9]{
 
 
 def text(value: Value) -> str:
+    """Return a scalar as a string, with its variables replaced."""
     return value.text()
 
 
 def texts(value: Value) -> tuple[str, ...]:
-    """Return a list without empty and repeated texts."""
+    """Return the strings of a list or of a single scalar, without empty strings and duplicates."""
     return tuple(dict.fromkeys(filter(None, map(text, value.items()))))
 
 
@@ -55,7 +56,7 @@ def integer(value: Value) -> int:
 
 
 def thousandths(value: Value) -> int:
-    """Return a number of processors in thousandths."""
+    """Parse a decimal number, such as a CPU count, into thousandths, rounded up: `0.5` gives 500."""
     if not _NUMBER.match(_word(value)) or Decimal(_word(value)) > 10**6:
         raise value.expected("a number such as 0.5")
     return math.ceil(Decimal(_word(value)) * 1000)
@@ -81,6 +82,7 @@ def milliseconds(value: Value) -> int:
 
 
 def seconds(value: Value) -> int:
+    """Parse a duration such as `1m30s` into seconds, rounded up."""
     return -(-milliseconds(value) // 1000)
 
 
@@ -145,7 +147,7 @@ def words(value: Value) -> tuple[str, ...]:
 
 
 def pairs(value: Value) -> dict[str, Value]:
-    """Return a mapping, which may be written as a list of `NAME=VALUE`; a name alone holds null."""
+    """Parse a mapping, or a list of `NAME=VALUE` items, into Values by name. A bare `NAME` gets a null Value."""
     if isinstance(value.content, str) and value.text():
         value.tolerate(value.error("expected a list or a mapping, got one text"), "it is a list of one")
     if isinstance(value.content, dict):
@@ -162,18 +164,24 @@ def pairs(value: Value) -> dict[str, Value]:
 
 
 def mapping(value: Value) -> dict[str, str]:
-    """Return texts by name; null is empty."""
+    """Parse like `pairs`, but convert each value to a string. Null becomes the empty string."""
     return {name: "" if each.content is None else scalar(each) for name, each in pairs(value).items()}
 
 
 def scalar(value: Value) -> str:
-    """Return text.  As in Compose, `True` without quotes is `true`; unlike there, a number stays as it is written."""
+    """Return a scalar like `text`, but with an unquoted `True` or `False` in lower case, as Docker Compose does.
+
+    Unlike in Docker Compose, a number stays as it is written.
+    """
     is_boolean = value.is_plain and not value.is_expanded and value.content in ("True", "TRUE", "False", "FALSE")
     return value.text().lower() if is_boolean else value.text()
 
 
 def json_value(value: Value, depth: int = 0) -> Any:
-    """Return any value with the types of JSON; what is quoted or holds a variable is text."""
+    """Convert a value recursively to dicts, lists, strings, numbers, booleans and None.
+
+    A scalar that is quoted or contains a variable stays a string. `depth` is the current recursion depth.
+    """
     if depth > MAX_JSON_DEPTH:
         raise value.error(f"values are nested deeper than {MAX_JSON_DEPTH} levels")
     match value.content:

@@ -11,6 +11,7 @@ from typing import cast
 from node.state.rules.secret_references import REFERENCE
 
 MAX_NESTING = 16
+"""Maximum depth of nested expressions, such as `${A:-${B}}`."""
 MAX_EXPANDED = 1 << 20
 """Maximum length of one value after expansion, in characters."""
 
@@ -30,6 +31,7 @@ class VariableError(ValueError):
     """A text cannot be expanded, or a line of an env file cannot be read."""
 
     line = 1
+    """The line of the env file that has the error, counted from 1."""
 
 
 class VariableSyntaxError(VariableError):
@@ -37,9 +39,10 @@ class VariableSyntaxError(VariableError):
 
 
 def expand(text: str, variables: Mapping[str, str], missing: MissingCallback, depth: int = 0) -> str:
-    """Return the text with its variables replaced; a `$` that begins none stays, and so does `${secret:NAME}`.
+    """Return `text` with its variables replaced. Raises VariableError.
 
-    Raises VariableError.
+    A `$` that does not start a variable is kept, and so is the secret reference `${secret:NAME}`. An unset variable is
+    reported to `missing` and becomes empty. `depth` is the current recursion depth.
     """
     if depth > MAX_NESTING:
         raise VariableError(f"variables are nested deeper than {MAX_NESTING} levels")
@@ -93,7 +96,10 @@ def _closing_brace(text: str, at: int) -> int:
 
 
 def layered(*maps: Mapping[str, str]) -> Mapping[str, str]:
-    """Return a view in which earlier maps take precedence.  None is copied, since a map may track its lookups."""
+    """Return a combined view of `maps`, in which earlier maps take precedence.
+
+    The maps are not copied, because a map may track its lookups.
+    """
     return ChainMap(*cast("tuple[dict[str, str], ...]", maps))
 
 

@@ -2,6 +2,8 @@
 
 The files have version 1, which rancher-compose reads, unless a service needs a later key.  The output is deterministic,
 and node.compose.read parses it into the same services.  `$` is doubled to escape interpolation.
+
+`stack` is the name of the services' group, which is the compose project. A launch config holds a container's settings.
 """
 
 import re
@@ -38,7 +40,7 @@ FIELDS_WITHOUT_KEY = {
     "registry_credential_id": "registryCredentialId",
     "requested_host_id": "requestedHostId",
 }
-"""Fields without a key in compose files: a comment names them."""
+"""The launch config fields that compose files cannot express, each with its name in the export's comment on them."""
 VERSION_1 = frozenset({
     "cap_add", "cap_drop", "cgroup_parent", "command", "cpu_quota", "cpu_shares", "cpuset", "devices", "dns",
     "dns_search", "domainname", "entrypoint", "environment", "expose", "external_links", "extra_hosts", "hostname",
@@ -46,15 +48,20 @@ VERSION_1 = frozenset({
     "pid", "ports", "privileged", "read_only", "restart", "security_opt", "shm_size", "stdin_open", "stop_signal",
     "tty", "ulimits", "user", "volume_driver", "volumes", "volumes_from", "working_dir",
 })  # fmt: skip
+"""The service keys that version 1 of the compose format allows."""
 _CONDITIONS = {ours: theirs for theirs, ours in CONDITIONS.items()}
 _LINE = re.compile("^(?=.)", re.MULTILINE)
 _FIRST = ("image", "command", "entrypoint", "working_dir", "user", "environment", "links", "external_links")
 
 Keys = dict[str, Any]
+"""A YAML mapping of a compose file, as plain Python values."""
 
 
 def write_files(stack: str, services: Sequence[ComposeService]) -> Iterator[ComposeFiles]:
-    """Yield the pieces of docker-compose.yml and rancher-compose.yml; none takes more work than one service."""
+    """Yield docker-compose.yml and rancher-compose.yml in chunks, which the caller concatenates.
+
+    Each chunk takes at most one service's work, so that the caller can pause in between. Some chunks are empty.
+    """
     names, is_legacy = _names(services), True
     declared: dict[str, Keys] = {}
     entries = []
@@ -161,7 +168,7 @@ def _is_plain(label: str, launch: LaunchConfig) -> bool:
 
 
 def routing_keys(service: ComposeService) -> Keys:
-    """Return what rancher-compose.yml says of a balancer or an external service."""
+    """Return the rancher-compose.yml keys of a load balancer or an external service; empty for other services."""
     balancer, external, routes = service.config.balancer, service.config.external, service.routes
     keys: Keys = {}
     if external is not None:
@@ -194,7 +201,7 @@ def _non_empty(keys: Keys) -> Keys:
 
 
 def rancher_keys(launch: LaunchConfig) -> Keys:
-    """Return what rancher-compose.yml says of a launch config."""
+    """Return the rancher-compose.yml keys for a launch config, such as `health_check`."""
     return _set_keys(launch, RANCHER_LAUNCH_KEYS)
 
 

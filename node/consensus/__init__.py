@@ -1,1 +1,1 @@
-"""This node's member of the Raft group: the driver of the core, the state it applies, and the leader's loop."""
+"""Runs Raft on this node: the I/O around the pure algorithm, the state machine, and the leader's reconciliation."""

@@ -1,7 +1,8 @@
-"""Tells whether a node has caught up since it started: it knows at least what its earlier runs knew.  Pure.
+"""Detects when a restarted Raft node has caught up, so that its state is no older than before the restart. Pure.
 
-It has caught up once it has applied all that the leader called committed, with an entry of the leader's own term (6.4).
-Before that entry a new leader itself may not know what its predecessor acknowledged.
+A node has caught up once it has applied everything that the leader reported as committed, including an entry of the
+leader's own term (section 6.4 of Ongaro's Raft dissertation). Before such an entry, a new leader may itself not know
+what its predecessor committed. A relay is a non-voting node that forwards committed entries for the leader.
 """
 
 from dataclasses import dataclass
@@ -22,9 +23,10 @@ class CatchUpTracker:
     """An unconfirmed term and commit index.  Any member can pose as a relay, so the next message replaces them."""
 
     def note_heard(self, raft: Raft, sender: NodeId, message: RaftMessage) -> None:
-        """Record the leader's commit index from a message; the core caps its own at the end of the local log.
+        """Record the leader's commit index from a received `message`, after `raft` has handled it.
 
-        Earlier terms do not matter: an entry of this term follows everything that was committed before.
+        `raft.commit_index` cannot serve instead, because it is capped at the end of the local log. Messages of earlier
+        terms are ignored, since an entry of this term follows everything that was committed before.
         """
         # A relay's commit index may be older than an earlier run's, and a keepalive has none; the log covers both.
         own = raft.last_index if raft.last_term == raft.term else Index(0)

@@ -1,8 +1,10 @@
-"""The cluster's time: the median of the voters' clocks, so that a leader with a wrong clock dates no entry wrongly.
+"""Derives the cluster's time from the median of the Raft voters' clocks. Pure.
 
-Pure.  Voters add their time to replies, so a new leader has the time of a majority.  All times are compared with the
-event loop's clock, which never jumps; so a leader notices at once when its host's clock is set.  A voter with a wrong
-clock may lead.
+A voter with a wrong clock may lead, and must still give log entries correct timestamps. Voters add their time to
+replies, so a new leader knows the time of a majority. Samples are kept relative to the monotonic clock, so a leader
+notices at once when its own wall clock is set.
+
+`now` is always the event loop's monotonic time in seconds. Parameters ending in `_ms` are Unix milliseconds.
 """
 
 from collections.abc import Collection
@@ -14,7 +16,7 @@ from protocol.ids import NodeId
 from protocol.raft.messages import AppendReply, RaftMessage, VoteReply
 
 MAX_SKEW_MS = 30_000
-"""A clock that differs by more is wrong; a host with such a clock cannot join."""
+"""Largest difference from the cluster's time at which a clock counts as right. A host beyond it cannot join."""
 SAMPLE_TTL = 60.0
 """Seconds for which a voter's reported time is used."""
 
@@ -34,15 +36,16 @@ class VoterClocks:
     """By node: the offset of its clock from the event loop's in milliseconds, and when it was reported."""
 
     def note(self, sender: NodeId, message: RaftMessage, now: float) -> None:
-        """Take the time from a reply that has one."""
+        """Record the wall clock of `sender`, if `message` is a reply that carries a timestamp."""
         if isinstance(message, AppendReply | VoteReply) and message.clock:
             self._samples[sender] = (message.clock - _ms(now), now)
 
     def time(self, own_ms: int, now: float, voters: Collection[NodeId], last_ms: int) -> int:
-        """Return the time of our clock, or the median if ours is far from it.
+        """Return the cluster's time in Unix milliseconds.
 
-        Of two clocks in the middle the one nearer to `last_ms`, the time of the last entry, is right: most wrong
-        clocks have jumped.
+        This is the local wall clock `own_ms` if it is within MAX_SKEW_MS of the voters' median, and otherwise the
+        median. With an even number of clocks, the median is the middle clock nearer to `last_ms`, the last log entry's
+        timestamp, because most wrong clocks have jumped.
         """
         own = own_ms - _ms(now)
         for origin, _ in self._samples.values():
@@ -56,7 +59,10 @@ class VoterClocks:
         return own_ms if abs(theirs - own_ms) <= MAX_SKEW_MS else theirs
 
     def alarms(self, me: NodeId, own_ms: int, now: float, voters: Collection[NodeId], last_ms: int) -> tuple[str, ...]:
-        """Return an alarm for each clock that is wrong."""
+        """Return a warning for the operator about each clock that is more than MAX_SKEW_MS from the cluster's time.
+
+        `me` is this node's id; the other arguments are as in `time`.
+        """
         right = self.time(own_ms, now, voters, last_ms)
         clocks = {me: own_ms} | {node: origin + _ms(now) for node, origin in self._origins(voters, now).items()}
         return tuple(

@@ -1,8 +1,8 @@
-"""Delays messages that only tell a follower the new commit index: the next entries tell it too.  Pure.
+"""Delays a Raft leader's commit notices: append requests that carry a new commit index and no entries. Pure.
 
-Under load each commit would otherwise cost a message and a reply for every follower, just before the next entries leave
-for the same followers.  Dropping such a message is safe: a later request carries an index at least as high.  A follower
-on which a client waits for an entry is told at once.
+Under load, each commit would otherwise cost a message and a reply per follower, just before the next entries carry the
+same news. Dropping a notice is safe, because a later request has a commit index at least as high. A follower on which a
+client waits for an entry is notified at once. Times are seconds on the event loop's clock.
 """
 
 from collections.abc import Sequence
@@ -13,7 +13,7 @@ from protocol.raft.messages import AppendRequest
 from protocol.raft.vocabulary import Envelope
 
 MAX_NOTICE_DELAY = 0.01
-"""Seconds after which a notice is sent by itself; so followers apply other nodes' changes at most this much later."""
+"""Longest time for which a notice is held, in seconds. Followers apply changes at most this much later."""
 
 
 class CommitNotifier:
@@ -26,18 +26,21 @@ class CommitNotifier:
         self._awaited: dict[NodeId, Index] = {}
         """The last entry that a client on each follower waits for."""
         self.due = inf
-        """When the notices that are held have to be sent."""
+        """When `take_due` must next be called; infinity if no notice is held."""
 
     def await_on(self, follower: NodeId, index: Index) -> None:
-        """Tell `follower` of commits at once, up to `index`."""
+        """Stop delaying notices to `follower` until it knows that `index` is committed, since a client waits there."""
         self._awaited[follower] = index
 
     def release(self) -> None:
-        """Send all notices with the next messages."""
+        """Make the held notices due at once, so that the next `take_due` returns them."""
         self.due = -inf
 
     def pass_or_hold(self, envelopes: Sequence[Envelope], now: float) -> list[Envelope]:
-        """Return the messages to send now, and hold the others."""
+        """Return the outgoing `envelopes` that must be sent now, and hold back the notices that may wait.
+
+        Any append request to a follower replaces the notice that is held for it.
+        """
         outgoing: list[Envelope] = []
         for each in envelopes:
             message = each.message
@@ -53,7 +56,7 @@ class CommitNotifier:
         return outgoing
 
     def take_due(self, now: float) -> Sequence[Envelope]:
-        """Return the notices that were held long enough."""
+        """Remove and return all held notices if `due` has been reached; otherwise return none."""
         if now < self.due:
             return ()
         held, self._held, self.due = tuple(self._held.values()), {}, inf

@@ -1,4 +1,7 @@
-"""What the parts of a node's consensus share: its place in the group, the Raft core, and the state applied here."""
+"""The objects that the components of a node's Raft implementation share.
+
+The core (`Raft`) is the algorithm without I/O. The driver (node.consensus.driver) is the one task that runs it.
+"""
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
@@ -11,6 +14,7 @@ from protocol.ids import NodeId
 from protocol.raft.core import Raft
 
 Call = Callable[[Callable[[Raft, float], None]], None]
+"""Schedules a function that the driver later calls with the core and the current trio time."""
 
 
 @dataclass(slots=True, eq=False)
@@ -24,17 +28,18 @@ class ConsensusContext:
     transport: Transport
     machine: StateMachine
     members: Callable[[], Mapping[NodeId, MemberView]]
+    """Returns the cluster's nodes with their liveness, as gossip sees them."""
     call: Call
-    """Runs a function with the core, in the task that owns the core."""
+    """Queues a function to run in the driver's task, where it may mutate the core."""
     retry_interval: float
     """Seconds between two attempts to reach a leader."""
     raft: Raft | None = None
-    """None until the disk was read; replaced when the core starts again."""
+    """The core. It is None until the log has been loaded from disk, and is replaced when the core restarts."""
 
     def leader(self) -> NodeId | None:
         """Return who leads, as far as this node knows."""
         return None if self.raft is None else self.raft.leader
 
     def state(self) -> State | None:
-        """Return the state applied here, None on a newcomer."""
+        """Return the cluster state as applied on this node; None if a newly joined node has not received it yet."""
         return self.machine.state

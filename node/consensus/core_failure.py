@@ -2,6 +2,8 @@
 
 Pure.  The exception may leave the core inconsistent, so the driver rebuilds it from disk, as after a crash.  The sender
 of a message that broke the core is ignored for a while, so that it cannot keep this member busy.
+
+The core is the Raft algorithm without I/O, and the driver is the task that runs it. `now` is trio time in seconds.
 """
 
 from dataclasses import dataclass, field
@@ -10,11 +12,11 @@ from node.model.timing import backoff
 from protocol.ids import NodeId
 
 FIRST_IGNORED, LAST_IGNORED = 60.0, 3600.0
-"""Seconds for which the sender of such a message is ignored: the first time, and at most."""
+"""Initial and maximum back-off, in seconds, for ignoring a sender whose message broke the core."""
 FIRST_PAUSE, LAST_PAUSE = 0.5, 10.0
-"""Seconds before the next core starts when no message was the cause."""
+"""Initial and maximum back-off, in seconds, before restarting a core whose failure no message caused."""
 BACKOFF_RESET_AFTER = 60.0
-"""Seconds for which a core must have worked before its next failure counts as the first."""
+"""Seconds without a failure after which the restart delay falls back to FIRST_PAUSE."""
 
 
 class BrokenCoreError(Exception):
@@ -26,8 +28,9 @@ class CoreFailureTracker:
     """Counts failures of the Raft core, and derives the restart delay and the senders to ignore."""
 
     failures: int = 0
+    """The total number of core failures since the daemon started."""
     pause: float = 0.0
-    """How long to wait before the next core starts."""
+    """Seconds to wait before restarting the core after its latest failure."""
     _ignored: dict[NodeId, tuple[float, int]] = field(default_factory=dict)
     """Until when each sender is ignored, and how often it has broken the core."""
     _failed_at: float = 0.0
@@ -41,6 +44,7 @@ class CoreFailureTracker:
         return (f"the Raft core failed {self.failures} times and was started again: report the errors in the log",)
 
     def ignores(self, sender: NodeId, now: float) -> bool:
+        """Return whether messages from `sender` must be dropped, because one of them recently broke the core."""
         return sender in self._ignored and now < self._ignored[sender][0]
 
     def note_message(self, sender: NodeId, now: float) -> None:

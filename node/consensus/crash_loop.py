@@ -19,16 +19,17 @@ from protocol.ids import Index
 from protocol.raft.messages import Entry
 
 MAX_CRASHES = 3
-"""Crashes at one entry after which this release does not apply it."""
+"""Number of crashes at one log entry after which that entry is barred."""
 
 _fields = struct.Struct("<I?IQQ")
 _check = struct.Struct("<I")
 RECORD_BYTES = _check.size + _fields.size
 EMPTY_RECORD = bytes(RECORD_BYTES)
+"""The record's content when nothing is being applied or under suspicion."""
 
 
 class CrashLoopError(CannotRunError):
-    """This host has no state from before the entry that this release does not apply."""
+    """The daemon cannot run, even read-only: it cannot apply an entry or snapshot, and has no earlier state to serve."""
 
 
 class LastEntry(NamedTuple):
@@ -46,15 +47,19 @@ class CrashSuspect:
     last: Index
     is_snapshot: bool = False
     ends: int = 0
-    """How often this release crashed while applying the suspect."""
+    """The number of times that this release has crashed while applying the suspect."""
 
     @property
     def is_barred(self) -> bool:
-        """Whether this release does not apply it."""
+        """Whether the suspect has caused MAX_CRASHES crashes, so that this release no longer applies it."""
         return self.ends >= MAX_CRASHES
 
     def overlaps_with(self, other: "CrashSuspect") -> bool:
-        """Whether a crash at `other` counts for this one too; a later snapshot includes what an earlier one had."""
+        """Return whether a crash while applying `other` also counts against this suspect.
+
+        That holds for entry ranges that overlap, and for two snapshots if `other` is not older, since it then includes
+        this one's contents.
+        """
         if self.is_snapshot or other.is_snapshot:
             return self.is_snapshot and other.is_snapshot and other.last >= self.first
         return other.first <= self.last and self.first <= other.last
@@ -66,7 +71,7 @@ class CrashSuspect:
 
 
 def encode_suspect(suspect: CrashSuspect, release: str) -> bytes:
-    """Return the record that a later start finds if this run ends now."""
+    """Encode `suspect` as a record for the shared memory. `release` identifies the running Corral version."""
     return _encode_record(crc32(release.encode()), suspect.is_snapshot, suspect.ends, suspect.first, suspect.last)
 
 
@@ -76,7 +81,10 @@ def _encode_record(release: int, is_snapshot: bool, crashes: int, first: Index, 
 
 
 def find_suspect(record: bytes, release: str) -> CrashSuspect | None:
-    """Read the record that an earlier run left; crashes of another release do not count."""
+    """Decode the `record` that an earlier run left; return None if it is empty or damaged.
+
+    If another version than `release` wrote it, the suspect's crash count is reset to 0.
+    """
     if len(record) != RECORD_BYTES or _check.unpack_from(record) != (crc32(record[_check.size :]),):
         return None
     found_release, is_snapshot, crashes, first, last = _fields.unpack_from(record, _check.size)
@@ -90,7 +98,11 @@ class CrashLoopGuard:
     """Records which entries are being applied, and bars those that repeatedly crashed earlier runs."""
 
     def __init__(self, memory: memoryview | None = None, *, release: str = "", where: str = "applying") -> None:
-        """`memory` has RECORD_BYTES and outlives the process; `where` is its name in messages."""
+        """Load the record of the previous run from `memory`, a buffer of RECORD_BYTES that outlives the process.
+
+        With None, nothing is remembered across runs. `release` identifies the running Corral version. `where` names the
+        file behind `memory`, which `advice` tells the operator to remove.
+        """
         self._memory = memoryview(bytearray(RECORD_BYTES)) if memory is None else memory
         self._release, self._release_crc, self._where = release, crc32(release.encode()), where
         self._suspect = find_suspect(bytes(self._memory), release)
@@ -98,7 +110,7 @@ class CrashLoopGuard:
         self._stop: LastEntry | None = None
 
     def stop_after(self, last: Index, why: str) -> None:
-        """Apply nothing after the entry `last` for as long as this release runs."""
+        """Block all entries after `last`, because this release cannot read them. `why` becomes `detail`."""
         self._stop = LastEntry(last, why)
 
     @property
@@ -112,7 +124,7 @@ class CrashLoopGuard:
 
     @property
     def detail(self) -> str:
-        """The reason for the operator; empty if nothing is barred."""
+        """Why the guard blocks the log, for the operator; empty if it does not."""
         if self._stop is not None:
             return self._stop.why
         return f"the daemon ended {MAX_CRASHES} times while it applied {self.barred}" if self.barred else ""

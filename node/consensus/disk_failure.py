@@ -1,7 +1,7 @@
-"""What a member does when its disk fails: who leads next, what readers see, and when to try the disk again.  Pure.
+"""Handles a disk failure on a Raft member: leadership transfer, read-only operation and retry back-off. Pure.
 
-A member that cannot save does not vote and acknowledges nothing.  After a failure it trusts the disk only once it has
-read everything from it again.
+A member that cannot save does not vote and acknowledges nothing. After a failure it trusts the disk only once it has
+read everything from it again. `now` is trio time in seconds.
 """
 
 from dataclasses import dataclass
@@ -14,8 +14,9 @@ from protocol.raft.messages import SnapshotMeta, TimeoutNow
 from protocol.raft.vocabulary import HardState, SavedState
 
 FIRST_RETRY, LAST_RETRY = 0.5, 10.0
+"""Initial and maximum delay before a failed disk is tried again, in seconds."""
 BACKOFF_RESET_AFTER = 60.0
-"""Seconds for which a disk must have worked before its next failure counts as the first."""
+"""Seconds for which a disk must work before the retry delay falls back to FIRST_RETRY."""
 
 
 @dataclass(slots=True, eq=False)
@@ -53,6 +54,7 @@ class DiskFailureTracker:
         self.reason = reason
 
     def note_still_failing(self, reason: str) -> None:
+        """Record a failed retry, which lengthens `retry_in` but does not add to `failures`."""
         self.reason = reason
         self._failed_attempts += 1
 
@@ -61,10 +63,13 @@ class DiskFailureTracker:
 
 
 def transfer_on_failure(raft: Raft, now: float) -> tuple[tuple[NodeId, TimeoutNow], ...]:
-    """Return the message with which a leader that must stop has the voter with the longest log elected at once.
+    """Return the (recipient, TimeoutNow) pair that hands leadership to the voter with the longest log.
 
-    3.10, without waiting until that voter has every entry: no majority has those that it lacks.  The message needs only
-    the term, and a leader has its term on the disk before it asks for votes.
+    The result is empty if this node does not lead or there is no other voter.
+
+    This is the transfer of section 3.10 in Ongaro's Raft dissertation, except that the recipient is not brought up to
+    date first: no majority has the entries that it lacks. The message needs no disk write, because it carries only the
+    term, which a leader saves before it asks for votes.
     """
     peers = raft.peers(now)
     voters = [voter for voter in raft.config.voters if voter in peers]
@@ -75,6 +80,9 @@ def transfer_on_failure(raft: Raft, now: float) -> tuple[tuple[NodeId, TimeoutNo
 
 
 def make_idle_core(raft: Raft, applied: Index, rng: Random, now: float) -> Raft:
-    """Return a core for readers until the disk works: a follower without a leader, which never runs."""
+    """Return a stand-in for `raft` that answers status queries while the disk is failing.
+
+    It is a follower without a leader, whose log ends at the index `applied`. It is never given any input.
+    """
     meta = SnapshotMeta(applied, raft.term_at(applied) or raft.term, raft.config)
     return Raft(raft.me, saved=SavedState(HardState(raft.term), meta, ()), rng=rng, now=now)

@@ -1,10 +1,11 @@
-"""Drives protocol.raft: persists, sends and applies what the core returns, in that order, and answers as a Replica.
+"""Drives the core (protocol.raft, which has no I/O): persists, sends and applies its output, in that order.
 
-One task owns the core.  While it waits for the disk, new input queues up and becomes the next batch (group commit).
-Only while it waits for input, replies to heartbeats reach the core without it: they have no output.
-The driver decides nothing itself.  When the disk fails, the driver drops the core and its promises in memory.  Until
-the disk works again and a new core has started from it, this node only answers reads.  A core that raises an unexpected
-error is replaced in the same way.
+One task owns the core, and decides nothing itself. Input that arrives during a disk write becomes the next batch, or
+step (group commit). While that task is idle, heartbeat replies go straight to the core, since they cause no output. If
+the disk fails, the core is dropped, and this node only answers reads until a new core can start from the disk. A core
+that raises an unexpected error is replaced in the same way.
+
+A generation is one Raft group in the cluster's life. Recovering from a lost quorum founds the next generation.
 """
 
 import logging
@@ -67,20 +68,30 @@ from protocol.raft.vocabulary import (
 )
 
 MAX_STEPS_WITHOUT_TIMER = 8
-"""The timer runs after this many steps at the latest, even during a flood of messages."""
+"""Number of steps after which Raft's timeouts are checked even if more messages are waiting."""
 INPUTS_PER_STEP = 256
+"""Maximum number of received messages that the core handles in one step."""
 SNAPSHOT_EVERY = 4096
 """Entries applied since the last snapshot after which a new one is made."""
 COPY_RETRY = 1.0
+"""Seconds to pause after the backup that precedes a switch to a new generation has failed."""
 
 BackUpLog = Callable[[int, SavedState, Snapshot], None]
-"""Backs up the log before a new generation replaces it; blocks, and raises StoreFailedError or OSError."""
+"""Backs up the old log and state, given the number of the generation that is about to replace them.
+
+It blocks, and raises StoreFailedError or OSError.
+"""
 
 log = logging.getLogger("corral.consensus")
 
 
 class Consensus(LocalReplica):
-    """This node's member of the Raft group, and the state it has applied."""
+    """This node's member of the Raft group, and the state it has applied.
+
+    `members` returns gossip's view of the nodes, and `now_ms` the Unix time. `offload` runs blocking work in a thread.
+    `on_unreadable` is called with the sender and the reason when a message is invalid or breaks the core. `keep_old`
+    writes the backup for `back_up_old_data`.
+    """
 
     _idle_core: Raft | None = None
     """The core while it leads or relays, has committed everything, and the driver waits for input."""
@@ -112,6 +123,7 @@ class Consensus(LocalReplica):
         self._timing, self._limits = timing or Timing(), limits
         self._offload, self._keep_old = offload, keep_old
         self.crash_loop = crash_loop or CrashLoopGuard()
+        """Blocks log entries that have repeatedly crashed the daemon, or that this release cannot read."""
         self._wake, self._alarm = trio.Event(), DeadlineTimer(self._wake_up)
         self._inbox, self._steps_without_timer = Inbox(), 0
         self._notifier, self._pauses = CommitNotifier(), PauseDetector(self._timing.heartbeat_interval)
@@ -124,6 +136,7 @@ class Consensus(LocalReplica):
         )
         self._context = ConsensusContext(me, transport, machine, members, self._call, self._timing.heartbeat_interval)
         self.fence = GenerationFence(self._context.state)
+        """Tracks this node's generation, and keeps the messages of other generations from the core."""
         self._proposals: Proposals = Proposals(
             me,
             transport,
@@ -140,6 +153,7 @@ class Consensus(LocalReplica):
         )
         self._group: GroupProtocols = GroupProtocols(self._context, offload=offload, make_snapshot=self._snapshots.make)
         self.quotas, self.supervisor = machine.quotas, supervisor or Supervisor()
+        """`quotas` tracks how much of the state's size limits is used. `supervisor` runs the background tasks."""
         self._group_listeners: list[Callable[[], None]] = []
         self._commit_on_disk, self._caught_up = Index(0), CatchUpTracker()
         self._keepalives = Keepalives(self._timing.heartbeat_interval)
@@ -177,13 +191,15 @@ class Consensus(LocalReplica):
 
     @property
     def problem(self) -> Problem | None:
-        """Why this node is no full member of the group; gossip tells the others."""
+        """A code for what keeps this node from working as a full member, or None. Gossip spreads it to other nodes."""
         if self.crash_loop.is_blocking():
             return "release" if self.crash_loop.barred is None else "log-entry"
         return "disk" if self._disk.reason is not None else self._snapshots.problem
 
     def time_ms(self) -> int:
-        """The cluster's time while this node leads, else that of its own clock."""
+        """Return the time in Unix milliseconds: the local clock, which on a leader is checked against the voters'
+        clocks.
+        """
         return self._clocks.time(*self._times())
 
     def _times(self) -> tuple[int, float, Sequence[NodeId], int]:
@@ -218,11 +234,14 @@ class Consensus(LocalReplica):
         return False
 
     def peer_lost(self, node: NodeId) -> None:
-        """The link to `node` broke; if that node leads, it may be down."""
+        """Tell the core that the connection to `node` broke, which may mean that the leader is down."""
         self._call(lambda raft, now: raft.handle_peer_lost(node, now))
 
     def propose_config(self, config: Config) -> None:
-        """Ask the core for a membership change.  A refusal is logged; the planner reads the outcome from the config."""
+        """Queue a Raft membership change.
+
+        A refusal is only logged, so callers must watch the config for the outcome.
+        """
 
         def propose(raft: Raft, now: float) -> None:
             try:
@@ -233,7 +252,7 @@ class Consensus(LocalReplica):
         self._call(propose)
 
     async def back_up_old_data(self, generation: int) -> None:
-        """Keep a copy of the state and the log before a later group replaces them; Unavailable if that fails."""
+        """Back up the state and the log before the new `generation` replaces them. Raises Unavailable on failure."""
         if (state := self._machine.state) is None:
             return
         saved = self.raft.saved_from(self._machine.index)
@@ -246,13 +265,14 @@ class Consensus(LocalReplica):
 
     @property
     def is_founding(self) -> bool:
-        """Whether `found_group` is writing; that goes on if its caller is cancelled."""
+        """Whether a write for `found_group` is pending. The write continues even if that call is cancelled."""
         return self._founding is not None
 
     async def found_group(self, snapshot: Snapshot, is_still_wanted: Callable[[Raft], bool]) -> None:
-        """Replace log and state by the first snapshot of a new group, in one write; `fence` tells whether it was done.
+        """Found a new generation by replacing the log and the state with `snapshot`, in one write.
 
-        The core takes no input between `is_still_wanted` and that write.
+        Nothing is written if `is_still_wanted` returns false; the core takes no input between that check and the write.
+        To learn whether the write happened, check the generation of `fence` afterwards.
         """
         done = trio.Event()
 
@@ -420,14 +440,22 @@ class Consensus(LocalReplica):
         await self._group.read_index.wait(timeout)
 
     async def transfer_leadership(self, to: NodeId | None = None) -> NodeId:
-        """Let another voter lead and return it; RefusedError or Unavailable if none takes over."""
+        """Transfer leadership to the voter `to`, or to any suitable voter, and return the new leader.
+
+        Raises RefusedError or Unavailable if no voter takes over.
+        """
         return await self._group.leadership.transfer(to)
 
     async def step_down(self, to: NodeId | None = None) -> None:
-        """If this node leads, let another voter lead; it goes on leading if none can."""
+        """If this node leads, try to transfer leadership as `transfer_leadership` does, but keep leading on failure."""
         await self._group.leadership.step_down(to)
 
     async def submit(self, command: AnyCommand, *, timeout: float = 10.0) -> Done:
+        """Submit `command` to the leader, and wait until this node has applied it.
+
+        Raises RefusedError if it is refused, and Unavailable if no leader accepts it within `timeout` seconds. After
+        OutcomeUnknown it may still take effect.
+        """
         if isinstance(command, Command) and command.BY == "host" and self._check_feature_level(command) is not None:
             # A host's report cannot wait for the upgrade of the others.
             command = without_new_fields(command, self.state.feature_level)
@@ -624,7 +652,7 @@ class Consensus(LocalReplica):
 
 
 def output_replacing_all(snapshot: Snapshot) -> Output:
-    """Return the write after which a disk holds nothing but `snapshot`."""
+    """Return an Output that, when written to storage, replaces all saved Raft data with `snapshot`."""
     return Output(HardState(snapshot.meta.term), snapshot, Index(1), None, (), (), (), False, (), 0.0)
 
 

@@ -1,4 +1,4 @@
-"""Logs errors of planners once, and not in each round."""
+"""Deduplicates the logging of exceptions from planners, the reconcilers that the Raft leader runs repeatedly."""
 
 import logging
 from collections.abc import Iterable
@@ -7,6 +7,7 @@ from itertools import islice
 from node.plan.leader.builder import Failure
 
 MAX_KNOWN = 1000
+"""Limit on the number of subjects (`Failure.what`) whose last error is remembered."""
 
 
 class ErrorLog:

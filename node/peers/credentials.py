@@ -25,7 +25,7 @@ def server_name(node: NodeId) -> str:
 
 
 class TlsContexts:
-    """The server and client contexts of a member."""
+    """The TLS contexts of a cluster member: `server` accepts connections from other nodes, `client` opens them."""
 
     def __init__(self, *, key_and_certificate: Path, ca_pem: str) -> None:
         self._file = key_and_certificate
@@ -46,7 +46,10 @@ class TlsContexts:
 
 
 def stranger_context(ca_pem: str) -> ssl.SSLContext:
-    """Return the context of a joining host: it verifies the CA, but accepts any member."""
+    """Return the client context for a joining host, which has no certificate of its own yet.
+
+    It accepts any server whose certificate is signed by a CA in `ca_pem`, without checking the server's name.
+    """
     context = _context(ssl.PROTOCOL_TLS_CLIENT, ca_pem)
     context.check_hostname = False
     return context

@@ -1,4 +1,4 @@
-"""A UDP socket that waits only when it has to.
+"""A UDP socket for the gossip protocol that yields to trio only when a call would block.
 
 Each call of trio's own socket costs a round of the event loop, and those rounds were most of what gossip cost.
 """
@@ -12,12 +12,13 @@ import trio
 from protocol.swim.messages import Address
 
 MAX_DATAGRAM = 65535
+"""Size of the receive buffer in bytes, enough for any UDP datagram."""
 
 log = logging.getLogger("corral.gossip")
 
 
 class Datagrams(Protocol):
-    """What gossip needs of a network; one task uses it."""
+    """The interface through which gossip sends and receives datagrams. Only one task may use an instance."""
 
     async def wait(self) -> None:
         """Return when a datagram may have arrived; cancelling loses none."""

@@ -13,7 +13,7 @@ from protocol.ids import Index, NodeId
 from protocol.messages import decode_index, encode_index
 
 PART_BYTES = 128 * 1024
-"""Small, since heartbeats share the connection."""
+"""Maximum file content in one reply. It is small because Raft heartbeats share the connection."""
 _MAX_OFFSET = 1 << 40
 
 
@@ -39,9 +39,10 @@ async def request_parts(
     size: int,
     write: Callable[[int, bytes], Awaitable[None]],
 ) -> None:
-    """Download a file from `node`, calling `write(offset, part)` for each part.
+    """Download the file `name` of `size` bytes from `node`, calling `write(offset, part)` for each part.
 
-    Raises RpcError.  The caller verifies the digest.
+    Stops early, without an error, if the node returns an empty part, so the caller must verify the file's digest.
+    Raises RpcError if a request fails.
     """
     for offset in range(0, size, PART_BYTES):
         await write(offset, part := await rpc.call(link, node, PartRequest(offset, name)))
@@ -56,6 +57,9 @@ async def serve_file_part(
 
     With `missing_ok`, a missing file yields no bytes instead of an error.  Use it where hosts query several peers for a
     file, because each error is logged as a warning.
+
+    `path_of` maps the requested name to a local path, and `offload` runs the read in a thread. Raises DecodeError if
+    the name is refused or the file cannot be read.
     """
     try:
         part: bytes = await offload(_read, path_of(request.name), request.offset)

@@ -1,7 +1,8 @@
-"""Drives protocol.swim over a UDP socket: encrypts and sends, receives and decrypts, and reports who is alive.
+"""Failure detection by gossip: runs the SWIM protocol over encrypted UDP, and reports which nodes are alive.
 
-Datagrams that cannot be decrypted are dropped.  Probes of a pre-flight are answered on the same port.  If the core
-raises an unexpected error, a new core replaces it.
+The *core* is the I/O-free state machine in protocol.swim. If it raises an unexpected error, a new core replaces it.
+Datagrams that cannot be decrypted are dropped. The same port also answers the connectivity probes that a host sends
+before it joins (the pre-flight check).
 """
 
 import logging
@@ -64,8 +65,15 @@ class Gossip:
         watched: Watched = dict,
         labels: Callable[[float], dict[str, str]] = lambda now: {},
     ) -> None:
-        """`is_host` is asked about nodes that the core does not know yet; `watched` returns when Raft last heard the
-        members that it hears all the time; `labels` returns this node's, and is called at least once for each probe."""
+        """Set up gossip for the node `me`, which announces `meta` (its name, address and release) to the others.
+
+        - `keyring` returns the current encryption keys, and `probe_keys` authenticates connectivity probes.
+        - `incarnation` must be higher than before a restart, or other nodes ignore this node's announcements.
+        - `is_host` tells whether a newly seen node is a host of the cluster. Only a few other nodes are admitted.
+        - `is_refused` tells whether to drop a node's datagrams.
+        - `watched` returns the members in constant Raft contact, and when each was last heard. They need few pings.
+        - `labels(now)` returns the labels to announce for this node. It is called at least once per SWIM probe.
+        """
         self._me = me
         self._invalid_inputs = invalid_inputs or InvalidInputLog()
         self._keyring = keyring
@@ -130,7 +138,7 @@ class Gossip:
         await trio.sleep(0.5)
 
     async def run(self, sock: Datagrams, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Send and receive on `sock` until cancelled; after a restart, keep the known members."""
+        """Send and receive on `sock` until cancelled. If `run` is called again, the known members are kept."""
         self._views = None  # Listeners may have missed changes before a failure; they check by themselves, too.
         task_status.started()
         while True:

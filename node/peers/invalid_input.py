@@ -13,6 +13,7 @@ from protocol.errors import DecodeError, ProtocolError
 
 WARN_INTERVAL = 60.0
 MAX_WARNED = 1024
+"""Maximum number of (kind, source) pairs whose last warning is remembered for the rate limit."""
 
 log = logging.getLogger("corral.refused")
 
@@ -23,7 +24,7 @@ class InvalidInput(Enum):
     HANDSHAKE = "handshake"
     """A certificate of another cluster, or a failed TLS handshake."""
     FRAME = "frame"
-    """Too long, of an unknown version, nested, or without an envelope."""
+    """A frame that is too long, of an unknown version, nested, or without an envelope."""
     CUT = "cut"
     """The stream ended within a frame."""
     KIND = "kind"
@@ -48,7 +49,7 @@ class InvalidInputLog:
     _warned_at: dict[tuple[InvalidInput, str], float] = field(default_factory=dict)
 
     def note(self, kind: InvalidInput, source: str, why: str, now: float) -> None:
-        """Count one invalid input and log it."""
+        """Count one invalid input, and log its sender (`source`) and its defect (`why`). `now` is trio time."""
         self.counts[kind.value] += 1
         key = (kind, source)
         is_due = now - self._warned_at.get(key, -WARN_INTERVAL) >= WARN_INTERVAL
@@ -60,7 +61,10 @@ class InvalidInputLog:
         log.log(logging.WARNING if is_due else logging.DEBUG, "refused what %s sent: %s", source, why)
 
     def note_error(self, error: BaseException, source: str, now: float) -> bool:
-        """Count the error that ended a connection if it is invalid input and no network error; return whether it is."""
+        """Count and log the error that ended a connection, if invalid input caused it.
+
+        Return True in that case, and False for any other error, such as a network failure.
+        """
         kind = _kind_of(error)
         if kind is not None:
             self.note(kind, source, _describe(error), now)

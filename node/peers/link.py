@@ -40,14 +40,16 @@ SILENCE_TIMEOUT = 5.0
 """After so many seconds without a TCP acknowledgement, the kernel closes the connection.  A new connection works as
 soon as the network does, while the old one would wait for TCP's growing retransmission timeout."""
 FIRST_BACKOFF, LAST_BACKOFF = 0.05, 1.0
+"""Initial and maximum delay before reconnecting to a peer, in seconds."""
 IDLE_TIMEOUT = 15.0
-"""In a large cluster a connection ends after it was not used for between once and twice so many seconds."""
+"""Seconds between sweeps that close the connections unused since the previous sweep. Only large clusters sweep."""
 MAX_CONNECTIONS = 4096
 MAX_HANDSHAKING, MAX_HANDSHAKING_PER_ADDRESS = 1024, 256
 """Limits on connections that have not authenticated yet, in total and for one address; each costs 40 KB."""
 FIRST_BYTES = 4096
+"""Maximum size of the first read from an incoming connection, which happens before TLS is set up."""
 HANDSHAKES_AT_A_TIME = 8
-"""Steps of incoming handshakes in one round of the event loop; a thousand at once would cause an election."""
+"""Maximum TLS handshake steps per round of the event loop. A thousand would stall Raft and cause an election."""
 MAX_STRANGERS = 64
 """Limit on connections from strangers: clients without a certificate, such as joining hosts."""
 MAX_STRANGERS_PER_ADDRESS = 8
@@ -55,10 +57,13 @@ MAX_STRANGER_FRAME_BYTES = MAX_JOIN_BYTES + ENVELOPE_BYTES
 STRANGER_TIMEOUT = 60.0
 """How long a connection without a certificate may last: enough for a join."""
 MAX_CONCURRENT_REQUESTS = 64
+"""Maximum number of requests handled at once for one connection."""
 
 UNKNOWN_ASKER = "this node does not know the asker as a host of the cluster"
+"""Error reply to a request from a node that has a valid certificate but is not a host in this node's state."""
 WRONG_ENVIRONMENT = b"its certificate is for another environment than this host is in: have it leave, and join again"
 REFUSAL = b"it is no host of the cluster any more; `node leave --force` takes away what is left of it there"
+"""Error sent to a removed node before its connection is closed."""
 
 KINDS = frozenset(Kind)
 
@@ -66,7 +71,10 @@ log = logging.getLogger("corral.link")
 
 
 Streamer = Callable[[PeerCaller, bytes, Channel], Awaitable[None]]
-"""Serves a connection that has become a stream, until the stream ends."""
+"""Serves a connection that the peer has dedicated to a stream, such as logs or exec, until the stream ends.
+
+The bytes argument is the encoded request that opened the stream.
+"""
 
 Resolve = Callable[[NodeId], tuple[str, int] | None]
 """Returns the current address of a node's peer port, if known."""
@@ -81,18 +89,22 @@ class LinkHooks:
     may_speak: Callable[[NodeId], bool]
     """Returns whether connections with a node are allowed."""
     is_host: Callable[[NodeId], bool]
+    """Returns whether a node is a host in the replicated state, which streams and most requests require."""
     handler_of: Callable[[int], RpcHandler | None]
     """Returns the handler for a kind of frame."""
     streamer: Streamer | None = None
     on_message: Callable[[NodeId, bytes], None] = lambda node, payload: None
+    """Called with the sender and payload of each one-way Raft message."""
     on_lost: Callable[[NodeId], None] = lambda node: None
+    """Called when a connection to or from a node has ended."""
     environment_of: Callable[[NodeId], str | None] = lambda node: None
-    """Returns the environment of a host as certificates contain it."""
+    """Returns the id of a host's environment in the form used in certificates (`1a5`), or None for an unknown node."""
     feature_level: Callable[[], int] = lambda: 1
+    """Returns the protocol level that all hosts support. Requests that need a higher level are not sent."""
     is_leaving: Callable[[], bool] = lambda: False
     """Whether this node leaves on request: then refusals by peers are not logged as errors."""
     why_given_up: Callable[[NodeId], str | None] = lambda node: None
-    """Returns what to tell a node that a recovery has given up."""
+    """Returns the refusal message for a node that `node recover` has expelled, or None for any other node."""
     is_large: Callable[[], bool] = lambda: False
     """Whether the cluster has too many hosts to keep a connection to each."""
 
@@ -204,7 +216,10 @@ class Link:
         return channel
 
     async def ask_unpooled(self, node: NodeId, where: tuple[str, int], kind: Kind, payload: bytes) -> bytes | None:
-        """Send one request to a node at a given address, on a dedicated connection.  Return None without a reply."""
+        """Send one request to `node` at `where` (address and port), on a temporary connection.
+
+        Return the reply's payload, or None if the node is unreachable, refuses, or closes the connection first.
+        """
         channel = await self._connect_to(node, where)
         if channel is None:
             return None
@@ -237,13 +252,13 @@ class Link:
         return peer is not None and peer.connected
 
     def unconnected(self) -> list[NodeId]:
-        """Return the nodes to which this one tries to connect."""
+        """Return the peers that this node is trying to reach but has no connection to."""
         return [node for node, peer in self._peers.items() if not peer.connected]
 
     def hint_changed(self, node: NodeId) -> None:
-        """Connect to `node` now instead of after the back-off, since gossip has news of it.
+        """Skip the reconnect back-off for `node`. Call this when gossip reports a change of that node.
 
-        If it has another address by now, the old connection ends: its other side may hang, and never close it.
+        If the node's address has changed, also close the old connection, whose other side may hang and never close it.
         """
         if peer := self._peers.get(node):
             peer.kick.set()
@@ -251,7 +266,10 @@ class Link:
                 peer.conversation.cancel()
 
     def drop(self, node: NodeId, why: str) -> None:
-        """Close a member's connection after invalid input: what follows may be invalid, too."""
+        """Log that `node` sent an invalid Raft message, for the reason `why`, and close its incoming connections.
+
+        Whatever follows on those connections may be invalid too.
+        """
         self._invalid_inputs.note(InvalidInput.RAFT, f"node {node[:8]}", why, trio.current_time())
         for scope in self._incoming.get(node, ()):
             scope.cancel()
@@ -267,7 +285,10 @@ class Link:
                     scope.cancel()
 
     def accept_only(self, is_accepted: Callable[[bytes], bool]) -> None:
-        """Cut the connections whose certificates are not accepted, also those whose handshake has only begun."""
+        """Install a filter on peer certificates (DER), and close every connection for which it returns False.
+
+        The filter also applies to future connections, including those whose handshake is in progress.
+        """
         self._is_accepted = is_accepted
         for channel, certificate in list(self._certificates.items()):
             if not is_accepted(certificate):
@@ -543,7 +564,7 @@ def _address_of(tcp: trio.SocketStream) -> str:
 
 
 def identify(certificate: bytes | None, address: str) -> PeerCaller:
-    """Return the caller that a verified certificate belongs to."""
+    """Return the caller that a verified certificate (DER) belongs to. Without a certificate, its `node` is None."""
     if not certificate:
         return PeerCaller(None, address)
     return PeerCaller(node_id_of(certificate), address, environment_of(certificate))

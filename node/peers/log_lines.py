@@ -7,15 +7,18 @@ SOURCE_MASK = 3
 
 
 class LineJoiner:
-    """Joins the parts of each source; lines of other sources may come between them."""
+    """Joins fragments into whole log lines, separately for stdout and stderr, whose fragments may interleave."""
 
     def __init__(self, longest: int) -> None:
-        """A line that gets longer than `longest` bytes is given in several pieces."""
+        """`longest` limits the bytes buffered for one line. A longer line is returned in several pieces."""
         self._longest = longest
         self._parts: dict[int, list[LogLine]] = {}
 
     def feed(self, line: LogLine) -> LogLine | None:
-        """Return the line that this one completes, if it does."""
+        """Add a fragment or a whole line.
+
+        Return the joined line once it is complete, or None while more is expected.
+        """
         source = line.kind & ~UNFINISHED & SOURCE_MASK
         parts = self._parts.setdefault(source, [])
         parts.append(line)

@@ -12,8 +12,9 @@ from typing import Protocol
 import trio
 
 MAX_FRAMES = 1024
+"""Queue length at which `has_room` becomes false."""
 WRITE_BYTES = 256 * 1024
-"""The most that is passed to TLS at once."""
+"""Queued frames are joined into one write until it reaches this size."""
 WRITE_TIMEOUT = 30.0
 BURST = 0.0005
 """Frames that follow each other within so many seconds form a burst."""
@@ -24,9 +25,11 @@ class Writable(Protocol):
     """The part of node.peers.channel.Channel that the outbox needs."""
 
     @property
-    def is_clear(self) -> bool: ...
+    def is_clear(self) -> bool:
+        """Whether the kernel has accepted everything written so far."""
 
-    def write(self, data: bytes) -> bool: ...
+    def write(self, data: bytes) -> bool:
+        """Send without blocking, and return whether the kernel accepted all of `data`. If not, call `flush`."""
 
     async def flush(self) -> None: ...
 
@@ -74,12 +77,15 @@ class Outbox:
         self._sent = trio.Event()
 
     async def wait_for_room(self) -> None:
-        """Wait until the other side has read enough."""
+        """Wait until fewer than MAX_FRAMES frames are queued."""
         while not self.has_room:
             await self._sent.wait()
 
     async def write_all(self, channel: Writable, on_failure: trio.CancelScope) -> None:
-        """Write until the connection ends; close it if the other side stops reading.  One writer a connection."""
+        """Write queued frames to `channel` until cancelled. Only one task may run this at a time.
+
+        If a write fails or stalls for WRITE_TIMEOUT seconds, cancel `on_failure` and return.
+        """
         self._channel, self._on_failure = channel, on_failure
         try:
             with suppress(trio.TooSlowError, *NETWORK_ERRORS):

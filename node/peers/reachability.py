@@ -1,9 +1,9 @@
-"""Tells unreachable hosts from hosts whose daemon alone is down: containers outlive their daemon, as do their names.
+"""Distinguishes a host that is unreachable from a host on which only Corral's daemon is down.
 
-Gossip only sees daemons.  Where gossip says dead, this module opens a connection to the host's peer port.  A kernel
-that refuses it, or accepts it for a frozen daemon, is alive, and so are its containers.  A host that did not answer
-once stays unreachable until gossip sees it alive again: after a power loss the kernel is back before the containers
-are.
+Containers outlive their daemon, so in the second case they stay in DNS. Gossip only sees daemons. When it declares one
+dead, this module connects to that host's peer port: if the kernel refuses or accepts the connection, the host is alive.
+A host that failed to answer once stays unreachable until gossip sees it alive again, because after a power loss the
+kernel is back before the containers are.
 """
 
 import logging
@@ -15,17 +15,21 @@ from protocol.ids import NodeId
 
 ANSWER_TIMEOUT = 0.6
 ATTEMPT_DELAYS = (0.0, 0.2)
-"""Seconds after which connections are opened: a packet may be lost, and the kernel repeats it only after a second."""
+"""Start times of a probe's parallel connection attempts, in seconds.
+
+A second attempt covers a lost packet, which the kernel would retransmit only after a second.
+"""
 
 log = logging.getLogger("corral.reach")
 
 
 class HostReachability:
-    """Remembers which dead members are unreachable as hosts, too."""
+    """Probes the hosts of the nodes that gossip has declared dead, and remembers which did not answer."""
 
     def __init__(
         self, resolve: Callable[[NodeId], tuple[str, int] | None], answers: Callable[[str, int], Awaitable[bool]]
     ) -> None:
+        """`resolve` returns a node's address and peer port. `answers` probes them, as `is_host_reachable` does."""
         self._resolve, self._answers = resolve, answers
         self._lost: set[NodeId] = set()
 

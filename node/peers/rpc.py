@@ -1,8 +1,9 @@
-"""Typed remote procedure calls (RPCs) between nodes, on top of the peer link.
+"""Typed remote procedure calls (RPCs) between nodes, on top of the peer link (their TLS connections).
 
-A module declares each of its calls once, with the encodings, the timeout and who may send it.  Its part serves the call
-with `Part(handlers=USAGE.serve(handler))`, and callers use `USAGE.call`, `USAGE.gather` or `USAGE.first`.  The link
-checks the sender before a handler runs, and answers a call to the node itself without a connection.
+A module declares each call once, for example as `USAGE = Rpc(...)`, with the encodings, the timeout and who may send
+it. A component of the daemon (a `Part`) serves it with `Part(handlers=USAGE.serve(handler))`, and callers use
+`USAGE.call`, `USAGE.gather` or `USAGE.first`. The link checks the sender before a handler runs, and answers a call to
+the node itself without a connection.
 """
 
 from collections.abc import Awaitable, Callable, Iterable
@@ -47,7 +48,7 @@ class PeerClient(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class PeerCaller:
-    """The sender of a frame: a member, known by its certificate, or a stranger (`node` is None)."""
+    """The sender of a request. `node` comes from its certificate, and is None for a *stranger*, which has none."""
 
     node: NodeId | None
     address: str
@@ -80,7 +81,7 @@ class Codec(Generic[T]):
 
     encode: Callable[[T], bytes]
     parse: Callable[[bytes], T]
-    """May raise DecodeError, ValueError or an error of msgspec."""
+    """The raw decoder that `decode` wraps. It may raise DecodeError, ValueError or an error of msgspec."""
 
     def decode(self, payload: bytes) -> T:
         """Return the value in a payload, or raise DecodeError."""
@@ -91,7 +92,7 @@ class Codec(Generic[T]):
 
 
 def msgpack_codec(value_type: type[T]) -> Codec[T]:
-    """Return a codec that writes MessagePack, and validates what it reads against a type.  New calls use this one."""
+    """Return a MessagePack codec that validates what it reads against `value_type`. Prefer it for new RPCs."""
     return Codec(msgspec.msgpack.encode, partial(msgspec.msgpack.decode, type=value_type))
 
 

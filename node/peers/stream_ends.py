@@ -1,8 +1,9 @@
-"""The two ends of a stream: in one process, or over a connection of its own between two hosts.
+"""Two-way message streams for logs, exec and the like, either within one process or between two hosts.
 
-The connection is its own so that no log delays a heartbeat.  Flow control is by credits: a side sends as many messages
-as the other has room for, and gets new credit as the other reads.  A slow reader therefore costs bounded memory on both
-sides and never blocks the connection, which the kernel would otherwise close as dead.
+A stream between hosts has a dedicated connection, so that its data cannot delay Raft heartbeats. Flow control is by
+credits: a side sends as many messages as the other has room for, and gets new credit as the other reads. A slow reader
+therefore costs bounded memory on both sides and never blocks the connection, which the kernel would otherwise close as
+dead.
 """
 
 from collections import deque
@@ -84,7 +85,10 @@ class ChannelStreamEnd:
     """One end of a stream over a connection; `run` reads the connection."""
 
     def __init__(self, channel: Channel, reader: FrameReader, early: Iterable[Frame] = ()) -> None:
-        """`early` are frames that arrived together with the first one."""
+        """`early` holds frames that `reader` already decoded while the stream was being opened.
+
+        They are handled first.
+        """
         self._channel = channel
         self._reader = reader
         self._incoming: deque[StreamMessage] = deque()
@@ -159,7 +163,10 @@ class ChannelStreamEnd:
 async def run_stream_end(
     channel: Channel, reader: FrameReader, early: Iterable[Frame] = ()
 ) -> AsyncIterator[ChannelStreamEnd]:
-    """Read the connection for as long as the block runs, then close it."""
+    """Yield a stream end over `channel`, read the connection in the background, and close it on exit.
+
+    On the requesting side, `reader` and `early` are the results of `request_stream`.
+    """
     stream = ChannelStreamEnd(channel, reader, early)
     try:
         async with trio.open_nursery() as nursery:
@@ -172,7 +179,11 @@ async def run_stream_end(
 
 
 async def request_stream(channel: Channel, request: StreamRequest) -> tuple[FrameReader, list[Frame]]:
-    """Turn a connection into a stream; return its frame reader and the frames that have arrived already."""
+    """Send `request` on a new connection, and wait until the other host accepts the stream.
+
+    Return the frame reader and any frames that followed the acceptance, to be passed to `run_stream_end`. Raises
+    RequestFailedError if the host refuses, and LinkDownError if it does not answer.
+    """
     reader = FrameReader(MAX_FRAME_BYTES)
     with trio.move_on_after(OPEN_TIMEOUT):
         try:

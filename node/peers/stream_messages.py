@@ -2,6 +2,9 @@
 
 A stream begins with one StreamRequest, which says what to read or run.  The side that serves it ends with Ended.
 Sizes are checked before anything is decoded.
+
+A `container` field holds the container's id in the replicated state, not Docker's id. A *local image* is built on or
+pushed to a host, and is never fetched from a registry.
 """
 
 import msgspec
@@ -14,9 +17,11 @@ from protocol.errors import DecodeError
 MAX_REQUEST_BYTES = 256 * 1024
 MAX_MESSAGE_BYTES = 256 * 1024
 PART_BYTES = 32 * 1024
-"""The size of a message with log lines; a longer line has a message to itself."""
+"""Approximate maximum size of one `Lines` message. A longer line gets a message to itself."""
 MAX_COMMAND = 1024
+"""Maximum number of words in `RunCommand.command`."""
 MAX_CONTAINERS = 10_000
+"""Maximum number of containers in one `ReadStats` request."""
 
 
 class _Record(msgspec.Struct, frozen=True, gc=False, array_like=True, forbid_unknown_fields=True):
@@ -29,7 +34,9 @@ class ReadLog(_Record, frozen=True, tag="logs"):
     container: int
     follow: bool
     lines: int | None = None
+    """How many of the latest lines to read; None for all."""
     since: float | None = None
+    """Skip lines older than this time, in seconds since the epoch."""
 
 
 class RunCommand(_Record, frozen=True, tag="exec"):
@@ -40,10 +47,11 @@ class RunCommand(_Record, frozen=True, tag="exec"):
     tty: bool = False
     stdin: bool = False
     output: bool = True
+    """Whether to send the command's output back."""
 
 
 class Attach(_Record, frozen=True, tag="attach"):
-    """Connect to the main process of a container; an empty output says when that is done."""
+    """Attach to the main process of a container. The server sends an empty `ExecOutput` once it is attached."""
 
     container: int
 
@@ -75,20 +83,28 @@ class ReachPort(_Record, frozen=True, tag="port"):
 
 
 class ReachOrchestrator(_Record, frozen=True, tag="orchestrator"):
-    """Connect to the API of `kubernetes` or `swarm`; an empty output says when that is done."""
+    """Connect to the API of the orchestrator `name`, which is `kubernetes` or `swarm`.
+
+    The server sends an empty `ExecOutput` once it is connected.
+    """
 
     name: str
 
 
 class ReceiveVolumes(_Record, frozen=True, tag="volumes"):
-    """Receive one pass of the move with this uuid."""
+    """Ask the target host of a volume migration to receive one copy pass over the volumes' files."""
 
     move: str
+    """The uuid of the migration."""
     is_last: bool
+    """Whether this is the final pass, made while the containers are stopped."""
 
 
 class AddImage(_Record, frozen=True, tag="add image"):
-    """Build a local image from the context that follows; without `build`, load the archive that follows."""
+    """Create the local image `name` from the data that the client sends next on the stream.
+
+    With `build`, that data is a Docker build context. Otherwise it is an image archive to load.
+    """
 
     name: str
     build: BuildOptions | None = None
@@ -101,7 +117,7 @@ class SendImage(_Record, frozen=True, tag="send image"):
 
 
 class FetchImage(_Record, frozen=True, tag="fetch image"):
-    """Get a local image from another host."""
+    """Ask the serving host to download a local image from another host."""
 
     reference: str
 
@@ -124,7 +140,7 @@ class Lines(_Record, frozen=True, tag=1):
 
 
 class ExecOutput(_Record, frozen=True, tag=2):
-    """Output of a command; `kind` is node.ports.BOTH, OUT or ERR."""
+    """Output of a command or connection. `kind` is node.ports.OUT (stdout), ERR (stderr) or BOTH (mixed)."""
 
     kind: int
     data: bytes
@@ -148,11 +164,13 @@ class Resize(_Record, frozen=True, tag=5):
 
 
 class Stats(_Record, frozen=True, tag=6):
-    """Stats of one container or host: its `kind`, the id of its row, and a JSON object."""
+    """One resource usage sample of the container or host with this `id`."""
 
     kind: str
+    """`container` or `host`."""
     id: int
     row: bytes
+    """The sample, as an encoded JSON object."""
 
 
 class Ended(_Record, frozen=True, tag=7):
@@ -163,7 +181,7 @@ class Ended(_Record, frozen=True, tag=7):
 
 
 class Credit(_Record, frozen=True, tag=8):
-    """The receiver has room for so many more messages."""
+    """Flow control: allows the other side to send `messages` more messages."""
 
     messages: int
 

@@ -68,7 +68,7 @@ from protocol.messages import Kind
 from protocol.wire import Frame, FrameReader, encode_frame
 
 MAX_STREAMS = 1024
-"""Streams that this host serves at the same time."""
+"""Maximum number of streams that this host serves at the same time."""
 STATS_INTERVAL = 1.0
 DRAIN_TIMEOUT = 5.0
 """How long the serving side waits until the other side has read everything."""
@@ -93,9 +93,13 @@ class Streams:
     engine: StreamingEngine
     link: PeerConnector
     proc: Path = field(default=Path("/proc"))
+    """Where procfs is mounted; the host's stats are read from there."""
     receive_volumes: Callable[[ReceiveVolumes, StreamEnd], Awaitable[Ended]] | None = None
+    """Handler for streams that bring volume data from another host. If None, such streams are closed."""
     serve_images: Callable[[ImageRequest, StreamEnd], Awaitable[Ended]] | None = None
+    """Handler for requests to add, send, fetch or remove an image. If None, such streams are closed."""
     connect_orchestrator: Callable[[str], AbstractAsyncContextManager[Connection]] | None = None
+    """Opens a connection to the API of `kubernetes` or `swarm`, given that name. If None, such requests fail."""
     count: int = 0
     """How many streams this host serves now."""
 
@@ -142,7 +146,10 @@ class Streams:
                 nursery.cancel_scope.cancel()
 
     async def serve(self, caller: PeerCaller, payload: bytes, channel: Channel) -> None:
-        """Serve a connection that another host turned into a stream; never raises for its input."""
+        """Serve a stream that another host has opened on `channel`. `payload` is its encoded StreamRequest.
+
+        An invalid or forbidden request gets an error reply and raises nothing.
+        """
         with suppress(*NETWORK_ERRORS):
             try:
                 request = decode_stream_request(payload)

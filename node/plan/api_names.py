@@ -1,7 +1,7 @@
-"""The names that a host's API certificate is valid for: those that the cluster has for the host.
+"""Computes the DNS names and IP addresses that a host's API certificate must be valid for.
 
-Pure.  The leader and the host both read the replicated state, so the host notices when its certificate is out of date.
-An administrator adds more names (of DNS, of other interfaces) with the host's label API_NAMES_LABEL.
+Pure. The leader and the host both read the replicated state, so the host notices when its certificate is out of date.
+An administrator can add more names and addresses with the host label API_NAMES_LABEL.
 """
 
 import re
@@ -20,7 +20,11 @@ _NAME = re.compile(rf"(?=.{{1,253}}\Z){_LABEL}(\.{_LABEL})*\Z")
 
 
 def api_names(state: State, host: Host) -> tuple[str, ...]:
-    """Return the host's names and addresses, without those of other hosts."""
+    """Return up to MAX_NAMES names and addresses for the certificate of `host`.
+
+    They are the DNS name made from its node id, LOOPBACK, its name and address, and the entries of API_NAMES_LABEL. An
+    entry is skipped if it is invalid, or is the name or address of another host.
+    """
     others = [row for row in state.hosts.values() if row.removed is None and row.node != host.node]
     taken = {name for row in others for name in (row.name.lower(), *_address(row.address))}
     given = (host.name, host.address, *host.labels.get(API_NAMES_LABEL, "").split(","))

@@ -1,6 +1,9 @@
 """Planner for CA rotation: which CAs a host trusts, the leader's next step, and advice for administrators.
 
 Pure and level-triggered: all progress is in the state, so a new leader continues where the last one stopped.
+
+A rotation replaces the cluster's CA in phases: hosts trust the new CA, get certificates from it, then drop the old CA.
+*Readmission* gives a new certificate to a host that has no valid one, for example because it missed a rotation.
 """
 
 from collections.abc import Collection
@@ -13,12 +16,19 @@ from protocol.raft.messages import Config
 from protocol.raft.quorum import has_quorum
 
 LeaderStep = Literal["announce", "announce without key", "finish"]
+"""What the leader does next in a rotation.
+
+- `announce`: create the new CA, cross-signed by the old one, and publish it in the state.
+- `announce without key`: the same without the cross-signature, because no host has the old CA's key.
+- `finish`: end the current phase, which waits for no more hosts.
+"""
 
 READMIT_MS = 3600 * 1000
 """How long an administrator's approval of a readmission is valid."""
 TOKEN_NOTICE_MS = 7 * 24 * 3600 * 1000
-"""How long after a rotation people are told that they need a new token."""
+"""How long after a rotation `advise_on_ca` points out that a new join token is needed."""
 MAX_NAMED = 5
+"""Maximum number of hosts listed by name in one message."""
 _PHASE_DESCRIPTIONS = {
     "asked": "the leader makes the new CA",
     "trust": "step 1 of 3, hosts trust the new CA",
@@ -28,7 +38,7 @@ _PHASE_DESCRIPTIONS = {
 
 
 def trusted_cas(cluster: Cluster) -> tuple[bytes, ...]:
-    """Return the CAs that hosts trust, first the one that signs."""
+    """Return the CA certificates (DER) that hosts must trust, starting with the CA that currently signs."""
     if (rotation := cluster.ca_rotation) is None:
         return (cluster.ca,)
     return (cluster.ca, *([rotation.next.certificate] if rotation.next else []), *rotation.previous)
@@ -72,7 +82,7 @@ def describe_progress(state: State) -> str | None:
 
 
 def advise_on_ca(state: State, now_ms: int) -> list[str]:
-    """Return what an administrator has to know of the CA."""
+    """Return warnings for administrators: a rotation in progress, an exposed CA key, or work left after a rotation."""
     rotation, living, advice = state.cluster.ca_rotation, _unremoved_hosts(state), []
     lost = ", because no host had its key any more" if rotation is not None and rotation.is_key_lost else ""
     if (progress := describe_progress(state)) is not None:

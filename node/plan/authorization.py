@@ -1,8 +1,8 @@
-"""Which commands the leader accepts from another node: each command says who may send it (`BY`).
+"""Decides whether the leader accepts a command from another node. Pure.
 
-Pure.  Every host may forward what API clients ask for, since every node answers the API and checks its clients: root on
-one host administers the cluster.  A host's own reports may only concern itself and its environment.  Commands that the
-leader decides are accepted from no other node.
+Each command class declares in `BY` who may issue it. Commands of API clients may be forwarded by any host, since every
+node serves the API and checks its own clients; root on one host can therefore administer the cluster. A host's own
+reports may only concern itself and its environment. Commands reserved for the leader are accepted from no other node.
 """
 
 from collections.abc import Callable, Mapping
@@ -19,10 +19,10 @@ HostCheck = Callable[[Any, Host, State], str | None]
 
 
 def authorize_command(command: c.AnyCommand, sender: NodeId, state: State | None) -> str | None:
-    """Return why the leader refuses this command from `sender`, None if it accepts it.
+    """Return why the leader refuses this command from `sender`, or None if it accepts it.
 
-    The peer link checks that the sender is a member.  Here the sender must have a host row only for a host's own
-    reports.
+    The connection has already proved that the sender is a cluster member. A host's own reports also require that the
+    sender is a host in `state`, so they are refused if the leader has no state yet (None).
     """
     if not isinstance(command, c.Batch):
         return _refusal(command, sender, state)

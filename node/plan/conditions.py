@@ -50,9 +50,11 @@ def _state_of_started(row: Container) -> str:
 
 
 def condition_of(state: State, row: Container, silent: Collection[NodeId]) -> Condition:
-    """Return the condition of a container; one that had ended or stopped is known also without its host.
+    """Return a container's condition, taking into account whether its host's last report can still be trusted.
 
-    `silent` are the hosts that do not answer while there is no leader to mark them down.
+    The result is `unknown` if the host is down, unless the container was already stopped or removed. It is also
+    `unknown` for a running container whose Docker does not respond. Nodes in `silent` count as down: they do not
+    answer, but there is no leader to record that in the state.
     """
     host = None if row.host_id is None else state.hosts.get(row.host_id)
     if host is None:

@@ -1,6 +1,7 @@
-"""Whether the cluster allows access to its hosts' Docker through the API, which means root on the host.
+"""The cluster setting that lets API clients reach a host's Docker socket, which amounts to root on that host.
 
-Pure.  Checked when a ticket is made, when it is used, and by the host itself; the API checks who may have one.
+Pure. The setting is checked when the API issues an access ticket, when a client uses the ticket, and again by the
+target host. Which users may get a ticket is decided by the API, not here.
 """
 
 from node.model import State
@@ -10,5 +11,5 @@ DEFAULT = "true"
 
 
 def is_docker_open(state: State) -> bool:
-    """Whether access is allowed; any value that does not clearly mean yes means no."""
+    """Whether access to Docker sockets is allowed, which requires that SETTING is unset or exactly `true`."""
     return state.settings.get(SETTING, DEFAULT) == DEFAULT

@@ -5,8 +5,10 @@ from collections.abc import Mapping
 from node.model import SILENT_ENGINE, EngineProblem, Host, State
 
 GRACE = 120.0
-"""Seconds for which Docker may be silent before the containers that have ended there start on other hosts.  A restart
-of Docker takes less, and so does an upgrade."""
+"""Seconds that a host's Docker may be unresponsive before its exited containers are replaced on other hosts.
+
+Restarting or upgrading Docker takes less time than this.
+"""
 
 ENGINE_PROBLEM_TEXTS: Mapping[EngineProblem, tuple[str, str]] = {
     "down": ("Docker does not run", "start it there with `systemctl start docker`"),
@@ -16,12 +18,13 @@ ENGINE_PROBLEM_TEXTS: Mapping[EngineProblem, tuple[str, str]] = {
         "restart Docker there with `systemctl restart docker`; published ports are dead until then",
     ),
 }
-"""What is wrong, and what to do."""
+"""The (description, remedy) shown to users for each Docker problem."""
 FULL_DISK = (
     "Docker's disk is nearly full",
     "free some space there, see `docker system df` and `df /var/lib/docker /var/lib/containerd`;"
     " it gets no new containers",
 )
+"""The (description, remedy) shown to users for a nearly full disk."""
 
 
 def is_engine_responsive(host: Host) -> bool:
@@ -30,7 +33,7 @@ def is_engine_responsive(host: Host) -> bool:
 
 
 def is_given_up(host: Host, now: int) -> bool:
-    """Whether the host's Docker has been silent for too long; `now` in milliseconds."""
+    """Whether the host's Docker has been unresponsive for at least GRACE seconds. `now` is in epoch milliseconds."""
     return host.engine_silent_since is not None and now - host.engine_silent_since >= GRACE * 1000
 
 
@@ -49,5 +52,5 @@ def describe_engine(host: Host) -> str | None:
 
 
 def hosts_without_engine(state: State) -> list[Host]:
-    """Return the hosts that report a problem with Docker."""
+    """Return the hosts that are up and report any Docker problem, even if it is only a nearly full disk."""
     return [host for host in state.hosts.values() if host.removed is None and explain_engine(host) is not None]

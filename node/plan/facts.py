@@ -13,7 +13,10 @@ from protocol.join import TokenProof
 
 
 def cluster_facts(state: State, *, alive: Collection[NodeId], version: str) -> ClusterFacts:
-    """Return the requirements that a joining host is checked against."""
+    """Return the requirements that a joining host is checked against.
+
+    `alive` holds the nodes that are known to be up, and `version` is the Corral release of this node.
+    """
     hosts = tuple(
         KnownHost(host.name, host.node, is_live=host.node in alive)
         for host in state.hosts.values()
@@ -38,7 +41,10 @@ def _token_state(token: JoinToken) -> TokenState:
 
 
 def join_entry(state: State, proof: TokenProof, address: str, host_id: int | None, now: int) -> AuditEntry:
-    """Return the audit entry for a host that joined, or (without `host_id`) whose token was refused."""
+    """Return the audit log entry for a join attempt from `address` with the token that `proof` identifies.
+
+    `host_id` is the id of the admitted host, or None if the token was refused. `now` is in epoch milliseconds.
+    """
     token = next((row for row in state.tokens.values() if row.token_id == proof.token_id), None)
     environment_id = None if token is None else token.environment_id
     return AuditEntry(

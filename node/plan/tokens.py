@@ -1,8 +1,8 @@
-"""Validates join tokens, and records who created them.  Every check of a token uses `why_token_refused`.
+"""Validates join tokens, and records who created them. Every check of a token uses `why_token_refused`.
 
-Pure. Root on any host administers the cluster, so a token grants an administrator's power. It becomes invalid when it
-expires or is used up, when its environment is not active, or when its creator loses their rights. The creator is
-encoded in the row's uuid (version 8 of RFC 9562 leaves the bits to us).
+Pure. A token lets a host join, and root on any host administers the cluster, so a token grants an administrator's
+power. It becomes invalid when it expires or is used up, when its environment is not active, or when its creator loses
+their rights. The creator is encoded in the token's uuid, which has the custom format (version 8) of RFC 9562.
 """
 
 import uuid
@@ -24,10 +24,11 @@ _VERSION, _VARIANT = 8, 0b10
 
 
 class TokenCreator(msgspec.Struct, frozen=True):
-    """Who created a join token: root on a host, an account by number, or an administrator's key without an account."""
+    """Who created a join token: root on a host, a user account, or an administrator's API key that has no account."""
 
     kind: Literal["root", "account", "key"] = "root"
     number: int = 0
+    """The id of the account or API key; 0 for root."""
 
 
 def new_token_uuid(creator: TokenCreator, rng: Random) -> str:
@@ -50,7 +51,10 @@ def creator_of(token: JoinToken) -> TokenCreator | None:
 
 
 def why_token_refused(state: State, proof: TokenProof, now: float) -> JoinRefused | None:
-    """Return why this token is refused now, None if its holder may join; `now` in seconds."""
+    """Return why the token that a joining host presents in `proof` is refused, or None if the host may join.
+
+    `now` is in seconds since the epoch.
+    """
     if (refused := check_token(proof, token_states(state), now)) is not None:
         return refused
     token = token_of(state, proof)

@@ -1,7 +1,8 @@
 """Policy for hosts whose overlay tunnel reaches no other host, usually because a firewall blocks its UDP port.
 
-Their daemons are connected, but their containers would be isolated, so they get no new ones. If no host that can run
-containers has a working tunnel, as with two hosts, the faulty one is unknown and all get containers. Pure.
+Such a host's daemon is still connected, but its containers would be isolated, so it gets no new containers. The
+exception is when no usable host has a working tunnel, as when one of only two hosts is blocked. The faulty host cannot
+be identified then, so all hosts get containers. Pure.
 """
 
 from collections.abc import Collection, Iterable
@@ -15,7 +16,10 @@ MAX_PROBED = 3
 
 
 def pick_probe_targets(state: State, host: Host, alive: Collection[NodeId], rng: Random) -> list[Host]:
-    """Return some hosts that the tunnel of `host` should reach; first those whose own tunnel works."""
+    """Return up to MAX_PROBED random hosts against which `host` tests its tunnel.
+
+    They are in its environment and among the `alive` nodes. Hosts whose own tunnel works are preferred.
+    """
     others = [
         other
         for other in state.hosts.values()

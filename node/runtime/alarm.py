@@ -6,9 +6,15 @@ from math import inf
 import trio
 
 POSTPONE_MARGIN = 0.008
-"""A later deadline is applied lazily: only within this many seconds before the old one would fire."""
+"""`set` postpones the timer's wake-up only if that is less than this many seconds away, or after IDLE_THRESHOLD.
+
+This only saves work: a timer that wakes too early goes back to sleep without calling back.
+"""
 IDLE_THRESHOLD = 0.1
-"""Seconds since the last `set` after which a later deadline is applied at once: the next call may come too late."""
+"""If calls of `set` are more than this many seconds apart, each postpones the wake-up at once.
+
+The next call might otherwise come too late to prevent a needless wake-up.
+"""
 
 
 class DeadlineTimer:

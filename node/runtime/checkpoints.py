@@ -13,17 +13,21 @@ from node.runtime.slices import SLICE
 from node.runtime.turns import BurstLimiter
 
 ROWS_AT_A_TIME = 100
-"""Rows between two checkpoints, if they are small or only checked."""
+"""Default number of rows between two checkpoints, for rows that are cheap to process."""
 RENDERED_AT_A_TIME = 10
-"""Rendered rows between two checkpoints: the largest container takes a millisecond, a host with many ports more."""
+"""Number of rows between two checkpoints when each is rendered for the API, which can take a millisecond or more."""
 FILTERED_AT_A_TIME = 1000
+"""Number of rows that `filter_rows` reads between two pauses while none matches."""
 
 T = TypeVar("T")
 _THREAD = trio.CapacityLimiter(1)
 
 
 def with_checkpoints(rows: Iterable[T | None], at_a_time: int = ROWS_AT_A_TIME) -> AsyncIterator[T]:
-    """Iterate over rows; let other tasks run after `at_a_time` rows, at each pause, and when the rows take long."""
+    """Iterate over `rows` asynchronously, skipping the pauses (None).
+
+    Other tasks run at each pause, after every `at_a_time` rows, and whenever SLICE seconds have passed.
+    """
     return _WithCheckpoints(iter(rows), at_a_time)
 
 
@@ -54,7 +58,7 @@ async def finish(work: Iterable[None]) -> None:
 
 
 async def off_loop(work: Callable[[], T]) -> T:
-    """Run CPU-heavy `work` in a thread and return its result; it may read states, which are immutable.
+    """Run CPU-heavy `work` in a thread and return its result. It may read the cluster's state, which is immutable.
 
     Only one such thread runs at a time: each additional one would compete with the event loop for the GIL.
     """

@@ -1,9 +1,9 @@
-"""The base classes of errors that end the daemon instead of restarting one of its parts."""
+"""Errors that end the daemon. After other errors, its supervisor restarts only the background task that failed."""
 
 
 class FatalError(Exception):
-    """An error that the supervisor passes on instead of restarting the part."""
+    """An error that ends the whole daemon when a background task raises it."""
 
 
 class CannotRunError(FatalError):
-    """This host cannot run a node until a person acts; the message says why and what to do."""
+    """The daemon cannot run on this host until an operator intervenes. The message says why, and what to do."""

@@ -28,17 +28,21 @@ SITES = {
     "snapshot.before-switch": "all of its chunks are written, the old snapshot still counts",
     "snapshot.after-switch": "the new snapshot counts, the old one's chunks are still there",
 }
-"""All sites, with what has and has not happened there."""
+"""Site name → how far the Raft driver has got at that site.
+
+An *output* is one batch of work from the Raft core, which is written to disk, then sent, then applied.
+"""
 
 
 @dataclass(slots=True)
 class Failpoint:
-    """Counts how often a site is reached."""
+    """An armed failpoint, which counts down the visits of one site until the crash."""
 
     site: str = ""
     left: int = 0
+    """Visits remaining until the crash; 1 means the next visit."""
     path: Path | None = None
-    """The file that will name the site."""
+    """A file from which `SITE[:COUNT]` is read as soon as it exists; None once the site is known."""
 
     @classmethod
     def parse(cls, text: str) -> "Failpoint":
@@ -70,5 +74,5 @@ def failpoint(site: str) -> None:
 
 
 def entries_per_snapshot(usual: int) -> int:
-    """Return the number of entries between two snapshots."""
+    """Return the number of Raft log entries between snapshots: CORRAL_SNAPSHOT_EVERY if it is set, else `usual`."""
     return int(os.environ.get(SNAPSHOT_VARIABLE) or usual)

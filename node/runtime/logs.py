@@ -1,8 +1,8 @@
 """The format of the daemon's log: lines of text, or JSON objects.
 
-Secrets must not get into the log.  Records that hold one have a repr without it.  The text of an exception may quote
-any data, so the log has only the texts of Corral's own errors and the system's; of other errors it has the type.
-Tracebacks have no error texts at all.
+Secrets must not get into the log, so objects that hold a secret omit it from their repr. An exception's message may
+quote any data, so it is logged only for Corral's own errors and the operating system's. Other exceptions are logged by
+type alone. Tracebacks contain no exception messages at all.
 """
 
 import errno
@@ -26,12 +26,18 @@ from node.installation.layout import installed_by
 Format = Literal["text", "json"]
 
 PROGRAM = "node" if installed_by() == "other" else "corral"
-"""The program's name in logged advice: the only one that installer, package and image are sure to provide."""
+"""The executable name put into commands that log messages suggest.
+
+The installer, the package and the image are only sure to provide `corral`; other installations use `node`.
+"""
 MAX_ERRORS = 20
 """The most errors in one traceback; causes and groups may contain any number."""
 RECENT_LINES = 2000
+"""Number of log records that `RecentLines` keeps."""
 MAX_VALUE = 200
+"""Maximum characters of each argument kept in a `RecentLine`."""
 MAX_TRACE = 4000
+"""Maximum characters of the traceback kept in a `RecentLine`, counted from its end."""
 _SAFE_PACKAGES = frozenset({"node", "protocol", "dns", "builtins", "ssl", "socket"})
 """Packages whose exceptions are logged with their text; of Python's own exceptions, only OSError and its subclasses."""
 _PATH = re.compile(r"at `(\$[\w.\[\]]*)`$")
@@ -102,7 +108,7 @@ class TextFormatter(logging.Formatter):
 
 
 class JsonFormatter(logging.Formatter):
-    """One object for each line, with time (seconds since the epoch), level, part, message and error."""
+    """Formats a record as one line of JSON: time (epoch seconds), level, part (the logger's name), message and error."""
 
     def format(self, record: logging.LogRecord) -> str:
         fields: dict[str, object] = {
@@ -120,9 +126,13 @@ class RecentLine(NamedTuple):
     """A log record with its format string and arguments kept apart, so that a debug bundle can redact arguments."""
 
     head: str
+    """The line's prefix: UTC time, level and logger name."""
     template: str
     values: tuple[object, ...]
-    """Numbers, texts, and the types of errors."""
+    """The arguments for `template`.
+
+    Exceptions are reduced to their type, and other non-numbers to truncated strings.
+    """
     trace: str
 
 
@@ -134,7 +144,7 @@ class _ErrorName(NamedTuple):
 
 
 class RecentLines(logging.Handler):
-    """Keeps the last lines in memory, wherever the log goes."""
+    """A log handler that keeps the latest RECENT_LINES records in memory, for debug bundles."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -163,7 +173,7 @@ RECENT = RecentLines()
 
 
 def set_up(form: Format, *, level: str = "INFO") -> None:
-    """Write the log to standard error, as text or JSON."""
+    """Configure logging to standard error and to RECENT, and route uncaught exceptions through the log."""
     handler = logging.StreamHandler(sys.stderr)
     handler.setFormatter(JsonFormatter() if form == "json" else TextFormatter())
     logging.basicConfig(level=level, handlers=[handler, RECENT], force=True)

@@ -1,4 +1,4 @@
-"""Calls listeners in turn; the error of one is logged, and reaches neither the others nor the caller."""
+"""Calls a list of listeners so that an exception in one affects neither the other listeners nor the caller."""
 
 import logging
 from collections.abc import Callable, Iterable
@@ -12,7 +12,7 @@ log = logging.getLogger("corral.listeners")
 
 
 def notify(listeners: Iterable[Callable[[*Ts], object]], *args: *Ts) -> None:
-    """Call every listener."""
+    """Call each listener with `args`, in order. Exceptions are logged and swallowed, except for MemoryError."""
     for listener in listeners:
         try:
             listener(*args)

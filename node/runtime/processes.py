@@ -73,9 +73,10 @@ async def _write_input(stream: trio.abc.SendStream, data: bytes) -> None:
 async def open_program(
     argv: Sequence[str], *, stop_signal: int = signal.SIGKILL, **options: Any
 ) -> AsyncIterator[trio.Process]:
-    """Start a program, and on exit send it `stop_signal` and then kill its process group.  Raises OSError.
+    """Start a program and yield its process. Raises OSError if it cannot start.
 
-    `options` are those of `subprocess.Popen`; all three streams are pipes by default.  The caller sets the deadline.
+    When the block ends, send `stop_signal`, wait up to STOP_TIMEOUT, then kill the process group. `options` are those
+    of `subprocess.Popen`; all three streams are pipes by default. The caller sets the deadline.
     """
     options = {"stdin": PIPE, "stdout": PIPE, "stderr": PIPE, "start_new_session": True, **options}
     process = await trio.lowlevel.open_process(argv, **options)
@@ -99,7 +100,8 @@ async def run_program(
 ) -> CompletedProcess[str]:
     """Run a program to its end, and return its exit status and its output as text.
 
-    Raises OSError if the program cannot start, and ProgramLimitError, which after a timeout quotes its last output.
+    Raises OSError if it cannot start, and ProgramLimitError if it exceeds MAX_STDOUT_BYTES or `timeout` seconds. The
+    error for a timeout quotes the end of standard error.
     """
     output = ProgramOutput()
     async with open_program(argv, stop_signal=signal.SIGTERM, start_new_session=start_new_session) as process:

@@ -1,7 +1,7 @@
-"""Tells the service manager that the daemon is ready, what it does, and that its event loop runs (sd_notify(3)).
+"""Reports the daemon's readiness, status and liveness to the service manager, as in sd_notify(3).
 
-The manager is systemd, or the command that has detached the daemon.  The variables stay set and no stop is announced,
-because an upgrade goes on in the same process.
+The manager is systemd, or the CLI command that started the daemon in the background. NOTIFY_SOCKET and the watchdog's
+environment variables are never unset, and STOPPING is never sent, because an upgrade continues in the same process.
 """
 
 import faulthandler
@@ -14,9 +14,9 @@ import trio
 from node.config import ACTIVE_STATUS
 
 READY_TIMEOUT = 20.0
-"""Seconds after which a node that still waits for others counts as started: a boot must not wait for the cluster."""
+"""Seconds after which READY is sent even if the node still waits for other hosts, so that it cannot block a boot."""
 PINGS_PER_PERIOD = 10
-"""Messages in each period of the watchdog."""
+"""Number of keep-alive messages sent per watchdog timeout (WATCHDOG_USEC)."""
 
 
 def sd_notify(message: str) -> None:
@@ -27,7 +27,11 @@ def sd_notify(message: str) -> None:
 
 
 async def report_start(serves: trio.Event, is_active: trio.Event) -> None:
-    """Report the steps of a start, until the host is active."""
+    """Report the progress of the daemon's start to the service manager.
+
+    Send READY once `serves` is set, meaning that the daemon serves requests, or after READY_TIMEOUT. Send the final
+    status and return once `is_active` is set too, meaning that the host is active in the cluster.
+    """
     sd_notify("STATUS=starting")
     with trio.move_on_after(READY_TIMEOUT):
         await serves.wait()
@@ -38,7 +42,10 @@ async def report_start(serves: trio.Event, is_active: trio.Event) -> None:
 
 
 async def feed_watchdog() -> None:
-    """Feed the manager's watchdog until cancelled, if it has one; only a blocked event loop ends that."""
+    """Send keep-alives to the manager's watchdog until cancelled, so that it detects a blocked event loop.
+
+    Return at once if no watchdog is configured for this process.
+    """
     period = os.environ.get("WATCHDOG_USEC", "")
     if not period.isdigit() or os.environ.get("WATCHDOG_PID", str(os.getpid())) != str(os.getpid()):
         return

@@ -1,4 +1,4 @@
-"""Runs a long computation in slices, so that it blocks the event loop for one step at most."""
+"""Runs a long computation in short time slices, so that it does not block the event loop."""
 
 from contextlib import closing
 
@@ -7,13 +7,14 @@ import trio
 from node.plan.leader.builder import Steps, T
 
 SLICE = 0.005
-"""Seconds after which other tasks may run."""
+"""Seconds that a computation may run before it lets other tasks run."""
 
 
 async def in_slices(steps: Steps[T]) -> T:
-    """Run a `Steps` generator with a checkpoint every SLICE seconds, and return its result.
+    """Run the generator `steps` to its end, and return its return value.
 
-    In a simulation no time passes, so no other task runs in between.
+    Other tasks run at a `yield` once SLICE seconds have passed since they last could. Under a mock clock no time
+    passes, so the generator runs without interruption.
     """
     with closing(steps):
         ends = trio.current_time() + SLICE

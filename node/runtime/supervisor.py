@@ -1,8 +1,9 @@
-"""Supervises the daemon's parts (long-running tasks): restarts a failed one with back-off, and raises an alarm.
+"""Supervises the daemon's parts (long-running tasks): restarts a failed part with back-off, and reports an alarm.
 
-A part restarts on the same object, so its `run` must reset unfinished work. Two kinds of errors still stop the daemon:
-those that mean that this host cannot run, and those of a part's first start. The peer link and the loop that owns the
-Raft core are not supervised: an unexpected error may corrupt their state, so the daemon restarts from disk.
+A restart calls the same function on the same object, so the part must reset its unfinished work. Two kinds of errors
+still stop the daemon: those in FATAL, and any error before a part first calls `task_status.started()`. The connections
+to other nodes and the Raft loop are not supervised: an unexpected error may corrupt their state, so the whole daemon
+restarts from disk.
 """
 
 import logging
@@ -18,9 +19,9 @@ from node.runtime.errors import FatalError
 from node.runtime.logs import name_error
 
 FIRST_WAIT, LAST_WAIT = 1.0, 60.0
-"""Seconds before a part restarts: after its first failure, and at most."""
+"""Initial and maximum delay before a failed part restarts, in seconds."""
 STABLE_AFTER = 300.0
-"""Seconds for which a part must have worked before its next failure counts as the first, and its alarm ends."""
+"""Seconds that a restarted part must run without failing before its back-off is reset and its alarm ends."""
 
 log = logging.getLogger("corral.parts")
 
@@ -34,9 +35,9 @@ class Failures:
 
     failures: int = 0
     last: str = ""
-    """The last error, as the log names it."""
+    """The type name of the last exception."""
     begins_at: float = -inf
-    """When the part restarts or has restarted."""
+    """The trio time of the part's pending or latest restart."""
 
     def note_failed(self, error: BaseException, now: float) -> float:
         """Record a failure, and return the seconds to wait before the restart."""

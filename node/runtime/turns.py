@@ -4,10 +4,10 @@ import trio
 
 
 class BurstLimiter:
-    """Lets a number of tasks start in each round of the event loop; the others wait in a queue.
+    """Lets about `at_a_time` tasks pass `take` in each round of the event loop; the others wait in a queue.
 
     Otherwise, if a thousand clients are ready at the same time, all would be served before anything else runs, such as
-    a leader's heartbeats.
+    a Raft leader's heartbeats.
     """
 
     def __init__(self, at_a_time: int) -> None:
@@ -18,7 +18,10 @@ class BurstLimiter:
         """The first task of the next round, which wakes the others."""
 
     async def take(self) -> None:
-        """Wait for this task's turn; mostly returns at once."""
+        """Wait for this task's turn.
+
+        While the allowance lasts, return without a checkpoint. Nothing needs releasing.
+        """
         if self._left:
             self._left -= 1
             return

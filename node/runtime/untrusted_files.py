@@ -13,9 +13,10 @@ HEAD_BYTES = 16_384
 
 
 def read_head(folder: Path, path: str) -> str:
-    """Return the first HEAD_BYTES of a regular file as text; raise OSError for all else.
+    """Return the first HEAD_BYTES of the file `folder / path` as text.
 
-    `folder` is trusted.  In `path`, which is relative to it, no link is followed.
+    Raises OSError if it is not a regular file, or if any component of `path` is a symlink. `folder` is trusted, and may
+    contain symlinks.
     """
     with ExitStack() as opened:
         # O_PATH opens nothing yet: opening a FIFO waits, and opening a device may set it going.

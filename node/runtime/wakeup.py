@@ -13,13 +13,14 @@ class Wakeup:
         self._returned = -inf
 
     def set(self) -> None:
-        """Ask for another round."""
+        """Wake the waiting loop. If it is busy, its next `wait` is woken instead."""
         self._event.set()
 
     async def wait(self, *, at_most: float, debounce: float = 0.0, min_interval: float = 0.0) -> None:
-        """Wait until set, or for `at_most` seconds; once set, debounce for `debounce` seconds.
+        """Wait until the event is set, then clear it. Return after `at_most` seconds in any case.
 
-        If it is set continually, calls return at least `min_interval` seconds apart.
+        Once it is set, wait another `debounce` seconds to collect further requests, and until `min_interval` seconds
+        have passed since the previous call returned.
         """
         with trio.move_on_after(at_most):
             await self._event.wait()

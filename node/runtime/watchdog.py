@@ -20,11 +20,15 @@ log = logging.getLogger("corral.watchdog")
 
 
 class Watchdog(trio.abc.Instrument):
-    """Measures each step, from the end of the one before it or of the wait for events."""
+    """A trio instrument that times each task step, counts the slow ones and logs the slowest. It interrupts nothing.
+
+    A step is timed from the end of the previous step, or from the end of the wait for I/O.
+    """
 
     def __init__(self, clock: Callable[[], float] = time.perf_counter) -> None:
         self.slow_steps = 0
         self.longest, self.longest_of = 0.0, ""
+        """The duration of the longest slow step in seconds, and the name of its task."""
         self._clock = clock
         self._began = self._warn_at = clock()
         self._suppressed = 0

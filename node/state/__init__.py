@@ -1,6 +1,7 @@
-"""The replicated state machine: `apply` alone turns commands into states, the codec alone states into bytes.
+"""The replicated state machine: `apply` derives the next state from a command, and `encode_state` serializes it.
 
-Pure: equal histories give equal states on every replica. Nothing here reads a clock or uses randomness.
+Nothing else changes or serializes a state. The package is pure: it reads no clock and uses no randomness, so the same
+commands give the same state on every replica.
 """
 
 from node.state.apply import (

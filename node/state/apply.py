@@ -3,6 +3,8 @@
 Replicas call `apply_proposals` for Raft log entries. A retried proposal gets its result from `state.recent` instead of
 being applied twice. A command whose handler fails changes nothing, on every replica alike: the log is replayed at each
 start, so an entry must never crash a daemon.
+
+A *proposal* is a log entry: a command or a batch of commands, with an id and the leader's time (`at`, in epoch ms).
 """
 
 from collections.abc import Sequence
@@ -66,7 +68,7 @@ from node.state.traffic.vips import settle_vips
 from node.state.txn import MAX_WRITES, TOO_MUCH, Savepoint, Txn
 
 TOO_OLD = Refused(code="TooOld", message="it was sent so long ago that its result is not known any more")
-"""The result of a proposal whose earlier copy may have been applied and forgotten: it is not applied."""
+"""The refusal of a proposal so old that `state.recent` can no longer tell whether it was already applied."""
 
 FAULTY = Refused(
     code="Internal Server Error",
@@ -76,7 +78,10 @@ FAULTY = Refused(
 exception."""
 
 BOUNDED_BY_PLANNERS = frozenset({c.PurgeRows, c.RemoveHost})
-"""Commands without a limit on the rows they write: planners keep theirs small, and a lost host must be removable."""
+"""Commands that are exempt from MAX_WRITES, the limit on the rows that one command may write.
+
+The leader's planner keeps each purge small by itself, and a lost host must always be removable.
+"""
 
 _SWEEPING = (
     c.ChangeStackUpgrade, c.RemoveEnvironment, c.RemoveSecret, c.RemoveStack, c.UpdateSecret, c.UpgradeStack,
@@ -90,6 +95,7 @@ class Fault(msgspec.Struct, frozen=True):
     """A command whose handler raised an unexpected error."""
 
     proposal: str
+    """The id of the proposal that contained the command; empty in a dry run."""
     command: SingleCommand
     error: Exception
 
@@ -99,20 +105,23 @@ class Applied(Generic[S]):
     """The result of one log entry."""
 
     state: S
-    """The same object that went in if nothing changed."""
+    """The resulting state. If nothing changed, it is the same object as the input."""
 
     result: Result
-    """For a batch: how many of its commands were done."""
+    """The command's result. For a batch, a `Done` whose `id` is the number of commands that succeeded."""
 
     results: tuple[Result, ...]
-    """One per command: of the batch, or the single one."""
+    """The result of each command in a batch, or just `result` for a single command."""
 
     changes: tuple[Change, ...] = ()
     """Rows touched, each once, in order of first touch."""
 
 
 def is_sweeping(command: AnyCommand) -> bool:
-    """Whether a small user command may touch all services; such a command is the last one of its step."""
+    """Whether a command, though small, may touch all services and so be slow to apply.
+
+    Callers that process several commands in a row let other tasks run after such a command.
+    """
     if isinstance(command, c.UpdateStack):
         return command.name is not None
     return isinstance(command, _SWEEPING) or (isinstance(command, c.CreateStack) and bool(command.services))
@@ -226,9 +235,9 @@ class AppliedAll(Generic[S]):
 def apply_proposals(
     state: State | None, proposals: Sequence[Proposal], indexes: Indexes | None = None
 ) -> AppliedAll[State | None]:
-    """Apply log entries in order: the same result as one by one, but tables are copied only once.
+    """Apply log entries in order. This equals `apply_proposal` for each, but copies every table only once.
 
-    `indexes` must belong to `state`; afterwards they belong to the new state.
+    `indexes` must match `state`, and are updated in place to match the new state.
     """
     results: list[Result] = []
     changes: tuple[Change, ...] = ()
@@ -248,7 +257,7 @@ def apply_proposals(
 
 
 def apply_proposal(state: State | None, proposal: Proposal) -> Applied[State | None]:
-    """Apply a log entry once, however often it is proposed."""
+    """Apply one log entry. If a proposal with its id was already applied, return the stored result instead."""
     if state is not None:
         txn = Txn(state, state.last_at)
         result, results = _apply_next(txn, proposal)
@@ -299,7 +308,7 @@ class DryRunResult(msgspec.Struct, frozen=True):
     """The result of a dry run of one command: see `rehearse`."""
 
     command: AnyCommand | None
-    """What may go into the log: a batch without the commands that fail."""
+    """The command to append to the log, without the parts listed in `faults`; None if nothing is left."""
     faults: Sequence[Fault]
     is_refused: bool
     """Whether every command is refused, so that the entry would change nothing."""

@@ -1,7 +1,8 @@
-"""Image pinning: all containers of a service version use the same build (digest), the first that a host reports.
+"""Image pinning: makes all containers of a service version use the same *build*, the exact image behind a tag.
 
-No container of a new version is created before that. Its host resolves the tag and reports the build; `pin_build` gives
-the first report to the service and to the waiting containers. Later containers get it from the service.
+Containers of a new version start out with the build UNRESOLVED, and are not created in Docker yet. Their hosts resolve
+the tag to a digest or id and report it. `pin_build` stores the first reported build in the service and in the waiting
+containers. Later containers copy it from the service.
 """
 
 from collections.abc import Iterable, Mapping
@@ -15,19 +16,19 @@ from node.state.txn import Txn
 from node.state.units import launches_of
 
 MAX_PINNED = 64
-"""Maximum number of other containers pinned by one report, so that no command grows with the scale.
+"""Maximum number of other containers that one report pins, which bounds the rows that a command writes.
 
-The hosts of the rest report too, and get the same build.
+The remaining containers get the same build when their own hosts report.
 """
 
 
 def build_for(service: Service, launch: LaunchConfig) -> ImageBuild:
-    """Return the build of a new container of a service."""
+    """Return the build that the service has pinned for the image of `launch`, or UNRESOLVED if there is none yet."""
     return service.builds.get(launch.image, UNRESOLVED)
 
 
 def needed_builds(builds: Mapping[str, ImageBuild], launches: Iterable[LaunchConfig]) -> dict[str, ImageBuild]:
-    """Return those of the builds that the launch configs need; RefusedError if one is malformed."""
+    """Return the entries of `builds` (image name → build) that `launches` use. Raises RefusedError for a bad digest."""
     kept = {each.image: builds[each.image] for each in launches if each.image in builds}
     if not all(each.is_valid for each in kept.values()):
         raise RefusedError("InvalidFormat", "a digest is sha256: and 64 hexadecimal digits", "digestsOfVersion")

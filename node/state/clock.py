@@ -1,11 +1,13 @@
-"""The time of a log entry, from the leader's clock and the time of the entry before.  Pure."""
+"""Computes the timestamps of Raft log entries, so that clock skew between leaders does not turn time back. Pure."""
 
 MAX_BACK_MS = 300_000
-"""How far a leader's clock may be behind the entry before.  Up to this limit time stands still until the clock has
-caught up.  Beyond it the earlier clock was wrong, and time goes back; otherwise all later entries would have a wrong
-date."""
+"""The largest lag of the leader's clock behind the previous entry that is treated as clock skew.
+
+Up to this limit, new entries repeat the previous timestamp until the clock catches up. Beyond it, the previous
+timestamp is taken to be wrong and time jumps back; otherwise all later entries would have a wrong date.
+"""
 
 
 def next_time(last: int, now: int) -> int:
-    """Return the time of an entry that the leader accepts at `now`, after an entry with the time `last`."""
+    """Return a new entry's timestamp, from the previous entry's (`last`) and the leader's clock (`now`), in epoch ms."""
     return now if now < last - MAX_BACK_MS else max(last, now)

@@ -22,8 +22,11 @@ from node.model import TABLES, Cluster, Done, Result, State
 from node.state.recent import join_results, split_results
 
 STATE_VERSION = 1
+"""The version of the snapshot format. Snapshots of any other version are rejected."""
 PER_PIECE = 256
+"""Number of rows encoded in one call of msgspec."""
 READ_BYTES = 256 * 1024
+"""Size of the chunks in which a snapshot is read while decoding."""
 FIELDS = msgspec.structs.fields(State)
 
 _encoder = msgspec.msgpack.Encoder()
@@ -36,7 +39,7 @@ _rows = {table: msgspec.msgpack.Decoder(kind) for table, kind in _ROW_TYPES.item
 
 _COMPARED = " ".join(name for kind in (State, Cluster, *_ROW_TYPES.values()) for name in kind.__struct_fields__)
 DIGEST_FORMAT = f"{crc32(_COMPARED.encode()):08x}"
-"""Identifies what the digest covers: releases whose rows have different fields cannot compare digests."""
+"""A checksum of the field names that `state_digest` covers. Two digests are comparable only if it is equal."""
 
 
 class NotAStateError(msgspec.ValidationError):
@@ -83,7 +86,7 @@ def _header(count: int, few: int, many: int) -> bytes:
 
 
 def decode_state(data: bytes) -> State:
-    """Read a snapshot; raises a msgspec error for anything that this version did not write."""
+    """Decode a snapshot. Raises a msgspec error, such as NotAStateError, if it is damaged or too new to read."""
     try:
         return _decode(data)
     except msgspec.MsgspecError:
@@ -159,9 +162,10 @@ def _outcomes(results: Mapping[str, Result]) -> dict[str, tuple[str, int | str |
 
 
 def state_digest(state: State) -> str:
-    """Return DIGEST_FORMAT and the SHA-256 of a state, in hex: equal on two replicas that applied the same history.
+    """Return `<DIGEST_FORMAT>:<SHA-256 in hex>` for a state. Replicas that applied the same log get the same digest.
 
-    Rows are taken as tuples: whether a struct leaves out a default depends on which of two equal objects it holds.
+    Rows are hashed as tuples, because msgspec omits default values by identity, so equal structs could encode
+    differently.
     """
     head = {field.name: getattr(state, field.name) for field in FIELDS if field.name not in _ROW_TYPES}
     head |= {"cluster": astuple(state.cluster), "recent": _outcomes(join_results(state.recent))}

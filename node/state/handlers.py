@@ -9,6 +9,7 @@ from node.state.txn import Txn
 
 C = TypeVar("C", bound=Command)
 Handler = Callable[[Txn, C], Done]
+"""Applies one command by writing to the transaction, and returns its result. Raises RefusedError to reject it."""
 
 HANDLERS: dict[type[Command], Handler[Any]] = {}
 """One handler for each command; node.state.apply imports the modules that contain them."""

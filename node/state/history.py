@@ -2,6 +2,8 @@
 
 An object keeps up to MAX_EVENTS events for RETENTION_MS; fewer in a very large cluster. User actions, events of the
 object and events of its containers have equal shares, so that no kind can push out the others.
+
+An event can stay *open* while what it describes is in progress, and is later closed with an outcome such as `running`.
 """
 
 from collections import Counter
@@ -19,24 +21,26 @@ REMOVED_RETENTION_MS = 14 * DAY_MS
 REPEAT_WINDOW_MS = 3600 * 1000
 """An equal event within this time is counted as a repeat of the earlier one."""
 TOGETHER_MS = 60_000
-"""Containers that are made within this time are made for the same reason."""
+"""FOLLOW_UP_EVENTS of different containers within this time are taken to have one cause, and are merged."""
 MAX_EVENTS = 50
 MAX_HISTORIES = 20_000
 MAX_REMOVED = 2000
 """Maximum number of histories of removed objects."""
 MAX_TOTAL = 40_000
-"""Total events of all objects above which an object with a new event is trimmed to its fair share."""
+"""Once all histories together have this many events, each one that is written is trimmed to an equal share of it."""
 MIN_EVENTS = 3
-"""The smallest fair share of an object."""
+"""The number of events that a history may keep even when MAX_TOTAL is reached."""
 MAX_SLOTS = 12
 """Maximum number of containers that one event names."""
 MAX_BYTES = {"who": 40, "detail": 80, "why": 120}
+"""Maximum UTF-8 size of each text field of an event."""
 EVENT_BYTES = sum(MAX_BYTES.values()) + (3 + 3 + 5) * MAX_SLOTS + 128
 """The most that an event takes in a snapshot."""
 NAME_BYTES = 320
+"""Bytes allowed for each history's name when estimating the maximum size of the state."""
 
 FOLLOW_UP_EVENTS = frozenset({"create", "place", "start"})
-"""Events that restore what another event has changed."""
+"""Events that usually react to another event, such as a start after an exit. Stricter rules apply to merging them."""
 VARYING_REASON_EVENTS = frozenset({"disconnect", "error", "exit", "unhealthy"})
 """Events whose reason comes from a host or Docker, and may differ between repeats by a process id or a time."""
 
@@ -45,13 +49,18 @@ class HistoryWriter:
     """Collects the history events of one command; `save` writes them to the transaction."""
 
     def __init__(self, txn: Txn, who: str) -> None:
+        """`who` names the user who issued the command. It is empty for the cluster's own commands."""
         self.txn = txn
         self.who = truncate_field(who, "who") if who else ""
         self._known = txn.table(History)
         self._changed: dict[int, History] = {}
 
     def open(self, kind: HistoryKind, row: Row, name: str, stack_id: int | None = None) -> int:
-        """Return the id of an object's history, after making one if it has none."""
+        """Open the history of the object `row`, creating it if needed, and return the id that other methods take as
+        `of`.
+
+        This also updates the display `name` and the removal time stored in an existing history.
+        """
         found = history_id(kind, row.id)
         known = self._changed.get(found) or self._known.get(found)
         if known is None:
@@ -63,7 +72,7 @@ class HistoryWriter:
         return found
 
     def reopen(self, kind: HistoryKind, row_id: int) -> int | None:
-        """Return the id of an object's history if it has one; its name and end stay as they are."""
+        """Like `open`, but return None if the object has no history, and leave its name and removal time unchanged."""
         found = history_id(kind, row_id)
         if found not in self._changed:
             if (known := self._known.get(found)) is None:
@@ -82,7 +91,11 @@ class HistoryWriter:
         why: str = "",
         lasts: bool = False,
     ) -> None:
-        """Add an event to the history with the id `of`; with `lasts`, it stays open until `end` closes it."""
+        """Add an event of the kind `what`, such as `create`, to the history `of`.
+
+        `about` is the container concerned and `host` the id of the host concerned, if any. `detail` says what changed,
+        and `why` the cause. With `lasts`, the event stays open until `end` closes it.
+        """
         event = HistoryEvent(
             id=self.txn.next_id(HistoryEvent),
             at=self.txn.at,
@@ -98,7 +111,11 @@ class HistoryWriter:
         self._set(of, with_event(self._changed[of].events, event))
 
     def end(self, of: int, outcome: str, whats: Collection[str] = (), *, about: Container | None = None) -> None:
-        """Close the open events of a history with `outcome`: all, or only the kinds in `whats`."""
+        """Close open events in the history `of`, and record `outcome` as their result.
+
+        This affects the events of the container `about`, or if that is None, those of the object itself. If `whats` is
+        not empty, only events of these kinds are closed.
+        """
         events, key = self._changed[of].events, 0 if about is None else about.id
         ended = None
         for place, event in enumerate(events):
@@ -116,7 +133,10 @@ class HistoryWriter:
             self._set(of, tuple(ended))
 
     def wait(self, of: int, why: str) -> bool:
-        """Note what the object's own events wait for; return whether there are any."""
+        """Record `why` as the reason that the object's own open events are unfinished; return whether there are any.
+
+        Events about its containers are not affected, and an automatic event keeps a reason that it already has.
+        """
         events = list(self._changed[of].events)
         waiting = [place for place, event in enumerate(events) if 0 in event.waiting]
         for place in waiting:
@@ -153,7 +173,7 @@ def is_transitional(state: str) -> bool:
 
 
 def truncate_field(text: str, field: str) -> str:
-    """Return a text no longer than the field may be."""
+    """Cut `text` to `MAX_BYTES[field]` bytes, ending it with an ellipsis if it was longer."""
     limit = MAX_BYTES[field]
     if len(text) <= limit // 4 or len(data := text.encode(errors="replace")) <= limit:
         return text
@@ -161,7 +181,10 @@ def truncate_field(text: str, field: str) -> str:
 
 
 def with_event(events: tuple[HistoryEvent, ...], new: HistoryEvent) -> tuple[HistoryEvent, ...]:
-    """Add an event, or count it if it has just happened before and no one has done anything since."""
+    """Return `events` with `new` appended.
+
+    An equal event within REPEAT_WINDOW_MS is merged into `new` as a repeat, unless a user's action lies between them.
+    """
     for place in range(len(events) - 1, -1, -1):
         old = events[place]
         if new.at - old.at > REPEAT_WINDOW_MS:
@@ -224,7 +247,10 @@ def _share_of(event: HistoryEvent) -> tuple[bool, bool]:
 
 
 def prune_histories(txn: Txn, limit: int = MAX_HISTORIES) -> None:
-    """Drop histories: of objects that were removed long ago, then those that have had no event for the longest time."""
+    """Delete the histories of removed objects beyond their limits, then further histories until `limit` remain.
+
+    Histories of removed objects go first, then those whose last event is oldest.
+    """
     rows = sorted(txn.table(History).values(), key=_last)
     removed = [row for row in rows if row.removed is not None]
     old = {row.id for row in removed if txn.at - (row.removed or 0) > REMOVED_RETENTION_MS}

@@ -1,7 +1,7 @@
-"""Derives history events from the row changes of a command.
+"""Derives the events that users see in an object's history from the rows that a command has changed.
 
-Events follow from the rows before and after, so a new command needs no code here. Of user input, only names, scales and
-images are quoted: everything else may be a secret.
+Events are found by comparing each row before and after, so a new command needs no code here. The only user-supplied
+values that events quote are names, scales and images, since anything else may be a secret.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
@@ -41,7 +41,10 @@ _EVENT_FOR_DESIRED = {"running": "start", "stopped": "stop", "removed": "remove"
 
 
 def note_history(txn: Txn, command: Command, since: Savepoint) -> None:
-    """Add what a command has changed since the mark to the histories of hosts, stacks, services and containers."""
+    """Add events for the changes of `command` to the histories of hosts, stacks, services and containers.
+
+    `since` is the savepoint of the transaction `txn` from just before the command was applied.
+    """
     rows = [(old, new) for old, new in txn.changed_since(since) if type(new) in _NOTERS]
     if len(rows) > 1:
         # Handlers may write rows in the order of an index, which is another on each host.

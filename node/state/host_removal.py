@@ -1,4 +1,7 @@
-"""Safety checks for removing a host: losing its data or an orchestrator's quorum needs the user's consent.  Pure."""
+"""Safety checks for removing a host: losing its data or an orchestrator's quorum needs the user's consent.  Pure.
+
+The *orchestrator* is an environment's Kubernetes or Swarm. A *control host* runs etcd or is a Swarm manager.
+"""
 
 from collections.abc import Sequence
 
@@ -7,13 +10,13 @@ from node.model import Host, OrchestratorStatus, RefusedError, State, control_pl
 from node.state.resources.volumes import HostData, data_on_host
 
 MAX_NAMED = 10
-"""Maximum number of volumes in a message, and of users listed for each."""
+"""Maximum number of volumes named in a message, and of services and containers named for each volume."""
 
 
 def describe_data(state: State, found: Sequence[HostData]) -> list[str]:
-    """Return each volume or folder with its users, those with users first: `db (shop/db)`.
+    """Describe each volume or folder in `found` with the services and containers that use it, as in `db (shop/db)`.
 
-    An anonymous volume is called `VOLUME /its/path`, as in a Dockerfile.
+    Unused ones come last. An anonymous volume is called `VOLUME /its/path`, as in a Dockerfile.
     """
     return [
         _described(state, each) for each in sorted(found, key=lambda one: not (one.service_ids or one.container_ids))
@@ -39,12 +42,12 @@ def _other_controls(state: State, host: Host) -> list[OrchestratorStatus]:
 
 
 def is_only_control(state: State, host: Host) -> bool:
-    """Whether no other host is known to have the data of the environment's Kubernetes or Swarm."""
+    """Whether `host` is a control host and no other one is up, so that it may have the orchestrator's only data."""
     return host.orchestrator is not None and host.orchestrator.is_control and not _other_controls(state, host)
 
 
 def describe_host_data(state: State, host: Host) -> list[str]:
-    """Return all that is lost with a host, first the objects of its orchestrator."""
+    """List the data that removing `host` would lose: the orchestrator's objects if only it has them, then its volumes."""
     found = describe_data(state, data_on_host(state, host.id))
     if not is_only_control(state, host):
         return found
@@ -70,7 +73,7 @@ def check_safe_to_remove(state: State, host: Host) -> None:
 
 
 def why_needed(state: State, host: Host) -> str:
-    """Return why the other managers or control hosts cannot do without this one; empty if they can."""
+    """Return an error message if the orchestrator would have no quorum without `host`, otherwise an empty string."""
     name = state.environments[host.environment_id].orchestration
     if not (_is_needed_by_swarm if name == "swarm" else _is_needed_by_etcd)(state, host):
         return ""
@@ -95,7 +98,11 @@ def _is_needed_by_etcd(state: State, host: Host) -> bool:
 
 
 def host_removal(state: State, host: Host, *, lose_data: bool, who: str = "") -> RemoveHost:
-    """Return the command that removes a host, or raise RefusedError if data would be lost without consent."""
+    """Return the command that removes a host, on behalf of the user named `who`.
+
+    Unless the user has consented with `lose_data`, raise RefusedError if data or the orchestrator's quorum would be
+    lost.
+    """
     try:
         if not lose_data:
             check_safe_to_remove(state, host)

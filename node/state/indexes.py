@@ -1,7 +1,7 @@
-"""Secondary indexes of the state, built on first use and updated with each write.
+"""Secondary indexes of the replicated state, built on first use and updated with each write.
 
-An index adds nothing to the state: updated incrementally or rebuilt, it must give the same results, or replicas would
-diverge. Pass it only with the state that it was last updated for.
+An index holds only derived data: updated incrementally or rebuilt, it must give the same results, or replicas would
+diverge. Use an index only with the state that it was last updated for.
 """
 
 from collections.abc import Iterable, Sequence
@@ -21,15 +21,17 @@ Rows = dict[int, Any]
 
 
 class NameIndex:
-    """Stacks by environment and name, services by stack and name, removed ones left out; case does not count."""
+    """Finds stacks and services by name. Removed rows are left out."""
 
     def __init__(self, stacks: Iterable[Stack], services: Iterable[Service]) -> None:
         self.stacks: dict[tuple[int, str], int] = {}
+        """(Environment id, lower-case name) → stack id."""
         self.services: dict[tuple[int, str], int] = {}
+        """(Stack id, lower-case name) → service id."""
         self.sidekicks: dict[tuple[int, str], int] = {}
-        """Stack and name → the service with this sidekick; an upgrade keeps the names."""
+        """(Stack id, lower-case name of a sidecar) → id of its service. An upgrade keeps these names."""
         self.vips: dict[int, set[str]] = {}
-        """Environment → the stable addresses in use."""
+        """Environment id → the virtual IPs that its services use."""
         for stack in stacks:
             self.add(stack)
         for service in services:
@@ -85,7 +87,11 @@ def is_counter_update(old: object, new: object) -> bool:
 
 
 class Indexes:
-    """All indexes of one state that were needed so far."""
+    """The lazily built indexes of one state.
+
+    Each accessor takes all rows of the tables that it indexes, but reads them only on the first call. From then on,
+    `note` keeps the index current.
+    """
 
     def __init__(self) -> None:
         self._allocations: Allocations | None = None
@@ -96,62 +102,66 @@ class Indexes:
         self._told: int | None = None
         self._domain_claims: DomainClaims | None = None
         self.results = KnownResults()
+        """The ids of recently applied Raft proposals, for detecting retries."""
         self._copies: dict[str, tuple[Rows, Rows]] = {}
         """Tables of a state, each with a copy that may be written to."""
 
     def copy_table(self, name: str, rows: Rows) -> Rows:
-        """Return a writable copy of a state's table; reuses the copy that a dry run has left."""
+        """Return a writable copy of `rows`, the table called `name`, reusing the one from `keep_copy` if possible."""
         of, copy = self._copies.pop(name, (None, rows))
         return copy if of is rows else dict(rows)
 
     def keep_copy(self, name: str, rows: Rows, copy: Rows) -> None:
-        """Keep a copy that equals its table again: copying a large table costs more than the rest of a change."""
+        """Save `copy`, which must equal the table `rows`, for the next `copy_table`.
+
+        A dry run does this after undoing its writes, since copying a large table costs more than the rest of a change.
+        """
         self._copies[name] = rows, copy
 
     def allocations(self, containers: Iterable[Container]) -> Allocations:
-        """Return what containers hold; `containers` are all of the state, and are read only the first time."""
+        """Return the index of the names, addresses, ports and other resources that containers occupy."""
         if self._allocations is None:
             self._allocations = Allocations(containers)
         return self._allocations
 
     def named(self, stacks: Iterable[Stack], services: Iterable[Service]) -> NameIndex:
-        """Return which names are in use; the rows are all of the state, and are read only the first time."""
+        """Return the index of stack and service names."""
         if self._named is None:
             self._named = NameIndex(stacks, services)
         return self._named
 
     def service_ports(self, services: Iterable[Service]) -> ServicePorts:
-        """Return the public ports of services; `services` are all of the state, and are read only the first time."""
+        """Return the index of the host ports that services publish."""
         if self._service_ports is None:
             self._service_ports = ServicePorts(services)
         return self._service_ports
 
     def selecting(self, services: Iterable[Service]) -> SelectorIndex:
-        """Return which services have selectors; `services` are all of the state, and are read only the first time."""
+        """Return the index of the services that have label selectors."""
         if self._selecting is None:
             self._selecting = SelectorIndex(services)
         return self._selecting
 
     def influences(self, services: Iterable[Service], containers: Iterable[Container]) -> InfluenceGraph:
-        """Return what can influence what; the rows are all of the state, and are read only the first time."""
+        """Return the graph of which resources can affect privileged containers; see node.state.protection."""
         if self._influences is None:
             self._influences = InfluenceGraph((*services, *containers))
         return self._influences
 
     def domain_claims(self, services: Iterable[Service]) -> DomainClaims:
-        """Return who has which domains; `services` are all of the state, and are read only the first time."""
+        """Return the index of which services publish which domain names."""
         if self._domain_claims is None:
             self._domain_claims = DomainClaims(services)
         return self._domain_claims
 
     def told(self, histories: Iterable[History]) -> int:
-        """Return the total number of events; `histories` are all of the state, and are read only the first time."""
+        """Return the total number of events in all event histories."""
         if self._told is None:
             self._told = sum(len(row.events) for row in histories)
         return self._told
 
     def note(self, old: Any, new: Any) -> None:
-        """Update the indexes for a written row; None means no row before or after."""
+        """Update the indexes for a row that changed from `old` (None if created) to `new` (None if deleted)."""
         kind = type(old if new is None else new)
         if self._influences is not None and (kind is Container or kind is Service):
             self._influences.replace(old, new)

@@ -1,6 +1,8 @@
 """Rules for jobs: service containers that run to completion, marked by Rancher's `start_once` label.
 
 A finished job starts again only if a user starts or restarts it or its service. An upgrade creates a new job.
+
+A *unit* is a primary container with its sidekicks (sidecars). A *one-off* container is started by `node run`.
 """
 
 from collections.abc import Collection
@@ -20,19 +22,20 @@ def runs_once(launch: LaunchConfig) -> bool:
 
 
 def is_job(row: Container) -> bool:
-    """Whether a container is the primary of a unit that runs once; a sidekick of a server is no job."""
+    """Whether a container is the primary container of a service and runs once. A sidekick never counts as a job."""
     return row.service_id is not None and not row.sidekick and runs_once(row.launch)
 
 
 def may_repeat(launch: LaunchConfig) -> bool:
-    """Whether a run that was cut short may begin again."""
+    """Whether an interrupted container may be run again: true unless it runs once without the policy `on-failure`."""
     return not runs_once(launch) or (launch.restart_policy or "").startswith("on-failure")
 
 
 def should_restart(row: Container, exit_code: int | None, starts: int) -> bool:
-    """Whether the agent starts a container again that has ended by itself after so many starts.
+    """Whether Corral restarts a container that has exited by itself, having been started `starts` times in total.
 
-    Retries of `on-failure:n` are counted from the last start that was asked for; as in Docker, 0 is no limit.
+    Always false for a standalone container. Retries of `on-failure:n` are counted from the last requested start; as in
+    Docker, 0 means no limit.
     """
     if row.service_id is None:
         return False
@@ -57,10 +60,11 @@ def is_finished_job(row: Container) -> bool:
 
 
 def kind_of_stop(service: Service, unit: Collection[Container], row: Container) -> JobStop:
-    """Return what it means for its next start that `row`, one of `unit`, is stopped now.
+    """Classify the stop of `row`, a container of `unit`, for its field `job_stop`.
 
-    Planners stop only the containers of a service that is stopped, and the old ones of an upgrade: all other stops are
-    a person's.
+    Return `by-hand` if a user interrupts an unfinished job, `after-end` if the container had already ended, and an
+    empty string otherwise or if the whole service is stopped. A stop counts as a user's unless the service is stopped
+    or an upgrade replaces the container, since Corral itself stops containers only in these cases.
     """
     if not STATE_TRAITS[service.state].runs:
         return ""
@@ -71,12 +75,18 @@ def kind_of_stop(service: Service, unit: Collection[Container], row: Container) 
 
 
 def outlives_host(unit: Collection[Container]) -> bool:
-    """Whether a unit keeps its slot when its host is removed: a new one there would do the job again."""
+    """Whether a unit stays in the state when its host is removed, because a replacement would rerun a finished job.
+
+    Units of global services never stay.
+    """
     return any(is_finished_job(row) and not is_global(row.launch.labels) for row in unit)
 
 
 def without_host(row: Container) -> Container:
-    """Return the row of a container that outlives its host: its outcome, without its placement."""
+    """Return `row` detached from its removed host: without host, address, ports and anonymous volumes.
+
+    A container that has ended keeps its exit status. Any other is marked as stopped by hand.
+    """
     left = msgspec.structs.replace(
         row, host_id=None, address=None, ports=(), anonymous_volumes={}, moves_to=None, message=None
     )
@@ -87,11 +97,14 @@ def without_host(row: Container) -> Container:
 
 
 ONE_OFF_LABEL = "corral.one_off"
-"""Marks a container of `node run`: `keep`, or `remove` once it has ended."""
+"""The label of a one-off container. Its value, `keep` or `remove`, says what happens to it after it exits."""
 
 
 def awaits_attach(row: Container) -> bool:
-    """Whether a stopped container is to be created all the same, so that a client can attach before it starts."""
+    """Whether this is a one-off container that has never started.
+
+    Such a container is created in Docker even while it is meant to be stopped, so that a client can attach first.
+    """
     return row.service_id is None and ONE_OFF_LABEL in row.launch.labels and not row.seen.starts
 
 

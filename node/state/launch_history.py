@@ -1,7 +1,8 @@
-"""The version history of a service's launch configs, for comparing versions and reverting to one.
+"""The version history of a service's configuration, for comparing versions and reverting to one.
 
-A version keeps its number while it is in the history, even if the service returns to it. Values of environment
-variables are stored here just as in the service itself.
+A *version* consists of the launch config (container settings), the sidekicks (sidecars) and the *builds*, which map
+each image name to the exact image that it is pinned to. A version keeps its number while it is in the history, even if
+the service returns to it. Values of environment variables are stored here just as in the service itself.
 """
 
 from collections.abc import Sequence
@@ -26,9 +27,10 @@ def with_launch(
     *,
     is_new: bool = False,
 ) -> Service:
-    """Return the service with this version; the one that it has now goes into its history.
+    """Return the service switched to the given version. Its current version enters the history, ending at `at` (ms).
 
-    With `is_new`, a version that the history lacks has never run.
+    A version that is found in the history gets back its number and its `never_ran` flag. Any other version gets the
+    next number, and `is_new` marks it as never having run a container.
     """
     if (launch, sidekicks, builds) == _version(row):
         return row
@@ -48,7 +50,11 @@ def with_launch(
 
 
 def with_builds(row: Service, builds: dict[str, ImageBuild]) -> Service:
-    """Return the service with these builds; if that makes its version an earlier one, it has that number again."""
+    """Return the service with its builds replaced, without creating a new version.
+
+    If the result equals a version in the history, the service takes over that version's number, and the duplicate
+    leaves the history.
+    """
     row = msgspec.structs.replace(row, builds=builds)
     known = next((each for each in row.launch_history if _version(each) == _version(row)), None)
     if known is None:
@@ -74,12 +80,12 @@ def _present(row: Service, until: int | None = None) -> LaunchVersion:
 
 
 def versions_of(row: Service) -> tuple[LaunchVersion, ...]:
-    """Return what is known of a service's launch configs by number, with the present one."""
+    """Return the service's current version and all versions in its history, sorted by number."""
     return tuple(sorted((*row.launch_history, _present(row)), key=lambda each: each.number))
 
 
 def version_numbered(row: Service, number: int) -> LaunchVersion | None:
-    """Return a version of a service, unless its history has dropped it."""
+    """Return the service's version with this number, or None if it is neither current nor in the history."""
     return next((each for each in versions_of(row) if each.number == number), None)
 
 

@@ -1,8 +1,9 @@
-"""Optimistic concurrency for the leader's plans: a plan is refused if another took effect after it was made.
+"""Optimistic concurrency for *plans*, the batches of commands that the leader's reconciler computes from a state.
 
-A plan can be committed late: its leader gave up waiting and planned again, or lost the leadership. Both plans would
-then do the same work. So the state counts the planned commands that take effect, and a plan carries the next number, as
-in a compare-and-swap. Only plans count: users and hosts cannot starve the planner, and one of two rivals always wins.
+A plan can be committed late, after its leader has timed out and planned again, or has lost the leadership. Two plans
+would then do the same work. So the state has a counter of successful planned commands, and a plan is refused unless it
+carries the counter's current value, as in a compare-and-swap. Commands of users and hosts do not advance the counter,
+so they cannot starve the reconciler, and one of two competing plans always wins.
 """
 
 from collections.abc import Callable
@@ -16,12 +17,15 @@ _COUNTER = "planned"
 
 
 def plan_number(state: State) -> int:
-    """Return the number of a plan that is made from this state."""
+    """Return the counter's value, which a plan computed from `state` must carry in `Batch.plan`."""
     return state.next_ids.get(_COUNTER, 1)
 
 
 def apply_plan(txn: Txn, batch: Batch, apply_single: Callable[[Txn, SingleCommand], Result]) -> list[Result]:
-    """Apply the commands of a plan, or refuse them all."""
+    """Apply each command of a plan with `apply_single`, advance the counter, and return one result per command.
+
+    If `batch.plan` differs from the counter, apply nothing and return OUTDATED for every command.
+    """
     if batch.plan != txn.peek_number(_COUNTER):
         return [OUTDATED] * len(batch.commands)
     results = [apply_single(txn, single) for single in batch.commands]

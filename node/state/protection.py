@@ -1,9 +1,10 @@
-"""Prevents escalation by the role `restricted`: privileged containers, and all that can influence them, are read-only.
+"""Prevents privilege escalation by users with the role `restricted`, by making dangerous resources read-only for them.
 
-So are load balancers, which hold private keys, with what they run and serve; their targets and stacks are not.
-`InfluenceGraph` records what influences what; `Protection` is all that it reaches from privileged services and
-containers. `Protection.check` validates the rows that any command has written, and refuses unknown row types. Pure.
-docs/security.md, "Restricted members", says what the rule leaves open.
+This covers privileged containers and all that can *influence* them, such as a volume, secret or image that they use. It
+also covers load balancers, which hold private keys, with their images, volumes, secrets and certificates, but not their
+targets and stacks. `InfluenceGraph` records what influences what, and `Protection` is the resulting read-only set.
+`Protection.check` validates the rows that any command has written, and refuses unknown row types. Pure. See
+docs/security.md, "Restricted members", for the remaining risks.
 """
 
 from collections.abc import Iterable, Iterator, Mapping
@@ -88,9 +89,10 @@ def privileges_of(row: Service | Container) -> Iterator[tuple[str, str]]:
 
 
 def newly_confined(written: Iterable[tuple[Any, Any]]) -> list[Service | Container]:
-    """Return the rows to which a restricted member's command has given a new launch config, marked for their hosts.
+    """Return copies with `is_confined` set of the services and containers that got a new launch config.
 
-    Only a host knows whether a volume's name stands for one of its folders.
+    `written` has the (old, new) rows of a restricted member's command. The flag makes hosts refuse volumes that could
+    expose the host, since only a host knows whether a volume name refers to one of its folders.
     """
     return [
         msgspec.structs.replace(new, is_confined=True)
@@ -205,7 +207,7 @@ class Protection(msgspec.Struct, frozen=True):
     """Protected asset → the first privileged service, container or load balancer that it can influence."""
 
     def why_read_only(self, state: State, row: object) -> str | None:
-        """Return why restricted members may only read a row, or None.  `state` gives the names."""
+        """Return why `row` is read-only for restricted members, or None. `state` supplies the names in the message."""
         if isinstance(row, m.ApiKey) and row.role not in ("restricted", "readonly"):
             return f"this key has more rights than your role restricted: {ASK}"
         asset = next((each for each in _touched(state, row) if each in self.reasons), None) if self.reasons else None
@@ -219,10 +221,10 @@ class Protection(msgspec.Struct, frozen=True):
         return f"{subject} {power}, so your role restricted may only read it: {way}{ASK}"
 
     def check(self, state: State, written: Iterable[tuple[Any, Any]]) -> None:
-        """Raise RefusedError unless a restricted member may write these rows, given as before and after.
+        """Raise RefusedError unless a restricted member may make the changes in `written`, given as (old, new) rows.
 
-        This is the protection before the command.  The one after it is larger only if a written row has privileges
-        itself or touches what was protected, so it need not be computed.
+        Call this on the `Protection` from before the command. That is sufficient: the protected set can only grow if a
+        written row is itself privileged or touches a protected asset, and both cases are refused.
         """
         written = list(written)
         rows = [row for pair in written if not _is_harmless(*pair) for row in pair if row is not None]
@@ -309,8 +311,11 @@ class InfluenceGraph:
         self._catch_up()
 
     def replace(self, old: Service | Container | None, new: Service | Container | None) -> None:
-        """Note a written row; None means no row.  The work waits for the next question: most writes are undone or
-        written over by then, or change no edge."""
+        """Record that a row changed from `old` (None if created) to `new` (None if deleted).
+
+        The graph is updated only when `protection` is next read, since most writes are undone or overwritten by then,
+        or change no edge.
+        """
         row = old if new is None else new
         assert row is not None
         key = type(row), row.id

@@ -1,8 +1,8 @@
-"""Deduplication of proposals: stores the latest results by proposal id, so that a retry is applied only once.
+"""Deduplication of Raft proposals: stores the latest results by proposal id, so that a retry is applied only once.
 
-The state keeps them in pieces, oldest first, and only the last piece grows: successive states share the others. Copying
-all of them for each new state would be a third of the cost of a single change. Where the pieces are cut does not
-matter: only the latest MAX_RECENT results count.
+`State.recent` holds the results in *pieces* (dicts), oldest first. Only the last piece grows, so successive states
+share the others; copying them all would be a third of the cost of a change. Only the latest MAX_RECENT results are
+valid. Older ones are *forgotten*, even if the first piece still contains them.
 """
 
 from collections.abc import Mapping, Sequence
@@ -11,8 +11,9 @@ from itertools import islice
 from node.model import Result, State
 
 MAX_RECENT = 4096
-"""Results kept for retries; each command of a batch counts."""
+"""Number of results kept for retries. Each command of a batch has a result of its own."""
 PER_PIECE = 256
+"""Number of results at which a piece is full."""
 
 Pieces = Sequence[Mapping[str, Result]]
 
@@ -32,7 +33,7 @@ def count_results(state: State) -> int:
 
 
 def join_results(recent: Pieces) -> dict[str, Result]:
-    """Return all results that count, oldest first."""
+    """Merge the pieces into one dict of the latest MAX_RECENT results, oldest first."""
     return dict(islice((item for piece in recent for item in piece.items()), _count_expired(recent), None))
 
 
@@ -47,19 +48,22 @@ def _count_expired(recent: Pieces) -> int:
 
 
 class KnownResults:
-    """The ids of all results in a state, and maybe older ones: one look-up shows that a proposal is new."""
+    """A cached set of proposal ids, which shows in one lookup that a proposal is new. It may include forgotten ids."""
 
     def __init__(self) -> None:
         self._ids: set[str] | None = None
 
     def find(self, recent: Pieces, proposal: str) -> Result | None:
-        """Like `find_result`; `recent` must contain everything that was noted."""
+        """A faster `find_result`.
+
+        Every result added to `recent` since the first call must have been passed to `note`.
+        """
         if self._ids is None:
             self._ids = set().union(*recent)
         return find_result(recent, proposal) if proposal in self._ids else None
 
     def note(self, results: Mapping[str, Result]) -> None:
-        """Add results that the state has now."""
+        """Add the ids of `results`, which have just been stored in the state, to the cache."""
         if self._ids is not None:
             self._ids.update(results)
             if len(self._ids) > 2 * MAX_RECENT:
@@ -67,7 +71,7 @@ class KnownResults:
 
 
 class RecentResults:
-    """The results of a state plus new ones; the state's own pieces are never written to."""
+    """A copy-on-write view of a state's pieces, to which the results for the next state are added."""
 
     def __init__(self, pieces: Sequence[dict[str, Result]]) -> None:
         self.pieces = list(pieces)

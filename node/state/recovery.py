@@ -1,6 +1,7 @@
-"""The state with which a new Raft group begins, after a lost majority or from a backup.  Pure.
+"""Builds the state with which a new Raft group begins, after a lost majority or from a backup. Pure.
 
-No log has this change: it is the first snapshot of the new group.  See "Recovering a lost majority" in
+This change is not a log entry: the result becomes the new group's first snapshot. The *founder* is the node that starts
+the group. The group's *generation* is the index at which its log begins. See "Recovering a lost majority" in
 docs/architecture.md.
 """
 
@@ -26,17 +27,21 @@ from protocol.raft.messages import SnapshotMeta, make_config
 from protocol.raft.vocabulary import Snapshot
 
 INDEX_GAP = 1 << 32
-"""Gap before a new group's first index: more than an unreachable group can add to the longest known log."""
+"""Minimum distance from the highest known log index to a new generation.
+
+It exceeds the number of entries that an unreachable part of the old group could still append.
+"""
 TERM_GAP = 1000
-"""Added to the highest known term.  It only saves an election, which a follower's higher term would force."""
+"""Added to the highest known Raft term for the new group, so that no follower's higher term forces an election."""
 MAX_GIVEN_UP = 64
+"""Maximum number of expelled nodes listed in the recovery record. The oldest entries are dropped."""
 
 
 def next_generation(highest_index: int, now_ms: int, rng: Random) -> Index:
-    """Return the index at which a new group's log begins: above every index of the groups before it.
+    """Return the index at which a new group's log begins, which is above every index of earlier groups.
 
-    The clock covers groups that are not known here, such as one that was formed after a backup was made: no group
-    writes an entry each microsecond.
+    It is also at least the current time in microseconds. Since no group writes an entry per microsecond, that outranks
+    groups unknown here, such as one formed after the backup was made.
     """
     return Index(max(highest_index + INDEX_GAP, now_ms * 1000) + rng.randrange(1000))
 
@@ -44,10 +49,11 @@ def next_generation(highest_index: int, now_ms: int, rng: Random) -> Index:
 def recovered_state(
     state: State, founder: NodeId, generation: Index, lost: Collection[NodeId], now_ms: int, rng: Random
 ) -> State:
-    """Return `state` with the record of a recovery, and without the nodes in `lost`, which are refused from now on.
+    """Return `state` with a recovery recorded, and with the nodes in `lost` expelled and refused from now on.
 
-    `founder` must have a host in the state.  All hosts that are
-    not lost follow the founder as soon as it reaches them, whatever their logs hold.
+    A lost host is removed, or becomes a placeholder if it had data, so that services wait for that data. If any node is
+    lost, a key rotation is requested. `founder` must be a host in `state`. The remaining hosts follow it as soon as it
+    reaches them, whatever their logs hold.
     """
     at, before = next_time(state.last_at, now_ms), state.cluster.recovery
     hosts = [host for host in state.hosts.values() if host.removed is None]

@@ -42,12 +42,16 @@ def _references() -> Mapping[Table, tuple[tuple[Table, str], ...]]:
 
 
 REFERENCES = _references()
-"""For each table whose rows are first `removed` and later dropped: the fields that may refer to them."""
+"""Table → the (table, field) pairs that hold its ids.
+
+Covers only tables whose rows are first marked `removed` and deleted later.
+"""
 CHILDREN_FIRST: tuple[Table, ...] = tuple(
     TopologicalSorter(
         {table: dict.fromkeys(child for child, _ in by) for table, by in REFERENCES.items()}
     ).static_order()
 )
+"""The tables of REFERENCES in a safe order for deletion: each comes before the tables that it refers to."""
 
 
 def referred_to(tables: Txn | State, table: Table) -> set[int | None]:

@@ -28,9 +28,14 @@ from node.model.secret_purposes import password_purpose
 from node.state.txn import Txn
 
 MAX_SECRET_BYTES = 65 * 1024
+"""Default limit on the encrypted size of a secret, such as a registry password or a TLS key."""
 MAX_VALUE_BYTES = 500 * 1024
-"""Maximum size of a container secret. The command that reseals it contains it twice, and must fit into a log entry."""
+"""Maximum plaintext size of a secret for containers.
+
+The command that re-encrypts a secret carries both ciphertexts, and must fit into one Raft log entry.
+"""
 MAX_SEALED_VALUE_BYTES = MAX_VALUE_BYTES + 1024
+"""MAX_VALUE_BYTES plus room for the overhead of encryption."""
 
 SECRET_ROW_TYPES = tuple(kind for kind in TABLES.values() if "secret" in kind.__struct_fields__)
 """Row types with a field `secret`. The keys of their secrets are kept, and key rotations reseal the secrets."""
@@ -56,14 +61,17 @@ def secret_rows(tables: Txn | State) -> tuple[SecretRow, ...]:
 
 
 def purpose_of(state: State, row: Row) -> str:
-    """Return the purpose that a row's secret is sealed for.  That of a registry login depends on a second row."""
+    """Return the purpose of a row's secret: the context string that is needed to seal and to open it.
+
+    `state` is needed for a registry credential, whose purpose contains the address of its registry.
+    """
     if isinstance(row, RegistryCredential):
         return password_purpose(state.registries[row.registry_id].address)
     return cast("SecretRow", row).secret_purpose
 
 
 def keys_of(tables: Txn | State, environment_id: int) -> list[EnvironmentKey]:
-    """The keys of an environment; the last is in use."""
+    """Return an environment's keys, oldest first. New secrets are sealed to the last key."""
     keys = [key for key in tables.table(EnvironmentKey).values() if key.environment_id == environment_id]
     return sorted(keys, key=lambda key: key.id)
 
@@ -76,7 +84,10 @@ def secrets_of(tables: Txn | State, environment_id: int) -> Iterator[tuple[Secre
 
 
 def living_seal_names(tables: Txn | State) -> set[str]:
-    """Return the `seal_name` of every host that is not removed; these names index `EnvironmentKey.copies`."""
+    """Return the `seal_name` (public encryption key, in hex) of every host that is not removed.
+
+    `EnvironmentKey.copies` stores each host's copy of a key under this name.
+    """
     return {host.seal_name for host in tables.table(Host).values() if host.removed is None}
 
 

@@ -24,7 +24,7 @@ KINDS: Mapping[ServiceKind, KindTraits] = {
 NO_LAUNCH = LaunchConfig(image_uuid="")
 """Placeholder launch config for a service without containers."""
 NO_IMAGE = "rancher/none"
-"""The image of a service that has only the containers that it selects."""
+"""Placeholder image of a service that starts no containers, and only groups others by a label selector."""
 
 
 def has_no_image(launch: LaunchConfig) -> bool:
@@ -39,5 +39,5 @@ def runs_containers(service: ServiceConfig) -> bool:
 
 
 def labels_only(kind: ServiceKind, launch: LaunchConfig) -> LaunchConfig:
-    """Return what a service without containers keeps of a launch config."""
+    """Return `launch` reduced to its labels and a placeholder image, for a service that runs no containers."""
     return LaunchConfig(image_uuid=f"docker:{NO_IMAGE}" if KINDS[kind].has_containers else "", labels=launch.labels)

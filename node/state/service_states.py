@@ -1,6 +1,8 @@
 """The state machine of a service: its states and transitions, for commands, planners and the API.
 
 The names are those of the v1 API. docs/processes.md also draws the states that are not built yet.
+
+Clients request actions. Planners, the leader's reconcilers, do the work and then set the resulting state.
 """
 
 from collections.abc import Iterable, Mapping
@@ -38,11 +40,14 @@ class StateTraits(msgspec.Struct, frozen=True):
     runs: bool = False
     """Whether the service's containers should run."""
     upgrades: bool = False
-    """Whether there are containers of two launch configs, and `Service.upgrade` says which is which."""
+    """Whether an upgrade or rollback is unfinished, so that old and new containers may both exist.
+
+    `Service.upgrade` tells them apart.
+    """
     moves: Mapping[ServiceAction, ServiceState] = msgspec.field(default_factory=dict)
     """The next state for each request; a request that is missing here is refused."""
     settles: frozenset[ServiceState] = frozenset()
-    """The states that planners may set, including the same one."""
+    """The states that a planner may set from this state, which include this state itself."""
 
 
 _REMOVABLE: Mapping[ServiceAction, ServiceState] = {"remove": "removing"}
@@ -80,7 +85,10 @@ STATE_TRAITS: Mapping[ServiceState, StateTraits] = {
 STEADY_STATES: frozenset[ServiceState] = frozenset(
     {"activating", "active", "updating-active", "upgraded", "canceled-upgrade"}
 )
-"""States in which no upgrade or restart replaces containers: only then are they moved, healed or given new secrets."""
+"""States in which no upgrade or restart is replacing containers.
+
+Only in these states are containers moved, replaced when unhealthy, or given new secrets.
+"""
 
 OPEN_UPGRADE_STATES: frozenset[ServiceState] = frozenset(
     {"upgrading", "upgraded", "canceling-upgrade", "canceled-upgrade"}
@@ -105,7 +113,10 @@ def upgrade_state(states: Iterable[ServiceState]) -> ServiceState | None:
 
 
 def is_rollback_progressing(service: Service) -> bool:
-    """Whether a rollback is running and not stuck. No upgrade may interrupt it: that would lose good old containers."""
+    """Return whether the service is rolling back and is not stuck.
+
+    No upgrade may start during such a rollback, since working old containers would be lost.
+    """
     return service.state == "rolling-back" and not service.is_stuck
 
 

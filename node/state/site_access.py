@@ -1,6 +1,8 @@
 """Site access: whether an account from an external login provider may use the cluster (docs/access.md).
 
 Also looks up the active provider, external accounts and their memberships in environments.
+
+A provider's *realm* names the server that issues its user and group ids. An id is valid only in its realm.
 """
 
 from collections.abc import Iterator, Sequence
@@ -10,7 +12,9 @@ from node.model import Account, Environment, ExternalAccount, ExternalIdentity, 
 from node.state.txn import Txn
 
 ACCOUNT_TYPE = "rancher_id"
+"""The identity type of the cluster's own accounts, as opposed to a provider's users and groups."""
 RESTRICTED = "site access is restricted: ask to be made a member of an environment"
+"""The error message for a user who is denied site access."""
 
 
 def active_provider(tables: State | Txn) -> LoginProvider | None:
@@ -18,6 +22,7 @@ def active_provider(tables: State | Txn) -> LoginProvider | None:
 
 
 def draft_provider(tables: State | Txn) -> LoginProvider | None:
+    """Return the login provider that is configured but not enabled, or None."""
     return next((row for row in tables.table(LoginProvider).values() if row.state == "draft"), None)
 
 
@@ -39,7 +44,10 @@ def find_external_account(tables: State | Txn, realm: str, key: tuple[str, str])
 
 
 def memberships_of(tables: State | Txn, account_id: int, environment_id: int | None = None) -> Iterator[ProjectMember]:
-    """Yield an account's memberships, direct or by its external identity or groups, in one environment or in all."""
+    """Yield an account's memberships in the environment `environment_id`, or in all environments if None.
+
+    Memberships granted to the account's external identity or to its groups are included.
+    """
     keys = {("", ACCOUNT_TYPE, f"1a{account_id}")}
     if (external := tables.table(ExternalAccount).get(account_id)) is not None:
         keys.update((external.realm, each.type, each.id) for each in (external.identity, *external.groups))
@@ -50,7 +58,11 @@ def memberships_of(tables: State | Txn, account_id: int, environment_id: int | N
 
 
 def is_unlisted_user(state: State, provider: LoginProvider, identities: Sequence[ExternalIdentity]) -> bool:
-    """Whether site access is restricted and none of a user's identities is allowed, has an account or is a member."""
+    """Return whether site access is restricted and the cluster knows none of a user's `identities`.
+
+    `identities` are the user and their groups. An identity is known if it is on the provider's allow list, has an
+    account, or is a member of an environment.
+    """
     keys = {*map(identity_key, identities)}
     named = chain(
         map(identity_key, provider.allowed),
@@ -61,7 +73,11 @@ def is_unlisted_user(state: State, provider: LoginProvider, identities: Sequence
 
 
 def has_site_access(tables: State | Txn, account: Account, now_ms: int) -> bool:
-    """Whether the provider lets an account in; local accounts do not depend on it."""
+    """Return whether `account` may use the cluster at `now_ms` (epoch ms). Always True for a local account.
+
+    An external account needs an unexpired confirmation from the active provider. If access is restricted, it must also
+    be an administrator, on the allow list, or a member of an environment that it did not create.
+    """
     if (external := tables.table(ExternalAccount).get(account.id)) is None:
         return True
     provider = active_provider(tables)

@@ -1,6 +1,9 @@
 """Copy-on-write transaction over the immutable cluster state, for a series of commands.
 
 Each write is recorded until the end, so that a command that is refused or fails half way can be undone.
+
+A *proposal* is a submission of commands to the Raft log. The results of recent proposals are kept, so that a retry is
+not applied twice.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -43,25 +46,31 @@ from node.state.traffic.selectors import SelectorIndex
 from protocol.ids import NodeId
 
 MAX_WRITES = 10_000
-"""Rows that one change may write, since every daemon applies it in one step."""
+"""Maximum number of rows that one change may write, since every daemon applies a change without pausing."""
 TOO_MUCH = Refused(
     code="MaxLimitExceeded",
     message=f"this would change more than {MAX_WRITES} things at once and hold up the cluster: do it in parts, such as "
     "one stack or service after the other",
 )
+"""The refusal of a change that exceeds MAX_WRITES."""
 
 RowT = TypeVar("RowT", bound=Row)
 RowWrite = tuple[Table, Any, Any]
-"""One write: a row before and after; None means no row."""
+"""One write, as (table, old row, new row). None means that the row did not exist, or was deleted."""
 Savepoint = tuple[int, int]
+"""An opaque position in a transaction, from `Txn.mark`."""
 
 
 class Txn:
     """A transaction on a State. Reads include the writes made so far; `finish` returns the new state."""
 
     def __init__(self, state: State, at: int, indexes: Indexes | None = None) -> None:
-        """`indexes` belong to `state` and are updated with each write."""
+        """Begin a transaction on `state`.
+
+        `indexes`, if given, must match `state`; every write updates them in place.
+        """
         self.at = at
+        """When the leader accepted the current command, in epoch ms. Handlers use this as the current time."""
         self._base = state
         self._tables: dict[Table, dict[int, Any]] = {}
         self._next_ids: dict[str, int] | None = None
@@ -80,7 +89,7 @@ class Txn:
         """Changed attributes that are not tables, each with its value before."""
         self._write_limit = inf
         self.faults: list[tuple[Any, Exception]] = []
-        """Commands whose handler failed, each with its error."""
+        """(Command, exception) for each handler that raised an unexpected error."""
 
     def begin(self, at: int) -> None:
         """Start the next command, which the leader accepted at `at`."""
@@ -120,7 +129,10 @@ class Txn:
         self._indexes.undo([(old, new) for _, old, new in self._written])
 
     def recycle_copies(self) -> None:
-        """After `abandon`: keep the copied tables for the next writer to the same state."""
+        """Revert this transaction's copies of tables and cache them, to save the next transaction the copying.
+
+        Call it only after `abandon`.
+        """
         copies = dict(self._tables)
         for table, old, new in reversed(self._written):
             if table not in copies:
@@ -139,8 +151,10 @@ class Txn:
 
     @property
     def feature_level(self) -> int:
-        """The cluster's feature level.  A rule that a release has changed must check it: every host must apply the same
-        rule."""
+        """The cluster's feature level: the version of behaviour that all of its hosts support.
+
+        A handler whose behaviour changes in a release must branch on this, so that all hosts compute the same state.
+        """
         return self._feature_level
 
     @property
@@ -148,7 +162,7 @@ class Txn:
         return self._cluster or self._base.cluster
 
     def view(self) -> State:
-        """Return the state with the rows and settings written so far; read it before the next write."""
+        """Return a State with the rows and settings written so far. It is valid only until the next write."""
         return msgspec.structs.replace(self._base, settings=self.settings, **self._tables)
 
     def table(self, kind: type[AnyRowT]) -> Mapping[int, AnyRowT]:
@@ -162,10 +176,12 @@ class Txn:
 
     @property
     def ended_sessions(self) -> Mapping[str, EndedSession]:
+        """The login sessions that were revoked by a logout, by session id."""
         return self._base.ended_sessions if self._ended is None else self._ended
 
     @property
     def sealed_ca_keys(self) -> Mapping[NodeId, bytes]:
+        """The copies of the CA's private key, by the node for which each is encrypted."""
         return self._base.sealed_ca_keys if self._sealed is None else self._sealed
 
     @property
@@ -175,7 +191,7 @@ class Txn:
 
     @property
     def named(self) -> NameIndex:
-        """Which names are in use, including the writes so far."""
+        """The index of the names of stacks, services and sidekicks, including the writes so far."""
         return self._indexes.named(self.table(Stack).values(), self.table(Service).values())
 
     @property
@@ -190,7 +206,10 @@ class Txn:
 
     @property
     def influences(self) -> InfluenceGraph:
-        """What can influence services and containers, including the writes so far."""
+        """The graph of what can influence each service and container, including the writes so far.
+
+        node.state.protection uses it to prevent privilege escalation by restricted users.
+        """
         return self._indexes.influences(self.table(Service).values(), self.table(Container).values())
 
     @property
@@ -200,7 +219,7 @@ class Txn:
 
     @property
     def told(self) -> int:
-        """How many events all histories have, including the writes so far."""
+        """The total number of events in all History rows, including the writes so far."""
         return self._indexes.told(self.table(History).values())
 
     @property
@@ -210,7 +229,7 @@ class Txn:
         return tuple(dict.fromkeys(touched))
 
     def changed_since(self, mark: Savepoint) -> Iterable[tuple[Any, Any]]:
-        """Return the rows written since `mark`, each once: as it was, and as it is now; None means no row."""
+        """Return (row at `mark`, row now) for each row written since `mark`. None means that there is no row."""
         written = self._written[mark[0] :]
         if len(written) == 1:
             return [written[0][1:]]
@@ -235,7 +254,7 @@ class Txn:
         return self._forgotten
 
     def remember(self, results: Mapping[str, Result]) -> None:
-        """Store the results of the current proposal."""
+        """Store `results`, by proposal id, for `result_of`. The oldest stored results may be evicted."""
         if self._recent is None:
             self._recent = RecentResults(self._base.recent)
         self._forgotten += self._recent.add(results)
@@ -247,7 +266,7 @@ class Txn:
         return self.next_number(kind.COUNTER or TABLE_OF[kind])
 
     def next_number(self, counter: str) -> int:
-        """Return the next number of a counter, from 1."""
+        """Advance the named counter and return its number. Counters start at 1."""
         next_ids = self._base.next_ids if self._next_ids is None else self._next_ids
         number = next_ids.get(counter, 1)
         self._replace("_next_ids", {**next_ids, counter: number + 1})
@@ -258,7 +277,10 @@ class Txn:
         return (self._next_ids or self._base.next_ids).get(counter, 1)
 
     def new_row(self, kind: type[RowT], command: msgspec.Struct, **others: Any) -> RowT:
-        """Return a new row with the command's fields of the same names; `others` override them."""
+        """Build a row of the type `kind` with a new id. The caller stores it with `put`.
+
+        Fields are copied from the fields of `command` that have the same names; `others` add to them or override them.
+        """
         shared = {name: getattr(command, name) for name in _shared_fields(type(command), kind)}
         return kind(**{"id": self.next_id(kind), "created": self.at, **shared, **others})
 
@@ -288,8 +310,9 @@ class Txn:
         self._indexes.note(old, None)
 
     def put_uncounted(self, row: History) -> None:
-        """Write a history row outside the limit of `bound_writes`: what a command may do must not depend on its
-        history.
+        """Write a History row without counting it towards the limit of `bound_writes`.
+
+        Recording a command's events must never cause the command to be refused.
         """
         rows = self._tables.get("histories") or self._writable("histories")
         old = rows.get(row.id)
@@ -311,12 +334,12 @@ class Txn:
         self._replace("_cluster", cluster)
 
     def set_sealed(self, node: NodeId, sealed: bytes | None) -> None:
-        """Keep or drop the CA key sealed to `node`."""
+        """Store `sealed`, the CA key encrypted for `node`. None deletes the node's copy."""
         others = {each: kept for each, kept in self.sealed_ca_keys.items() if each != node}
         self._replace("_sealed", others if sealed is None else {**self.sealed_ca_keys, node: sealed})
 
     def set_setting(self, name: str, value: str | None) -> None:
-        """Write a setting, or drop it."""
+        """Write a setting, or delete it if `value` is None."""
         others = {each: kept for each, kept in self.settings.items() if each != name}
         self._replace("_settings", others if value is None else {**self.settings, name: value})
 
@@ -325,7 +348,7 @@ class Txn:
 
     @property
     def sealed(self) -> Mapping[NodeId, bytes]:
-        """The sealed copies of the CA key, by node."""
+        """The same as `sealed_ca_keys`."""
         return self._base.sealed_ca_keys if self._sealed is None else self._sealed
 
     def note_removed_node(self, node: NodeId, for_ms: int) -> None:

@@ -1,7 +1,8 @@
-"""Helpers and validation for units: a service's primary container and its sidekicks, with one host and lifecycle.
+"""Helpers and validation for units: a service's primary container and its sidekicks (helper containers).
 
-A sidekick may share the volumes or the network of another container of its unit. Rules: section I of Rancher's
-features, and the v1 API's `secondaryLaunchConfigs`.
+A unit has one host and one lifecycle, like a Nomad task group. A sidekick may share the volumes or the network of
+another container of its unit. The rules follow Rancher (section I of its features) and its v1 API's
+`secondaryLaunchConfigs`.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -17,7 +18,7 @@ from node.state.rules.published import wanted_ports
 
 MAX_SIDEKICKS = 10
 PRIMARY_LAUNCH_CONFIG = "io.rancher.service.primary.launch.config"
-"""What the API calls the launch config of the primary, beside the service's name."""
+"""A reserved name by which API clients can refer to the primary container, instead of by the service's name."""
 
 T = TypeVar("T")
 
@@ -28,9 +29,9 @@ def launches_of(launch: LaunchConfig, sidekicks: Iterable[Sidekick]) -> tuple[La
 
 
 def resolve_sidekick_name(name: str, parts: Iterable[str]) -> str:
-    """Return the sidekick that a launch config means by `name`; "" is the primary, which has the service's name.
+    """Return the sidekick name in `parts` that equals `name`, ignoring case, or "" for the primary container.
 
-    The service may have been renamed since: a name that is no sidekick's means the primary.
+    Any unknown name means the primary: it goes by the service's name, and the service may have been renamed.
     """
     return next((each for each in parts if each.lower() == name.lower()), "")
 
@@ -66,7 +67,10 @@ def check_standalone(launch: LaunchConfig) -> None:
 
 
 def check_unit(service: str, launch: LaunchConfig, sidekicks: Sequence[Sidekick]) -> None:
-    """Refuse sidekicks that cannot run beside each other; each launch config by itself is checked elsewhere."""
+    """Raise RefusedError unless the primary `launch` and `sidekicks` fit together in the service named `service`.
+
+    Checks their number, names, shared volumes and networks, and port conflicts, but not each launch config by itself.
+    """
     if len(sidekicks) > MAX_SIDEKICKS:
         message = f"a service has at most {MAX_SIDEKICKS} sidekicks, got {len(sidekicks)}"
         raise RefusedError("MaxLimitExceeded", message, "secondaryLaunchConfigs")

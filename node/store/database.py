@@ -1,7 +1,7 @@
-"""One SQLite file whose finished transactions are on disk, with errors that tell a full disk from a damaged file.
+"""A durable SQLite connection whose errors distinguish a failing disk from a damaged file.
 
-WAL and synchronous=FULL: one flush per transaction, and SQLite drops a torn end of the write-ahead log.  The file
-releases unused pages (auto_vacuum), and the write-ahead log shrinks again after it had to grow.
+It uses WAL mode with synchronous=FULL: each commit is one fsync, and SQLite discards a torn end of the write-ahead log.
+Unused pages can be released (auto_vacuum), and the write-ahead log shrinks again after a large transaction.
 """
 
 import sqlite3
@@ -64,7 +64,7 @@ class Database:
         self._sqlite.executemany(statement, rows)
 
     def one(self, statement: str, values: Iterable[Any] = ()) -> Any:
-        """Return the first row, None without one."""
+        """Run a query and return its first row, or None if it has no rows."""
         return self.execute(statement, values).fetchone()
 
     def has_table(self, name: str) -> bool:
@@ -73,7 +73,10 @@ class Database:
 
     @contextmanager
     def transaction(self) -> Iterator[None]:
-        """Write everything durably, or nothing."""
+        """Run the block as a transaction: commit durably at its end, or roll back on an exception.
+
+        Errors of the disk or of SQLite are raised as StoreFailedError or CorruptStoreError.
+        """
         try:
             self.execute("BEGIN IMMEDIATE")
             yield

@@ -20,7 +20,7 @@ class NewerStateError(CannotRunError):
 
 
 class OldDataError(CannotRunError):
-    """A log or snapshot is intact, but older than the oldest that this release reads."""
+    """A log or snapshot is intact, but its format is too old for this release."""
 
 
 class DiskSpaceError(Exception):
@@ -32,7 +32,7 @@ class DiskSpaceError(Exception):
 
 
 class StoreFailedError(FatalError):
-    """The disk refused a write or did not answer; nothing that depends on the write may be promised.
+    """A disk operation failed or timed out. The caller must not acknowledge the write to anyone.
 
     The store is unusable until it is loaded again, because the effect of a failed flush is unknown.
     """

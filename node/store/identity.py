@@ -23,6 +23,7 @@ from protocol.ids import NodeId
 
 IDENTITY_VERSION = 1
 MAX_SEEDS = 32
+"""Maximum number of peer addresses in `Identity.seeds`."""
 
 
 class Identity(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -34,23 +35,23 @@ class Identity(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
     cluster_id: str
     environment_id: int
     ca_pem: str
-    """The CAs that it trusts, first the one that signs; there are several during a rotation."""
+    """The CA certificates that this node trusts, the signing CA first. There are several during a CA rotation."""
     certificate_pem: str
     key_pem: str
     gossip_key: bytes
-    """The newest key of gossip when this host joined; node.auth.ring opens later ones."""
+    """The key that encrypted gossip when this host joined. node.auth.ring decrypts the keys of later rotations."""
     overlay_private: bytes
     """WireGuard (X25519) private key."""
     seal_private: bytes
-    """X25519 private key that opens what is sealed to this node."""
+    """The X25519 private key that decrypts secrets which were sealed (encrypted) for this node."""
     overlay_network: str
     overlay_mode: OverlayMode
     address: str
     """The advertised address; `--advertise` changes it at a later start."""
     address_is_own: bool = True
-    """Whether `address` was on a local interface when it was chosen.
+    """Whether `address` was on a local interface when it was chosen, unlike an address behind NAT.
 
-    If so and it disappears, the host has a new one.
+    If such an address disappears from the interfaces, the host's address has changed.
     """
     peer_port: int
     api_port: int
@@ -61,7 +62,7 @@ class Identity(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
 
 
 def seeds_with(identity: Identity, addresses: Sequence[str]) -> tuple[tuple[str, int], ...]:
-    """Return the gossip seeds with these addresses first; raise ValueError, with advice, for an invalid address."""
+    """Return `identity.seeds` with `addresses` (`IP` or `IP:PORT`) in front; raise ValueError if one is invalid."""
     if len(addresses) > MAX_SEEDS:
         raise ValueError(f"name at most {MAX_SEEDS} addresses at a time")
     given = (_parse_seed(text, identity.peer_port) for text in addresses)
@@ -105,6 +106,7 @@ class DataFolder:
 
     @property
     def log_file(self) -> Path:
+        """The SQLite file with the Raft log, vote and snapshot."""
         return self.path / "state.db"
 
     @property
@@ -119,12 +121,15 @@ class DataFolder:
 
     @property
     def rotation_file(self) -> Path:
-        """The latest rotation of the shared keys, sealed: gossip needs it before the log is read."""
+        """The file with the latest rotation of the gossip keys, encrypted. Gossip needs it before the log is read."""
         return self.path / "key-rotation"
 
     @property
     def former_cas_file(self) -> Path:
-        """The digests of CAs that were replaced, by which this host recognises the token that it has joined with."""
+        """The file with the digests of replaced CAs.
+
+        A join token names its CA by digest, so this lets the host recognise its original token after a CA rotation.
+        """
         return self.path / "former-cas"
 
     def former_cas(self) -> list[bytes]:
@@ -141,7 +146,7 @@ class DataFolder:
 
     @property
     def zone_file(self) -> Path:
-        """The DNS server's last zone."""
+        """The file that caches the records which this host's DNS server last served."""
         return self.path / "zone"
 
     def acquire(self) -> None:
@@ -171,7 +176,10 @@ class DataFolder:
             self._lock = None
 
     def discard_if_fresh(self) -> None:
-        """Remove the folder if only our lock is in it; if it is in use elsewhere or a mount point, it stays, empty."""
+        """Delete the folder if it contains nothing but the lock file.
+
+        A folder that cannot be deleted, such as a mount point, is left empty.
+        """
         if {path.name for path in self.path.iterdir()} <= {"lock"}:
             (self.path / "lock").unlink(missing_ok=True)
             with suppress(OSError):
@@ -199,7 +207,7 @@ class DataFolder:
         write_checked(self.identity_file, msgspec.json.encode(identity))
 
     def restore_tls_file(self, identity: Identity) -> None:
-        """Write the TLS copy again if it differs from the identity."""
+        """Rewrite `tls_file` from `identity` if the file is missing or differs."""
         content = (identity.key_pem + identity.certificate_pem).encode()
         if not self.tls_file.exists() or self.tls_file.read_bytes() != content:
             write_private(self.tls_file, content)

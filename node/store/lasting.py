@@ -14,8 +14,10 @@ log = logging.getLogger("corral.store")
 
 
 def open_persistent_buffer(path: Path, size: int) -> memoryview:
-    """Map the first `size` bytes of a file into memory; if that is impossible, use memory that ends with the
-    process."""
+    """Return a writable memory map of the first `size` bytes of `path`, creating the file if needed.
+
+    If that fails, log a warning and return an ordinary zeroed buffer, which does not persist.
+    """
     try:
         descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW | os.O_NONBLOCK, PRIVATE_MODE)
         try:

@@ -1,8 +1,10 @@
-"""Raft's log, vote and snapshot in one SQLite file: whatever was acknowledged here is on disk.
+"""Durable storage of Raft's log, vote and snapshot in one SQLite file (Ongaro's Raft dissertation, 3.8 and 5).
 
-One write is one transaction with a full flush.  Every record has its own checksum, and a bad one is reported, never
-skipped.  After a failure the file must not be used until `load` has opened it again.  Blocking: the consensus driver
-calls it from one thread.  Rules from chapters 3.8 and 5 of Ongaro's dissertation (what must be stable).
+Each write is one transaction with a full flush. Every record has a checksum, and a bad record is reported, never
+skipped. All calls block, and the consensus driver makes them from one thread.
+
+A snapshot is first *staged*: written in chunks, a few per transaction (a *step*), so that log writes can run in
+between. `switch` then makes it the current snapshot.
 """
 
 from collections.abc import Callable, Iterator
@@ -35,8 +37,9 @@ CHUNKS_PER_STEP = 4
 OVERHEAD_DIVISOR = 16
 """SQLite's overhead for a snapshot is estimated as its size divided by this."""
 VACUUM_PAGES = 256
+"""Maximum number of unused pages that one call of `tidy` returns to the file system."""
 MANY_FREE_PAGES = 2048
-"""Unused pages (of 4 KB) that a file may keep even if they are more than half of it."""
+"""`tidy` shrinks the file only if at least this many pages (of 4 KB), and half of all pages, are unused."""
 
 
 class StagedSnapshot(msgspec.Struct, frozen=True):
@@ -44,11 +47,12 @@ class StagedSnapshot(msgspec.Struct, frozen=True):
 
     snapshot: Snapshot
     generation: int
+    """A serial number that separates this snapshot's chunks from those of other snapshots in the file."""
     opening: int
     """The store's open count when staging began, to detect that the file has been reopened since."""
 
     def steps(self) -> range:
-        """Return the first chunk of each step."""
+        """Return the number of the first chunk of each step, to be passed to `LogStore.stage`."""
         return range(0, records.chunk_count(len(self.snapshot.state)), CHUNKS_PER_STEP)
 
 
@@ -59,7 +63,11 @@ class LogStore:
     """
 
     def __init__(self, path: Path, *, must_exist: bool = False, free_bytes: Callable[[Path], int] = free_bytes) -> None:
-        """Open the file; create it unless it `must_exist`: a member without its vote could vote twice."""
+        """Open the file, creating it if needed. `free_bytes` measures the free space on a path's disk.
+
+        With `must_exist`, a missing file raises CorruptStoreError instead: a member that has lost its vote could vote
+        twice.
+        """
         self.path = path
         self._free_bytes = free_bytes
         self._database: Database | None = None
@@ -75,7 +83,7 @@ class LogStore:
 
     @classmethod
     def create(cls, path: Path) -> "LogStore":
-        """Replace the file of another cluster, and its write-ahead log, by an empty one."""
+        """Delete any existing log at `path`, with its auxiliary files, and return an empty store."""
         for end in ("", "-wal", "-shm", "-mark", ".new", ".next"):
             path.with_name(path.name + end).unlink(missing_ok=True)
         return cls(path)
@@ -105,9 +113,10 @@ class LogStore:
             return Snapshot(stored.meta, records.load_state(database, stored)) if stored else None
 
     def write(self, output: Output, commit: Index, staging: StagedSnapshot | None = None) -> None:
-        """Write one output durably, in the order of its fields; `commit` is only a hint.
+        """Persist the vote, snapshot and log changes of `output` atomically.
 
-        `staging` belongs to `output.install`, if its chunks are already written.
+        `commit` is the commit index, saved as a hint for `load`. Pass `staging` if the snapshot `output.install` is
+        already staged; otherwise it is staged here.
         """
         failpoint("store.before-write")
         if output.install is not None and staging is None:
@@ -131,7 +140,7 @@ class LogStore:
             self._staged.discard(staging.generation)
 
     def write_saved(self, saved: SavedState) -> None:
-        """Write the first state of a new group, before its first member starts."""
+        """Write the initial term, vote and entries of a new Raft group into an empty store."""
         with self._counted_transaction() as database:
             records.put_hard_state(database, saved.hard)
             records.put_entries(database, saved.entries)
@@ -139,7 +148,7 @@ class LogStore:
             self._position = replace(self._position, first=first, last=last)
 
     def save_snapshot(self, snapshot: Snapshot) -> None:
-        """Replace the snapshot; the core says later when to trim the log."""
+        """Stage `snapshot`, switch to it and delete older snapshots. Log entries are only trimmed by `write`."""
         self.check_snapshot_room(snapshot)
         self.switch(self.stage_all(snapshot))
         while self.tidy():
@@ -167,7 +176,7 @@ class LogStore:
             return staging
 
     def stage(self, staging: StagedSnapshot, first: int) -> None:
-        """Write the chunks of one step."""
+        """Write up to CHUNKS_PER_STEP chunks of the snapshot, starting with chunk number `first`."""
         count = min(CHUNKS_PER_STEP, records.chunk_count(len(staging.snapshot.state)) - first)
         self._check_not_reopened(staging)
         with self._guarded() as database, database.transaction():
@@ -194,7 +203,7 @@ class LogStore:
         failpoint("snapshot.after-switch")
 
     def tidy(self) -> bool:
-        """Release some of the space of older snapshots; return False if there is none."""
+        """Do one step of deleting old snapshots or shrinking the file; return False if nothing was left to do."""
         with self._guarded() as database:
             with database.transaction():
                 if records.drop_chunks(database, (self._generation, *sorted(self._staged)), CHUNKS_PER_STEP):

@@ -1,8 +1,8 @@
-"""A small file next to the log that counts acknowledged writes, to detect a log that has lost its end.
+"""The *mark*: a small file beside the Raft log that counts acknowledged writes, to detect a truncated log.
 
-SQLite takes a damaged write-ahead log for one that a crash tore, and silently drops its end, or all of it.  The mark is
-written after each flush, but not flushed itself: it never counts more than was durable, and after a power cut it may
-count less, or be empty.
+SQLite treats a damaged write-ahead log as torn by a crash, and silently drops its end or all of it. The mark is written
+after each flush of the log, but is not flushed itself. It therefore never counts more writes than were durable, and
+after a power cut it may count fewer or be empty.
 """
 
 import os
@@ -11,6 +11,7 @@ from pathlib import Path
 from zlib import crc32
 
 NUMBER_BYTES = 8
+"""Size of the counter in the file. Its CRC-32 follows it."""
 
 
 class WriteCounterFile:

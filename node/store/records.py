@@ -2,6 +2,8 @@
 
 Reads raise CorruptStoreError at the first damaged record. node.store.log opens the file and decides what must be
 durable, and in which order.
+
+A snapshot is stored in chunks. Its *generation* is a serial number that separates its chunks from those of others.
 """
 
 from collections.abc import Iterator, Sequence
@@ -22,6 +24,7 @@ CHUNK_BYTES = 256 * 1024
 CHUNKS_PER_GENERATION = 1 << 20
 """Chunk n of snapshot generation g is stored under the number g * CHUNKS_PER_GENERATION + n."""
 MISMATCH = "its checksum does not match"
+"""The reason given in a CorruptStoreError for a wrong checksum."""
 
 _NONE = Index(0)
 _NUMBERS = tuple(Struct(f">{count}Q") for count in range(6))
@@ -39,12 +42,16 @@ _TABLES = (
 
 
 class Position(msgspec.Struct, frozen=True):
-    """The state of the file: how many writes it has, what is committed, and which entries it holds (0: none)."""
+    """The bookkeeping record that is updated with each write, so that lost writes and entries can be detected."""
 
     writes: int = 0
+    """The number of durable writes so far."""
     committed: Index = _NONE
+    """Raft's commit index at the last write."""
     first: int = 0
+    """The index of the first stored log entry; 0 if the log is empty."""
     last: int = 0
+    """The index of the last stored log entry; 0 if the log is empty."""
 
 
 class SnapshotRecord(msgspec.Struct, frozen=True):
@@ -52,6 +59,7 @@ class SnapshotRecord(msgspec.Struct, frozen=True):
 
     meta: SnapshotMeta
     size: int
+    """The length of the snapshot's state, in bytes."""
     generation: int
 
 
@@ -71,12 +79,14 @@ def create_tables(database: Database) -> None:
 
 
 def check_format(database: Database) -> None:
+    """Raise CorruptStoreError if the record of the format version is missing or damaged. Any version passes."""
     row = database.one("SELECT value, crc FROM meta WHERE key = 'format'")
     if row is None or checksum(b"format", row[0]) != row[1]:
         raise CorruptStoreError(database.path, "its format version", MISMATCH)
 
 
 def put_hard_state(database: Database, hard: HardState) -> None:
+    """Store Raft's current term and vote."""
     crc = checksum((hard.vote or "").encode(), hard.term)
     database.execute("INSERT OR REPLACE INTO hard VALUES (1, ?, ?, ?)", (hard.term, hard.vote, crc))
 
@@ -183,7 +193,7 @@ def _chunks(database: Database, start: int) -> Iterator[tuple[int, bytes, int]]:
 
 
 def drop_chunks(database: Database, keep: Sequence[int], count: int) -> bool:
-    """Delete up to `count` chunks of generations that are not needed; return False if there are none."""
+    """Delete up to `count` chunks whose generation is not in `keep`; return whether any were deleted."""
     ranges = " AND ".join("number NOT BETWEEN ? AND ?" for _ in keep) or "1"
     bounds = [
         bound

@@ -1,6 +1,7 @@
 """Atomic replacement of the Raft log file with a rewritten one, and checks for free disk space.
 
-The new file is flushed before it is renamed to `.next`. From then on it is used, even if a crash interrupts the rest.
+The new file is written as `PATH.new`, flushed, renamed to `PATH.next` and finally to `PATH`. Once `PATH.next` exists
+the replacement is committed: after a crash, `finish_replacement` completes it.
 """
 
 import os
@@ -20,15 +21,18 @@ from protocol.raft.vocabulary import SavedState, Snapshot
 MIN_FREE_BYTES = 8 * 1024 * 1024
 """Free space that a node needs before it resumes after a full disk: with less, the disk would soon be full again."""
 CHUNKS_AT_ONCE = 16
+"""Number of snapshot chunks written per SQLite transaction."""
 
 
 class LogContent(msgspec.Struct, frozen=True):
     """Everything in a log file."""
 
     saved: SavedState
+    """Raft's term, vote and log entries."""
     commit: Index
     snapshot: Snapshot | None
     writes: int
+    """The log's count of durable writes, by which node.store.mark detects lost writes."""
 
 
 def check_free_space(path: Path) -> None:
@@ -57,7 +61,7 @@ def free_bytes(path: Path) -> int:
 
 
 def replace_file(path: Path, content: LogContent) -> None:
-    """Write `content` to a new file in the present format, and replace `path`, which is closed."""
+    """Atomically replace the log file `path`, which must not be open, with a new file that holds `content`."""
     new = path.with_name(f"{path.name}.new")
     try:
         _remove(new)
@@ -74,7 +78,10 @@ def replace_file(path: Path, content: LogContent) -> None:
 
 
 def finish_replacement(path: Path) -> None:
-    """Give a finished replacement its final name, if there is one; the old file's write-ahead log is removed first."""
+    """Rename `PATH.next`, if it exists, to `path`, and delete any incomplete `PATH.new`.
+
+    The old file's write-ahead log is deleted before the rename.
+    """
     following = path.with_name(f"{path.name}.next")
     if following.exists():
         for end in ("-wal", "-shm"):

@@ -1,8 +1,8 @@
-"""Runs the log store in its own thread, so that a slow flush never blocks the event loop.
+"""Runs the Raft log store in its own thread, so that a slow flush never stalls the event loop.
 
-Snapshots are written in steps, and other writes run in between.  Loop and thread signal each other through file
-descriptors: that wakes the other side directly, and the write releases the interpreter lock that it needs.  If the disk
-is quick, the loop waits a moment for a small write instead: that is faster than another round of the event loop.
+Snapshots are written in steps, so that other writes can run in between. Loop and thread signal each other through
+eventfds, which wake the other side directly and release the GIL for it. For a small write on a fast disk, the loop
+blocks briefly (an *inline wait*), which is faster than another round of the event loop.
 """
 
 import os
@@ -26,14 +26,17 @@ MAX_INLINE_ENTRIES = 4
 INLINE_WAIT_MS = 2
 """Longest time for which the event loop blocks on a small write."""
 MAX_SKIPPED_WAITS = 64
-"""Maximum number of inline waits skipped after a slow write. The number starts at 1 and doubles with each in a row."""
+"""Maximum number of small writes that skip the inline wait after such a wait has timed out.
+
+One write skips it after the first timeout, and the number doubles with each consecutive timeout.
+"""
 
 T = TypeVar("T")
 Ts = TypeVarTuple("Ts")
 
 
 class ThreadedStore:
-    """The Storage port of the consensus driver, on SQLite; calls run one at a time, in order."""
+    """An async wrapper of LogStore for the consensus driver. Calls run one at a time, in order."""
 
     def __init__(self, store: LogStore) -> None:
         self._store = store
@@ -50,12 +53,14 @@ class ThreadedStore:
         weakref.finalize(self, os.eventfd_write, self._request_fd, 1)
 
     async def load(self) -> tuple[SavedState, Index]:
+        """Return the saved Raft state and the last known commit index. Reopens the file after a failure."""
         return await self._call(self._store.load)
 
     async def load_snapshot(self) -> Snapshot | None:
         return await self._call(self._store.load_snapshot)
 
     async def write(self, output: Output, commit: Index) -> None:
+        """Persist the vote, snapshot and log changes of `output`, with the commit index as a hint for `load`."""
         staging = await self._stage(output.install) if output.install is not None else None
         is_small = staging is None and len(output.append) <= MAX_INLINE_ENTRIES
         await self._call(self._store.write, output, commit, staging, inline=is_small)

@@ -1,8 +1,9 @@
-"""Leader election, log replication, snapshots and membership, without a clock, a socket or a disk.
+"""Raft's election, log replication, snapshots and membership, without a clock, a socket or a disk.
 
-The driver (node/consensus/driver.py) owns time and I/O.  It feeds inputs, then calls `take_output` and carries it out
-in the order that Output states: persist, send, apply.  So the core counts what is in an output as persisted.  Equal
-inputs give equal outputs; randomness comes only from `rng`.  Section numbers are those of Ongaro's dissertation.
+The driver (node/consensus/driver.py) owns time and I/O. It feeds inputs, then calls `take_output` and carries that out
+in order: persist, send, apply. The core therefore treats whatever it has output as persisted. Randomness comes only
+from `rng`, and times are seconds on the driver's clock. Numbers like 6.4 are sections of Ongaro's Raft dissertation.
+*Learners* are non-voting members; in a large group, some act as *relays* that forward entries to the others.
 """
 
 from collections.abc import Collection, Mapping
@@ -78,7 +79,7 @@ class Raft:
         limits: Limits = DEFAULT_LIMITS,
         is_down: IsDown = lambda node: False,
     ) -> None:
-        """`is_down` is a hint, from gossip, which learners are worth trying as relays."""
+        """`is_down` tells whether gossip considers a node dead. Such nodes are avoided as relays."""
         self.me = me
         self.role = Role.FOLLOWER
         self.leader: NodeId | None = None
@@ -100,6 +101,7 @@ class Raft:
         self._outbox: list[Envelope] = []
         self._reported = self._current_events()
         self.wake_at = self._election.election_deadline(now)
+        """When the driver must next call `handle_timer`."""
         if self.config.voters == (me,):
             self.wake_at = now  # It is the only voter, so it need not wait for a leader.
 
@@ -168,13 +170,13 @@ class Raft:
 
     @property
     def transferee(self) -> NodeId | None:
-        """3.10: the voter to which we are transferring leadership."""
+        """The voter to which we are transferring leadership (3.10), or None."""
         return None if self._leadership is None else self._leadership.transferee
 
     def peers(self, now: float) -> Mapping[NodeId, PeerStatus]:
-        """Return what we know of the other members as the leader; empty on others.
+        """Return the replication status of the other members; empty unless we are the leader.
 
-        Of learners behind relays it is a few heartbeats old, and those behind a relay that lags are missing.
+        The status of learners served by relays is a few heartbeats old, and is missing if their relay lags.
         """
         if self._leadership is None:
             return {}
@@ -191,9 +193,9 @@ class Raft:
         return len(self.config.voters) + len(self.config.learners) > self._limits.flat_members
 
     def last_heard(self) -> Mapping[NodeId, float]:
-        """Return when we last heard each member that we send to, or as a voter our leader.
+        """Return when each member that we replicate to was last heard; on a voting follower, when the leader was.
 
-        Learners do not watch the leader: they may be a thousand, and must not all react if it is late.
+        Learners do not report the leader: there may be a thousand of them, and they must not all react if it is late.
         """
         if senders := self._senders():
             return {peer: at for sender in senders for peer, at in sender.last_heard().items()}
@@ -288,10 +290,10 @@ class Raft:
             self.wake_at = min(self.wake_at, self._election.note_lost(now))
 
     def propose(self, commands: tuple[bytes, ...], now: float) -> tuple[Index, Term]:
-        """Append commands to the log; return the index of the first and their term, the others follow it.
+        """Append `commands` as consecutive entries; return the index of the first entry, and their term.
 
-        A command is committed once the entry at its index is handed over in `apply` with that same term; if another
-        term shows up there, it is lost.
+        A command is committed once `Output.apply` has an entry with its index and that term. If the entry has another
+        term, the command is lost. Raises NotLeader, TransferInProgress or ProposalsFull.
         """
         leadership = self._require_free_leader()
         if not commands or max(map(len, commands)) > MAX_ENTRY_BYTES:
@@ -308,7 +310,11 @@ class Raft:
         return first, self.term
 
     def propose_config(self, config: Config, now: float) -> Index:
-        """Append a configuration, which is in force at once; raise if it is no safe step, or not now."""
+        """Append a membership change, which takes effect at once; return its log index.
+
+        Raises ConfigRefused if it is unsafe, and ConfigInFlight, TransferInProgress or NotLeader if it is not possible
+        now.
+        """
         leadership = self._require_free_leader()
         # 4.1: one change at a time, and none before an entry of this term is committed: until then an earlier
         # leader's change may still be under way elsewhere, and its majorities need not meet ours.
@@ -329,9 +335,9 @@ class Raft:
         return index
 
     def read_index(self, now: float) -> int:
-        """6.4: ask which index a linearizable read has to wait for; return the number of the answer in `Output.reads`.
+        """Begin a linearizable read (6.4); return a request number, not a log index.
 
-        The answer comes once a majority has shown, after this call, that it knows of no later leader.
+        The ReadAnswer with that number appears in `Output.reads` once a majority has confirmed that we still lead.
         """
         leadership = self._require_leader()
         self._read_count += 1
@@ -339,9 +345,9 @@ class Raft:
         return self._read_count
 
     def transfer(self, to: NodeId | None, now: float) -> NodeId:
-        """3.10: transfer leadership to `to`, or to the voter with the longest log; return which.
+        """Begin to transfer leadership (3.10) to `to`, or if None to the most up-to-date voter; return the target.
 
-        Proposals are refused meanwhile.  If that voter has not taken over within an election timeout, we lead on.
+        Proposals are refused meanwhile. If the target has not taken over within an election timeout, we remain leader.
         """
         leadership = self._require_leader()
         transferee = leadership.begin_transfer(to, now)

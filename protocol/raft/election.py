@@ -1,6 +1,7 @@
-"""This member's part in elections: its term and vote, the votes that it got, and its timeouts.
+"""One Raft member's part in elections: its term and vote, the votes that it received, and its timeouts.
 
-Never changes role and never sends: core does both.  Section numbers are those of Ongaro's dissertation.
+Changing roles and sending messages are left to protocol.raft.core. Times are seconds on the caller's clock. Numbers
+like 3.4 are sections of Ongaro's Raft dissertation.
 """
 
 from math import inf
@@ -13,7 +14,7 @@ from protocol.raft.quorum import has_quorum
 from protocol.raft.vocabulary import HardState, Timing
 
 TERM_THROTTLE_START = 1 << 62
-"""A member follows any message up to this term, as in 3.3.  Elections alone never get this far."""
+"""Up to this value, a higher term in a message is adopted at once (3.3). Real elections never get this far."""
 MAX_TERM_RISE = 1 << 30
 """Maximum rise per second above TERM_THROTTLE_START, so a century of forged messages cannot exhaust the terms."""
 
@@ -40,24 +41,27 @@ class Election:
 
     @property
     def hard(self) -> HardState:
+        """The current term and vote: the "hard state" that must survive a restart."""
         return self._hard
 
     @property
     def may_campaign(self) -> bool:
+        """Whether this member may start an election: it is a voter, or its removal as a voter is not committed yet."""
         # 4.2.2: a voter whose removal is not known to be committed may still be needed to commit it.
         return self.term < MAX_INT64 and any(self._me in config.voters for config in self._log.possible_configs)
 
     def take_hard(self) -> HardState | None:
-        """Return term and vote if they have to be saved."""
+        """Return the term and vote to persist if they have changed since the last call, else None."""
         hard = self._hard if self._hard != self._saved else None
         self._saved = self._hard
         return hard
 
     def reach(self, term: Term, now: float) -> Term:
-        """Return the term that a message of a later term may raise ours to: a lying member must not use up the terms.
+        """Return the term to adopt on receiving a message with the higher term `term`.
 
-        Ignoring high terms would be worse: a liar could drive two members apart, and the one behind could never follow
-        the other.  So we go part of the way, and catch up in no more time than the lies lasted.
+        That is `term` itself, except that above TERM_THROTTLE_START the rise is limited to MAX_TERM_RISE per second.
+        Ignoring such terms would let a malicious member drive two members apart for good. With throttling, the member
+        with the lower term catches up in no more time than the attack lasted.
         """
         if term <= TERM_THROTTLE_START:
             return term
@@ -66,7 +70,7 @@ class Election:
         return min(term, max(self.term, Term(self._rise_from + MAX_TERM_RISE)))
 
     def enter(self, term: Term) -> None:
-        """Enter a later term, in which we have not voted yet."""
+        """Advance to `term` and clear our vote. Does nothing unless `term` is higher than ours."""
         if term > self.term:
             self._hard = HardState(term)
 
@@ -90,7 +94,7 @@ class Election:
         return now - self.heard_at < self._timing.election_timeout
 
     def note_heard(self, leader: NodeId, now: float) -> None:
-        """Record a message from the leader of our term."""
+        """Record that `leader` was heard at `now`. If we have not voted in this term, it also gets our vote."""
         self.heard_at = now
         if self._hard.vote is None:
             # 3.4: no other member can win this term, so count this as our vote.  If our disk was wiped, we may have
@@ -105,12 +109,18 @@ class Election:
     # Votes for us.
 
     def ask(self) -> PreVoteRequest:
-        """9.6: start a pre-vote, so that a member that cannot win does not raise the term of those with a leader."""
+        """Begin a pre-vote (9.6), and return the request to send to the voters.
+
+        A pre-vote raises no term, so a member that cannot win does not disrupt a working leader.
+        """
         self._votes = {self._me}
         return PreVoteRequest(Term(self.term + 1), self._log.last_index, self._log.last_term)
 
     def stand(self, *, is_transfer: bool) -> VoteRequest:
-        """Become a candidate: begin the next term, vote for ourselves, and return the request for votes."""
+        """Become a candidate: begin the next term, vote for ourselves, and return the request for votes.
+
+        `is_transfer` says that the leader has asked us to take over, so voters answer although they still hear it.
+        """
         # 3.4: the vote for ourselves is part of the same durable write as the new term.  Two writes would let a
         # crash in between vote twice.
         self._hard = HardState(Term(self.term + 1), self._me)

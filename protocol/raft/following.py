@@ -1,7 +1,7 @@
-"""The follower's part: takes the leader's entries, and assembles the snapshot that the leader sends.
+"""The follower's side of Raft replication: appends the leader's entries and assembles its snapshots.
 
-Core decides first whom to follow, and in which term.
-Section numbers are those of Ongaro's dissertation.
+protocol.raft.core checks a message's sender and term before it passes the message here. Numbers like 3.5 are sections
+of Ongaro's Raft dissertation.
 """
 
 from protocol.errors import ProtocolError
@@ -12,9 +12,12 @@ from protocol.raft.snapshots import IncomingSnapshot
 from protocol.raft.vocabulary import Limits, Snapshot
 
 MAX_NATURAL_INDEX = 1 << 62
-"""A snapshot may end at any index up to this one.  No log grows this long by itself."""
+"""A log index that no real log reaches. Snapshots that end at or below it are always plausible."""
 MAX_INDEX_JUMP = 1 << 40
-"""How far beyond MAX_NATURAL_INDEX, or beyond our log, a snapshot may end; later entries need indexes too."""
+"""How far a snapshot's index may exceed both MAX_NATURAL_INDEX and our last index.
+
+A larger jump is refused, so that a forged snapshot cannot use up the 64-bit indexes.
+"""
 
 
 class LogReceiver:
@@ -57,6 +60,6 @@ class LogReceiver:
         return SnapshotReply(chunk.term, chunk.meta.index, self.incoming.offset, snapshot is not None)
 
     def take_install(self) -> Snapshot | None:
-        """Return the snapshot that has to replace the state machine, once."""
+        """Return the snapshot that was completed since the last call, or None. The caller must install it."""
         install, self._install = self._install, None
         return install

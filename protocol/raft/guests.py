@@ -1,7 +1,7 @@
 """Selection of guests: Raft learners that the leader of a large group temporarily replicates to directly.
 
-Other learners get their entries through relays. A learner becomes a guest if it is about to become a voter, needs its
-state replaced, or is not reached by its relay.
+Learners (non-voting members) normally get their entries through relays, which are other learners. A learner becomes a
+guest if it is about to become a voter, needs its state replaced, or is not reached by its relay.
 """
 
 from collections.abc import Collection, Mapping, Sequence
@@ -24,7 +24,10 @@ class Guests:
         """When each guest expires. Former guests stay listed, so that all learners get a turn."""
 
     def invite(self, learner: NodeId, now: float) -> None:
-        """Make a learner a guest at the leader's own request, for which twice the usual limit applies."""
+        """Make `learner` a guest for `Timing.relay_timeout` seconds, even if its relay reaches it.
+
+        Does nothing if there are already twice `Limits.guests` guests.
+        """
         if len(self._present(now)) < 2 * self._max_guests:
             self._until[learner] = now + self._timing.relay_timeout
 
@@ -35,7 +38,12 @@ class Guests:
         served: Mapping[NodeId, PeerStatus],
         now: float,
     ) -> list[NodeId]:
-        """Update and return the guests. A guest is renewed while it replies and still needs direct replication."""
+        """Update the guests and return them. A guest stays while it replies and still needs direct replication.
+
+        `learners` are all of the group's learners. `stragglers` are those that the relays report as lagging or silent;
+        the silent ones take turns at the free places. `served` is the status of the members that the leader now sends
+        to directly.
+        """
         timeout = self._timing.election_timeout
         silent = unreached_learners(stragglers, self._timing)
         for guest in self._present(now):

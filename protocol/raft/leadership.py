@@ -1,7 +1,8 @@
-"""The leader's part: sends its log to the voters, and to learners that no relay serves; counts what a majority has.
+"""The Raft leader's side of replication, with quorum counting, linearizable reads and leadership transfer.
 
-Lives for one term of leadership.  Never changes role, term or commit index: core decides those.
-Section numbers are those of Ongaro's dissertation.
+The leader sends its log to the voters, and to those learners (non-voters) to which no other learner relays it. Role,
+term and commit index are changed only by protocol.raft.core. Times are seconds on the caller's clock. Numbers like 6.4
+are sections of Ongaro's Raft dissertation.
 """
 
 from collections.abc import Collection
@@ -33,7 +34,7 @@ class Leadership(Replication):
         self.lost_logs: list[LogLost] = []
         """Events about members that have lost their logs, for the next output."""
         self.transferee: NodeId | None = None
-        """3.10: the voter to which leadership is being transferred, until `_transfer_until`."""
+        """The voter to which leadership is being transferred (3.10), or None."""
         self._transfer_until = inf
         self._is_timeout_now_sent = False
         self.first_index = Index(log.last_index + 1)
@@ -47,7 +48,7 @@ class Leadership(Replication):
         self._transmit(peer, request)
 
     def follow_config(self, learners: Collection[NodeId], now: float) -> None:
-        """4.1: track exactly the voters of the log's configuration, and these of its learners."""
+        """Replicate from now on to exactly the voters of the current configuration and to `learners` (4.1)."""
         self._track({*self._log.config.voters, *learners} - {self._me}, now)
         for peer, progress in self._progress.items():
             progress.has_lost_log &= peer in self._log.config.voters
@@ -59,9 +60,10 @@ class Leadership(Replication):
         return quorum_value(self._log.config, self._match_of)
 
     def is_cut_off(self, now: float) -> bool:
-        """6.2: whether no majority of the voters has replied to our heartbeats for an election timeout.
+        """Return whether a majority of the voters has failed to reply for an election timeout (6.2).
 
-        A leader that was paused itself, alone or with all machines, has sent no heartbeats, and sends some first.
+        Heartbeats must also have gone unanswered for half that time, so a leader that was itself paused first sends
+        some.
         """
         heard_at, timeout = self._quorum_heard_at(now), self._timing.election_timeout
         return now - heard_at >= timeout and heard_at < self._asked_at <= now - timeout / 2
@@ -82,7 +84,10 @@ class Leadership(Replication):
     # 6.4: reads that need no entry in the log.
 
     def begin_read(self, number: int, now: float) -> None:
-        """Ask the others to confirm that we lead; only replies to later requests count."""
+        """Begin a linearizable read: send heartbeats, whose replies confirm that we still lead.
+
+        `number` identifies the read in the result of `take_reads`.
+        """
         # 6.4: until an entry of our own term is committed, our commit index may lie behind what earlier leaders
         # acknowledged; all of that lies before our first entry.
         index = max(self._log.commit_index, self.first_index)
@@ -90,7 +95,7 @@ class Leadership(Replication):
         self._send_round(now)
 
     def take_reads(self) -> list[ReadAnswer]:
-        """Return the reads that a majority has confirmed."""
+        """Remove and return the pending reads that a majority has confirmed."""
         if not self._reads:
             return []
         confirmed_seq = quorum_value(self._log.config, self._heard_seq)
@@ -99,7 +104,7 @@ class Leadership(Replication):
         return ready
 
     def fail_reads(self) -> list[ReadAnswer]:
-        """Return all other reads as failed: this leadership has ended."""
+        """Remove all pending reads and return them as failed. Call it when leadership is lost."""
         failed, self._reads = [ReadAnswer(number, None) for number, _, _ in self._reads], []
         return failed
 
@@ -109,7 +114,10 @@ class Leadership(Replication):
     # 3.10: leadership transfer.
 
     def begin_transfer(self, to: NodeId | None, now: float) -> NodeId:
-        """Choose the next leader, and tell it once it has the whole log; TransferRefused if no voter can lead."""
+        """Begin to transfer leadership to `to`, or if None to the most up-to-date voter; return the target.
+
+        The target is told to campaign once it has the whole log. Raises TransferRefused if there is no suitable voter.
+        """
         others = [v for v in self._log.config.voters if v in self._progress]
         voters = [v for v in others if not self._progress[v].has_lost_log]
         timeout = self._timing.election_timeout
@@ -170,6 +178,7 @@ class Leadership(Replication):
     # Replies.
 
     def is_idle_reply(self, peer: NodeId, reply: AppendReply) -> bool:
+        """Return whether `reply` only shows that an up-to-date member is alive, and no read or transfer is pending."""
         return not self._reads and self.transferee is None and super().is_idle_reply(peer, reply)
 
     def handle_append_reply(self, peer: NodeId, reply: AppendReply, now: float) -> None:

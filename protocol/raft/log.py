@@ -1,7 +1,7 @@
-"""One member's replicated log: entries after a base, their configurations, the commit index and the applied index.
+"""One Raft member's log in memory, with its commit index, applied index and membership configurations.
 
-Keeps the entries in memory and notes what the disk still lacks; never decides what to append or commit.
-Section numbers are those of Ongaro's dissertation.
+The *base* is the last entry that compaction has dropped. The log tracks which changes are not on disk yet, but never
+decides what to append or commit. Numbers like 3.5 are sections of Ongaro's Raft dissertation.
 """
 
 from bisect import bisect_right
@@ -75,7 +75,10 @@ class Log:
         return (last_term, last_index) >= (self.last_term, self.last_index)
 
     def batch(self, first: Index, last: Index, limits: Limits) -> tuple[Entry, ...]:
-        """Return entries from `first` up to `last` for one request: at least one, if there is any, within limits."""
+        """Return as many of the entries from `first` to `last` as fit into one request under `limits`.
+
+        The first entry is included even if it exceeds the size limit.
+        """
         start = first - self.base_index - 1
         entries = self._entries[start : min(start + limits.batch_entries, last - self.base_index)]
         size = 0
@@ -86,10 +89,10 @@ class Log:
         return tuple(entries)
 
     def back_up(self, index: Index, term: Term) -> tuple[Index, Term]:
-        """3.5: return our last entry at or before `index` whose term is at most `term`, as (index, term).
+        """Return (index, term) of our last entry at or before `index` whose term is at most `term` (3.5).
 
-        Terms never fall along a log, so a log that disagrees can only agree there or before.  So each round trip skips
-        a whole term.  The result is never before the base.
+        After a rejected append, this is the latest point at which two logs can agree, so each round trip skips a whole
+        term. The search stops at the base. If `index` is before the base, the result is `(index, 0)`.
         """
         stop = min(index, self.last_index) - self.base_index
         if stop < 0:
@@ -107,7 +110,10 @@ class Log:
         self.uncommitted_bytes += sum(len(entry.data) for entry in entries)
 
     def accept(self, entries: Sequence[Entry]) -> None:
-        """3.5: add a leader's entries after one that we have; drop our own from the first conflict on."""
+        """Merge the leader's `entries` into the log, deleting our entries from the first conflict on (3.5).
+
+        The caller must have checked that the logs agree on the entry before them.
+        """
         for position, entry in enumerate(entries):
             if self.term_at(entry.index) == entry.term:
                 continue
@@ -134,7 +140,11 @@ class Log:
         return sum(len(entry.data) for entry in self._entries[index - self.base_index :])
 
     def compact(self, meta: SnapshotMeta, limits: Limits, held: Index | None = None) -> None:
-        """Drop entries that the snapshot replaces, except the last few and those after `held`."""
+        """Record the snapshot `meta`, and drop the entries that it covers.
+
+        The last `limits.keep_entries` of them stay for slow followers. So do all entries after `held`, the index of an
+        older snapshot that is still being sent.
+        """
         self.snapshot = meta
         config = self.config_at(meta.index)
         self._configs = [(meta.index, config), *(pair for pair in self._configs if pair[0] > meta.index)]
@@ -180,7 +190,10 @@ class Log:
         self.compact(meta, limits)
 
     def take_changes(self) -> tuple[Index | None, Index | None, tuple[Entry, ...]]:
-        """Return the changes for the disk as (truncate from, compact to, append), and count them as saved."""
+        """Return the unsaved changes as (truncate_from, compact_to, append), and mark them as saved.
+
+        The disk must delete the entries from `truncate_from` on and those up to `compact_to`. None means no deletion.
+        """
         first = max(self._unsaved_from, self.base_index + 1)
         changes = (self._truncate_from, self._compact_to, tuple(self._entries[first - self.base_index - 1 :]))
         self._truncate_from = self._compact_to = None

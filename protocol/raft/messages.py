@@ -1,8 +1,10 @@
-"""The messages of the Raft group, and the records in its log.
+"""The messages of the Raft group and the records in its log, with their codec and size limits.
 
-Encodes and decodes, bounds everything a peer can grow, and never decides anything.  The sender of a message is known
-from the link it came by, so no message names it.  Structs are arrays on the wire: new fields go at the end, with a
-default; the integer tag of each is its version.  Rules from Ongaro's dissertation (chapters 3-5, 9.6).
+No message names its sender, who is known from the connection. Structs are arrays on the wire: new fields go at the end,
+with a default, and the integer tag of each is its version. Numbers like 3.5 are sections of Ongaro's Raft dissertation.
+
+*Learners* are non-voting members. In a large group they form a tree, in which each *relay* forwards the leader's
+messages to a range of other learners, its *span*.
 """
 
 from collections.abc import Iterable
@@ -27,7 +29,7 @@ MAX_SNAPSHOT_BYTES = 512 << 20
 MAX_VOTERS = 15
 MAX_LEARNERS = 1024
 MAX_DEPTH = 16
-"""Relays between the leader and a learner, with room to spare."""
+"""Upper bound on the number of relays between the leader and a learner."""
 
 MAX_MESSAGE_BYTES = MAX_ENTRY_BYTES + (64 << 10)
 """The largest encoded message: the largest entry, or a chunk with its configuration, and some room."""
@@ -119,6 +121,7 @@ class VoteReply(Struct, frozen=True, array_like=True, tag=3):
     term: _Term
     granted: bool
     pre: bool
+    """Whether this answers a PreVoteRequest."""
     clock: _Count = 0
     """The voter's time in milliseconds since 1970, which its driver adds; the core does not look at it."""
 
@@ -141,13 +144,14 @@ class AppendReply(Struct, frozen=True, array_like=True, tag=5):
     term: _Term
     ok: bool
     index: _Index
-    """Accepted: the logs agree up to here. Refused: the `prev_index` that did not fit."""
+    """If `ok`, the index up to which the logs agree. Otherwise the request's `prev_index`, which did not match."""
     hint_index: _Index
-    """Refused: the follower's last entry that may still agree, by its term; `hint_term` is that entry's."""
+    """If not `ok`, the follower's last entry that may still match the leader's log. `hint_term` is its term."""
     hint_term: _Term
     seq: _Count
+    """The `seq` of the request that this answers."""
     clock: _Count = 0
-    """As in a VoteReply."""
+    """The follower's time in milliseconds since 1970, as in `VoteReply.clock`."""
 
 
 class SnapshotChunk(Struct, frozen=True, array_like=True, tag=6):
@@ -162,7 +166,7 @@ class SnapshotChunk(Struct, frozen=True, array_like=True, tag=6):
     piece_crc: Annotated[int, Meta(ge=0, le=0xFFFFFFFF)] | None = None
     """CRC-32 of `data`; None from a sender of an earlier version."""
     replaces: bool = False
-    """The receiver must install it even if it has applied as much: its state differs from that of the others."""
+    """Whether the receiver's state has diverged, so that it must install the snapshot even if it is already past it."""
 
 
 class SnapshotReply(Struct, frozen=True, array_like=True, tag=7):
@@ -181,7 +185,7 @@ class TimeoutNow(Struct, frozen=True, array_like=True, tag=8):
 
 
 class Span(Struct, frozen=True, array_like=True):
-    """The learners from `first` to `last` in the order of their ids, without the relays that serve the span."""
+    """The learners with ids from `first` to `last`, inclusive, except the relays further up, listed in `without`."""
 
     first: _NodeId
     last: _NodeId
@@ -194,7 +198,7 @@ class Relayed(Struct, frozen=True, array_like=True, tag=9):
     request: AppendRequest | SnapshotChunk
     leader: _NodeId
     commit: _Index
-    """The leader's commit index; the request has that of the sender."""
+    """The leader's commit index. `request.commit` is that of the sending relay."""
     span: Span
 
     @property
@@ -207,8 +211,9 @@ class Straggler(Struct, frozen=True, array_like=True):
 
     node: _NodeId
     match: _Index = Index(0)
+    """The last log index that the learner is known to have; 0 if unknown."""
     silent_ms: _Count | None = None
-    """Time since it or its relay last replied; None if nobody asks it, since its relay lags."""
+    """Time since the learner or its relay last replied; None if that is unknown because its relay lags."""
 
 
 class RelayReply(Struct, frozen=True, array_like=True, tag=10):
@@ -266,7 +271,7 @@ def encode_message(message: RaftMessage) -> bytes:
 
 
 def decode_message(encoded: bytes) -> RaftMessage:
-    """Read one message from a peer; DecodeError on anything that breaks a bound or could not come from a sane core."""
+    """Decode a peer's message; raise DecodeError if it is malformed, exceeds a limit or is inconsistent."""
     if len(encoded) > MAX_MESSAGE_BYTES:
         raise DecodeError(f"expected a Raft message of at most {MAX_MESSAGE_BYTES} bytes, got {len(encoded)}")
     try:

@@ -1,7 +1,9 @@
-"""What a leader or a relay knows of one other member's log, and what it may send next.
+"""What a Raft leader, or a relay that forwards its entries, knows of one member's log and may send next.
 
-A small state machine of three states (probe, replicate, snapshot); it sends nothing itself.
-Section numbers are those of Ongaro's dissertation.
+There are three states: PROBE (search for where the logs agree, one request at a time), REPLICATE (stream entries) and
+SNAPSHOT (send a snapshot in chunks). Nothing is sent here. A parameter `seq` is the sequence number of the sender's
+next request, unless stated otherwise. Times are seconds on the caller's clock. Numbers like 6.4 are sections of
+Ongaro's Raft dissertation.
 """
 
 from collections import deque
@@ -15,27 +17,34 @@ class Progress:
 
     def __init__(self, next_index: Index, now: float) -> None:
         self.match = Index(0)
+        """The last log index that the member is known to have (Raft's matchIndex)."""
         self.next = next_index
+        """The index of the next entry to send (Raft's nextIndex)."""
         self.state = ProgressState.PROBE
         self.since_seq = 1
-        """Ignore refusals of requests before this one: they are about an older `next`, or an earlier term."""
+        """Rejections of requests with a lower sequence number are stale: they concern an older `next` or term."""
         self.is_probing = False
+        """In the state PROBE, whether a request has been sent and awaits its reply."""
         self.inflight: deque[tuple[Index, int]] = deque()
         """For each request with entries on its way: its last entry and its payload in bytes."""
         self.inflight_bytes = 0
         self.sent_commit = Index(0)
+        """The commit index that was last sent to the member."""
         self.heard_at = now
         self.heard_seq = 0
-        """6.4: the latest request that the member has answered in this term."""
+        """The highest sequence number that the member has answered in this term. It confirms reads (6.4)."""
         self.offset = 0
-        """In state SNAPSHOT: where the chunk on its way begins; it left at `chunk_at`."""
+        """In the state SNAPSHOT, the byte offset of the chunk in flight, which was sent at `chunk_at`."""
         self.chunk_at = now
         self.is_replacing = False
-        """The snapshot on its way replaces a state that the member has applied itself."""
+        """Whether the snapshot is sent to overwrite a diverged state, and not because the member lacks entries."""
         self.is_chunk_out = False
         """A chunk was sent and is not answered yet."""
         self.has_lost_log = False
-        """The voter has lost entries that it had acknowledged; it counts for nothing until it is a learner."""
+        """Whether this voter has lost acknowledged entries.
+
+        If so, it counts for no majority and must become a learner.
+        """
         self._match_since = 1
         self._round_target = Index(next_index - 1)
         self._round_at = now
@@ -57,6 +66,7 @@ class Progress:
         self._forget_inflight()
 
     def become_snapshot(self, now: float, *, replaces: bool = False) -> None:
+        """Begin to send a snapshot from its start. `replaces` sets `is_replacing`."""
         self.state, self.is_replacing = ProgressState.SNAPSHOT, replaces
         self.offset = 0
         self.chunk_at = now
@@ -73,7 +83,10 @@ class Progress:
         return len(self.inflight) < limits.window and self.inflight_bytes < limits.inflight_bytes
 
     def note_sent(self, last: Index, commit: Index, payload: int | None) -> None:
-        """Record a request whose last entry is `last`; without any, `payload` is None."""
+        """Record a sent request that ends at the index `last` and carries the commit index `commit`.
+
+        `payload` is the size of its entries in bytes, or None if it has no entries.
+        """
         self.sent_commit = commit
         if self.state is ProgressState.PROBE:
             self.is_probing = True
@@ -83,7 +96,7 @@ class Progress:
             self.next = Index(last + 1)
 
     def acknowledge(self, index: Index, seq: int) -> None:
-        """The logs agree up to `index`, and the member has that on its disk; `seq` is the next to be sent."""
+        """Record that the member has durably stored our log up to `index`."""
         if index > self.match:
             self.match, self._match_since = index, seq
         self.next = max(self.next, Index(self.match + 1))
@@ -91,14 +104,18 @@ class Progress:
             self.inflight_bytes -= self.inflight.popleft()[1]
 
     def can_do_without_snapshot(self, base: Index) -> bool:
+        """Return whether a snapshot transfer can stop because the member has reached `base`, where our log starts."""
         return self.state is ProgressState.SNAPSHOT and self.match >= base and not self.is_replacing
 
     def lost_acknowledged(self, refused: Index, seq: int) -> bool:
-        """3.8: whether a refusal shows that the member has lost an entry which it had acknowledged before."""
+        """Return whether a rejection shows that the member has lost an entry that it had acknowledged (3.8).
+
+        `refused` and `seq` are the `prev_index` and the sequence number of the rejected request.
+        """
         return refused <= self.match and seq >= self._match_since
 
     def reset_match(self, next_index: Index, seq: int) -> None:
-        """Find out again what the member has."""
+        """Forget what the member has acknowledged, and probe again from `next_index`."""
         self.match = Index(0)
         self._is_round_short = False
         self.become_probe(next_index, seq)
@@ -107,11 +124,13 @@ class Progress:
     # round began; until the next round ends, that is the time it may lag behind as a voter.
 
     def note_round(self, last_index: Index, now: float, election_timeout: float) -> None:
+        """If the member has reached the target of its catch-up round, begin a new round with the target `last_index`."""
         if self.match >= self._round_target:
             self._is_round_short = now - self._round_at <= election_timeout
             self._round_target, self._round_at = last_index, now
 
     def is_caught_up(self, now: float, election_timeout: float) -> bool:
+        """Return whether neither the last catch-up round nor the current one has exceeded `election_timeout`."""
         return self._is_round_short and now - self._round_at <= election_timeout
 
     def status(self, now: float, election_timeout: float) -> PeerStatus:

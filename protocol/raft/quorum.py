@@ -1,6 +1,6 @@
-"""Counts majorities, and checks that a change of configuration is a single safe step.
+"""Counts majorities of Raft voters, and checks that a membership change is safe.
 
-Pure arithmetic over voters; keeps nothing.  Learners never count.  Rules from Ongaro's dissertation, 3.4 and 4.1.
+Learners (non-voting members) never count. The rules are from Ongaro's Raft dissertation, sections 3.4 and 4.1.
 """
 
 from collections.abc import Callable, Collection
@@ -30,10 +30,10 @@ def quorum_value(config: Config, value_of: Callable[[NodeId], _Value]) -> _Value
 
 
 def check_change(old: Config, new: Config) -> None:
-    """4.1: raise ConfigRefused unless any majority of `old` shares a voter with any majority of `new`.
+    """Raise ConfigRefused unless the membership can safely change from `old` to `new` in one step.
 
-    Adding or removing one voter guarantees that.  Learners may come and go in any number, but 4.2.1: a new voter
-    must have been a learner, so that it had a chance to catch up.
+    At most one voter may be added or removed, so that old and new majorities always overlap (section 4.1). A new voter
+    must have been a learner, so that it could catch up (section 4.2.1). Any number of learners may change.
     """
     if not new.voters:
         raise ConfigRefused("expected at least one voter")

@@ -1,10 +1,10 @@
-"""Passes committed entries, snapshots and the leader's heartbeats down a tree, so that no member sends to many.
+"""Forwards Raft's committed entries, snapshots and heartbeats down a tree, so that no member sends to many.
 
-The leader splits the learners, in the order of their ids, into a few spans, and speaks to one member of each: its
-child.  That one splits the rest of its span in the same way.  A child that is silent or lags is replaced by another
-member of its span, so the dead end up as leaves and the fan-out never grows.  Slurm forwards its messages like this.
-
-A relay has no timer: it sends heartbeats when its parent's arrive.  So whoever hears them is connected to the leader.
+The leader sorts the learners (non-voters) by id, splits them into a few *spans*, and sends to one member of each span,
+its *child*. Each child is the *relay* for the rest of its span, which it splits likewise, as in Slurm. A silent or
+lagging child is replaced by another member of its span, so dead members end up as leaves and the fan-out never grows. A
+relay has no timer: it sends a *round* of heartbeats when its parent's heartbeat arrives, so hearing one proves a path
+to the leader.
 """
 
 from bisect import bisect_left, bisect_right
@@ -31,15 +31,19 @@ from protocol.raft.replication import Replication
 from protocol.raft.vocabulary import IsDown, Limits, PeerStatus, ProgressState, Send, Timing
 
 SILENT_ROUNDS = 6
-"""Heartbeats without a reply after which a child is replaced.  Not seconds: the pause may have been our own."""
-LAGGING_ROUNDS = 12
-"""Heartbeats after which a child is replaced if it lags or reaches little of its span.
+"""Number of unanswered rounds after which a child is replaced.
 
-It doubles with each replacement, since all may need a snapshot.
+Rounds are counted instead of seconds, so that a pause of this host is not blamed on the child.
+"""
+LAGGING_ROUNDS = 12
+"""Number of rounds after which a child is replaced if it lags or cannot reach most of its span.
+
+The number doubles with each such replacement, since every member of the span may need time for a snapshot.
 """
 MAX_DOUBLINGS = 8
+"""How often LAGGING_ROUNDS can double for one span."""
 MIN_ROUND_FRACTION = 0.6
-"""The part of the heartbeat interval after which a message of the parent starts the next round."""
+"""Minimum time between two rounds of a relay, as a fraction of the heartbeat interval."""
 
 FULL_SPAN = Span(NodeId("0" * 32), NodeId("f" * 32))
 
@@ -85,7 +89,7 @@ class Relay(Replication):
         self._transmit(peer, Relayed(request, self._leader, commit, self._branches[peer].span))
 
     def lead(self, now: float) -> None:
-        """Be the root of the tree."""
+        """Act as the root of the tree: split all learners into spans. Only the leader calls this."""
         self._split(FULL_SPAN, now)
 
     def pass_on(self, message: Relayed, now: float) -> None:
@@ -129,6 +133,7 @@ class Relay(Replication):
         return min(members, key=lambda node: (self._is_down(node), self._failed_at.get(node, -inf), node[::-1]))
 
     def send_heartbeats(self, now: float) -> None:
+        """Replace the children that have been silent or lagging for too long, then send a round of heartbeats."""
         self._round_at = now
         for child, branch in list(self._branches.items()):
             branch.silent_rounds += 1
@@ -176,7 +181,10 @@ class Relay(Replication):
             self.handle_append_reply(peer, reply, now)
 
     def report(self, now: float) -> tuple[Index, tuple[Straggler, ...]]:
-        """Return the last index that our whole span has, apart from the stragglers, and the stragglers."""
+        """Return (index, stragglers) for our span, to be reported to our parent.
+
+        Stragglers are the learners that are not known to keep up. All other learners have the log up to the index.
+        """
         match, stragglers = self._end, list[Straggler]()
         for child, branch in self._branches.items():
             progress = self._progress[child]

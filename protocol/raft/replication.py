@@ -1,6 +1,8 @@
-"""Brings the logs of some members up to ours, with entries and snapshots: what a leader and a relay have in common.
+"""Raft log replication: sends entries and snapshots to a set of members until their logs match ours.
 
-Never changes role, term or commit index, and counts no majority.  Section numbers are those of Ongaro's dissertation.
+It is shared by the leader and by relays, the non-voters that forward committed entries in a large group. It never
+changes role, term or commit index, and counts no majority. Times are seconds on the clock of the *driver*, the caller
+that does the I/O. Numbers like 3.4 are sections of Ongaro's Raft dissertation.
 """
 
 from abc import ABC, abstractmethod
@@ -46,6 +48,7 @@ class Replication(ABC):
         self._drop_idle_snapshot()
 
     def last_heard(self) -> dict[NodeId, float]:
+        """Return when each member last replied or, if it never has, when we began to track it."""
         return {peer: progress.heard_at for peer, progress in self._progress.items()}
 
     def status(self, now: float) -> dict[NodeId, PeerStatus]:
@@ -55,7 +58,7 @@ class Replication(ABC):
     # Sending.
 
     def replicate(self, now: float) -> None:
-        """Send every member the entries that it lacks, within its window, and a new commit index."""
+        """Send each member its missing entries, as far as flow control allows, and the commit index if it is new."""
         for peer, progress in self._progress.items():
             self._replicate_to(peer, progress, now)
 
@@ -168,7 +171,7 @@ class Replication(ABC):
             progress.offset = reply.offset
 
     def handle_peer_lost(self, peer: NodeId) -> None:
-        """Requests on their way to `peer` are lost: find out again where its log ends."""
+        """Handle a broken connection to `peer`: treat requests in flight as lost, and probe for the end of its log."""
         progress = self._progress.get(peer)
         if progress is not None and progress.state is ProgressState.REPLICATE:
             progress.become_probe(Index(progress.match + 1), self._seq + 1)
@@ -185,6 +188,7 @@ class Replication(ABC):
         return wanted
 
     def handle_snapshot_loaded(self, snapshot: Snapshot, now: float) -> None:
+        """Begin to send `snapshot`, which the driver loaded after `take_load_request`, to the members that need it."""
         receivers = self._receivers()
         if not receivers or snapshot.meta.index < self._log.base_index:
             return
@@ -234,7 +238,11 @@ class Replication(ABC):
                 self._send_chunk(peer, self._progress[peer], now)
 
     def held_index(self) -> Index | None:
-        """Return the index of the snapshot that is being sent: the log after it is still needed, within a bound."""
+        """Return the index of the snapshot being sent. Compaction must keep the later entries for its receivers.
+
+        Returns None if no snapshot is being sent, or if those entries exceed `Limits.hold_entries` or
+        `Limits.hold_bytes`.
+        """
         if self._outgoing is None or self._outgoing.meta.index < self._log.base_index:
             return None
         index = self._outgoing.meta.index

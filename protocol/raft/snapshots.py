@@ -1,6 +1,6 @@
-"""Cuts a snapshot into chunks, and assembles one from its chunks.
+"""Cuts a Raft snapshot into chunks, and reassembles it in memory (Ongaro's Raft dissertation, section 5.2).
 
-Hands over only what passes its CRC-32; never touches a disk.  5.2 of Ongaro's dissertation.
+Each chunk and the whole snapshot are verified by CRC-32.
 """
 
 from io import BytesIO
@@ -20,12 +20,16 @@ class OutgoingSnapshot:
         self._crc = snapshot.checksum
 
     def cut_chunk(self, term: Term, offset: int, chunk_bytes: int, *, replaces: bool = False) -> SnapshotChunk:
+        """Return the message with up to `chunk_bytes` of the state from `offset`. `term` is the sender's term.
+
+        `replaces` tells a receiver whose state has diverged to install the snapshot even if it is already past it.
+        """
         piece = self.state[offset : offset + chunk_bytes]
         return SnapshotChunk(term, self.meta, len(self.state), self._crc, offset, piece, crc32(piece), replaces)
 
 
 class IncomingSnapshot:
-    """The one snapshot on its way to us; the first chunk of another one replaces it."""
+    """Reassembles one snapshot at a time. A chunk of a different snapshot discards what was received so far."""
 
     def __init__(self) -> None:
         self._identity: object = None
@@ -40,7 +44,10 @@ class IncomingSnapshot:
         return self._pieces.tell()
 
     def accept(self, chunk: SnapshotChunk) -> Snapshot | None:
-        """Add a chunk if it is the next one; return the whole once it is complete and correct."""
+        """Add a chunk; return the snapshot if it is now complete and intact, else None.
+
+        A chunk that is corrupt or does not begin at `offset` is ignored.
+        """
         identity = (chunk.meta, chunk.size, chunk.crc)
         if identity != self._identity:
             self._forget()

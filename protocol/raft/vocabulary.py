@@ -1,7 +1,8 @@
 """The types exchanged between the Raft core and its driver: saved state, settings, outputs, events and errors.
 
-The order in which an Output must be carried out is part of the contract, and is documented there. Section numbers are
-those of Ongaro's dissertation.
+The core is a pure state machine, and the *driver* does its I/O, in the order that Output documents. *Learners* are
+non-voting members; in a large group, some act as *relays* that forward entries to the others. Numbers like 3.8 are
+sections of Ongaro's Raft dissertation.
 """
 
 from collections.abc import Callable
@@ -30,6 +31,7 @@ _NO_TERM = Term(0)
 
 Send = Callable[[NodeId, RaftMessage], None]
 IsDown = Callable[[NodeId], bool]
+"""Tells whether gossip considers a node dead."""
 
 
 class Role(Enum):
@@ -77,12 +79,12 @@ class HardState:
 
 @dataclass(frozen=True, slots=True)
 class SavedState:
-    """What a member finds on its disk.  If all is empty, it is new, and passive until a leader makes it a voter."""
+    """A member's persisted state. A new member has the empty default, and is passive until it is made a voter."""
 
     hard: HardState = HardState()
     snapshot: SnapshotMeta | None = None
     entries: tuple[Entry, ...] = ()
-    """In order without gaps; may reach back behind the snapshot, must continue after it."""
+    """Consecutive log entries. They may overlap the snapshot, but must leave no gap after it."""
 
 
 def bootstrap(me: NodeId) -> SavedState:
@@ -95,10 +97,10 @@ class Timing(msgspec.Struct, frozen=True):
     """Raft's timeouts, in seconds. The defaults suit a LAN and event loops that may be late by a few hundred ms."""
 
     election_timeout: float = 1.0
-    """Silence after which a follower campaigns; for as long after a leader's message it refuses votes."""
+    """How long a follower waits without hearing the leader before it campaigns, or votes for another member."""
 
     election_spread: float = 0.5
-    """Each wait for an election is longer by a random part of this."""
+    """Maximum random time that is added to each election timeout."""
 
     heartbeat_interval: float = 0.15
 
@@ -109,7 +111,7 @@ class Timing(msgspec.Struct, frozen=True):
 
     @property
     def relay_timeout(self) -> float:
-        """Silence after which a learner behind relays knows of no leader: enough to replace two relays above it."""
+        """Silence after which a learner served by relays forgets its leader. It allows for replacing two relays."""
         return 16 * self.heartbeat_interval
 
 
@@ -121,6 +123,7 @@ class Limits:
     """Bounds on what is sent, held and kept."""
 
     batch_bytes: int = MAX_BATCH_BYTES
+    """Maximum payload of one AppendRequest, unless it has a single larger entry."""
     batch_entries: int = MAX_BATCH_ENTRIES
     window: int = 8
     """Maximum number of AppendRequests with entries in flight to one follower."""
@@ -131,27 +134,27 @@ class Limits:
     snapshot_receivers: int = 2
     """Followers that are sent a snapshot at the same time; others wait."""
     keep_entries: int = 1024
-    """Entries kept behind a snapshot, so that a slow follower needs no snapshot."""
+    """How many of the entries that a snapshot covers stay in the log, so that a slow follower needs no snapshot."""
     keep_bytes: int = 32 << 20
     """Maximum payload of the `keep_entries`; a follower that lags further gets a snapshot."""
     hold_entries: int = 65536
-    """Most entries kept after a snapshot that is being sent; without them a gap would follow it."""
+    """Maximum number of entries exempt from compaction because they follow a snapshot that is still being sent."""
     hold_bytes: int = 256 << 20
     """Maximum payload of the `hold_entries`."""
     uncommitted_entries: int = 2048
-    """Entries that wait for a majority, after which the leader refuses proposals.
+    """Maximum number of uncommitted entries; beyond it the leader refuses proposals.
 
-    This is well below the number of results that the state remembers for retries.  Otherwise a retry might wait behind
-    so many entries that the result of its first copy is forgotten before its turn, and it would be applied twice.
+    It must stay well below the number of results that the state keeps to detect retries. Otherwise a proposal's result
+    could be evicted while its retry still waits in the log, and the proposal would be applied twice.
     """
     uncommitted_bytes: int = 64 << 20
     """Payload that waits for a majority, after which the leader refuses proposals."""
     flat_members: int = 11
     """The largest group in which the leader speaks to every member itself; a larger one has relays."""
     fan_out: int = 6
-    """Learners to which the leader, or a relay, passes on committed entries."""
+    """Maximum number of learners to which the leader, or one relay, forwards committed entries."""
     guests: int = 4
-    """Further learners that the leader serves because their relay does not reach them."""
+    """How many additional learners the leader serves directly when their relays do not reach them."""
 
 
 DEFAULT_LIMITS = Limits()
@@ -171,9 +174,9 @@ class Snapshot:
     meta: SnapshotMeta
     state: bytes
     crc: int | None = field(default=None, compare=False)
-    """CRC-32 of the state if it is known: for a large state it takes too long in the event loop."""
+    """The precomputed CRC-32 of `state`, or None. Computing it for a large state would stall the event loop."""
     replaces: bool = field(default=False, compare=False)
-    """It was sent because the receiver's state differs from that of the others."""
+    """Whether the snapshot was sent to overwrite a state that has diverged from that of the other members."""
 
     @property
     def checksum(self) -> int:
@@ -199,25 +202,25 @@ class ConfigChanged(msgspec.Struct, frozen=True):
 
 
 class ReadAnswer(msgspec.Struct, frozen=True):
-    """6.4: the answer to `Raft.read_index`."""
+    """The answer to `Raft.read_index`, which begins a linearizable read (6.4)."""
 
     number: int
+    """The request number that `Raft.read_index` returned."""
     index: Index | None
-    """Once applied up to here, a replica's state is no older than the question; it may not be committed yet.
+    """The log index that must be applied before the read is served; None if leadership was lost.
 
-    None: leadership was lost.
+    The entry at this index may not be committed yet.
     """
 
 
 class LogLost(msgspec.Struct, frozen=True):
-    """A member has lost entries that it had acknowledged: its disk was wiped or restored.  Its vote does not count.
-
-    For a voter without any log `acknowledged` is 1 if a new leader knows no more of it.
-    """
+    """A member has lost entries that it had acknowledged: its disk was wiped or restored. Its vote does not count."""
 
     peer: NodeId
     acknowledged: Index
+    """The last index that the member had acknowledged to this leader, or 1 if it had acknowledged none."""
     found: Index
+    """The last index at which the member's log may still match the leader's."""
 
 
 Event = LeaderChanged | RoleChanged | ConfigChanged | LogLost
@@ -267,7 +270,7 @@ class ProgressState(Enum):
     """The leader does not know where the logs agree, and sends one request at a time."""
 
     REPLICATE = "replicate"
-    """The leader knows it, and sends requests without waiting for replies, up to a window."""
+    """The leader knows where the logs agree, and sends up to `Limits.window` requests without awaiting replies."""
 
     SNAPSHOT = "snapshot"
     """The log no longer has the entries that the follower needs: it gets a snapshot in chunks."""
@@ -277,9 +280,11 @@ class PeerStatus(msgspec.Struct, frozen=True):
     """What the leader knows of another member."""
 
     match: Index
+    """The last log index that the member is known to have."""
     state: ProgressState
     heard_at: float
+    """When the member last replied, in seconds on the driver's clock."""
     is_caught_up: bool
     """4.2.1: whether it could become a voter without delaying commits."""
     has_lost_log: bool = False
-    """Whether it lost entries that it had acknowledged; then it must become a learner first."""
+    """Whether this voter has lost acknowledged entries. It must be demoted to a learner before it can vote again."""

@@ -1,7 +1,8 @@
-"""Who should vote: one voter for one or two hosts, three from three hosts, five from seven, spread over zones.
+"""Chooses which members of the Raft group are voters; the others are learners, which only receive the log.
 
-A pure planner: from the configuration and who is alive to at most one change of one voter.  Level-triggered: the
-leader calls it again once the change is committed, until there is nothing to do.
+There is one voter for one or two hosts, three from three hosts on and five from seven on, spread over zones. The
+planner is pure, and promotes or demotes at most one member per call. The leader calls it again once that change is
+committed, until there is nothing to do. All times are seconds on the same clock as `now`.
 """
 
 from collections import Counter
@@ -33,19 +34,21 @@ class HostView:
     dead_since: Mapping[NodeId, float]
     """Members that are dead according to gossip, and since when; all others count as alive."""
     caught_up: Collection[NodeId]
+    """Members whose logs are close enough to the leader's for them to become voters."""
     zones: Mapping[NodeId, str]
+    """The failure zone of each member that has one."""
     lost_log: Collection[NodeId] = ()
     """Members that lost entries which they had acknowledged."""
     drained: Collection[NodeId] = ()
-    """Hosts that are about to leave: they lose their vote first, and get none."""
+    """Members whose hosts are being drained. They are demoted early and never promoted."""
     preferred: Collection[NodeId] = ()
     """Hosts that are preferred as voters."""
     wanted: int | None = None
     """The number of voters; None: `wanted_voters` decides."""
     removed: Collection[NodeId] = ()
-    """Members whose host was removed, perhaps `me`: they get no vote, and one that they still have does not count."""
+    """Members whose hosts were removed, possibly including `me`. They are never promoted, nor counted as voters."""
     read_only_since: Mapping[NodeId, float] = field(default_factory=dict)
-    """Members that are alive but cannot save anything, and since when the leader knows."""
+    """Members that are alive but cannot write to disk, each with the time when the leader learned that."""
 
     @property
     def unavailable_since(self) -> dict[NodeId, float]:
@@ -61,10 +64,11 @@ def wanted_voters(hosts: int) -> int:
 
 
 def plan_voters(config: Config, view: HostView, now: float, replace_after: float = REPLACE_AFTER) -> VoterPlan | None:
-    """Return the next single change towards the right voters, or None if there is none.
+    """Return the next promotion or demotion, or None if no change is needed or safe.
 
-    A majority of the proposed voters always works.  A dead or read-only voter keeps its vote until a learner can take
-    its place: dropping it before would gain nothing, and it may come back.
+    A change is proposed only if a majority of the resulting voters is available. A dead or read-only voter is replaced
+    after `replace_after` seconds, and only if a learner can take its place: demoting it sooner gains nothing, and it
+    may come back.
     """
     unavailable_since = view.unavailable_since
     members, voters = (sum(node not in view.removed for node in each) for each in (config.members, config.voters))

@@ -1,7 +1,8 @@
-"""The queue of broadcasts that are piggybacked on other datagrams: one per member, each sent a limited number of times.
+"""The queue of gossip broadcasts: updates about members that are piggybacked on outgoing datagrams.
 
-The least sent goes first, the newest among equals (SWIM 4.1, 4.4; memberlist's TransmitLimitedQueue).  A new broadcast
-about a member replaces the old one, so the queue is never longer than the member table.
+Each broadcast is sent a limited number of times. The least often sent goes first, and the newest wins a tie (SWIM
+paper, sections 4.1 and 4.4; memberlist's TransmitLimitedQueue). A new broadcast about a member replaces the old one, so
+the queue is never longer than the member table.
 """
 
 import math
@@ -13,12 +14,12 @@ _MAX_MISFITS = 4
 
 
 def transmit_limit(multiplier: int, members: int) -> int:
-    """Return how often each item is sent in a group of `members`."""
+    """Return how often to send each broadcast: `multiplier` times the rounded-up logarithm of the group's size."""
     return multiplier * math.ceil(math.log(members + 1))
 
 
 class BroadcastQueue:
-    """Broadcasts by member, in tiers by how often they were sent."""
+    """The pending broadcasts, at most one about each member, ordered by how often they have been sent."""
 
     def __init__(self) -> None:
         self._tiers: list[dict[NodeId, bytes]] = []

@@ -1,9 +1,11 @@
 """SWIM's state transitions: applies claims (Alive, Suspect, Dead and Left messages) to the member table.
 
-Only here does a member's state change, a broadcast get queued or an event arise. Sends nothing and reads no clock.
-Rules: SWIM 4.2 (suspicion, incarnations), Lifeguard (confirmation, local health), memberlist (revival), and one of our
-own: a Dead claim counts as all confirmations, but each host still waits until its own suspicion expires. So a host that
-was cut off and believes all others dead harms no member when it comes back.
+Each claim carries its member's *incarnation*, a counter that the member raises to refute a suspicion. Only this module
+changes a member's state, queues broadcasts and emits events. It does no I/O; times are the caller's, in seconds.
+
+The rules are from the SWIM paper (section 4.2), Lifeguard (confirmations, local health) and memberlist (revival), with
+one change: another host's Dead claim only shortens our own suspicion to the minimum. A host that was cut off and
+believes all others dead therefore harms no member when it comes back.
 """
 
 from collections.abc import Callable
@@ -43,16 +45,19 @@ from protocol.swim.suspicion import Suspicion
 from protocol.swim.timing import SwimTiming
 
 INCARNATION_THROTTLE_START: Final = 2**53
-"""A claim may raise a member's incarnation up to this; seconds since 1970 are far below it."""
+"""Incarnations up to this value are accepted as claimed. Real ones, even Unix timestamps, are far smaller."""
 MAX_INCARNATION_RISE: Final = 16
-"""Maximum rise of an incarnation per claim above INCARNATION_THROTTLE_START, so that its member can still refute."""
-MAX_UNKNOWN_MEMBERS: Final = 8
-"""Members in the table that are not known as hosts: new hosts, or invented ones.
+"""Maximum rise of an incarnation per claim above INCARNATION_THROTTLE_START.
 
-All members probe an invented host in vain.  That lowers their local health, so they notice a real death later.
+It keeps a forged claim from using the highest incarnation, which the member could never refute.
+"""
+MAX_UNKNOWN_MEMBERS: Final = 8
+"""Maximum number of members for which `is_host` is False: hosts that have just joined, or forged members.
+
+Failed probes of forged members worsen everyone's local health, which delays the detection of real deaths.
 """
 MAX_EVENTS: Final = 16384
-"""Events kept until the owner takes them; the oldest are dropped first, and `members` stays correct."""
+"""Maximum number of events buffered for `take_events`. The oldest are dropped; the member table is unaffected."""
 
 
 class Membership:
@@ -65,7 +70,10 @@ class Membership:
         self.suspicions: dict[NodeId, Suspicion] = {}
         self.queue = BroadcastQueue()
         self.is_host: Callable[[NodeId], bool] = lambda node: True
-        """Whether a node is a known host; only a few others are admitted."""
+        """Tells whether a node is a registered host of the cluster.
+
+        At most MAX_UNKNOWN_MEMBERS other nodes are admitted.
+        """
         self._unknown_members: set[NodeId] = set()
         self._events: list[Event] = []
         self.queue.put(mine.node, encode_message(self.my_claim()))
@@ -102,7 +110,7 @@ class Membership:
                 return None
 
     def handle(self, claim: Claim, now: float) -> bool:
-        """Handle a claim; return whether its sender has old news of us and needs our own claim."""
+        """Apply a claim. Return True if it is an outdated or wrong claim about us, so its sender needs `my_claim`."""
         if claim.node == self.table.me:
             return self._handle_about_us(claim, now)
         claim = self._clamp_incarnation(claim)
@@ -118,9 +126,9 @@ class Membership:
         return False
 
     def handle_record(self, record: Record, sender: NodeId, now: float) -> bool:
-        """Handle a row of another member's table; ignore dead and departed members that we do not know.
+        """Apply one row of the member table of `sender`. The result is as for `handle`.
 
-        Otherwise two hosts would keep reminding each other of a dead member.
+        Dead and departed members that we do not know are ignored, or two hosts would keep reminding each other of them.
         """
         node, incarnation = record.node, record.incarnation
         match record.state:
@@ -141,7 +149,7 @@ class Membership:
             self._handle_suspect(Suspect(node, row.incarnation, self.table.me), now)
 
     def reannounce(self, meta: Meta, above: int, now: float) -> None:
-        """Announce ourselves in an incarnation above ours and `above`."""
+        """Broadcast our own state with `meta`, in a new incarnation higher than both our current one and `above`."""
         mine = self.table.mine
         incarnation = Incarnation(min(MAX_INCARNATION, max(above, mine.incarnation) + 1))
         self._set(replace(mine, meta=meta, incarnation=incarnation, changed_at=now))
@@ -164,12 +172,12 @@ class Membership:
         return min((ends_at for _, ends_at in self._deadlines()), default=float("inf"))
 
     def postpone(self, span: float) -> None:
-        """Extend all suspicions by a time during which this host was paused."""
+        """Extend all suspicions by `span` seconds, the time for which this host was paused."""
         for suspicion in self.suspicions.values():
             suspicion.started_at += span
 
     def forget_overdue(self, now: float) -> None:
-        """Forget members that have been gone for long."""
+        """Drop the members that died or left more than `timing.forget_timeout` ago."""
         for row in self.table.overdue(now - self.timing.forget_timeout):
             self._forget(row)
 

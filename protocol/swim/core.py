@@ -1,10 +1,9 @@
-"""SWIM membership with Lifeguard's refinements, without a clock or a socket.
+"""SWIM membership and failure detection with Lifeguard's refinements, without a clock or a socket.
 
-The driver feeds decrypted datagrams and deadlines, then calls `take_output` and carries it out.  Equal inputs give
-equal outputs; randomness comes only from `rng`.  A member is known by its identity; its address may change.
-
-Sources: SWIM (Das, Gupta, Motivala 2002), Lifeguard (arXiv 1707.00788), and memberlist for what works in practice:
-gossip apart from probes, push/pull, and contact with dead members, so that partitions heal by themselves.
+The driver (the caller, which does the I/O) feeds decrypted datagrams and timer calls, then carries out `take_output`.
+Times are seconds on its clock, and randomness comes only from `rng`. A member is known by its id; its address may
+change. Sources: SWIM (Das, Gupta, Motivala 2002), Lifeguard (arXiv 1707.00788), and HashiCorp's memberlist for gossip
+separate from probes, exchanges of whole member tables, and contact with dead members so that partitions heal.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -50,13 +49,13 @@ ACCUSERS_PER_TICK: Final = 4
 SECOND_OPINIONS: Final = 4
 """Average number of members that probe a new suspect out of turn."""
 MAX_REPLIES: Final = 8
-"""Most messages in a reply to one datagram, without broadcasts; members ask for one thing at a time."""
+"""Maximum number of messages in the reply to one datagram, not counting piggybacked broadcasts."""
 STALL_INTERVALS: Final = 2
 """A wake-up that is late by this many probe intervals shows that this host was paused."""
 
 
 class Datagram(msgspec.Struct, frozen=True):
-    """Bytes to seal and send; losing them is allowed."""
+    """A datagram for the driver to encrypt and send. Delivery need not be reliable."""
 
     to: Address
     data: bytes
@@ -78,7 +77,7 @@ class Swim:
     def __init__(
         self, me: NodeId, meta: Meta, *, timing: SwimTiming, rng: Random, now: float, incarnation: Incarnation
     ) -> None:
-        """`incarnation` may be 0 after a restart: the others tell the last one, and ours is then set above it."""
+        """`incarnation` may be 0 after a restart: the member learns its last value from others and exceeds it."""
         validate_meta(meta)
         self.me = me
         self._timing = timing
@@ -97,7 +96,7 @@ class Swim:
 
     @property
     def members(self) -> Mapping[NodeId, GossipMember]:
-        """All known members, ourselves and the gone included; a live view."""
+        """A live view of all known members, including ourselves and those that are dead or have left."""
         return self._group.table.rows
 
     @property
@@ -117,11 +116,14 @@ class Swim:
 
     @property
     def incarnation(self) -> Incarnation:
-        """Our incarnation; it helps to keep it across restarts, but is not necessary."""
+        """The counter that versions gossip about us, raised to refute a suspicion.
+
+        Persisting it helps, but is optional.
+        """
         return self._group.table.mine.incarnation
 
     def set_host_check(self, is_host: Callable[[NodeId], bool]) -> None:
-        """Set the check for known hosts; only a few other nodes are admitted as members."""
+        """Set the callback that tells whether a node is a registered host. Few other nodes are admitted as members."""
         self._group.is_host = is_host
 
     def set_refusal_check(self, is_refused: Callable[[NodeId], bool]) -> None:
@@ -129,12 +131,15 @@ class Swim:
         self._is_refused = is_refused
 
     def set_watched(self, watched: Watched) -> None:
-        """Set the callback that lists the members which other traffic shows to be alive; they need few pings."""
+        """Set the callback that tells when members were last heard outside gossip, as through Raft's heartbeats.
+
+        Members that were heard recently are pinged less often.
+        """
         self._prober.watched = watched
 
     @property
     def is_joining(self) -> bool:
-        """Whether seeds are still being contacted."""
+        """Whether `join` is still waiting for an answer."""
         return self._joining is not None
 
     @property
@@ -182,7 +187,10 @@ class Swim:
             self._joining = GossipJoin(addresses, now, self._timing.join_retry_interval)
 
     def leave(self, now: float) -> None:
-        """Leave the group; keep driving until `has_left`, or until a timeout."""
+        """Begin to leave the group.
+
+        The driver should keep running until `has_left` is True, or until its own timeout.
+        """
         self._notice_stall(now)
         self._joining = None
         self._group.leave(now)

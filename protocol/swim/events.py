@@ -1,4 +1,4 @@
-"""The events of the failure detector, in the order in which they happened."""
+"""The membership events that the SWIM failure detector emits."""
 
 from typing import TypeAlias
 

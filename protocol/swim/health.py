@@ -17,11 +17,14 @@ class LocalHealth:
         self.score = 0
 
     def worsen(self, by: int) -> None:
-        """Note signs that this host misses messages: probes without ack or nack, suspicions against it."""
+        """Raise the score by `by`, up to MAX_SCORE.
+
+        Call it on signs that this host misses messages: its probes get no response at all, or others suspect it.
+        """
         self.score = min(MAX_SCORE, self.score + by)
 
     def improve(self) -> None:
-        """Note that a probe was answered."""
+        """Lower the score by 1, down to 0. Call it when a probe is answered."""
         self.score = max(0, self.score - 1)
 
     def stretch(self, span: float) -> float:

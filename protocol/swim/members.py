@@ -1,7 +1,8 @@
-"""The member table: the state of each member, which claim overrides it, and when a member is forgotten.
+"""The table of gossip (SWIM) members, including this host. protocol.swim.claims decides on its changes.
 
-It includes ourselves.  `claims` decides what follows from a change.  Rules: SWIM 4.2 with one total order (incarnation
-first, then alive < suspect < dead < left), and revival by a higher incarnation as in memberlist.
+A *claim* is a message about a member's state. It carries the member's *incarnation*, a counter that the member raises
+to refute a suspicion. The higher incarnation wins, and within one incarnation alive < suspect < dead < left (SWIM
+paper, section 4.2). As in memberlist, a higher incarnation also revives a member that is *gone*: dead or departed.
 """
 
 from collections.abc import Mapping, Sequence
@@ -15,7 +16,7 @@ from protocol.swim.messages import Address, MemberState, Meta
 MAX_MEMBERS: Final = 4096
 """Most rows in the table.  When it is full, a new member replaces one that is gone, or is ignored."""
 MAX_GONE: Final = 512
-"""Most dead and departed members; the one that is gone longest is forgotten first."""
+"""Maximum number of gone members in the table. Those that have been gone longest are forgotten first."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,6 +28,7 @@ class GossipMember:
     state: MemberState
     incarnation: Incarnation
     changed_at: float
+    """When the member entered `state`, in seconds on the clock that drives the protocol."""
 
     @property
     def address(self) -> Address:
@@ -97,7 +99,7 @@ class MemberTable:
         return self.gone()[:-MAX_GONE] if len(self._gone) > MAX_GONE else []
 
     def overdue(self, before: float) -> list[GossipMember]:
-        """Return members that were gone before `before`."""
+        """Return the gone members whose `changed_at` is earlier than the time `before`."""
         return [row for row in self.gone() if row.changed_at < before]
 
     def is_full(self) -> bool:

@@ -1,8 +1,10 @@
-"""The messages of gossip, and the datagrams that carry them.
+"""The messages of gossip (SWIM), and the datagrams that carry them.
 
-A datagram is a wire envelope around [sender, messages]; before sealing it never exceeds MAX_DATAGRAM_BYTES, so that it
-crosses any usual path unfragmented. Decoding is strict on types and bounds and tolerant of trailing fields, which a
-newer release may add once every member's feature level has them.
+A datagram is a protocol.wire envelope around [sender, messages]. Decoding is strict on types and bounds, but tolerates
+trailing fields, which a newer release may add once all members support them.
+
+An *incarnation* is a counter that a member raises to override older messages about itself. A *push/pull* (sync) is an
+exchange of whole member tables.
 """
 
 import ipaddress
@@ -19,15 +21,21 @@ from protocol.wire import Frame, decode_envelope, encode_envelope
 GOSSIP_KIND: Final = 1
 """The wire kind of gossip datagrams."""
 MAX_DATAGRAM_BYTES: Final = 1200
+"""Maximum size of a datagram before encryption, so that it crosses any usual network path unfragmented."""
 PACKET_OVERHEAD_BYTES: Final = 48
 """Envelope (7), sender (34) and array headers (4) of a datagram, rounded up."""
 BODY_BUDGET_BYTES: Final = MAX_DATAGRAM_BYTES - PACKET_OVERHEAD_BYTES
+"""The room for encoded messages in one datagram."""
 SYNC_OVERHEAD_BYTES: Final = 24
+"""The room reserved for the fields of a SyncRequest or SyncReply other than its records."""
 MAX_META_BYTES: Final = 512
 MAX_PACKET_MESSAGES: Final = 128
 MAX_INCARNATION: Final = 2**63 - 1
 MAX_SYNC_DATAGRAMS: Final = 32
-"""Datagrams in one half of a push/pull; about 200 members. Larger groups send a random choice each time."""
+"""Maximum number of datagrams in each direction of a push/pull.
+
+That is enough for about 200 members. Of a larger table, a random sample is sent each time.
+"""
 
 _NodeId: TypeAlias = Annotated[NodeId, msgspec.Meta(pattern=r"\A[0-9a-f]{32}\Z")]
 _Incarnation: TypeAlias = Annotated[Incarnation, msgspec.Meta(ge=0, le=MAX_INCARNATION)]
@@ -67,13 +75,15 @@ class Meta(msgspec.Struct, frozen=True, array_like=True):
     port: _Port
     api_port: _Port
     feature_level: _Level = 0
+    """The highest version of the cluster's feature set that the member's release supports."""
     environment: _Level = 0
+    """The id of the environment (group of hosts) that the member belongs to."""
     version: _Version = ""
     labels: _Labels = {}
 
 
 class Ping(msgspec.Struct, frozen=True, array_like=True, tag=1):
-    """A probe.  Only `target` answers it: another member may now have its address."""
+    """A liveness probe. A receiver other than `target`, which may have taken over its address, does not answer."""
 
     seq: _Seq
     target: _NodeId
@@ -94,7 +104,7 @@ class ProbeAck(msgspec.Struct, frozen=True, array_like=True, tag=3):
 
 
 class Nack(msgspec.Struct, frozen=True, array_like=True, tag=4):
-    """The target of a PingRequest has not answered the relay yet (Lifeguard)."""
+    """The reply to a PingRequest whose target has not answered yet. It shows that the helper itself is reachable."""
 
     seq: _Seq
 
@@ -116,7 +126,7 @@ class Suspect(msgspec.Struct, frozen=True, array_like=True, tag=6):
 
 
 class Dead(msgspec.Struct, frozen=True, array_like=True, tag=7):
-    """The suspicion has ended at `accuser` without a refutation."""
+    """`accuser` declares `node` dead, because its suspicion expired without a refutation."""
 
     node: _NodeId
     incarnation: _Incarnation
@@ -161,6 +171,7 @@ class SyncReply(msgspec.Struct, frozen=True, array_like=True, tag=10):
 
 
 Claim: TypeAlias = Alive | Suspect | Dead | Left
+"""A message that asserts the state of a member."""
 Message: TypeAlias = Ping | PingRequest | ProbeAck | Nack | Alive | Suspect | Dead | Left | SyncRequest | SyncReply
 _Messages: TypeAlias = Annotated[tuple[Message, ...], msgspec.Meta(max_length=MAX_PACKET_MESSAGES)]
 
@@ -184,7 +195,7 @@ def encode_message(message: Message | Record) -> bytes:
 def encode_sync(
     message: type[SyncRequest] | type[SyncReply], seq: int, part: int, parts: int, rows: Sequence[bytes]
 ) -> bytes:
-    """Return one part of a push/pull around records that are encoded already."""
+    """Encode a SyncRequest or SyncReply whose `records` are `rows`, each already encoded by `encode_message`."""
     return _encode([message.__struct_config__.tag, seq, part, parts, [msgspec.Raw(row) for row in rows]])
 
 
@@ -228,7 +239,7 @@ def _check_metas(message: Message) -> None:
 
 
 def check_meta(meta: Meta) -> None:
-    """Raise DecodeError if others would refuse `meta`."""
+    """Raise DecodeError if received metadata is too large or lacks a unicast IP address."""
     size = len(_encode(meta))
     if size > MAX_META_BYTES:
         raise DecodeError(f"expected a member's own words to fit {MAX_META_BYTES} bytes, got {size}")
@@ -241,7 +252,7 @@ def check_meta(meta: Meta) -> None:
 
 
 def validate_meta(meta: Meta) -> None:
-    """Raise ValueError if `meta`, built by ourselves, would be refused by others."""
+    """Raise ValueError if locally built metadata violates a field's bounds or would fail `check_meta`."""
     try:
         check_meta(msgspec.msgpack.decode(_encode(meta), type=Meta))
     except (msgspec.MsgspecError, DecodeError) as error:

@@ -1,11 +1,11 @@
-"""Probes members in turn, judges their answers, and relays probes for others.
+"""SWIM's failure detection probes. The methods return the messages to send; times are the caller's, in seconds.
 
-One probe runs at a time, and each round probes every member once in a new random order (SWIM 4.3): a direct ping, then
-pings through others, then a suspicion.  Lifeguard adds nacks, and longer timeouts on an unhealthy host.  Sends nothing
-itself: the methods return messages.
+Each round probes every member once, one at a time, in a new random order (SWIM paper, section 4.3): a direct ping, then
+pings through other members (*relays*), then a suspicion. The Lifeguard paper adds longer timeouts on an unhealthy host,
+and *nacks*, by which a relay says that the target has not answered.
 
-Not in the papers: Raft's heartbeats watch some members more closely than probes do.  Most pings to such a member are
-left out while it is heard, and it is probed out of turn when it falls silent.
+Our addition: a *watched* member is one that Raft's heartbeats already monitor. Most pings to it are skipped while it is
+heard, and it is probed out of turn when it falls silent.
 """
 
 from collections.abc import Callable, Mapping
@@ -25,11 +25,12 @@ MAX_RELAYS: Final = 256
 NACK_SHARE: Final = 0.8
 """The part of the probe timeout after which a relay sends a nack (memberlist)."""
 MAX_SKIPS: Final = 7
-"""Most pings to watched members that are left out in a row; the next one shows whether datagrams still pass."""
+"""Maximum number of consecutive pings to watched members that are skipped. The next ping tests that UDP works."""
 
 Outgoing: TypeAlias = tuple[NodeId, Message]
+"""A message to send, as (recipient, message)."""
 Watched: TypeAlias = Callable[[], Mapping[NodeId, float]]
-"""Returns the members from which other messages come all the time, and when the last one came."""
+"""A callback that returns the watched members, each with the time when it was last heard."""
 
 
 @dataclass(slots=True)
@@ -86,7 +87,7 @@ class Prober:
         return wake_at
 
     def handle_timer(self, now: float) -> tuple[list[Outgoing], NodeId | None]:
-        """Return the messages to send, and the member whose probe failed."""
+        """Advance the probes; return (messages to send, the member whose probe has just failed or None)."""
         outgoing = self._serve_relays(now)
         accused = None
         probe = self._probe
@@ -106,7 +107,7 @@ class Prober:
         self._next_at = now + self._rng.random() * self._timing.probe_interval
 
     def handle_ack(self, ack: ProbeAck, sender: NodeId) -> list[Outgoing]:
-        """Handle the answer to our own probe, or to one that we relay."""
+        """Handle an ack. If it answers a probe that we relay, return the ack to forward to the requester."""
         probe = self._probe
         if probe is not None and (ack.seq, ack.node) == (probe.seq, probe.target):
             if not probe.answered:
@@ -187,7 +188,7 @@ class Prober:
             self._round.insert(self._rng.randrange(len(self._round) + 1), node)
 
     def probe_next(self, node: NodeId, now: float) -> None:
-        """Probe a member next; at once, if the last probe is answered or was left out."""
+        """Make `node` the next member to probe, without delay if the previous probe was answered or skipped."""
         if len(self._round) < 2 * len(self._table.rows):
             self._round.append(node)
             if self._is_skipped or (self._probe is not None and self._probe.answered):

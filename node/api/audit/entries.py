@@ -43,11 +43,12 @@ class AuditedRequest:
 
     request: Request
     method: str
+    """The effective HTTP method, which the query parameter `_method` may have overridden."""
     path: ResourcePath
     params: list[tuple[str, str]] = field(default_factory=list)
     caller: Caller = ANONYMOUS
     call: Call | None = None
-    """The call, whose state has the resource as it was before the change; None for an unknown caller."""
+    """The request's context, with the cluster state from before the change; None for an unknown caller."""
 
 
 def is_audited_status(status: int) -> bool:
@@ -58,7 +59,10 @@ def is_audited_status(status: int) -> bool:
 def entry_of(
     audited: AuditedRequest, response: Response, state: State, host: Host | None, now: int
 ) -> AuditEntry | None:
-    """Return the audit entry for a request and its answer, or None."""
+    """Return the audit entry for a request and its response, or None if such a request is not logged.
+
+    `host` is the host that served the request, and `now` is in epoch milliseconds.
+    """
     if not is_audited_status(response.status):
         return None
     body = _object(response.body)
@@ -150,14 +154,17 @@ def _environment(
 
 
 def account_of_caller(caller: Caller) -> int | None:
-    """Return the account whose rights the caller has."""
+    """Return the id of the account that the caller acts as; for an environment's key, the environment's id."""
     if caller.kind == "admin":
         return caller.account_id or ADMIN_ACCOUNT_ID
     return caller.account_id or caller.environment_id
 
 
 def name_caller(caller: Caller, state: State, host: Host | None) -> str:
-    """Return the caller's current name, as users know it."""
+    """Return a display name for the caller, such as `alice (key ci)` or `root on h1`.
+
+    `host` is the host that served the request.
+    """
     if caller.is_local:
         return f"root on {host.name}" if host else "root"
     if caller.kind == "anonymous":

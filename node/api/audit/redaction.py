@@ -19,7 +19,7 @@ from node.api.definitions.definition import Field
 HIDDEN = "(hidden)"
 ELLIPSIS = "…"
 MAX_KEPT = 64
-"""The most entries of a list or a map that are kept."""
+"""Most entries kept of a list or map, and also the characters kept of a text that `to_bounded_json` cuts."""
 MAX_CHARS = 1024
 """The longest text that is kept; longer ones are files or keys."""
 
@@ -70,7 +70,10 @@ def _rule(name: str, spec: Field) -> _Rule:
 
 
 def without_secrets(type_id: str, body: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the fields that are set, with secrets hidden."""
+    """Return a copy of `body` with secrets replaced by HIDDEN, and without empty or unknown fields.
+
+    `type_id` names the body's API resource type, such as `service`.
+    """
     rules = _rules(type_id)
     return {name: _redact(rules[name], value) for name, value in body.items() if name in rules and _is_set(value)}
 

@@ -1,7 +1,8 @@
-"""Writes audit entries to the state, after the requests were answered and many entries at a time.
+"""Writes audit entries to the replicated cluster state, in batches and after the requests were answered.
 
-The backlog is bounded: refusals of one kind are counted together, and lost entries are counted and reported.
-node.api.audit decides what is logged, node.state.tables.audit how long it is kept.
+A refusal is an entry with an HTTP status of 400 or more.  Refusals are of one kind if event, caller, client address,
+resource and status are equal; each kind is written as one entry with a count.  The backlog is bounded, and dropped
+entries are counted.  node.api.audit decides what is logged, node.state.tables.audit how long it is kept.
 """
 
 import logging
@@ -21,21 +22,22 @@ from protocol.ids import NodeId
 BATCH_DELAY = 0.5
 """Seconds in which entries are collected for one command."""
 MAX_WAITING = 1000
+"""Most entries in the backlog, not counting refusals; further ones are dropped."""
 MAX_BATCH = 64
 REFUSAL_REPORT_INTERVAL = 60.0
-"""Seconds between two reports of refusals; the first after a quiet time is written at once."""
+"""Shortest time between two writes of the collected refusals, in seconds."""
 MAX_ATTEMPTS = 3
 """After so many unexpected errors, entries are dropped: they would block the log for good."""
 MAX_REFUSED = 60
-"""Kinds of refusals to known callers in one report; the others are counted together."""
+"""Most kinds of refusals of authenticated callers per write; further kinds share one entry."""
 MAX_ANONYMOUS_REFUSED = 20
-"""Kinds of refusals to unknown callers in one report."""
+"""Like MAX_REFUSED, for callers who are not authenticated."""
 
 log = logging.getLogger("corral.audit")
 
 
 class RefusalCounter:
-    """Counts refusals; those of the same kind become one entry."""
+    """Merges refusals of one kind into one entry with a count.  Kinds beyond `at_most` share one entry."""
 
     def __init__(self, at_most: int) -> None:
         self._at_most = at_most
@@ -55,12 +57,13 @@ class RefusalCounter:
         self._kinds[key] = entry if first is None else msgspec.structs.replace(first, times=first.times + 1)
 
     def take(self) -> list[AuditEntry]:
+        """Return the merged entries, and reset the counter."""
         taken, self._kinds = list(self._kinds.values()), {}
         return taken
 
 
 class Backlog:
-    """The entries that are not written yet; `now` is in seconds."""
+    """The entries that are not written yet.  `now` and `due_at` are seconds on trio's clock."""
 
     def __init__(self) -> None:
         self._entries: deque[AuditEntry] = deque()
@@ -74,7 +77,7 @@ class Backlog:
         self._latest = 0
 
     def add(self, entry: AuditEntry, now: float) -> None:
-        """Add an entry, with a time that no other entry has."""
+        """Queue an entry, or drop it if the backlog is full.  Its `created` time is raised if needed to be unique."""
         self._latest = max(entry.created, self._latest + 1)
         entry = msgspec.structs.replace(entry, created=self._latest)
         if entry.code >= 400:
@@ -88,7 +91,7 @@ class Backlog:
             self.lose(1)
 
     def lose(self, entries: int) -> None:
-        """Count lost entries, to report them in the log."""
+        """Record that this many entries were dropped; a later batch reports them as an `audit.lost` entry."""
         self._lost += entries
 
     def due_at(self) -> float:

@@ -1,7 +1,11 @@
-"""Logins and logouts, and the hashing, comparing and sealing of secrets for changes of the state.
+"""Logins, logouts, password hashing, and the encryption of secrets before they enter the cluster state.
 
-One object for each node.  It has the cluster's signing keys, but no other secrets, and only recent login failures as
-state.
+A provider is an external login service (LDAP, OAuth); it is a draft until an administrator's test login activates it.
+A device cookie marks a browser that has logged in before, for the throttle on wrong passwords.  `address` is always the
+client's IP address.
+
+Each node has one `Access`.  It holds no secrets but the cluster's signing keys, and remembers only recent login
+failures.
 """
 
 import logging
@@ -33,8 +37,9 @@ from node.state.tables.accounts import MAX_LOGIN, PROVIDER_SETTING
 from node.state.tables.members import find_account, is_member
 
 KEY_TIMEOUT = 5.0
+"""Seconds that `Access.seal` waits for a new environment's encryption key."""
 SIGNED_IN = "signed in"
-"""The pseudo device under which logged-in callers are throttled when they confirm their password."""
+"""Stands in for the device cookie in the throttle when a logged-in caller confirms their password."""
 
 log = logging.getLogger(__name__)
 
@@ -64,11 +69,15 @@ class Access:
         open_secret: OpenSecret,
         providers: ProviderCalls,
     ) -> None:
+        """`keys` returns the keys that sign sessions, and `open_secret` decrypts the secrets of second factors.
+
+        `now_ms` returns epoch milliseconds, and `clock` monotonic seconds for the throttle.
+        """
         self.providers = providers
         self._open_secret = open_secret
         self._keys = keys
         self.lasting = lasting
-        """Returns the key from which containers get their API keys; no rotation changes it."""
+        """Returns the never-rotated key from which the API keys of containers are derived."""
         self._replica = replica
         self._now_ms = now_ms
         self._clock = clock
@@ -87,7 +96,10 @@ class Access:
         return self._keys()
 
     async def hash(self, login: str, password: str, field: str) -> str:
-        """Hash a new password for the state; raise ApiError if it is too weak.  All new passwords pass here."""
+        """Hash a new password for the state; raise ApiError if it is too weak.  All new passwords pass here.
+
+        `login` is used only for the strength check.  `field` is the request field that the error names.
+        """
         if len(password) > MAX_PASSWORD_CHARS:
             raise ApiError("MaxLengthExceeded", f"a password has at most {MAX_PASSWORD_CHARS} characters", field=field)
         if (weak := why_weak(password, login, self._replica.state.settings)) is not None:
@@ -107,9 +119,10 @@ class Access:
     async def seal(
         self, environment_id: int, text: str | bytes, purpose: str, *, timeout: float = KEY_TIMEOUT
     ) -> SealedSecret:
-        """Encrypt a secret so that only hosts of its environment can read it.
+        """Encrypt the secret `text` so that only hosts of the environment can read it.
 
-        A new environment has no key for a moment, until one of its hosts has created it.
+        Decryption must name the same `purpose`.  A new environment has no key until a host creates it: wait up to
+        `timeout` seconds for that, then raise Unavailable.
         """
         state = self._replica.state
         with trio.move_on_after(timeout):
@@ -128,15 +141,23 @@ class Access:
         """Verify and consume the account's second-factor code, if it needs one, or raise ApiError.
 
         Call this only after the password has been verified.
+
+        `status` is the HTTP status of the error for a missing or wrong code.
         """
         await use_code(self._replica, self._open_secret, account_id, code, self._now_ms(), status)
 
     async def log_in_approved(self, secret: str) -> NewSession:
-        """Return a session of the account that has approved this login in a browser."""
+        """Return a session for a login that a user has approved in a browser; raise ApiError until then.
+
+        `secret` is the value with which the waiting client identifies its login request.
+        """
         return self._new_session(await use_approval(self._replica, secret, self._now_ms()))
 
     async def log_in(self, code: str, address: str, cookie: str | None = None, second_factor: str = "") -> NewSession:
-        """Return a new session, or raise 401 if `user:password` is wrong.  `cookie` is the device cookie."""
+        """Log in with a local password and return the new session; raise ApiError 401 for wrong credentials.
+
+        `code` is `user:password`, `cookie` the device cookie, and `second_factor` a TOTP or recovery code.
+        """
         state = self._replica.state
         login, colon, password = code.partition(":")
         if not colon or len(login) > MAX_LOGIN:
@@ -182,7 +203,10 @@ class Access:
         return await self.admit(provider, person, device)
 
     async def log_in_by_code(self, provider: LoginProvider, code: str, address: str) -> NewSession:
-        """Log in with an OAuth code that the client has obtained.  Codes of `/v1/login` fail: they need a verifier."""
+        """Log in with an OAuth authorization code that the client has obtained from the provider itself.
+
+        Codes from the redirect flow at `/v1/login` fail here, because they need that flow's PKCE verifier.
+        """
         sets_up, plain = provider.state == "draft", Redirect("", "", "", "")
         try:
             person = await self.providers.call(
@@ -305,7 +329,7 @@ def login_of(state: State, account_id: int) -> str | None:
 
 
 def is_local_login(state: State, code: str) -> bool:
-    """Whether `user:password` names a local login, also one that is deactivated."""
+    """Return whether the user in `code` (`user:password`) is a local login, active or deactivated."""
     wanted = code.partition(":")[0].lower()
     return any(row.removed is None and row.login.lower() == wanted for row in state.passwords.values())
 
@@ -316,7 +340,10 @@ def _normalize_login(login: str) -> str:
 
 
 def provider_failure(error: ProviderError, *, sets_up: bool) -> ApiError:
-    """Return the API error for a failed provider call; only an administrator who sets it up sees the cause."""
+    """Return the API error for a failed call to a login provider.
+
+    The error shows the cause only with `sets_up`, which means that an administrator is testing a draft provider.
+    """
     if sets_up:
         return ApiError("ProviderFailed", f"the step {error.step} has failed: {error}", field=error.step, status=422)
     log.warning("the login provider fails at the step %s: %s", error.step, error)

@@ -18,12 +18,16 @@ from node.plan.api_names import API_NAMES_LABEL, known_names
 
 COOKIE = "CSRF"
 COOKIE_BITS = 80
+"""The number of random bits in a CSRF token."""
 SESSION_COOKIE = "token"
-"""Written by a script of Rancher's UI, or set at the login: node.api.resources.session_tokens."""
+"""The name of the cookie with the session token, set by Rancher's UI or node.api.resources.session_tokens."""
 API_HOST = "api.host"
 """The setting with the cluster's public URL."""
 BROWSER_HEADERS = ("accept-language", "cookie", "referer", "sec-fetch-mode", "sec-fetch-site")
-"""Headers that scripts and Rancher's clients never send.  Browsers always send the first, which pages cannot remove."""
+"""Headers that reveal a browser: scripts and Rancher's clients never send them.
+
+Browsers always send `accept-language`, and a page cannot remove it.
+"""
 
 _COOKIE_VALUE = re.compile(r"[0-9A-Za-z_-]{1,64}\Z")
 
@@ -44,7 +48,10 @@ def wants_html(request: Request, params: Sequence[tuple[str, str]]) -> bool:
 
 
 def check_csrf(request: Request, method: str, urls: Urls) -> None:
-    """Refuse a change that another site has caused (403 InvalidCSRFToken)."""
+    """Raise ApiError 403 if a modifying request lacks the right CSRF token or comes from another site.
+
+    `method` is the effective HTTP method, which the query parameter `_method` may have overridden.
+    """
     if method == "GET" and request.method in ("GET", "HEAD"):
         return
     header_token, cookie = request.header("x-api-csrf"), cookie_of(request, COOKIE)
@@ -121,13 +128,16 @@ def new_csrf_cookie(request: Request, urls: Urls, rng: Random) -> tuple[str, str
 
 
 def cookie_header(name: str, value: str, scope: str, urls: Urls) -> tuple[str, str]:
-    """Return the header that sets a cookie, for our own pages only."""
+    """Return a `Set-Cookie` header with SameSite=Lax, and with Secure if `urls` are HTTPS.
+
+    `scope` holds further cookie attributes, such as `Path=/; HttpOnly`.
+    """
     secure = "; Secure" if urls.base.startswith("https:") else ""
     return "Set-Cookie", f"{name}={value}; {scope}; SameSite=Lax{secure}"
 
 
 def cookie_of(request: Request, name: str) -> str | None:
-    """Return a cookie's value, or None if it is missing or invalid."""
+    """Return a cookie's value: None if the cookie is missing, and "" if its value is malformed."""
     for key, value in request.headers:
         if key != "cookie":
             continue

@@ -1,4 +1,8 @@
-"""`Call`, the per-request context that API resource definitions receive: caller, environment, state and URLs."""
+"""`Call`, the per-request context that API resource definitions receive: caller, environment, state and URLs.
+
+A row is one record of the replicated cluster state.  An environment (`project` in URLs) is an isolated set of hosts and
+stacks.  A ticket is a signed token that lets its bearer open a websocket.
+"""
 
 import uuid
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
@@ -59,30 +63,36 @@ class Urls(msgspec.Struct, frozen=True):
         return f"{self.base}/v1{self.scope}"
 
     def collection(self, plural: str) -> str:
+        """Return the URL of the list of a resource type, given its plural name, such as `services`."""
         return f"{self.root}/{plural.lower()}"
 
 
 class NodeContext(msgspec.Struct, frozen=True, kw_only=True):
-    """The parts of this node that the API uses.  Most responses need few facts, so these are computed on demand."""
+    """The components of this node that the API uses.  Values that few responses need are given as functions."""
 
     replica: Replica
     now_ms: Callable[[], int]
     rng: Random
     access: Access
+    """Handles logins, password hashing and the encryption of secrets."""
     keys: SigningKeys
     """The keys that sign tickets."""
     join_info: Callable[[], bytes]
     """Returns the body of `GET /v1/join`."""
     operations: NodeOperations
+    """Runs the actions on this node itself, such as diagnostics or leaving the cluster."""
     linearizable_read: Callable[[float], Awaitable[None]]
-    """Returns once a read here is linearizable, or raises Unavailable after so many seconds."""
+    """Waits until this node has all committed changes; raises Unavailable after the given number of seconds."""
     audit: Callable[[AuditEntry], None] = lambda entry: None
     offload: Offload = trio.to_thread.run_sync
+    """Runs a blocking function in a worker thread."""
     problems: ProblemList
     refusals: Mapping[str, int] = msgspec.field(default_factory=dict)
     """How often this node refused invalid input, by kind."""
     slow_steps: Callable[[], int] = int
+    """Returns how often a task has blocked the event loop for too long."""
     dns_counts: Callable[[], Mapping[str, int]] = dict
+    """Returns the query counters of this host's DNS server, by outcome."""
     usages: HostUsageCache
     usage_history: UsageHistory
     plain_http: PlainHttp = "anywhere"
@@ -90,27 +100,37 @@ class NodeContext(msgspec.Struct, frozen=True, kw_only=True):
     has_own_certificate: bool = False
     """Whether the API shows the operator's certificate, and not one of the cluster's CA."""
     lookups: Lookups
+    """Runs DNS lookups on behalf of containers."""
     join_secrets: JoinSecrets
     lost: Callable[[], Collection[NodeId]] = frozenset
-    """The members whose hosts do not answer."""
+    """Returns the ids of the nodes whose hosts do not answer."""
     logs: MergedLogs
     images: LocalImages
     comparer: SecretComparer
+    """Compares stored secrets with given values."""
     volumes: VolumeInventory
     repositories: Repositories
+    """Queries the restic repositories that hold volume backups."""
     catalogs: Catalogs
     cluster_secrets: ClusterSecrets
     alerts: AlertSender
     clouds: CloudMachines
     orchestrator: Orchestrator
+    """Kubernetes or Swarm on this host, if its environment uses one."""
     backups: StateBackups
     restored: RestoredHosts
+    """Contacts the other hosts after the cluster was restored from a backup."""
     wheels: WheelStore
+    """Stores the Python wheel for an upgrade of Corral."""
     balancers: BalancerCounters
     bundle: Callable[[], Awaitable[bytes]]
     """Returns a debug bundle: node.capabilities.monitoring.bundles."""
     rejoin: Callable[[str | None, Sequence[Endpoint]], Awaitable[None]] | None = None
-    """Lets root make this host rejoin when it is locked out of the cluster: node.membership.readmission."""
+    """Requests a new certificate for this host when it is locked out of the cluster; only for root.
+
+    It takes the CA certificate to trust (PEM; None signs with this host's own CA key) and the peers to ask: see
+    node.membership.readmission.
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -119,35 +139,40 @@ class Call:
 
     state: State
     now: int
+    """The time of the request, in epoch milliseconds."""
     caller: Caller
     scope: int | None
-    """The environment of the call; None for an administrator outside of all environments."""
+    """The id of the environment that the request is limited to; None outside of all environments."""
     role: Any
-    """A node.api.definitions.definition.Role."""
+    """The caller's role, such as `admin` or `readonly`: a node.api.definitions.definition.Role."""
     urls: Urls
     index: Index
+    """Cached lookup tables over `state`, such as the containers of each service."""
     node: NodeContext
     ticket: Mapping[str, Any] | None = None
     """The claims of the ticket that opened a websocket; then the caller is anonymous."""
     again: Callable[[], "Call"] | None = None
-    """For websockets: returns the same call at the current time, or raises ApiError without the rights."""
+    """For websockets: builds a fresh `Call` with the current state; raises ApiError if the caller lost access."""
     log_index: int = 0
     """The last entry of the Raft log that `state` includes."""
     query: Mapping[str, str] = field(default_factory=dict)
     client: str = ""
+    """The client's IP address."""
     is_forwarded: bool = False
     """Whether a proxy says that it stands between the client and this node."""
     is_viewed: bool = False
-    """Whether an administrator views things as another role."""
+    """Whether an administrator has chosen `role` with the query parameter `_role`."""
     fetched: Sequence[Any] = ()
     """The rows of the requested type, if they come from outside the state."""
 
     @property
     def consensus(self) -> ConsensusView:
+        """This node's view of its Raft group."""
         return self.node.replica.consensus
 
     @property
     def members(self) -> Mapping[NodeId, MemberView]:
+        """What the gossip protocol knows about each node."""
         return self.node.replica.members
 
     @property
@@ -165,7 +190,7 @@ class Call:
         return environment_id == self.scope
 
     def shows(self, removed: int | None) -> bool:
-        """Whether a row that was removed at this time is still listed."""
+        """Return whether to list a row with the removal time `removed` (epoch ms; None if it is not removed)."""
         return removed is None or self.now - removed < SHOW_REMOVED_MS
 
     def new_uuid(self) -> str:

@@ -15,13 +15,14 @@ from node.ports import Unavailable
 MIN_READ_INTERVAL = 0.1
 """Shortest time between two linearizable reads, in seconds."""
 TIMEOUT = 2.0
-"""Seconds after which a request is judged by what this node knows."""
+"""Longest wait for the leader, in seconds; then credentials are checked against this node's state as it is."""
 
 
 class CatchUp:
     """Coalesces and rate-limits the linearizable reads of requests with refused credentials.  One per node."""
 
     def __init__(self, linearizable_read: Callable[[float], Awaitable[None]]) -> None:
+        """`linearizable_read(timeout)` waits until this node has all committed changes, or raises Unavailable."""
         self._read = linearizable_read
         self._lock = trio.Lock()
         self._last_started = 0

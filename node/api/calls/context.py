@@ -1,4 +1,8 @@
-"""Creates the Call for a request: caller, environment and URLs (docs/api.md, "Authentication" and "Roles")."""
+"""Determines the caller, environment, role and base URL of an API request.
+
+An environment (`project` in the API) is an isolated set of hosts and stacks.  Rules: docs/api.md, "Authentication" and
+"Roles".
+"""
 
 import re
 from collections.abc import Mapping, Sequence
@@ -23,16 +27,21 @@ _HOST = re.compile(r"(?:[A-Za-z0-9._-]{1,253}|\[[0-9A-Fa-f:.]{2,45}\])(?::([0-9]
 
 
 class Scope(msgspec.Struct, frozen=True):
-    """The environment of a call, and whether the path named it."""
+    """The environment that a request is limited to, if any."""
 
     environment_id: int | None = None
     prefix: str = ""
+    """The URL prefix, such as `/projects/1a5`, if the request's path named the environment; else empty."""
 
 
 def caller_of(
     request: Request, query: Mapping[str, str], state: State, keys: Sequence[bytes], now_ms: int, lasting: bytes
 ) -> Caller:
-    """Authenticate a request with this query; `keys` verify sessions, and `lasting` the keys of containers."""
+    """Authenticate a request by its headers, session cookie, client certificate or `token` in `query`.
+
+    `keys` verify session tokens.  `lasting` is the never-rotated key from which the API keys of containers are derived.
+    Raises ApiError 403 if a key made for kubectl or Docker is used outside its proxy path.
+    """
     enforce = (request.header("x-enforce-authentication") or "").lower() == "true"
     cookie, authorization = session_cookie(request), request.header("authorization")
     given = Credentials(authorization, request.is_local, enforce, cookie or query.get("token"), request.certificate)
@@ -67,9 +76,10 @@ def session_cookie(request: Request) -> str | None:
 
 
 def unauthorized(request: Request) -> ApiError:
-    """Return the 401 answer; it tells a page whether its session has ended.
+    """Return the 401 error for a request: `SessionEnded` if it relied on a session cookie, else `Unauthorized`.
 
-    Scripts that ask for it, and websockets, do not get the header that opens a browser's password dialog.
+    The CHALLENGE header, which opens a browser's password dialog, is omitted for websockets and for requests with
+    `X-API-No-Challenge: true`.
     """
     is_quiet = (request.header("x-api-no-challenge") or "").lower() == "true" or request.header("upgrade") is not None
     headers = () if is_quiet else (CHALLENGE,)
@@ -79,7 +89,11 @@ def unauthorized(request: Request) -> ApiError:
 
 
 def scope_of(path_scope: str | None, asked: str | None, caller: Caller, state: State) -> Scope:
-    """Return the scope from path, header, query or environment key; 403 for another's environment."""
+    """Return the environment that a request is for; raise ApiError 403 if the caller may not use it.
+
+    `path_scope` is the project id (`1a5`) in the URL path, and takes precedence over `asked`, the one in a header or
+    the query.  Without either, the caller's credentials decide.
+    """
     wanted = path_scope or asked or caller.project
     if wanted is None:
         return Scope(caller.environment_id)
@@ -96,7 +110,10 @@ def scope_of(path_scope: str | None, asked: str | None, caller: Caller, state: S
 
 
 def role_of(caller: Caller, scope: Scope, viewed: str | None, state: State) -> Role:
-    """Return the role of a call; administrators may choose another one to view."""
+    """Return the caller's role in `scope`.
+
+    `viewed` is the query parameter `_role`, with which an administrator sees the API as another role does.
+    """
     if viewed is not None and caller.kind == "admin":
         for role in VIEWABLE:
             if role.lower() == viewed.lower():

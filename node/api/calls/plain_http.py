@@ -1,7 +1,7 @@
-"""Refuses plain HTTP from other hosts, if the node accepts it only from its own.
+"""Refuses plain HTTP from other hosts, on nodes that are configured to require TLS from them.
 
-Pure.  Needs only the request's head, and ignores any key in it.  `GET /v1/join` is open to all: it contains no secrets,
-and the client checks it against the digest of the cluster's CA.
+The check does no I/O, and looks at neither body nor credentials.  `GET /v1/join` is exempt: it contains no secrets, and
+the client checks it against the digest of the cluster's CA.
 """
 
 from node.api.calls.context import Scope, urls_of
@@ -10,6 +10,7 @@ from node.http.server.errors import http_error
 from node.http.server.messages import Request, Response
 
 OPEN_PATH = "/v1/join"
+"""The only path that other hosts may still GET without TLS."""
 
 
 def refuse_plain_http(request: Request) -> Response | None:

@@ -1,4 +1,8 @@
-"""Verifies second-factor codes (TOTP, recovery) and login approvals, and consumes them through the Raft log."""
+"""Verifies second-factor codes (TOTP, recovery) and login approvals, and consumes them through the Raft log.
+
+With a login approval, a user who is logged in in a browser lets a waiting client log in to the same account.  `now` is
+always in epoch milliseconds.
+"""
 
 from collections.abc import Callable
 
@@ -12,11 +16,13 @@ from node.state.tables.second_factors import factor_of
 from protocol.errors import AuthenticityError
 
 FIELD = "secondFactor"
+"""The request field that carries the code."""
 OpenSecret = Callable[[SealedSecret, str], str]
+"""Decrypts a stored secret, given the purpose string with which it was encrypted."""
 
 
 def wrong_code(status: int) -> ApiError:
-    """Return the error for a code that does not fit."""
+    """Return the error, with the HTTP status `status`, for a wrong or already used code."""
     detail = "the code is wrong or has been used: wait for the next one, and check the clocks of phone and host"
     return ApiError("SecondFactorWrong", detail, field=FIELD, status=status)
 
@@ -26,6 +32,8 @@ async def use_code(replica: Replica, open_: OpenSecret, account_id: int, code: s
 
     Only for callers who have given the password.  Right and wrong codes are both committed before the response, so
     nobody learns the result of a guess that was not counted.
+
+    `open_` decrypts the account's TOTP secret.  `status` is the HTTP status of the error.
     """
     if (row := factor_of(replica.state, account_id)) is None:
         return
@@ -52,9 +60,10 @@ def _step_of(row: SecondFactor, open_: OpenSecret, code: str, now: int) -> int |
 
 
 async def use_approval(replica: Replica, secret: str, now: int) -> Account:
-    """Consume the approval of the login with this secret, and return the approving account as it was before.
+    """Consume the approval of the login that the waiting client identifies by `secret`.
 
-    A pending approval raises ApiError with status 400, as in RFC 8628, which keeps polling out of the audit log.
+    Returns the approving account, as read before the approval was consumed.  Without a valid approval, raises ApiError
+    with status 400, as in RFC 8628, which keeps polling out of the audit log.
     """
     request, ended = approvals.request_of(secret), cluster_session_counter(replica.state)
     for account in replica.state.accounts.values():

@@ -1,4 +1,4 @@
-"""Times in the API: UTC with seconds, and beside it milliseconds since the epoch."""
+"""Converts between the API's two time formats: ISO 8601 text in UTC, and milliseconds since the epoch."""
 
 import re
 from datetime import UTC, datetime
@@ -12,9 +12,9 @@ _DIGITS = re.compile(r"-?[0-9]{1,18}\Z")
 
 @lru_cache(maxsize=4096)
 def format_time(milliseconds: int) -> str:
-    """Return `2016-04-12T08:00:00Z`; cached, since rows are shown often.
+    """Format epoch milliseconds like `2016-04-12T08:00:00Z`; cached, since the same times are shown often.
 
-    Hosts report times, and a clock may be wrong: times outside of the calendar become its first or last second.
+    The time is clamped to the years 1970 to 9999, because it may come from a host with a wrong clock.
     """
     seconds = min(max(milliseconds // 1000, 0), _LAST_SECOND)
     return datetime.fromtimestamp(seconds, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")

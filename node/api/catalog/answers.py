@@ -1,6 +1,7 @@
 """The request handler of `/v1-catalog`, the API for stack templates.
 
-Anyone who may use `/v1` may read it; only `upgrades` is scoped to an environment.
+Templates come from sources, which are git repositories.  Anyone who may use `/v1` may read them.  Only
+`/v1-catalog/upgrades`, which lists newer template versions for existing stacks, is limited to the caller's environment.
 """
 
 import zlib
@@ -43,13 +44,14 @@ class CatalogApi:
     """Serves `/v1-catalog`, and caches the rendered templates of each source.  One per node."""
 
     def __init__(self, v1: Handler) -> None:
+        """`v1` is the handler of the main API, to which requests to refresh a source are passed on."""
         self._v1 = v1
         self._rendered: dict[str, RenderedCatalog] = {}
         self._thread = trio.CapacityLimiter(1)
         """Limits the reading of template files to one thread: more would compete for the GIL."""
 
     async def answer(self, call: Call, request: Request, method: str) -> Response:
-        """Answer the request of a known caller."""
+        """Answer an authenticated request.  `method` is its HTTP method after any override by `_method`."""
         kind, identity, link, *rest = (*map(unquote, request.path.removesuffix("/").split("/")[2:]), "", "", "")
         kind = kind.lower()
         if any(rest) or (link and (kind, link) != ("catalogs", "templates")):

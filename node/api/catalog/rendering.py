@@ -2,6 +2,8 @@
 
 List rows are encoded once per commit.  Their URLs begin with a placeholder, which `with_base` replaces, because the
 address depends on the request.  Templates are untrusted, so the text that lists show is kept short and printable.
+
+A revision is the id of one version of a template; the version also has a display name, such as `1.2.0`.
 """
 
 import re
@@ -25,7 +27,9 @@ from node.compose.questions import Question, find_catalog, read_questions, text_
 Json = dict[str, Any]
 
 SCHEME = "catalog://"
+"""The prefix of the `externalId` that ties a stack to the template version that it was made from."""
 ROOT = "\0/v1-catalog"
+"""The start of every rendered URL; the NUL is the placeholder for the node's address."""
 MAX_NAME_CHARS = 200
 MAX_TEXT_CHARS = 1000
 MAX_CATEGORIES = 10
@@ -36,7 +40,7 @@ _WEB_URL = re.compile(r"https?://[!#-;=?-~]{1,500}", re.IGNORECASE)
 
 
 def with_base(text: bytes, base: str) -> bytes:
-    """Return JSON with the node's address in its URLs."""
+    """Replace the URL placeholder in the encoded JSON `text` by `base`, such as `http://h1:8080`."""
     return text.replace(msgspec.json.encode(ROOT)[:-1], f'"{base}{ROOT[1:]}'.encode())
 
 
@@ -56,9 +60,11 @@ class ListedTemplate:
     template: Template
     text: msgspec.Raw
     categories: tuple[str, ...]
-    """The categories in lower case; `names` and `words` are lower-case too."""
+    """The template's categories, in lower case."""
     names: str
+    """The template's folder and display name, in lower case; search hits in here rank higher."""
     words: str
+    """All searchable text, in lower case: names, categories and description."""
 
 
 class RenderedCatalog:
@@ -67,6 +73,7 @@ class RenderedCatalog:
     def __init__(self, source: str, files: Files, templates: Sequence[Template]) -> None:
         self.source, self.files = source, files
         self.listed = {each.folder: self._list(each) for each in templates}
+        """The templates by their folder names."""
         self._ranges: dict[tuple[str, str], str | None] = {}
         """The `upgrade_from` by folder and revision; None for a version that cannot be read."""
 
@@ -116,7 +123,11 @@ class RenderedCatalog:
         }
 
     def render_version(self, template: Template, revision: str, stack: str, now: float) -> Json:
-        """Return the resource `templateVersion`, with new generated defaults.  Raises TemplateError, ComposeError."""
+        """Return the API resource `templateVersion`.  Raises TemplateError or ComposeError for invalid files.
+
+        Generated default answers, such as passwords, are made anew on each call, for a stack named `stack` (if empty,
+        like the template's folder) at the time `now`, in epoch seconds.
+        """
         version, row = read_version(self.files, template, revision), self.render_template(template)
         own, later = self._versions(template)[revision], self.upgrades(template, revision, version.name)
         questions = read_questions(version.files)
@@ -137,10 +148,11 @@ class RenderedCatalog:
         }
 
     def render_upgrades(self, template: Template, revision: str, stack_files: ComposeFiles) -> Json:
-        """Return the version that a stack has, and those that it can get.
+        """Return the current version and the possible upgrades of a stack that was made from `revision`.
 
-        Clients choose by themselves only among `upgrades`, because data may not survive another major version.  If the
-        source no longer has the stack's revision, the stack's own files name its version.
+        The key `upgrades` lists those with the same major version.  Clients never choose from `majorUpgrades`
+        automatically, because data may not survive.  If the source no longer has `revision`, the version's name is read
+        from `stack_files`.
         """
         name = dict(template.versions).get(revision) or _version_in(stack_files)
         later = self.upgrades(template, revision, name)
@@ -153,7 +165,10 @@ class RenderedCatalog:
         }
 
     def upgrades(self, template: Template, revision: str, name: str) -> list[Json]:
-        """Return the versions that a revision may be upgraded to, the oldest first; the source may lack it by now."""
+        """Return the versions to which `revision`, whose display name is `name`, may be upgraded, oldest first.
+
+        `revision` itself need not exist in the source any more.
+        """
         names, versions = dict(template.versions), self._versions(template)
         if revision in names:
             later = list(names)[list(names).index(revision) + 1 :]

@@ -1,4 +1,8 @@
-"""All resource types of the API.  Their fields, links, actions and rights are declared here and nowhere else."""
+"""All resource types of the API.  Their fields, links, actions and rights are declared here and nowhere else.
+
+A row is the record behind one resource.  Some collections mix types: `services` lists all kinds of services, `accounts`
+also lists environments (type `project`), and the base type `instance` lists containers.
+"""
 
 from collections.abc import Mapping
 from typing import Any
@@ -105,6 +109,7 @@ SCHEMA = Definition(
     },
     acl={"admin": "r", "project": "r"},
 )
+"""The type of the entries of `/v1/schemas`, each of which describes one resource type."""
 
 DEFINITIONS: tuple[Definition, ...] = (
     SCHEMA, LOG_CONFIG, RESTART_POLICY, PUBLIC_ENDPOINT, API_KEY, CONTAINER, INSTANCE_STOP, PROJECT, LAUNCH_CONFIG,
@@ -142,11 +147,14 @@ BY_PATH = {
 """Definitions by their name in a URL path, singular or plural, in lower case."""
 
 LINKED_ONLY = {"agents": "agent"}
-"""Links that a project shows even if the caller cannot see the type; they lead to empty lists."""
+"""Link name → type, for links that a project shows even to callers who cannot see that type.
+
+These links lead to empty lists.
+"""
 
 
 def definition_of_row(row: Any, requested: Definition) -> Definition:
-    """Return the type of a row in a list of `requested`; for a base type, that is the row's own type."""
+    """Return the concrete type with which `row` is shown in the collection of the type `requested`."""
     return CONTAINER if requested.is_base else definition_for_changes(row, requested)
 
 
@@ -160,8 +168,10 @@ def listed_types(requested: Definition) -> tuple[Definition, ...]:
 
 
 def definition_for_changes(row: Any, requested: Definition) -> Definition:
-    """Return the type whose rules hold for changes: an environment among accounts is a project, and a service is of
-    its kind."""
+    """Return the type whose rules apply when `row` is changed through the collection of `requested`.
+
+    Unlike `definition_of_row`, this does not replace a base type by its concrete type.
+    """
     if requested is SERVICE and row is not None:
         return SERVICE_KINDS[row.kind]
     return PROJECT if requested is ACCOUNT and isinstance(row, Environment) else requested

@@ -236,6 +236,7 @@ CHANGE_SECRET_INPUT = Definition(
     },
     acl={"admin": "c", "project": "c", "user": "c"},
 )
+"""The request body of `changesecret`, the action that changes a password."""
 PASSWORD = Definition(
     id="password",
     prefix="1c",
@@ -264,10 +265,11 @@ PASSWORD = Definition(
     delete=lambda call, row: UpdatePassword(id=row.id, state="removed"),
     keeps_admin_rights=True,
 )
+"""An account's local login: `publicValue` is the user name, and `secretValue` the password."""
 
 
 class LocalAuth(msgspec.Struct, frozen=True):
-    """The settings of local access control, as a row."""
+    """A placeholder record for the single `localAuthConfig` resource, whose values come from the cluster state."""
 
     id: int = ADMIN_ACCOUNT_ID
 
@@ -326,3 +328,4 @@ LOCAL_AUTH_CONFIG = Definition(
     identify=lambda row: None,
     keeps_admin_rights=True,
 )
+"""The resource to which an administrator POSTs to turn access control with local passwords on or off."""

@@ -1,7 +1,8 @@
 """The API resources `alertReceiver` and `alertSilence`, which Corral adds to Rancher's API.
 
-Those outside of all environments are cluster-wide, and for administrators; an environment's are changed by its owners.
-A receiver's URL and login are never returned.
+A receiver is a webhook or mailbox that is notified of problems; its URL and login are never returned.  A silence is a
+period in which no new problems are sent.  Each belongs either to an environment, whose owners manage it, or to the
+whole cluster, where only administrators do.
 """
 
 from typing import Any, get_args

@@ -1,4 +1,8 @@
-"""API actions and types for the cluster's CA: its rotation, and readmission of hosts without a valid certificate."""
+"""API actions and types for the cluster's CA: its rotation, and readmission of hosts without a valid certificate.
+
+Readmission gives such a host a new certificate: an administrator allows it with the action `readmit`, and root on that
+host requests it with `rejoin`.
+"""
 
 import ssl
 from typing import get_args
@@ -16,7 +20,9 @@ from protocol.errors import ProtocolError
 from protocol.join import decode_join_info
 
 MAX_JOIN_INFO = 64 * 1024
+"""Most characters in the `joinInfo` field of a `rejoin` request."""
 MAX_HOSTS = 1000
+"""Most hosts that a `rotateca` request may name as not to be waited for."""
 
 
 def authority_values(call: Call) -> Values | None:
@@ -59,6 +65,7 @@ AUTHORITY_ACTIONS = (
     Action("readmit", _ACTIVE, "readmitInput", "cluster", lambda call, row, data: ReadmitHost(id=data["hostId"])),
     Action("rejoin", _ACTIVE, "rejoinInput", "cluster", answer=_rejoin, local_only=True),
 )
+"""The CA's actions on the `cluster` resource."""
 _INPUTS = {
     "rotateCaInput": {
         "without": define(
@@ -96,3 +103,4 @@ AUTHORITY = (
         acl={"admin": "", "project": ""},
     ),
 )
+"""The request types of AUTHORITY_ACTIONS, and the type that `authority_values` returns."""

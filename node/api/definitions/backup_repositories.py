@@ -35,13 +35,13 @@ _KEYS = {
 
 
 class SnapshotList(msgspec.Struct, frozen=True):
-    """The answer of the action `snapshots`."""
+    """The response of the action `snapshots`: the restic snapshots in the repository."""
 
     snapshots: Sequence[VolumeSnapshot]
 
 
 class VolumeList(msgspec.Struct, frozen=True):
-    """The answer of the action `volumes`."""
+    """The response of the action `volumes`: the environment's volumes that can be backed up."""
 
     volumes: Sequence[HostVolume]
 
@@ -80,7 +80,7 @@ async def _snapshots(call: Call, row: BackupRepository, data: Input) -> Snapshot
 
 
 async def find_volumes(call: Call, environment_id: int) -> list[HostVolume]:
-    """Return the data of an environment that can be backed up."""
+    """Return the volumes of an environment that can be backed up, each with its host."""
     return await in_slices(volumes_in(call.state, environment_id))
 
 
@@ -151,3 +151,4 @@ BACKUP_VOLUME_LIST = Definition(
     is_ephemeral=True,
 )
 BACKUP_REPOSITORIES = (BACKUP_REPOSITORY, BACKUP_VOLUME_LIST, SNAPSHOT_LIST, SNAPSHOT_LIST_INPUT)
+"""All API types of this module."""

@@ -1,4 +1,4 @@
-"""The link `status` of a load balancer: its counters, and the state of each target."""
+"""The JSON document behind a load balancer's `status` link: HAProxy's counters, and each backend's state."""
 
 import msgspec
 

@@ -48,6 +48,7 @@ PORT_RULE = Definition(
     },
     acl={"admin": "c", "project": "c"},
 )
+"""A routing rule: sends what arrives at a port, for a host name and path, to a target service."""
 _RULE_NAMES = {field: api_name(field) for field in PortRule.__struct_fields__}
 
 

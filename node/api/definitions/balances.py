@@ -43,18 +43,21 @@ BALANCE = Definition(
     values=_values,
     is_ephemeral=True,
 )
+"""The response type of the link `moves`: a list of proposed container moves."""
 BALANCE_OF_PROJECT = Relationship(
     "moves",
     "balance",
     lambda call, row: call.index.found(_moves, row.id, None),
     prepare=lambda call, row: call.index.precompute(_moves, row.id, None),
 )
+"""The link that proposes moves for all services of an environment (`project` in the API)."""
 BALANCE_OF_SERVICE = Relationship(
     "moves",
     "balance",
     lambda call, row: call.index.found(_moves, row.environment_id, row.id),
     prepare=lambda call, row: call.index.precompute(_moves, row.environment_id, row.id),
 )
+"""The link that proposes moves for one service."""
 
 
 def _migrate(call: Call, row: Container, data: Input) -> MoveContainer:

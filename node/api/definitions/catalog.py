@@ -27,6 +27,7 @@ from node.state.tables.catalog import MAX_TEXT, check_new_name, check_remote, so
 
 URL_SETTING = "catalog.url"
 READ_TIMEOUT = 5.0
+"""Seconds that a refresh waits for this node to catch up with the Raft leader."""
 _ACTIVE = frozenset({"active"})
 
 
@@ -109,13 +110,15 @@ def _refresh(call: Call, row: CatalogSource, data: Input) -> Deferred:
 
 
 def read_url_setting(state: State) -> str:
-    """Return the value of `catalog.url`."""
+    """Return the current sources as the value of `catalog.url`: `NAME=URL,…`."""
     return ",".join(f"{row.name}={row.url}" for row in sources_of(state).values())
 
 
 def write_url_setting(call: Call, value: str) -> Deferred:
-    """Return a command that replaces the sources by the list `NAME=URL,…`.  A source with an unchanged URL keeps its
-    branch and its login.
+    """Return an async function that builds the command to replace all sources by `value` (`NAME=URL,…`).
+
+    That function fetches the new and changed repositories.  A source with an unchanged URL keeps its branch and its
+    login.
     """
     wanted: dict[str, str] = {}
     for entry in filter(None, map(str.strip, value.split(","))):
@@ -197,4 +200,6 @@ KNOWN_CATALOG_SOURCE = Definition(
     values=lambda call, row: {"name": row.id, "url": row.url, "description": row.description},
     keeps_admin_rights=True,
 )
+"""The read-only API type that lists KNOWN_SOURCES."""
 CATALOG_SOURCES = (CATALOG_SOURCE, KNOWN_CATALOG_SOURCE)
+"""All API types of this module."""

@@ -39,6 +39,7 @@ from node.model.secret_purposes import certificate_purpose
 from node.state.traffic.balancers import why_in_use
 
 NO_KEY = "its key is gone with the last host that could read it: set key again"
+"""The message shown on a certificate whose encrypted private key no host can decrypt any more."""
 
 
 def _values(call: Call, row: Certificate) -> Values:

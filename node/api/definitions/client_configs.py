@@ -1,7 +1,8 @@
 """The project action `clientconfig`: creates an API key, and returns it as a kubeconfig or as Docker's TLS files.
 
-Such files end up in other systems, so the key works only at this environment's Kubernetes or Swarm proxy.  It belongs
-to the caller's account, whose role it follows; without an account, to the environment.
+Such files end up in other systems, so the key works only at the Kubernetes or Swarm proxy of this environment
+(`project` in the API).  The key belongs to the caller's account and always has that account's current role.  If the
+caller has no account, the key belongs to the environment.
 """
 
 import base64
@@ -26,10 +27,13 @@ class ClientConfig(msgspec.Struct, frozen=True):
     """The configuration files and proxy URL for kubectl or Docker's client; they are shown only once."""
 
     name: str
+    """The name for the kubectl or Docker context."""
     url: str
     key_id: int
     files: dict[str, str]
+    """File contents by file name."""
     id: None = None
+    """Always None: this response is not stored, so it has no resource id."""
 
 
 def _values(call: Call, row: ClientConfig) -> Values:

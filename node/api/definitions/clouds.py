@@ -292,6 +292,7 @@ MACHINE = Definition(
     update=_update,
     delete=_remove,
 )
+"""A virtual machine that Corral creates at a cloud provider, and that then joins as a host."""
 MACHINES = (
     MACHINE,
     *map(_config, DRIVERS),
@@ -328,3 +329,4 @@ MACHINES = (
         is_ephemeral=True,
     ),
 )
+"""All API types of this module, including one type of settings per cloud provider."""

@@ -25,6 +25,7 @@ from node.ports import FollowerView
 from protocol.ids import NodeId
 
 CLUSTER_ID = "cluster"
+"""The fixed id of the single `cluster` resource in URLs; not the cluster's uuid."""
 
 
 def _find(call: Call, text: str) -> Cluster | None:
@@ -234,6 +235,7 @@ CLUSTER_MEMBER = Definition(
     },
     acl={"admin": "", "project": ""},
 )
+"""One entry of the cluster's `members`: a node with its Raft role and gossip status."""
 CONTACT_INPUT = Definition(
     id="contactInput",
     plural="contactInputs",
@@ -245,6 +247,7 @@ CONTACT_INPUT = Definition(
     acl={"admin": "c"},
     keeps_admin_rights=True,
 )
+"""The request body of `contact`, which makes this node contact other hosts at the given addresses."""
 LEAVE_INPUT = Definition(
     id="leaveInput",
     plural="leaveInputs",
@@ -255,6 +258,7 @@ LEAVE_INPUT = Definition(
     acl={"admin": "c"},
     keeps_admin_rights=True,
 )
+"""The request body of `leave`, with which the answering node leaves the cluster."""
 TRANSFER_LEADER_INPUT = Definition(
     id="transferLeaderInput",
     plural="transferLeaderInputs",
@@ -273,6 +277,7 @@ DOCTOR_INPUT = Definition(
     acl={"admin": "c"},
     keeps_admin_rights=True,
 )
+"""The request body of `doctor`, which runs diagnostic checks on hosts and returns a DOCTOR_REPORT."""
 DOCTOR_REPORT = Definition(
     id="doctorReport",
     plural="doctorReports",

@@ -1,6 +1,8 @@
 """Fields, states and helper functions shared by the API's resource definitions.
 
 Lists of states contain all states of a state machine in docs/processes.md, so that clients find every name they know.
+
+A row is the record behind one resource, usually from a table of the cluster state.
 """
 
 from collections.abc import Callable, Sequence
@@ -34,15 +36,18 @@ CONTAINER_STATES = (
     "restarting", "restoring", "running", "starting", "stopped", "stopping", "updating-running", "updating-stopped",
 )  # fmt: skip
 CREATED_STATES = ("created", "creating", "removed", "removing", "requested")
+"""The states of resource types whose normal state is `created` instead of `active`."""
 MACHINE_STATES = (
     "active", "bootstrapping", "created", "creating", "error", "erroring", "removed", "removing", "requested",
     "updating",
 )  # fmt: skip
 MAP_STATES = ("activating", "active", "removed", "removing", "requested")
+"""The states of Rancher's "map" types, which link two resources, such as a service and a container."""
 
 DEFAULT_PROCESSES = ("activate", "create", "deactivate", "purge", "remove", "restore", "update")
 """The lifecycle actions (Rancher's "processes") that most resources support."""
 LABEL_CHARS = "a-zA-Z0-9-"
+"""The characters allowed in a name that becomes a DNS label, as the inside of a regex character class."""
 REMOVAL_STATES = frozenset({"removing", "removed", "purging", "purged"})
 
 
@@ -51,11 +56,17 @@ TRANSITION_FIELDS = {
     "transitioningMessage": define("string", NULLABLE, is_filter=False),
     "transitioningProgress": define("int", NULLABLE, is_filter=False),
 }
-"""Clients wait until `transitioning` is not `yes`; some read it from every answer."""
+"""The fields that report a change in progress.  Clients poll until `transitioning` is not `yes`.
+
+Some clients expect these fields in every response.
+"""
 
 
 def common_fields(states: tuple[str, ...], *, writable: FieldFlag = CREATE | UPDATE) -> dict[str, Field]:
-    """Return the common fields; `writable` says when name and description can be set."""
+    """Return the schema of the fields that most resource types have.
+
+    `states` are the options of the field `state`.  `writable` says when name and description can be set.
+    """
     return {
         "accountId": define("reference[account]", NULLABLE, max_length=255),
         "created": define("date", NULLABLE, max_length=255),
@@ -73,8 +84,12 @@ def common_fields(states: tuple[str, ...], *, writable: FieldFlag = CREATE | UPD
 def common_values(
     row: Any, *, kind: str, owner: int | None, state: str, message: str | None = None, failed: bool = False
 ) -> Values:
-    """Return the values of the common fields; states such as `requested`, `removing`, `rolling-back` are
-    transitioning."""
+    """Return the values of `common_fields` for `row`.
+
+    `owner` is the id of the owning environment or account; None means the administrator.  `transitioning` is `error`
+    with `failed`, and otherwise `yes` for a `state` such as `requested` or `removing`.  `message` becomes
+    `transitioningMessage`.
+    """
     is_transitioning = state == "requested" or (state.partition("-")[0].endswith("ing") and state != "running")
     return {
         "accountId": format_id("project", owner) or ADMIN_ACCOUNT,
@@ -92,7 +107,7 @@ def common_values(
 
 
 def find_in(table: Table) -> Any:
-    """Return a `find` function for a table of the state."""
+    """Return a `Definition.find` function, which looks up a row of `table` by an API id such as `1s7`."""
 
     def find(call: Call, text: str) -> Any:
         number = parse_id(text)
@@ -102,9 +117,9 @@ def find_in(table: Table) -> Any:
 
 
 class RowsOf(msgspec.Struct, frozen=True):
-    """The `rows` of a type that shows a table of the state, or some of its rows, ordered by id.
+    """A `Definition.rows` function that lists the rows of `table` that satisfy `where`, ordered by id.
 
-    The feed uses the table's name to notify subscribers of the type when rows change.
+    It is a class so that the event feed can read `table`, and notify the type's subscribers when rows change.
     """
 
     table: Table
@@ -116,7 +131,7 @@ class RowsOf(msgspec.Struct, frozen=True):
 
 
 def rows_of(table: Table) -> Any:
-    """Return a `rows` function for a table of the state."""
+    """Return a `Definition.rows` function that lists all rows of `table`."""
     return RowsOf(table)
 
 
@@ -126,12 +141,12 @@ def may_see_owned(call: Call, row: Any) -> bool:
 
 
 def account_of(call: Call, row: Any) -> Any:
-    """Return the environment that owns a row."""
+    """Return the environment that owns a row; Rancher's API calls it the row's account."""
     return call.state.environments.get(row.environment_id)
 
 
 def no_rows(call: Call, row: Any) -> tuple[()]:
-    """Follow a link to a type that has no resources."""
+    """Return no rows: the `Relationship.follow` function for links that are always empty."""
     return ()
 
 
@@ -142,10 +157,16 @@ def api_name(field: str) -> str:
 
 
 def text_or_keep(data: dict[str, Any], name: str) -> str | None:
-    """Return a nullable text for an update command: a missing one keeps the value, null clears it."""
+    """Return the field `name` of the request body `data` in the form that update commands take.
+
+    A missing field gives None, which keeps the stored value.  JSON null gives "", which clears it.
+    """
     return (data[name] or "") if name in data else None
 
 
 def unavailable_actions(output: str, why: str, *names: str, input: str | None = None) -> tuple[Action, ...]:
-    """Return actions that are in the schema but never available, all for the same reason."""
+    """Return an action for each of `names` that is listed in the schema but always refused, because of `why`.
+
+    `input` and `output` are the API types of the request and response bodies.
+    """
     return tuple(Action(name, input=input, output=output, later=why) for name in names)

@@ -30,12 +30,14 @@ COMPOSE_CONFIG = Definition(
     values=_compose_values,
     is_ephemeral=True,
 )
+"""The response of `exportconfig`: the texts of docker-compose.yml and rancher-compose.yml."""
 COMPOSE_CONFIG_INPUT = Definition(
     id="composeConfigInput",
     plural="composeConfigInputs",
     fields={"serviceIds": define("array[reference[service]]", CREATE | NULLABLE)},
     acl={"admin": "c", "project": "c"},
 )
+"""The request body of `exportconfig`: the services to export, by default all."""
 
 
 def _exported(call: Call, row: Stack, chosen: set[int]) -> list[Service]:

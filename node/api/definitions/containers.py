@@ -290,6 +290,7 @@ INSTANCE = Definition(
     values=_values,
     is_base=True,
 )
+"""Rancher's base type of containers: it lists the same resources as CONTAINER."""
 
 INSTANCE_STOP = Definition(
     id="instanceStop",
@@ -300,3 +301,4 @@ INSTANCE_STOP = Definition(
     },
     acl={"admin": "c", "project": "c"},
 )
+"""The request body of a container's `stop` action."""

@@ -1,8 +1,8 @@
 """The records that declare an API resource type: fields, links, actions, rights, and the functions for its rows.
 
-The other modules of node.api.definitions create them.  Schemas, input checks, filters and output are derived from them,
-so that each field is described only once.  A function that works "with pauses" is an iterator that yields None now and
-then, so that its caller can let other tasks run.
+Schemas, input checks, filters and output are derived from them, so that each field is described only once.  A row is
+the record behind one resource.  A command is a change of the cluster state, submitted through Raft.  A function that
+works "with pauses" is an iterator that yields None now and then, so that its caller can let other tasks run.
 """
 
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
@@ -35,17 +35,21 @@ class Field(msgspec.Struct, frozen=True):
 
     type: str
     create: bool = False
+    """Whether a client may set the field when it creates the resource."""
     update: bool = False
+    """Whether a client may change the field later."""
     nullable: bool = False
     required: bool = False
     unique: bool = False
     default: Any = None
     options: tuple[str, ...] = ()
+    """The allowed values of an `enum` field."""
     min: int | None = None
     max: int | None = None
     min_length: int | None = None
     max_length: int | None = None
     valid_chars: str | None = None
+    """The allowed characters, as the inside of a regex character class, such as `a-z0-9`."""
     max_items: int | None = None
     """Most entries of an array; set where entries are costly to parse."""
     description: str | None = None
@@ -56,11 +60,11 @@ class Field(msgspec.Struct, frozen=True):
     is_filter: bool = True
     """Whether collections may be filtered by this field."""
     admin_only: bool = False
-    """Not in the schemas inside an environment's scope."""
+    """Whether the field is left out of the schema for requests that are limited to one environment."""
     admin_create: bool = False
     """Can be set at creation only by administrators."""
     later: str | None = None
-    """Why only the default is accepted: the feature that Corral lacks."""
+    """If set, the field is unsupported and accepts only its default; the text tells the client why."""
 
 
 def define(type_: str, flags: FieldFlag = FieldFlag.READ_ONLY, **more: Any) -> Field:
@@ -85,12 +89,13 @@ class Relationship:
 
     name: str
     type: str
+    """The id of the resource type that the link leads to."""
     follow: Callable[[Call, Any], Any]
     many: bool = False
     reference: str | None = None
-    """The child's field that refers to the parent after a POST to this link."""
+    """For a resource created by a POST to this link: the name of its field that is set to the parent's id."""
     prepare: Callable[[Call, Any], Iterator[None]] | None = None
-    """Computes with pauses what `follow` needs, if that can take long.  Then every row has the link."""
+    """Precomputes, with pauses, the slow data that `follow` needs.  If set, the link is shown on every row."""
     exists: Callable[[Any], bool] | None = None
     """Says whether a row has the link, where that costs much less than `follow`."""
 
@@ -99,10 +104,11 @@ class File(msgspec.Struct, frozen=True):
     """A link to a file instead of a resource."""
 
     name: str
+    """The name of the link; `file_name` is the name of the download."""
     media_type: str
     file_name: str
     write: Callable[[Call, Any], Awaitable[bytes | Response]]
-    """Returns the contents, or a whole response if that depends on the query."""
+    """Produces the download for a row: the file's bytes, or a whole response if that depends on the query."""
 
 
 Deferred = Callable[[Any], Awaitable[AnyCommand]]
@@ -117,12 +123,19 @@ class Effect(msgspec.Struct, frozen=True):
 
 @dataclass(frozen=True, slots=True)
 class Action:
-    """An action on a resource, available in some of its states."""
+    """An operation that clients run with `POST <resource>?action=<name>`.
+
+    One of `command`, `operate`, `access` and `answer` implements it.  All but `operate` get the call, the row and the
+    request body.
+    """
 
     name: str
     states: frozenset[str] = frozenset()
+    """The states of the resource in which the action is available."""
     input: str | None = None
+    """The id of the request body's type, if there is a body."""
     output: str | None = None
+    """The id of the response's type."""
     command: Callable[[Call, Any, Input], AnyCommand | Deferred] | None = None
     """For actions that change the state: returns the command to submit."""
     operate: Callable[[NodeOperations, Input], Awaitable[Values]] | None = None
@@ -132,16 +145,16 @@ class Action:
     answer: Callable[[Call, Any, Input], Awaitable[Any]] | None = None
     """For actions that do not change their row and may take long: returns the row to answer with, or a response."""
     later: str | None = None
-    """Why it is never available: the feature that Corral lacks.
+    """If set, the action is unsupported and always refused; the text tells the client why.
 
-    With `states`, it is shown there all the same: clients of Rancher that miss an action cannot say why.
+    Resources in one of `states` still list the action, because Rancher's clients cannot explain a missing one.
     """
     local_only: bool = False
     """Only available over the unix socket."""
     status: int = 202
     """The status of the answer: 202 for a step of the state machine, 200 for an immediate change."""
     when: Callable[[Call, Any], bool] = lambda call, row: True
-    """Further conditions besides the state."""
+    """Returns whether the action is available on a row that is in one of `states`."""
     why_forbidden: Callable[[Call, Any], str | None] = lambda call, row: None
     """Returns why this caller may not run it on this row, in spite of its role; None if it may."""
 
@@ -152,7 +165,7 @@ class Creation(msgspec.Struct, frozen=True):
     command: AnyCommand | Deferred | Effect
     reveal: Values = msgspec.field(default_factory=dict)
     identity: str | None = None
-    """Identifies the created row, if it has no number."""
+    """The id with which `Definition.find` finds the created row, for types without numeric ids."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True, eq=False)
@@ -176,7 +189,7 @@ class Definition:
     prepare: Callable[[Call, str], Iterator[None]] | None = None
     """Computes with pauses what `find` needs, if that can take long."""
     refresh: Callable[[Call, str | None], Awaitable[None]] | None = None
-    """Requests data from other hosts that the state lacks, before a row (None: all) is shown."""
+    """Updates cached data from other hosts before the resource with the given id (None: the list) is shown."""
     fetch: Callable[[Call], Awaitable[Sequence[Any]]] | None = None
     """Returns rows that the state lacks altogether, for `Call.fetched`."""
     is_written_back: bool = False
@@ -188,7 +201,7 @@ class Definition:
     may_change: Callable[[Call, Any], bool] = lambda call, row: True
     """Whether the caller may update, delete or run actions on a row that it sees."""
     identify: Callable[[Any], str | None] | None = None
-    """Returns a row's id, if that is not letters and a number; None if the row has none."""
+    """Returns a row's API id, or None if it has none; only for types whose ids are not `prefix` plus a number."""
     values: Callable[[Call, Any], Values] | None = None
     """Returns the field values of a row, for a response."""
     create: Callable[[Call, Input], Creation] | None = None
@@ -199,9 +212,9 @@ class Definition:
     keeps_admin_rights: bool = False
     """Administrators keep their rights on this type inside an environment's scope."""
     access_hint: str | None = None
-    """Advice for callers who lack the type but might expect it."""
+    """A hint added to the error for callers whose role may not use this type."""
     later: str | None = None
-    """Why clients cannot create or change resources of this type, although Rancher's can."""
+    """If set, creating and changing resources of this type is unsupported; the text tells the client why."""
     is_ephemeral: bool = False
     """Whether its rows exist only for one response, and have neither id nor URL."""
     shown_as: str | None = None

@@ -1,4 +1,7 @@
-"""The read-only API resource `domain`, derived from the field `domains` of services and from Traefik's labels."""
+"""The read-only API resource `domain`, derived from the field `domains` of services and from Traefik's labels.
+
+A domain is a host name, perhaps with a path, under which a service is published with HTTPS.
+"""
 
 from typing import get_args
 

@@ -1,7 +1,10 @@
-"""The API resource `serviceExposeMap`: links a service to an own or adopted container, or to an external address.
+"""The API resource `serviceExposeMap`: a "map" links a service to one container or external address.
 
-The map of a service's own container is that container's row: `1sem5` for `1i5`.  The others are derived.  Their ids
-combine those of service and target, so a map that was dropped is still found, as `removed`.
+For a service's own container, the container's record serves as the map: container `1i5` gives map `1sem5`.  Maps to
+external addresses and to adopted containers (others that match the service's label selector) are computed.  Their ids
+combine those of service and target, so a map that no longer exists is still found, as `removed`.
+
+Iterators "with pauses" also yield None now and then, so that the caller can let other tasks run.
 """
 
 from collections.abc import Iterable, Iterator
@@ -27,13 +30,16 @@ IDS_PER_SERVICE = 10**9
 
 
 class DerivedMap(msgspec.Struct, frozen=True):
-    """An adopted container, an external address or an external host name as a row of its own."""
+    """A computed map from a service to an adopted container, an external address or an external host name."""
 
     service: Service
     number: int
+    """Identifies the map within its service: the container's id, or a checksum of `target`."""
     container: Container | None = None
     target: str = ""
+    """The external IP address or host name; empty for an adopted container."""
     is_active: bool = True
+    """False if the service no longer has this container or target."""
 
     @property
     def id(self) -> int:
@@ -45,10 +51,12 @@ class DerivedMap(msgspec.Struct, frozen=True):
 
     @property
     def created(self) -> int:
+        """When the later of service and container was created, in epoch milliseconds."""
         return max(self.service.created, self.container.created if self.container else 0)
 
     @property
     def removed(self) -> int | None:
+        """None while the map is active; else the time of the service's last change of state, in epoch milliseconds."""
         return None if self.is_active else self.service.since
 
     @property

@@ -27,7 +27,7 @@ _MEMORY = {
 
 
 def info_of(call: Call, row: Host) -> Values:
-    """Return what is known about a host; unknown values are left out."""
+    """Return the API field `info` of the host `row`: OS, CPU, memory and disks, without unknown values."""
     facts = row.facts
     sample = call.node.usages.latest(row.id)
     parts: Values = {

@@ -1,4 +1,4 @@
-"""The API resource `host`, with its actions, and `hostData`, which lists the data that only that host has."""
+"""The API resource `host` with its actions, and `hostData`: the volumes and folders that only one host has."""
 
 from collections.abc import Sequence
 
@@ -42,8 +42,9 @@ from node.state.resources.reservations import capacity_of, reserved_on
 from node.state.tables.clouds import machine_of_host
 
 MAX_LISTED = 100
+"""Most volumes and folders that a `hostData` response names."""
 COMPUTE_TOTAL = 1_000_000
-"""Rancher reports this for all hosts; it has no meaning."""
+"""The fixed value of a host's field `computeTotal`, which exists only for compatibility with Rancher."""
 
 
 def _containers(call: Call, row: Host) -> Sequence[Container]:

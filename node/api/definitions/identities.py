@@ -19,6 +19,7 @@ from node.state.tables.members import all_accounts, find_account
 MAX_FOUND = 100
 """The most identities in one answer to a search."""
 MAX_SEARCHES = 64
+"""Most searches at the login provider whose results are held in memory until their response is built."""
 
 log = logging.getLogger(__name__)
 
@@ -33,7 +34,7 @@ def _id_of(row: ExternalIdentity) -> str:
 
 
 def external_values(row: ExternalIdentity, urls: Urls) -> Values:
-    """Return an identity with all fields of a resource."""
+    """Render a user or group as a complete `identity` resource, including `id`, `type` and `links`."""
     return {
         "id": _id_of(row),
         "type": "identity",

@@ -1,4 +1,7 @@
-"""The rotation of the keys of gossip and sessions: actions and a field of `cluster`, for administrators."""
+"""Rotation of the gossip encryption key and the session signing key, as part of the `cluster` resource.
+
+Administrators start a rotation with an action, and follow it in the field `keyRotation`.
+"""
 
 from typing import get_args
 

@@ -42,8 +42,12 @@ from node.ports import Unavailable
 from protocol.tokens import DIGEST_BYTES, ParsedToken, new_join_token, render_token, token_secret_hash
 
 KEY_TIMEOUT = 1.0
-"""Seconds that a new token waits for the key of a new environment."""
+"""Seconds to wait for a new environment's encryption key when a join token is created.
+
+After that, the token still works, but its secret is shown only once.
+"""
 MAX_USES = 100_000
+"""The highest limit that can be set on how many hosts may join with one token."""
 _LOOPBACK = ("localhost", "127.", "[::1]")
 
 
@@ -122,6 +126,7 @@ def _is_spent(call: Call, row: JoinToken) -> bool:
 
 
 def ca_digest(call: Call) -> bytes:
+    """Return the SHA-256 of the cluster's CA certificate."""
     return hashlib.sha256(call.state.cluster.ca).digest()
 
 
@@ -185,7 +190,11 @@ def _check_expiry(call: Call, expires: int | None) -> int | None:
 
 
 def url_for_hosts(call: Call) -> str:
-    """Return the URL with which hosts join: the setting `api.host`, else the client's, unless that is on this host."""
+    """Return the API URL that other hosts should use to join the cluster.
+
+    This is the setting `api.host` if it is set, else the URL that the client used.  If the client came through loopback
+    or the unix socket, this host's own address is used instead.
+    """
     if (url := read_api_host(call.state.settings.get(API_HOST, ""))) is not None:
         return url
     if not call.caller.is_local and not call.urls.base.partition("://")[2].startswith(_LOOPBACK):

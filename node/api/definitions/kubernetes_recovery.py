@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from node.capabilities.orchestrators.kubernetes.recovery_plan import EtcdRecoveryPlan
 
 QUERY_TIMEOUT = 15.0
+"""Seconds to wait for the hosts to report their etcd data and snapshots."""
 _STATES = frozenset({"active"})
 
 
@@ -103,3 +104,4 @@ ETCD_RECOVERY = Definition(
     values=_values,
     is_ephemeral=True,
 )
+"""The recovery plan: `planetcdrecovery` returns it, and the client sends it to `recoveretcd` to confirm it."""

@@ -2,6 +2,9 @@
 
 Containers have the same fields.  Fields marked `later` are unsupported and accept only their default: no setting is
 accepted and then ignored.
+
+Functions that take `data` convert validated request data to the model; the `*_values` functions render the model for
+responses.  A sidekick (`secondaryLaunchConfig`) is a container that runs next to each main container of a service.
 """
 
 from collections.abc import Iterable, Mapping
@@ -133,6 +136,7 @@ NEWER_FIELDS: dict[str, Field] = {
 """Options of Docker that Rancher 1.0 lacks."""
 
 CONFIG_FIELDS = dict(sorted((_RANCHER_FIELDS | NEWER_FIELDS).items()))
+"""The fields that the types `container` and `launchConfig` share."""
 
 _LAUNCH_ONLY: dict[str, Field] = {
     "dataVolumesFromLaunchConfigs": define(_TEXTS, CREATE | NULLABLE),
@@ -222,7 +226,7 @@ def launch_of(data: Input) -> LaunchConfig:
 
 
 def labels_of(data: Input | None) -> LaunchConfig:
-    """Convert the launchConfig of a service without containers: only its labels count."""
+    """Return a LaunchConfig with only the labels from `data`, for a service that runs no containers."""
     return LaunchConfig(image_uuid="", labels=(data or {}).get("labels") or {})
 
 
@@ -251,7 +255,7 @@ def _restart_text(policy: Input) -> str | None:
 
 
 def launch_values(launch: LaunchConfig) -> Values:
-    """Return all fields that are set, with the API's names, and the defaults that clients expect."""
+    """Render the launch fields of a container: those that are set, and the defaults that clients expect."""
     values: Values = msgspec.to_builtins(launch)
     values.pop("isBalancer", None)
     values.pop("isSystem", None)
@@ -270,7 +274,7 @@ def launch_values(launch: LaunchConfig) -> Values:
 
 
 def health_values(check: HealthCheck) -> Values:
-    """Return a health check with the values that apply where none was given."""
+    """Render a health check with all of its fields, including those left at their defaults."""
     values: Values = dict(zip(check.__struct_encode_fields__, msgspec.structs.astuple(check), strict=True))
     quorum = check.recreate_on_quorum_strategy_config
     if quorum is not None:
@@ -280,12 +284,19 @@ def health_values(check: HealthCheck) -> Values:
 
 
 def version_of(service_id: int | None, stamp: int) -> str:
-    """Return the `version` by which clients tell old containers from new ones: "0", and a uuid after an upgrade."""
+    """Return the API field `version`, by which clients tell a service's old containers from its new ones.
+
+    `stamp` is the `version_stamp` of the service or container.  It is 0 before any upgrade, which gives "0"; any other
+    stamp gives a uuid.
+    """
     return uuid_of(f"version/{service_id}/{stamp}") if stamp else "0"
 
 
 def launch_config_values(launch: LaunchConfig, version: str | None) -> Values:
-    """Return a service's launchConfig: fields that are set, and defaults, but no nulls."""
+    """Return a service's launchConfig: fields that are set, and defaults, but no nulls.
+
+    `version` is the result of `version_of`; None omits that field.
+    """
     values = {**_LAUNCH_DEFAULTS, **launch_values(launch), "imageUuid": launch.image_uuid or None, "version": version}
     shown = {name: values[name] for name in sorted(values) if values[name] is not None}
     return {"type": "launchConfig", **shown}

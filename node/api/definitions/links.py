@@ -1,4 +1,8 @@
-"""Links between services: the actions that change them, and the API resource `serviceConsumeMap` that shows them."""
+"""Links between services: the actions that change them, and the API resource `serviceConsumeMap` that shows them.
+
+A service "consumes" the services that it links to.  In the functions, `row` is the service concerned and `data` the
+validated request body.  Times are epoch milliseconds.
+"""
 
 from collections.abc import Generator, Iterator
 from heapq import merge
@@ -28,7 +32,7 @@ from node.runtime.checkpoints import filter_rows
 from node.state.tables.service_links import MAX_ENVIRONMENT_LINKS
 
 SORT_BATCH_SIZE = 8192
-"""Ids of links that are sorted, or merged, between two pauses."""
+"""How many link ids are sorted or merged before other tasks may run."""
 
 _MAPS = "links are changed by the actions of the service that has them"
 
@@ -54,7 +58,7 @@ class ConsumeMap(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def removed(self) -> int | None:
-        """When the link was removed, with one of its services."""
+        """When the first of the two services was removed, or None while both exist."""
         return min((row.removed for row in (self.service, self.consumed) if row.removed is not None), default=None)
 
     @property
@@ -63,7 +67,7 @@ class ConsumeMap(msgspec.Struct, frozen=True, gc=False):
 
 
 def maps_of(state: State, row: Service) -> list[ConsumeMap]:
-    """Return a service's links as rows."""
+    """Return one `ConsumeMap` for each outgoing link of the service."""
     pairs = ((link, state.services.get(link.service_id)) for link in row.links)
     return [ConsumeMap(link, row, consumed) for link, consumed in pairs if consumed is not None]
 
@@ -78,7 +82,7 @@ def consumed_services(call: Call, row: Service) -> list[Service]:
 
 
 def consuming_services(call: Call, row: Service) -> Iterator[Service | None]:
-    """Yield the services that link to a service."""
+    """Yield the services that link to `row`, and now and then None so that the caller can let other tasks run."""
     services = call.index.owned("services", row.environment_id)
     return filter_rows(services, lambda one: any(link.service_id == row.id for link in one.links))
 
@@ -164,13 +168,14 @@ def _wanted(link: Input) -> WantedLink:
 
 
 def set_links(call: Call, row: Service, data: Input) -> SetServiceLinks:
-    """Replace all links of a service; without serviceLinks, remove them."""
+    """Return the command that replaces the service's links by `data["serviceLinks"]`, by default by none."""
     links = tuple(_wanted(link) for link in data.get("serviceLinks") or ())
     _check_names(call, row, links, len(links) - len(row.links))
     return SetServiceLinks(id=row.id, links=links)
 
 
 def add_link(call: Call, row: Service, data: Input) -> AddServiceLink:
+    """Return the command that adds `data["serviceLink"]`; only load balancers may repeat an existing link."""
     link = _wanted(data["serviceLink"])
     is_known = any((each.service_id, each.name) == (link.service_id, link.name) for each in row.links)
     if is_known and row.balancer is None:
@@ -199,4 +204,5 @@ def _check_names(call: Call, row: Service, links: tuple[WantedLink, ...], more: 
 
 
 def remove_link(call: Call, row: Service, data: Input) -> RemoveServiceLink:
+    """Return the command that removes `data["serviceLink"]` from the service."""
     return RemoveServiceLink(id=row.id, link=_wanted(data["serviceLink"]))

@@ -2,6 +2,8 @@
 
 An environment lists them; a host builds, loads and removes them.  Restricted and readonly members cannot run the host
 actions, and each of these is audited.
+
+Builds and pushes run over a websocket, which the client opens with a ticket: a signed token from the action's response.
 """
 
 from collections.abc import Mapping
@@ -25,8 +27,9 @@ from node.runtime.slices import in_slices
 from node.state.tables.members import roles_in
 
 IMAGE = "image"
-"""The claim of a ticket that gives access to the websocket for a build or a push."""
+"""The name of the ticket claim that holds the host and the build or push request."""
 MAX_USERS = 20
+"""Most entries in an image's `usedBy` list."""
 _STATES = frozenset({"active", "inactive"})
 _NAME = define("string", CREATE | REQUIRED, max_length=MAX_NAME)
 
@@ -36,7 +39,9 @@ class ImageList(msgspec.Struct, frozen=True):
 
     images: list[Values]
     architectures: dict[str, str]
+    """CPU architectures by the API id of the host."""
     id: None = None
+    """Always None: this response is not stored, so it has no resource id."""
 
 
 def _input(name: str, fields: Mapping[str, Any]) -> Definition:
@@ -77,6 +82,7 @@ LOCAL_IMAGES = (
         is_ephemeral=True,
     ),
 )
+"""The request and response types of the image actions."""
 
 
 async def _list(call: Call, environment_id: int, hosts: list[Host]) -> ImageList:
@@ -130,7 +136,10 @@ def _build(call: Call, row: Host, data: Input) -> SocketAccess:
 
 
 def why_no_build(state: State, claims: Mapping[str, Any]) -> str | None:
-    """Return why the holder of a ticket, with its present role, may no longer add images; else None."""
+    """Check the current role of the user whose ticket has these `claims`.
+
+    Returns the reason why that user may no longer build or push images, or None if it is still allowed.
+    """
     caller = msgspec.convert(claims[HOLDER]["caller"], Caller)
     if caller.kind != "user" or caller.account_id is None:
         return None

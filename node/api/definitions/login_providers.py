@@ -27,14 +27,16 @@ from node.state.tables.login_providers import MAX_IDENTITIES
 from node.state.tables.members import find_account
 
 DRAFT = "draft"
-"""The id under which the draft is shown even if the same kind is active."""
+"""The resource id that addresses a provider's draft settings, even while it also has active settings."""
 
 
 class ShownProvider(msgspec.Struct, frozen=True):
-    """The API row of a kind of provider; `row` is None if that kind is not configured."""
+    """One kind of login provider, as the API shows it."""
 
     id: str
+    """The resource id: the kind of provider, or DRAFT."""
     row: LoginProvider | None
+    """The stored settings; None if this kind of provider is not configured."""
 
 
 def _find(kind: ProviderKind, call: Call, text: str) -> ShownProvider | None:

@@ -1,7 +1,8 @@
 """Logs of containers, services and stacks: the action `logs`, which opens a websocket, and the download `logFile`.
 
-Unlike in Rancher, services and stacks have logs too, merged from all their containers.  So has a project, for the
-containers and services that the client names.
+Unlike in Rancher, services and stacks have logs too, merged from all their containers.  On a project (environment), the
+action merges the logs of the containers and services that the client names.  The action returns a ticket: a signed
+token with which the client opens the websocket.
 """
 
 from collections import deque
@@ -24,20 +25,23 @@ from node.http.server.messages import Response
 from node.model import Container, Environment, Service, Stack
 
 LOGS, QUERY_CLAIM = "logs", "wish"
-"""The claims of a ticket: the first as Rancher's clients know it, the second for our own frames.
+"""The names of two ticket claims: the log options in Rancher's format, and Corral's own `LogQuery`.
 
-Hosts of the previous release read the claims under these names.
+The names must not change, because hosts of the previous release read them.
 """
 MAX_LINES = 100_000
+"""Most past lines per container that a client may ask for by number."""
 MAX_CONTAINERS = 100
-"""Most containers in `after`: more would not fit into a ticket."""
+"""Most containers in the request field `after`, which resumes a stream: more would not fit into a ticket."""
 MAX_NAMED = 200
 """Most ids in each of `instanceIds` and `serviceIds`."""
 MAX_FILE_BYTES = 16 * 1024 * 1024
+"""Largest log download; the oldest lines are dropped to stay within it."""
 MAX_BUFFERED_BYTES = 128 * 1024 * 1024
 """Memory limit for all downloads in progress; beyond it, those larger than SMALL_BYTES are refused."""
 SMALL_BYTES = 1024 * 1024
 READ_TIMEOUT = 60.0
+"""Seconds in which the log for a download must be read, or the request fails."""
 _MOMENT = "milliseconds since the epoch, or the `time` of a line: then later lines only"
 
 CONTAINER_LOGS = Definition(
@@ -60,6 +64,7 @@ CONTAINER_LOGS = Definition(
     },
     acl={"admin": "c", "project": "c"},
 )
+"""The request body of the action `logs`."""
 
 
 def _moment(text: str, field: str) -> int:
@@ -229,4 +234,4 @@ async def _write_file(call: Call, row: Any) -> Response:
 
 
 LOG_FILE = File("logFile", "text/plain", "container.log", _write_file)
-"""`GET …/logfile?lines=100&since=…&timestamps=false&format=text`."""
+"""The log download: `GET …/logfile?lines=100&since=…&timestamps=false&format=text`."""

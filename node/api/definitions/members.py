@@ -21,7 +21,10 @@ _ROLES = ("member", "owner", "readonly", "restricted")
 
 
 def members_of(call: Call, wanted: Sequence[Mapping[str, Any]]) -> tuple[Member, ...]:
-    """Return the members in a request; with access control, one of them must be an owner."""
+    """Convert `wanted`, the member list of a request, to `Member` records with new uuids.
+
+    Raises ApiError if no member is an owner.  Only a caller without an account may pass an empty list.
+    """
     members = tuple(
         Member(
             uuid=call.new_uuid(),

@@ -1,4 +1,8 @@
-"""Read-only API resources for networks, addresses, ports, labels and physical hosts, derived from other rows."""
+"""Read-only API resources for networks, addresses, ports, labels and physical hosts.
+
+They are not stored, but computed from hosts, containers and environments.  Iterators "with pauses" also yield None now
+and then, so that the caller can let other tasks run.
+"""
 
 from collections.abc import Callable, Iterator
 
@@ -255,6 +259,7 @@ LABEL = Definition(
 
 
 def physical_host_of(host: Host) -> HostPart:
+    """Return the `physicalHost` resource of a host: Rancher's clients expect one for each host."""
     return host_part(host, "physicalHost")
 
 
@@ -297,7 +302,7 @@ PHYSICAL_HOST = Definition(
 
 
 def labels_named(call: Call, environment_id: int, labels: dict[str, str]) -> Iterator[Label | None]:
-    """Yield the rows of an object's labels, with pauses."""
+    """Yield the environment's `Label` resource for each name and value in `labels`, with pauses."""
     yield from call.index.precompute(labels_of)
     known = call.index.found(labels_of)
     numbers = sorted(label_id(environment_id, name, value) for name, value in labels.items())
@@ -305,3 +310,4 @@ def labels_named(call: Call, environment_id: int, labels: dict[str, str]) -> Ite
 
 
 NETWORKING = (PORT, IP_ADDRESS, NETWORK, LABEL, PHYSICAL_HOST)
+"""All API types of this module."""

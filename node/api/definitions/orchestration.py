@@ -1,4 +1,7 @@
-"""API fields for an environment's orchestrator (Cattle, Kubernetes or Swarm), and for its status on a host."""
+"""API fields for an environment's orchestrator (Cattle, Kubernetes or Swarm), and for its status on a host.
+
+"Cattle" is Rancher's name for the built-in orchestrator.
+"""
 
 from node.api.calls.call import Call
 from node.api.definitions.definition import Input, Values, define
@@ -9,6 +12,7 @@ from node.ports import OrchestratorError
 from node.state.host_removal import is_only_control, why_needed
 
 MAX_NAMED = 5
+"""Most leftover objects that the error of `check_no_contents` names."""
 _FLAGS: tuple[Orchestration, ...] = ("kubernetes", "swarm")
 
 ORCHESTRATION_FIELDS = {
@@ -32,7 +36,7 @@ def orchestration_values(row: Environment) -> Values:
 
 
 def release_values(state: State, row: Environment) -> Values:
-    """Return the version that Kubernetes is to have, and where its images are."""
+    """Return the API fields with the environment's desired Kubernetes version and image registry prefix."""
     if row.orchestration != "kubernetes":
         version, prefix = row.kubernetes_version or None, row.kubernetes_image_prefix or None
         return {"kubernetesVersion": version, "kubernetesImagePrefix": prefix}
@@ -70,9 +74,9 @@ async def check_no_contents(call: Call, row: Environment) -> None:
 
 
 def drain_waits_for(state: State, row: Host) -> str:
-    """Return why a drained host must not be switched off yet, or an empty string.
+    """Return why Kubernetes or Swarm still needs a host that is being drained; "" if nothing is awaited.
 
-    The only control host never waits, as no other host can take over.
+    The result is also "" for the environment's only control-plane host, since no other host could take over.
     """
     return "" if row.drain is None or not row.up or is_only_control(state, row) else why_needed(state, row)
 

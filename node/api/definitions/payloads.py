@@ -42,6 +42,7 @@ SECONDARY_LAUNCH_CONFIG = Definition(
     },
     acl={"admin": "c", "project": "c"},
 )
+"""The configuration of a sidekick: an extra container that runs next to each main container of a service."""
 
 _SERVICES = (
     _input_type(

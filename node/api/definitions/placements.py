@@ -1,5 +1,6 @@
-"""Corral's service link `placement`, which explains scheduling: why containers are on their hosts, and where one more
-would go.
+"""The `placement` link of a service, which explains the scheduler's decisions.
+
+It shows why each container is on its host, and which host would get the next container.
 """
 
 from node.api.calls.call import Call

@@ -27,6 +27,7 @@ class Preference(msgspec.Struct, frozen=True):
 
     @property
     def id(self) -> str:
+        """The API id, such as `1up7!theme` for the preference `theme` of account 7."""
         return f"1up{self.account_id}!{self.name}"
 
 

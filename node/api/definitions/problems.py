@@ -18,6 +18,7 @@ def may_see_problem(call: Call, row: Problem) -> bool:
 
 
 async def fetch_problems(call: Call) -> Sequence[Problem]:
+    """Return all current problems of the cluster, not yet filtered by `may_see_problem`."""
     return await call.node.problems.current()
 
 

@@ -20,7 +20,7 @@ from node.model import Container, Host, PullTask, Service, Stack, State
 from node.plan.conditions import container_state
 
 MAX_NAMED = 5
-"""The most hosts that a reason names."""
+"""Most hosts named in the `reason` of an unfinished image pull."""
 
 
 class ProcessInstance(msgspec.Struct, frozen=True, gc=False, kw_only=True):
@@ -32,13 +32,15 @@ class ProcessInstance(msgspec.Struct, frozen=True, gc=False, kw_only=True):
     name: str
     """The resource type and the transition, such as `service.activate`."""
     since: int | None
+    """When the resource entered its current state, in epoch milliseconds; None if unknown."""
     reason: str | None
     """Why it has not finished, if known."""
     is_begun: bool = True
+    """False only for a container that has not been given a host yet."""
 
     @property
     def id(self) -> int:
-        """The id; the resource's next process has another one."""
+        """A hash of resource, transition and start time, so that each transition has its own id."""
         return digest_id("process", self.resource_id, self.name, self.since)
 
 
@@ -54,7 +56,10 @@ _STACK_PROCESSES = _by_state("environment")
 
 
 def process_instances_by_id(index: Index) -> Generator[None, None, dict[int, ProcessInstance]]:
-    """Return all running processes by id."""
+    """Collect all transitions in progress by id, as a generator whose return value is the result.
+
+    It yields now and then, so that the caller can let other tasks run.
+    """
     found = {}
     for place, row in enumerate(process_instances(index.state), 1):
         if row is not None:
@@ -65,7 +70,10 @@ def process_instances_by_id(index: Index) -> Generator[None, None, dict[int, Pro
 
 
 def process_instances(state: State) -> Iterator[ProcessInstance | None]:
-    """Yield all running processes, those of hosts first, since others wait for them.  None is a pause."""
+    """Yield all transitions in progress, beginning with those of hosts, since others wait for them.
+
+    None is yielded now and then, so that the caller can let other tasks run.
+    """
     for host in state.hosts.values():
         if host.removed is None and not host.up:
             yield _make(host, "host", "reconnect", "the host does not answer")

@@ -58,10 +58,11 @@ from node.runtime.checkpoints import filter_rows
 from node.state.tables.members import ACCOUNT_TYPE, roles_in
 
 Follow = Callable[[Call, Environment], Iterable[Any]]
+"""A function that resolves a link of an environment: it returns the linked records."""
 
 
 def owned(table: Table) -> Any:
-    """Return a `follow` function for an environment's rows in a table."""
+    """Return a `Follow` function that lists the records of the state's `table` that an environment owns."""
 
     def follow(call: Call, row: Environment) -> Sequence[Any]:
         return call.index.owned(table, row.id)

@@ -38,8 +38,10 @@ from node.model.secret_purposes import password_purpose
 from node.runtime.checkpoints import filter_rows
 
 State = Literal["active", "inactive", "removed"]
+"""The lifecycle state of a registry or of a credential."""
 
 NO_PASSWORD = "no password is kept for it; none was given, or the last host that could read it is gone: set secretValue"
+"""The message shown on a credential that has no stored password."""
 
 
 def _registry_values(call: Call, row: Registry) -> Values:

@@ -1,7 +1,8 @@
-"""Derives the rights of each role on a type from its definition (docs/api.md, "Roles").
+"""Derives the permissions of each role on an API resource type (docs/api.md, "Roles").
 
-Definitions name the rights of `admin` and `project`, those of `user` if they are more than reading, and those of
-`owner` if they are more than a member's.  The rights of all other roles follow from these.
+A definition's `acl` lists the permissions of `admin` and of `project`, the base role inside an environment.  It lists
+`user` (a user outside of environments) only to allow more than reading, and `owner` only to allow more than a member
+may do.  The permissions of all other roles follow from these.
 """
 
 from collections.abc import Iterable
@@ -28,7 +29,7 @@ ACTIONS_FOR_ALL_ROLES = ("clientconfig", "images", "logs")
 
 
 def strongest(roles: Iterable[MemberRole]) -> MemberRole | None:
-    """Return the strongest role."""
+    """Return the most privileged of `roles`, or None if there are none."""
     held = set(roles)
     return next((role for role in STRONGEST_FIRST if role in held), None)
 

@@ -114,6 +114,7 @@ SETUP = Definition(
     identify=lambda row: None,
     is_ephemeral=True,
 )
+"""The response of the actions `prepare` (a new TOTP secret and its URI) and `enable` (the recovery codes)."""
 SECOND_FACTOR = Definition(
     id="secondFactor",
     plural="secondFactors",
@@ -133,3 +134,4 @@ SECOND_FACTOR = Definition(
     keeps_admin_rights=True,
 )
 SECOND_FACTORS = (SECOND_FACTOR, SETUP, ENABLE_INPUT, DISABLE_INPUT)
+"""All API types of this module."""

@@ -29,12 +29,13 @@ from node.state.secrets import MAX_VALUE_BYTES
 from node.state.tables.secret_files import MAX_MODE, MAX_NAME, MAX_TARGET, NAME_CHARS
 
 NO_VALUE = "its value is lost, because the last host that could read it is gone: set it again"
+"""The message shown on a secret that no host can decrypt any more."""
 _MAX_BASE64 = (MAX_VALUE_BYTES + 2) // 3 * 4
 _ACTIVE = frozenset({"active"})
 
 
 class Comparison(msgspec.Struct, frozen=True):
-    """The answer of the action `compare`."""
+    """The response of the action `compare`: whether the value that the client sent equals the stored secret."""
 
     is_equal: bool
 
@@ -163,3 +164,4 @@ SECRET_MOUNT = Definition(
     acl={"admin": "c", "project": "c"},
 )
 SECRETS = (SECRET, SECRET_COMPARISON, SECRET_COMPARISON_INPUT, SECRET_MOUNT)
+"""All API types of this module."""

@@ -1,6 +1,7 @@
-"""The upgrade of Corral itself: actions and a field of `cluster`, for administrators.
+"""The upgrade of Corral itself: actions and a field of the `cluster` resource, for administrators.
 
-Hosts run a wheel as root, so it is taken only from a caller with credentials, and not over plain HTTP from a network.
+The new release is uploaded in parts, as a Python wheel.  Hosts run its code as root, so an upload needs credentials,
+and is refused over plain HTTP from another host.
 """
 
 import base64
@@ -19,11 +20,13 @@ from node.model import Cluster, ClusterUpgrade, ClusterUpgradeState, Host, HostU
 from node.plan.leader.self_upgrade import has_trouble
 
 MAX_PART_CHARS = 768 * 1024
+"""Most base64 characters in one uploaded part of the wheel."""
 MANUAL_UPGRADE_HINTS: Mapping[str, str] = {
     "deb": "it runs from the .deb: `apt install ./corral_*.deb` there, with the package of {release}",
     "image": "it runs from the image: `docker stop corral && docker rm corral`, then its `docker run` with {release}",
     "other": "the installer has not put Corral there: install {release} there, and restart the daemon",
 }
+"""Instructions for hosts that cannot upgrade themselves, by the way Corral was installed there."""
 
 
 def upgrade_values(call: Call) -> Values | None:
@@ -180,3 +183,4 @@ CLUSTER_UPGRADES = (
         acl={"admin": "", "project": ""},
     ),
 )
+"""The request and response types of UPGRADE_ACTIONS."""

@@ -69,7 +69,11 @@ _EMPTY: dict[str, Any] = {"description": "", "metadata": {}, "dependsOn": {}}
 
 
 def health_of(row: Service, condition: Condition) -> str | None:
-    """Return a service's `healthState`: from its containers' health checks, else healthy when all of them run."""
+    """Return a service's `healthState`, or None if the service is not meant to be running.
+
+    `condition` summarizes how the service's containers are doing; `down` and `degraded` decide the result.  Otherwise
+    the health checks decide, and without those the service's lifecycle state.
+    """
     if not STATE_TRAITS[row.state].runs:
         return None
     if condition in ("down", "degraded"):
@@ -313,7 +317,10 @@ SERVICE = Definition(
 
 
 def create_without_containers(call: Call, data: Input, kind: ServiceKind, **more: object) -> CreateService:
-    """Return the command that makes an alias or an external service."""
+    """Return the command that creates an alias or an external service from the request body `data`.
+
+    `more` sets further fields of the command.
+    """
     fields = {field: data[name] for field, name in _API_NAMES.items() if data.get(name) is not None}
     given = {"uuid": call.new_uuid(), "stack_id": data["environmentId"], "kind": kind, "scale": 0}
     launch = labels_of(data.get("launchConfig"))
@@ -323,7 +330,7 @@ def create_without_containers(call: Call, data: Input, kind: ServiceKind, **more
 
 
 def find_of_kind(kind: ServiceKind) -> Callable[[Call, str], Service | None]:
-    """Return a `find` function for the services of one kind."""
+    """Return a function that looks up a service by its API id, and gives None unless it is of this `kind`."""
 
     def find(call: Call, text: str) -> Service | None:
         row: Service | None = find_in("services")(call, text)
@@ -351,4 +358,4 @@ DNS_SERVICE = replace(
     find=find_of_kind("dnsService"),
     create=lambda call, data: Creation(create_without_containers(call, data, "dnsService")),
 )
-"""A name for other services: those that it is linked to."""
+"""An alias: a service without containers, whose DNS name resolves to the services that it links to."""

@@ -29,9 +29,9 @@ from node.state.traffic.certificates import CA_SETTING, DIRECTORY_SETTING, EMAIL
 PLATFORMS = ("linux", "darwin", "windows")
 """The platforms of rancher-compose, as in the names of settings and in the paths of downloads."""
 DOWNLOADS = "/rancher-compose"
-"""Where links to rancher-compose lead as long as no other place is set: node.api.downloads answers there."""
+"""The URL path for downloads of rancher-compose (node.api.downloads), unless a setting names another URL."""
 HOST_IMAGE = "host.image"
-"""Corral's image, in the line that the page "Add host" offers."""
+"""The name of the setting for the Corral image in the command that the UI page "Add host" shows."""
 DEFAULTS = {
     ACCESS_MODE_SETTING: "unrestricted",
     PROVIDER_SETTING: "",
@@ -72,11 +72,11 @@ _IMAGE = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.:/@-]*\Z")
 _DIRECTORY = re.compile(r"https://[!-~]{1,400}\Z")
 _EMAIL = re.compile(r"[^\s@,]{1,64}@[^\s@,]{1,255}\Z")
 MAX_VALUE = 16 * 1024
-"""Room for a few certificates in `acme.ca`."""
+"""Most characters in a setting's value; enough for a few certificates in `acme.ca`."""
 
 
 class Setting(msgspec.Struct, frozen=True):
-    """A setting, with or without a value in the state."""
+    """A reference to a setting, whose name is `id`.  The value is looked up when the setting is rendered."""
 
     id: str
 
@@ -112,7 +112,7 @@ def _default(call: Call, name: str) -> str | None:
 
 
 def read_api_host(value: str) -> str | None:
-    """Return the URL in a value of `api.host`, or None if hosts cannot join with it."""
+    """Normalize a value of `api.host`, the cluster's public address, to a URL; None if it is empty or invalid."""
     text = value.rstrip("/")
     return url if _URL.match(url := text if "://" in text else f"http://{text}") else None
 
@@ -207,4 +207,4 @@ ACTIVE_SETTING = replace(
     create=None,
     shown_as=None,
 )
-"""The type that `setting` resources show; they are read and changed as settings."""
+"""The `type` that settings carry in responses, as in Rancher.  It serves the same resources as SETTING."""

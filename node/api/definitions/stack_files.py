@@ -1,7 +1,8 @@
 """Builds the commands that create or upgrade a stack from `dockerCompose` and `rancherCompose` (docs/compose.md).
 
-The files are parsed before anything is proposed, and one command has all services, so an error changes nothing.  The
-files can use the stack's variables, but neither the files nor the environment variables of this host.
+The files are parsed first, and all services go into one Raft command, so an error changes nothing.  Every node applies
+that command without pausing, so the MAX_ constants bound the work per stack.  The files can use the stack's variables,
+but neither the files nor the environment variables of this host.
 """
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -49,12 +50,16 @@ if TYPE_CHECKING:
 
 MAX_SERVICES = 200
 MAX_VALUES = 20_000
+"""Most YAML values in a stack's compose files."""
 MAX_PORT_SEARCHES = 20
+"""Most searches of all hosts for free ports.
+
+A service needs one for each address that it binds, and one if it lets the cluster choose a public port.
+"""
 MAX_RULES = 500
+"""Most routing rules of all load balancers in a stack."""
 MAX_DEPENDENCY_STEPS = 40_000
-"""These five bound the one step in which each replica applies the command.  All hosts are searched for each service
-that leaves a public port open, and for each address that it binds.  Each service may follow all dependencies, to
-find a cycle."""
+"""The limit on services times dependencies: the check for cycles may follow all dependencies per service."""
 
 _UPDATED = {"update": ("description", "metadata", "depends_on"), "scale": ("scale",), "route": ROUTING}
 
@@ -157,7 +162,10 @@ def _port_searches(service: ComposeService) -> int:
 
 
 async def with_services(call: Call, command: CreateStack, *, start: bool) -> CreateStack:
-    """Return the command for a new stack with the services of its files."""
+    """Parse the compose files in `command`, and return it with their services, links and secrets filled in.
+
+    With `start`, the services are started as well as created.
+    """
     secrets = StackSecrets(call, command.environment_id, command.name)
     command = msgspec.structs.replace(command, variables=await secrets.extract_passwords(command, {}))
     plan, warnings = await off_loop(lambda: _plan(command, command, secrets, (), start))

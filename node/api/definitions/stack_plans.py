@@ -36,7 +36,9 @@ class StackPlan(msgspec.Struct, frozen=True):
     """What a command would do to the services of a stack."""
 
     services: list[Values]
+    """One JSON object per service, with the kind of change and the fields that differ."""
     unplaced: list[Values]
+    """The new services that currently fit on no host, as objects with `name` and `why`."""
     warnings: tuple[str, ...]
 
     @property
@@ -77,7 +79,7 @@ def asks_for_plan(call: Call) -> bool:
 
 
 def plan_unsupported_error() -> ApiError:
-    """Return the error for `dryRun` or `ifPlan` on a request that supports neither, and so must not take effect."""
+    """Return the error for `dryRun` or `ifPlan` on a request that neither creates nor upgrades a stack."""
     return ApiError("InvalidOption", f"{DRY_RUN} and {IF_PLAN} are only for making and upgrading stacks", field=DRY_RUN)
 
 
@@ -93,7 +95,11 @@ async def _try_on_copy(state: State, command: AnyCommand, now: int) -> tuple[Sta
 
 
 async def plan_stack(call: Call, command: AnyCommand) -> StackPlan:
-    """Return what a command would do; raises its refusal, or 412 if the caller expects another plan."""
+    """Dry-run a `CreateStack` or `UpgradeStack` command, and return what it would change.
+
+    Raises RefusedError if the command would be refused, and ApiError 412 if the request's `ifPlan` is not the plan's
+    digest.
+    """
     if not isinstance(command, CreateStack | UpgradeStack):
         raise plan_unsupported_error()
     after, done = await _try_on_copy(call.state, command, call.now)

@@ -50,11 +50,15 @@ def _check_answers(files: StackFiles, before: Mapping[str, str]) -> dict[str, bo
 
 @dataclass(slots=True)
 class StackSecrets:
-    """The new secrets of one request that makes or upgrades a stack."""
+    """Collects the secrets that one request to create or upgrade a stack must add.
+
+    The `extract_*` methods collect them, and `sealed` returns them.
+    """
 
     call: Call
     environment_id: int
     stack: str
+    """The stack's name."""
     stack_id: int | None = None
     """None: the stack is new."""
     _new: dict[str, tuple[bytes, str]] = field(default_factory=dict, repr=False)
@@ -67,7 +71,11 @@ class StackSecrets:
         self._known = secrets_by_name(self.call.state, self.environment_id)
 
     async def extract_passwords(self, files: StackFiles, before: Mapping[str, str]) -> dict[str, str]:
-        """Check the answers; return the variables with references in the place of passwords."""
+        """Validate the answers in `files.variables`, and return them with each password as `${secret:NAME}`.
+
+        New passwords are collected as secrets.  `before` holds the stack's variables before the upgrade, and is empty
+        for a new stack.
+        """
         variables = dict(files.variables)
         for name, is_needed in (await off_loop(lambda: _check_answers(files, before))).items():
             answer = variables.get(name, "") or (before.get(name, "") if is_needed else "")
@@ -111,7 +119,11 @@ class StackSecrets:
         return is_equal
 
     def check_old_data(self, services: Iterable[ServiceConfig]) -> None:
-        """Refuse a new password over data that an earlier stack of this name has left: a database keeps its first."""
+        """Raise ApiError if a removed stack of this name left volumes behind and had other passwords.
+
+        A database in such a volume would keep its old password.  `services` are those of the new stack.  Call this
+        after `extract_passwords`.
+        """
         if not self._unmatched_old_secrets:
             return
         launches = (launch for each in services for launch in launches_of(each.launch, each.sidekicks))
@@ -127,7 +139,10 @@ class StackSecrets:
             raise ApiError("Conflict", detail, field="environment", extra={"keptAnswers": answers})
 
     def extract_configs(self, project: Project) -> Project:
-        """Return a project whose inline configs are named by their content, so that a change is an upgrade."""
+        """Collect the compose project's inline configs as secrets, and return a project that mounts these.
+
+        Each secret's name contains a hash of its content, so changing a config upgrades the services that use it.
+        """
         names = {name: self._name_config(name, text) for name, text in project.secrets.items() if text is not None}
         services = {name: _renamed(each, names) for name, each in project.services.items()} if names else None
         return with_fields(project, services=services or project.services)
@@ -144,7 +159,7 @@ class StackSecrets:
         return own
 
     async def sealed(self) -> tuple[StackSecret, ...]:
-        """Return the new secrets, for the command."""
+        """Encrypt the collected secrets with the environment's key, and return them for the stack's command."""
         found = []
         for name, (value, description) in self._new.items():
             uuid = self.call.new_uuid()

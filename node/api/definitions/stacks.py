@@ -1,4 +1,8 @@
-"""The API resource for stacks (named groups of services), which Rancher's API calls `environment`."""
+"""The API resource for stacks (named groups of services), which Rancher's API calls `environment`.
+
+In Python names, "environment" means something else: the isolated set of hosts that owns the stack (the API's
+`project`).
+"""
 
 from collections.abc import Iterable, Mapping, Sequence
 
@@ -43,7 +47,7 @@ _OUTPUTS = "outputs of a stack are not built"
 
 
 def environment_for_new(call: Call) -> int:
-    """Return the environment for a new stack or container: that of the call, or else the default one."""
+    """Return the id of the environment in which to create a resource: the request's, or else the default one."""
     return DEFAULT_ENVIRONMENT_ID if call.scope is None else call.scope
 
 
@@ -76,7 +80,12 @@ def _values(call: Call, row: Stack) -> Values:
 
 
 def redeploy_values(stack: Stack, number: int | None = None) -> Values | None:
-    """Return the redeploy with this number, or a later one; without a number, the latest that was asked for."""
+    """Return the progress of the stack's latest redeploy, or None if there has been none.
+
+    A redeploy resolves the image tags again and upgrades the services whose image has changed.  Redeploys are numbered
+    consecutively.  With `number`, report that redeploy: as `requested` if it has not begun, and otherwise by the latest
+    one that has begun, since older ones are not kept.
+    """
     redeploy = stack.redeploy
     is_waiting = stack.redeploy_request is not None if number is None else number >= next_number(stack)
     if is_waiting:

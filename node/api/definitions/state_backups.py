@@ -1,7 +1,8 @@
-"""Backups of the state: actions and fields of `cluster`, for administrators.
+"""Backups of the cluster state: actions and fields of the `cluster` resource, for administrators.
 
-A backup has every key of the cluster.  So it is always encrypted, and no passphrase is taken over plain HTTP from a
-network: the file would travel next to it.
+A backup contains every key of the cluster, so it is always encrypted.  A passphrase from another host is refused over
+plain HTTP, where an eavesdropper would get both passphrase and file.  A restored cluster is paused, and touches no
+container until the action `resume`.
 """
 
 from typing import Any
@@ -40,7 +41,7 @@ def backup_values(call: Call) -> Values:
 
 
 def check_backup_setting(name: str, value: str) -> None:
-    """Raise ApiError if the schedule could not use this value."""
+    """Raise ApiError if `name` is a setting for scheduled backups and `value` is invalid for it."""
     if name in FORMATS and not FORMATS[name][0].fullmatch(value):
         raise ApiError("InvalidFormat", f"{name} is {FORMATS[name][1]}", field="value")
     try:
@@ -124,3 +125,4 @@ STATE_BACKUPS = (
         is_ephemeral=True,
     ),
 )
+"""The request and response types for backups."""

@@ -38,6 +38,7 @@ _IMAGES = "images are pulled when a container needs them"
 
 
 def pool_of(host: Host) -> HostPart:
+    """Return the host's `storagePool` resource, which stands for the storage of its Docker engine."""
     return host_part(host, "storagePool")
 
 
@@ -57,7 +58,10 @@ def _mount_values(call: Call, row: Mount) -> Values:
 
 
 def find_container_position(call: Call, text: str) -> tuple[Container | None, int]:
-    """Return the container and the position that the id of a port, mount or volume means."""
+    """Decode `text`, the API id of a port or mount, into its container and its 1-based position there.
+
+    The container is None if it does not exist.
+    """
     number = parse_id(text) or 0
     return call.state.containers.get(number // IDS_PER_CONTAINER), number % IDS_PER_CONTAINER
 
@@ -157,7 +161,7 @@ def _find_image(call: Call, text: str) -> Image | None:
 
 
 def all_images(call: Call) -> Iterator[Image | None]:
-    """Yield all images ordered by id, with pauses."""
+    """Yield the images that containers use, by id, and now and then None so that other tasks can run."""
     yield from call.index.precompute(images_of)
     yield from call.index.found(images_of).values()
 
@@ -191,3 +195,4 @@ IMAGE = Definition(
 )
 
 STORAGE = (VOLUME, MOUNT, STORAGE_POOL, IMAGE)
+"""All API types for storage."""

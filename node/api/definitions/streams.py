@@ -23,9 +23,9 @@ from node.plan import docker_access
 from node.state.tables.members import roles_in
 
 EXEC, STATS, DOCKER, PROXY = "exec", "stats", "dockersocket", "proxy"
-"""The claims of tickets; each gives access to one kind of websocket."""
+"""The names of ticket claims; each grants one kind of connection."""
 REQUEST = "Request"
-"""The key in the claim EXEC for an attach, copy or port forward, which needs the same rights as exec."""
+"""The key inside the EXEC claim that holds an attach, copy or port-forward request instead of a command."""
 HOLDER = "holder"
 """The claim that says who got the ticket, and in which environment."""
 
@@ -55,6 +55,7 @@ CONTAINER_PROXY = Definition(
     },
     acl={"admin": "c", "project": "c"},
 )
+"""The request body of `proxy`, which grants HTTP access to a container's port through the API."""
 CONTAINER_COPY = Definition(
     id="containerCopy",
     plural="containerCopies",
@@ -78,11 +79,13 @@ class SocketAccess(msgspec.Struct, frozen=True):
     path: str
     claims: Mapping[str, Any]
     is_socket: bool = True
+    """False for the container proxy, whose URL is plain HTTP(S) instead of a websocket."""
     longest: str = "command"
-    """The field of the input that can make the ticket too long."""
+    """The request field that the error names if the ticket turns out too long."""
     environment_id: int | None = None
     """The environment in which the ticket's holder must keep a role, if that is not the scope of the call."""
     id: None = None
+    """Always None: a grant is not stored, so it has no resource id."""
 
 
 def _access_values(call: Call, row: SocketAccess) -> Values:
@@ -107,7 +110,9 @@ def _access(name: str, plural: str) -> Definition:
 
 
 HOST_ACCESS = _access("hostAccess", "hostAccesses")
+"""The response type of these actions: the `url` to connect to, and the ticket as `token`."""
 STATS_ACCESS = _access("statsAccess", "statsAccesses")
+"""Like HOST_ACCESS, for the stats links."""
 
 SUBSCRIBE = Definition(
     id="subscribe",
@@ -116,7 +121,7 @@ SUBSCRIBE = Definition(
     acl={"admin": "r", "project": "r"},
     is_socket=True,
 )
-"""Clients look here for the URL that node.api.sockets.subscribe serves."""
+"""The schema entry from which clients learn the URL of the event websocket (node.api.sockets.subscribe)."""
 
 
 def claims_of(call: Call, row: Container) -> dict[str, Any]:
@@ -147,7 +152,7 @@ def _proxy(call: Call, row: Container, data: Input) -> SocketAccess:
 
 
 def exists_in_docker(call: Call, row: Container) -> bool:
-    """Whether there is such a container in Docker."""
+    """Return whether the container has a host, and that host has reported a Docker id for it."""
     return row.seen.external_id is not None and row.host_id is not None
 
 
@@ -187,6 +192,7 @@ CONTAINER_STREAMS = (
         status=200,
     ),
 )
+"""The container actions that return a ticket."""
 
 
 def why_access_lost(state: State, claims: Mapping[str, Any], now_ms: int) -> str | None:
@@ -207,7 +213,10 @@ def why_access_lost(state: State, claims: Mapping[str, Any], now_ms: int) -> str
 
 
 def why_no_shell(index: Index, claims: Mapping[str, Any]) -> str | None:
-    """Return why the holder of a ticket, with its present role, may only read the container; else None."""
+    """Return why a ticket's holder may no longer exec in its container, or None if that is still allowed.
+
+    Only the role `restricted` is refused, for containers through which it could influence a host.
+    """
     state, caller = index.state, msgspec.convert(claims[HOLDER]["caller"], Caller)
     roles = () if caller.account_id is None else roles_in(state, caller.account_id, claims[HOLDER]["environmentId"])
     if (strongest(roles) or caller.role) != "restricted":
@@ -276,6 +285,7 @@ def _links(kind: str, **paths: tuple[str, str]) -> tuple[Relationship, ...]:
 
 
 CONTAINER_LINKS = _links("container", stats=("stats/", "containers"), containerStats=("containerstats/", "containers"))
+"""The links to a container's stats websockets; the following constants do the same for other types."""
 SERVICE_LINKS = _links(
     "service", stats=("stats/service", "containers"), containerStats=("containerstats/service", "containers")
 )
@@ -296,13 +306,13 @@ _TABLES: Mapping[str, Table] = {
 
 
 def stats_subject_exists(state: State, claim: Mapping[str, Any]) -> bool:
-    """Whether the subject of a stats ticket still exists."""
+    """Return whether the container, service, host or environment in a ticket's STATS `claim` still exists."""
     row = getattr(state, _TABLES[str(claim.get("kind"))]).get(claim.get("id"))
     return row is not None and row.removed is None
 
 
 def find_stats_sources(state: State, claim: Mapping[str, Any]) -> dict[int, tuple[tuple[int, ...], bool]]:
-    """Return the containers of each host that a stats ticket covers, and whether it covers the host itself."""
+    """Return what a ticket's STATS `claim` covers: host id → (container ids, whether the host's own stats)."""
     kind, row_id = claim.get("kind"), claim.get("id")
     if claim.get("of") == "hosts":
         return {

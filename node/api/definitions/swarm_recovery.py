@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from node.capabilities.orchestrators.swarm.recovery import SwarmRecovery
 
 QUERY_TIMEOUT = 35.0
+"""Seconds to wait for the hosts to report what is left of the swarm on them."""
 _STATES = frozenset({"active"})
 
 
@@ -76,3 +77,4 @@ SWARM_RECOVERY = Definition(
     values=_values,
     is_ephemeral=True,
 )
+"""The recovery plan: `planswarmrecovery` returns it, and the client sends it to `recoverswarm` to confirm."""

@@ -1,4 +1,8 @@
-"""Upgrades of services: the actions, and the `upgrade` field that shows what a rollback restores."""
+"""Upgrades of services: the actions, and the `upgrade` field that shows what a rollback restores.
+
+An in-service upgrade replaces a service's containers in batches; a to-service upgrade scales it down while another
+service scales up.  A redeploy upgrades the services of a stack whose image tags now point to new images.
+"""
 
 from collections.abc import Callable, Collection
 
@@ -34,7 +38,7 @@ from node.state.service_states import OPEN_UPGRADE_STATES, ServiceAction, may_up
 
 
 def upgrade_values(row: Service) -> Values | None:
-    """Return the `serviceUpgrade` of a service that has an upgrade to finish or to roll back."""
+    """Return the service's API field `upgrade`; None unless an upgrade is still to be finished or rolled back."""
     upgrade, succession = row.upgrade, row.succession
     if succession is not None:
         to_service = {
@@ -194,7 +198,7 @@ UPGRADE_PACE = Definition(
     | {"startFirst": define("boolean", CREATE | NULLABLE)},
     acl={"admin": "c", "project": "c"},
 )
-"""How redeploys upgrade a service; the fields are those of an upgrade, which checks them."""
+"""The batch size, timing and start order with which a redeploy upgrades a service."""
 
 
 def pace_of(data: Input | None) -> UsualPace | None:

@@ -1,4 +1,4 @@
-"""API for moving volumes between hosts: Corral's three actions of the source host, and its field `volumeMoves`."""
+"""Moving volumes between hosts: the source host's actions to plan, start and cancel a move, and its progress."""
 
 from node.api.calls.call import Call
 from node.api.calls.ids import format_id
@@ -12,11 +12,11 @@ from node.runtime.checkpoints import finish
 from node.state.resources.migration_groups import MAX_GROUP_VOLUMES, MigrationGroup
 
 MAX_TRIED = 8
-"""Most target hosts that are tried for one group of volumes."""
+"""Most target hosts that a plan tries for each group of volumes that must move together."""
 
 
 def move_values(row: Host) -> list[Values]:
-    """Return the latest moves from a host."""
+    """Return the host's API field `volumeMoves`: the progress of the latest moves away from it."""
     return [
         {"uuid": each.uuid, "volumes": list(each.volumes), "toHostId": format_id("host", each.target_id)}
         | {"step": each.step, "sentBytes": each.sent_bytes, "error": each.error or None}
@@ -139,3 +139,4 @@ VOLUME_MOVES = (
         is_ephemeral=True,
     ),
 )
+"""The request and response types of MOVE_ACTIONS."""

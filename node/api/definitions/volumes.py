@@ -1,4 +1,8 @@
-"""The API resource `volume`: volumes and host folders that the state knows, or hosts report as made by Corral."""
+"""The API resource `volume`: Docker volumes and bind-mounted host folders.
+
+It lists those in the cluster state, and further volumes that hosts report as created by Corral.  Iterators "with
+pauses" yield None now and then, so that the caller can let other tasks run.
+"""
 
 from collections.abc import Iterator, Mapping
 from itertools import islice
@@ -42,6 +46,7 @@ from node.state.resources.volumes import is_folder
 MAX_USERS = 100
 """Most services and containers listed in a volume's `usedBy`."""
 READ_TIMEOUT = 5.0
+"""Seconds to wait for this node to catch up with the Raft leader before a volume is removed."""
 _BY_CONTAINERS = "a volume is made for the first container whose dataVolumes name it"
 
 
@@ -50,7 +55,7 @@ def _on_disk(call: Call, host_id: int) -> Mapping[str, EngineVolume]:
 
 
 def prepare_volumes(index: Index, host_id: int) -> Iterator[None]:
-    """Compute with pauses what is needed to show the volumes of a host."""
+    """Compute a host's volumes and their users, with pauses, and cache them in `index`."""
     yield from index.precompute(volumes_on, host_id)
     yield from index.precompute(users_by_name)
 

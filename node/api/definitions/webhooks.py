@@ -1,6 +1,8 @@
 """The API resource `webhook`, a secret URL that redeploys a stack, and the types that show a redeploy's progress.
 
 Webhooks are stored in their stack's row; node.api.webhooks serves the URLs.
+
+A redeploy resolves the stack's image tags again, and upgrades the services whose image has changed.
 """
 
 from collections.abc import Iterable, Iterator
@@ -30,6 +32,7 @@ class WebhookRow(msgspec.Struct, frozen=True):
 
     @property
     def id(self) -> str:
+        """The API id: the stack's id, a hyphen, and the webhook's key."""
         return f"{format_id('environment', self.stack.id)}-{self.hook.key}"
 
 
@@ -39,7 +42,7 @@ def webhooks_of(stacks: Iterable[Stack]) -> Iterator[WebhookRow]:
 
 
 def find_webhook(state: State, text: str) -> WebhookRow | None:
-    """Return the webhook with this id."""
+    """Return the webhook whose API id is `text`, or None."""
     stack = state.stacks.get(parse_id(text.partition("-")[0]) or 0)
     return next((row for row in webhooks_of([stack] if stack else ()) if row.id == text), None)
 
@@ -110,3 +113,4 @@ REDEPLOY_STEP = Definition(
     },
     acl={"admin": "", "project": ""},
 )
+"""The progress of one service within a redeploy."""

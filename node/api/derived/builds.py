@@ -7,12 +7,16 @@ from node.state.builds import build_in_use, is_current_version
 
 
 def digest_values(builds: Mapping[str, ImageBuild]) -> dict[str, str]:
-    """Return the digest, or else the id, of each image."""
+    """Map each image name in `builds` to its registry digest, or to its image id if it has no digest."""
     return {image: build.text for image, build in builds.items()}
 
 
 def describe_mixed_builds(state: State, service: Service, rows: Iterable[Container]) -> str | None:
-    """Return a warning if a container has another build than its version: without a registry no host can fetch it."""
+    """Return a warning if a container in `rows` runs a different build than `service` has recorded, else None.
+
+    Only containers of the service's current version count, and only builds without a registry digest: hosts cannot pull
+    such an image to get the same build.
+    """
     for row in rows:
         actual, wanted = build_in_use(row), service.builds.get(row.launch.image)
         if actual is None or wanted is None or actual.digest or actual.id == wanted.id:

@@ -1,8 +1,8 @@
 """Computes the `condition` of containers, services and stacks: a one-word health summary, the same for all clients.
 
 Rancher's `state` is what was requested, or what a host last reported.  It cannot tell a planned restart from a crash,
-or a running container from one whose host is down.  Here unknown does not count as running, nor a planned change as a
-fault.
+or a running container from one whose host is down.  In the condition, a container on a silent host is `unknown`, and a
+planned change is `changing` rather than a fault.
 """
 
 from collections.abc import Collection, Mapping, Sequence
@@ -24,7 +24,9 @@ from node.state.service_states import STATE_TRAITS
 CONDITION = define(
     "enum", options=CONDITIONS, is_filter=False, description="how it really is; those before `changing` need attention"
 )
+"""The schema of the API field `condition`."""
 MAX_NAMED = 3
+"""Most services that `describe_troubles` names."""
 _RANK: Mapping[Condition, int] = {each: rank for rank, each in enumerate(CONDITIONS)}
 _STEADY_STATES = frozenset({"active", "upgraded", "canceled-upgrade"})
 
@@ -42,7 +44,7 @@ def _containers_of(call: Call, service: Service) -> Sequence[Container]:
 
 
 def service_condition(call: Call, service: Service) -> Condition:
-    """Return the condition of a service: `degraded` if some of its units are in trouble and others serve."""
+    """Return the condition of a service: `degraded` if some of its replicas are in trouble and others are `ok`."""
     rows = _containers_of(call, service)
     if not STATE_TRAITS[service.state].runs:
         if service.state in ("inactive", "removed"):
@@ -70,7 +72,7 @@ def _outage_condition(call: Call, rows: Sequence[Container], worst: Condition) -
 
 
 def describe_failure(call: Call, service: Service) -> str | None:
-    """Return what is wrong with the first container of a service that has failed, or of which nothing is known."""
+    """Describe the service's first container whose condition is `failed` or `unknown`; None if there is none."""
     for row in _containers_of(call, service):
         match container_condition(call, row):
             case "failed":
@@ -90,7 +92,7 @@ def describe_unknown_condition(call: Call, row: Container) -> str:
 
 
 def stack_condition(stack: Stack, services: Mapping[str, Condition]) -> Condition:
-    """Return the condition of a stack from those of its services, by their names."""
+    """Return the condition of a stack; `services` maps the name of each of its services to its condition."""
     if stack.state != "active":
         return "stopped" if stack.state == "removed" else "changing"
     worst = _worst(services.values())

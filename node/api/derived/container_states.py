@@ -9,7 +9,10 @@ from node.state.rules.engine import DNS_LABEL, uses_cluster_dns
 
 
 def container_message(row: Container, state: str) -> str | None:
-    """Return why a container is not in its desired state, or how it exited."""
+    """Return why a container is not in its desired state, how it exited, or which settings have no effect.
+
+    `state` is the container's API state, such as `creating`.  None means that there is nothing to report.
+    """
     if row.host_id is None and row.service_id is None:
         return row.message
     if row.desired == "stopped" and row.seen.status == "exited":
@@ -27,8 +30,10 @@ INEFFECTIVE_FIELDS: Mapping[str, tuple[str, tuple[str, ...]]] = {
     "host": ("it uses its host's network, with all ports", ("ports", "publish_all_ports")),
     "none": ("it has no network", ("ports", "publish_all_ports", "dns", "dns_search")),
 }
-"""Network mode → the fields that cannot have an effect there, and why.  Compose files often have them, so they are
-accepted."""
+"""Network mode → (reason, the launch config fields that have no effect in that mode).
+
+These fields are accepted all the same, because compose files often have them.
+"""
 
 
 def describe_ineffective_settings(row: Container) -> str | None:

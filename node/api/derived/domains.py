@@ -1,4 +1,8 @@
-"""Computes the API status of domains: whether requests reach the service, and which Traefik labels have no effect."""
+"""Computes the API status of domains: whether requests reach the service, and which Traefik labels have no effect.
+
+A domain is a host name, perhaps with a path, under which the environment's built-in load balancer publishes a service.
+Corral also reads domains from Traefik's labels, unless the environment runs Traefik itself.
+"""
 
 from collections.abc import Generator, Mapping
 from hashlib import blake2b
@@ -37,6 +41,7 @@ class DomainRow(msgspec.Struct, frozen=True):
     domain: Domain
     service: Service
     source: DomainSource
+    """Whether the domain comes from the service's field `domains` or from its Traefik labels."""
 
 
 class DomainRows(msgspec.Struct, frozen=True):

@@ -21,9 +21,10 @@ def drain_values(
     of_service: ContainersByService,
     pods: Iterable[LeftPod] = (),
 ) -> dict[str, Any]:
-    """Return the drain with one entry for each container, with its sidekicks, that the host runs or would run again.
+    """Return a host's API field `drain`: state, deadline, and the progress of everything still on the host.
 
-    `containers` are those of the host; `of_service` has those of each service, to find what takes their place.
+    `containers` are the host's containers; a container and its sidekicks (sidecars) share one entry.  `of_service` maps
+    service ids to their containers on all hosts, to find replacements.  `pods` is the result of `pods_left`.
     """
     units: dict[str, list[Container]] = {}
     for row in containers:

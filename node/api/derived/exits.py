@@ -6,10 +6,14 @@ from node.model import Container
 from node.ports import NO_PROGRAM
 
 EXIT_CAUSES = ("exited", "out-of-memory", "no-program")
+"""The results of `exit_cause`; `no-program` means that the container's command was not found."""
 
 
 def exit_cause(row: Container) -> str | None:
-    """Return one of EXIT_CAUSES if a container that should run does not, and its own process is the cause."""
+    """Return the entry of EXIT_CAUSES that explains why a container that should run does not.
+
+    Returns None if the container runs, was stopped on purpose, or failed for a reason outside its own process.
+    """
     seen = row.seen
     if row.desired != "running":
         return None
@@ -19,7 +23,7 @@ def exit_cause(row: Container) -> str | None:
 
 
 def exit_reason(row: Container) -> str | None:
-    """Return why a container that should run does not, or why it has ended; None while it runs or was never started."""
+    """Return a short text on why the container exited or failed to start, such as `exit code 3`; else None."""
     seen = row.seen
     if seen.status == "error":
         return f"cannot start: {seen.message}" if seen.message else "cannot start"

@@ -1,4 +1,7 @@
-"""History events for the API: selects those of a host, stack, service or container, and renders them as text."""
+"""History events for the API: selects those of a host, stack, service or container, and renders them as text.
+
+A history is the stored list of events of one such object.
+"""
 
 import re
 from collections.abc import Iterable, Iterator, Mapping
@@ -17,6 +20,7 @@ API_TYPES: Mapping[HistoryKind, str] = {
     "service": "service",
     "container": "container",
 }
+"""The API resource type for each kind of object; Rancher's API calls a stack `environment`."""
 
 
 class HistoryEventRow(msgspec.Struct, frozen=True, gc=False):
@@ -69,14 +73,14 @@ _HOST_SENTENCES: Mapping[str, str] = {
 
 
 def containers_of(row: HistoryEventRow) -> list[str]:
-    """Return the names of the containers that an event is about, as far as it names them."""
+    """Return the names of the containers that a service's event lists, such as `web_nginx_2`; may be empty."""
     history, event = row.history, row.event
     stack, _, service = history.name.partition("/")
     return ["_".join(filter(None, (stack, service, event.part, str(slot)))) for slot in event.slots]
 
 
 def describe(row: HistoryEventRow, state: State) -> str:
-    """Return an event as a sentence, without its times and its end."""
+    """Describe an event in one line, leaving out its timestamps, repeat count and outcome."""
     history, event = row.history, row.event
     of = ", ".join(containers_of(row)) or history.name
     sentences = _HOST_SENTENCES if history.kind == "host" else {}
@@ -99,9 +103,10 @@ def _host_name(state: State, host_id: int) -> str:
 
 
 def events_of(state: State, of: str | None) -> Iterator[HistoryEventRow | None]:
-    """Yield events, newest first: all, or those of an object by its id or name; None is a pause.
+    """Yield the events of the object whose API id or name is `of` (None: of all objects), newest first.
 
-    A stack's include those of its services.  A removed object is found by its name as long as its history is kept.
+    None is also yielded now and then, so that the caller can let other tasks run.  A stack's events include those of
+    its services.  A removed object is found by its name as long as its history is kept.
     """
     chosen = None if of is None else _parse_filter(state, of)
     found: list[HistoryEventRow] = []

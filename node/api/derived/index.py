@@ -42,7 +42,7 @@ class _TableIndex:
 
 
 class Index:
-    """Lookups in one immutable state; keep it while that state is the newest."""
+    """Cached lookups in one immutable version of the cluster state; each new version needs a new Index."""
 
     def __init__(self, state: State, other: "Index | None" = None) -> None:
         """Index `state`, reusing the lookups of `other` for the tables that both states share."""
@@ -90,7 +90,7 @@ class Index:
 
     @cached_property
     def protection(self) -> Protection:
-        """The rows that are read-only for restricted members."""
+        """The rows that members with the role `restricted` may not change, because they can influence a host."""
         return self._watch.protection_in(self.state)
 
     @property

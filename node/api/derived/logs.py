@@ -25,18 +25,19 @@ _TIME = re.compile(r"([0-9]{4}-[0-9]{2}-[0-9]{2}T[0-9]{2}:[0-9]{2}:[0-9]{2})(?:\
 
 
 class LogQuery(msgspec.Struct, frozen=True, gc=False, kw_only=True, omit_defaults=True):
-    """The logs that a client requests; carried as a claim in the websocket's ticket."""
+    """The logs that a client requests; carried as a claim in the ticket (signed token) that opens the websocket."""
 
     kind: Subject
     id: int
     follow: bool = False
     lines: int | None = None
-    """How many lines to begin with, of each container; None: all."""
+    """How many past lines of each container to send first; None means all."""
     later_than: int | None = None
     """Only lines later than this, in nanoseconds since the epoch."""
     after: tuple[tuple[int, int], ...] = ()
-    """Containers of which the client has lines already, each with the time of the last one."""
+    """Where to resume: pairs of a container id and the time of its last received line, in epoch nanoseconds."""
     times: bool = True
+    """Whether the lines are sent with their timestamps."""
     containers: frozenset[int] = frozenset()
     """For kind `project`: the ids of the containers to read, each until it has stopped permanently."""
     services: frozenset[int] = frozenset()
@@ -44,7 +45,7 @@ class LogQuery(msgspec.Struct, frozen=True, gc=False, kw_only=True, omit_default
 
 
 class LogFrame(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
-    """One line of a container."""
+    """One log line; `id` and `name` are those of its container."""
 
     id: str
     name: str
@@ -59,7 +60,10 @@ LogEventName = Literal["began", "ended", "unavailable", "limited"]
 
 
 class LogEvent(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
-    """A status frame about one container; `limited` has no id, and reports too many containers to follow."""
+    """A status frame about the log of the container with this `id` and `name`.
+
+    The event `limited` has neither: it reports that there are too many containers to follow.
+    """
 
     event: LogEventName
     detail: str
@@ -71,7 +75,7 @@ Frame = LogFrame | LogEvent
 
 
 def frame_of(row: Container, line: LogLine) -> LogFrame:
-    """Return the frame of a line; what is no UTF-8 is replaced."""
+    """Return the frame for a log line of the container `row`; invalid UTF-8 becomes U+FFFD."""
     return LogFrame(
         format_id("container", row.id) or "",
         row.title,
@@ -83,7 +87,7 @@ def frame_of(row: Container, line: LogLine) -> LogFrame:
 
 
 def encode_frames(frames: Sequence[Frame], *, times: bool) -> bytes:
-    """Return the frames as a JSON array."""
+    """Encode the frames as a JSON array; timestamps are left out unless `times` is true."""
     if not times:
         frames = [msgspec.structs.replace(each, time="") if isinstance(each, LogFrame) else each for each in frames]
     return msgspec.json.encode(frames)

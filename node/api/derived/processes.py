@@ -1,13 +1,14 @@
-"""The state machines of the v1 API, as tables: the states in which a process can start, run and end.
+"""The state machines of the v1 API's resources, as tables of transitions, which Rancher calls processes.
 
-Clients wait for these names.  Processes that Corral does not support are listed with the reason, which the
-API gives when they are called.  Changes nothing; node.state and the planners do.
+Clients poll for these state names.  Transitions that Corral does not support are listed with the reason that the API
+gives for refusing them.  The tables only describe; node.state and the planners make the transitions.
 """
 
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
 NO_WAY_BACK = "a rollback runs to its end, or until the next upgrade"
+"""The reason that the API gives for refusing `cancelrollback`."""
 _HEALTH = "the hosts that check a container set its health"
 _ENGINE = "a step of Rancher's process engine that no client asks for"
 _MACHINES = "a physicalHost only shows a host: create a machine, or run the command of a registrationToken"
@@ -22,6 +23,7 @@ class Process:
 
     name: str
     start: tuple[str, ...]
+    """The states in which the transition can begin."""
     through: tuple[str, ...]
     """The states while it runs; `transitioning` is then `yes`."""
     done: tuple[str, ...]
@@ -161,5 +163,5 @@ PROCESSES: Mapping[str, tuple[Process, ...]] = {
 
 
 def start_states(type_: str, name: str) -> frozenset[str]:
-    """Return the states in which a process can start."""
+    """Return the states in which a resource of the API type `type_` can begin the transition `name`."""
     return next(frozenset(process.start) for process in PROCESSES[type_] if process.name == name)

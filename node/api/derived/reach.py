@@ -7,7 +7,10 @@ from protocol.ids import NodeId
 
 
 def is_reachable(call: Call, host: Host) -> bool:
-    """Whether a host answers, if only its kernel: containers outlive their daemon."""
+    """Return whether the machine answers on the network, even if its Corral daemon is down.
+
+    Containers keep running without the daemon.
+    """
     return host.node not in call.node.lost()
 
 
@@ -18,18 +21,18 @@ def is_container_running(call: Call, row: Container) -> bool:
 
 
 def isolated_since(call: Call) -> int | None:
-    """Return when this node lost the leader, if it reaches too few voters to elect a new one; else None."""
+    """Return when this node lost the Raft leader (epoch ms), if it reaches no majority of voters; else None."""
     view = call.consensus
     return view.stale_since if 0 < len(view.voters) <= 2 * len(_unreachable_voters(call)) else None
 
 
 def spare_voters(call: Call) -> int:
-    """Return how many more voters may fail while the cluster takes changes; negative if too many have."""
+    """Return how many more Raft voters may fail without losing quorum; negative if quorum is already lost."""
     return (len(call.consensus.voters) - 1) // 2 - len(_unreachable_voters(call))
 
 
 def describe_isolation(call: Call) -> str | None:
-    """Return what being isolated means for this host, None if it is not."""
+    """Return a warning with advice if this node is cut off from the majority of voters, else None."""
     since = isolated_since(call)
     if since is None:
         return None
@@ -49,7 +52,7 @@ def _unreachable_voters(call: Call) -> set[NodeId]:
 
 
 def describe_absence(call: Call, host: Host) -> str | None:
-    """Return what is known of a host that does not answer, None if it does."""
+    """Return a status message for a host whose machine or daemon does not answer; None if both do."""
     if host.is_placeholder:
         return "it was given up, and is listed for its data"
     if host.removed is not None or (host.up and is_reachable(call, host)):

@@ -1,7 +1,8 @@
-"""Rows that are computed from others instead of stored: ports, mounts, volumes, addresses, labels and others.
+"""API records ("rows") that are computed instead of stored: ports, mounts, volumes, addresses, labels, images.
 
-Their ids are the same on all nodes, and stable as long as the thing exists: they are a position in the container's row,
-or a digest of its identity.  Pure; docs/api.md, "Every type", has their fields.
+Their ids are the same on all nodes and stable, since they derive from the owner's id or from a hash of the identity.
+Times are epoch milliseconds.  Slow functions are generators that yield None now and then (a "pause"), so that the
+caller can let other tasks run.  There is no I/O; docs/api.md, "Every type", lists the fields.
 """
 
 import hashlib
@@ -35,7 +36,7 @@ class DerivedRow(msgspec.Struct, frozen=True, gc=False, kw_only=True):
     created: int
     removed: int | None
     key: str
-    """Identifies the thing; its uuid is made from it."""
+    """A unique text, such as `port/<container uuid>/1`, from which `uuid` is derived."""
 
     @property
     def uuid(self) -> str:
@@ -56,6 +57,7 @@ class IpAddressRow(DerivedRow, frozen=True, gc=False, kw_only=True):
 
     @property
     def text(self) -> str:
+        """The IP address itself."""
         return self.owner.address or ""
 
 
@@ -79,7 +81,9 @@ class Mount(DerivedRow, frozen=True, gc=False, kw_only=True):
     source: str | None
     """A path on the host, or a volume's name; None for an anonymous volume."""
     path: str
+    """The mount point inside the container."""
     permissions: str
+    """`ro` or `rw`."""
 
 
 class Volume(DerivedRow, frozen=True, gc=False, kw_only=True):
@@ -94,7 +98,10 @@ class Volume(DerivedRow, frozen=True, gc=False, kw_only=True):
     """The mount point of an anonymous volume inside its containers."""
     mounts: tuple[Mount, ...] = ()
     holders: tuple[Container | Service, ...] = ()
-    """The containers that use the volume; for an unused anonymous one, the service whose next container gets it."""
+    """The containers that use the volume.
+
+    For an anonymous volume that is waiting to be reused, this is the service whose next container will mount it.
+    """
 
 
 class Label(DerivedRow, frozen=True, gc=False, kw_only=True):
@@ -114,29 +121,32 @@ class Image(DerivedRow, frozen=True, gc=False, kw_only=True):
 
 
 def digest_id(*parts: object, size: int = 6) -> int:
-    """Return an id for something without a row: 48 bits, which clients in every language can represent."""
+    """Hash `parts` into a numeric id of `size` bytes.  Clients in every language can represent the default size."""
     digest = hashlib.sha256("\0".join(map(str, parts)).encode()).digest()
     return int.from_bytes(digest[:size])
 
 
 def uuid_of(key: str) -> str:
-    """Return the uuid of something without a row: `uuid.uuid5` of a URL, which takes several times as long."""
+    """Return the same as `str(uuid.uuid5(uuid.NAMESPACE_URL, key))`, but several times faster."""
     text = hashlib.sha1(_URL_NAMESPACE + key.encode(), usedforsecurity=False).hexdigest()
     return f"{text[:8]}-{text[8:12]}-5{text[13:16]}-{'89ab'[int(text[16], 16) % 4]}{text[17:20]}-{text[20:32]}"
 
 
 def volume_id(host_id: int, environment_id: int, source: str) -> int:
-    """Return a volume's id: that of its host, then 32 bits of its digest."""
+    """Return a volume's id: `host_id` in the upper bits, and a hash in the lower 32.
+
+    `source` identifies the volume on its host: its name or its path.
+    """
     return (host_id << 32) | digest_id(environment_id, "volume", source, size=4)
 
 
 def host_of_volume(number: int) -> int:
-    """Return the id of a volume's host."""
+    """Extract the host's id from the volume id `number`."""
     return number >> 32
 
 
 def ports_of(row: Container) -> list[Port]:
-    """Return a container's published ports, after it was placed."""
+    """Return a container's published ports; empty until it has been given a host."""
     return [
         Port(
             id=row.id * IDS_PER_CONTAINER + place,
@@ -152,7 +162,7 @@ def ports_of(row: Container) -> list[Port]:
 
 
 def mounts_of(row: Container) -> list[Mount]:
-    """Return a container's mounts, after it was placed."""
+    """Return a container's mounts; empty until it has been given a host."""
     if row.host_id is None:
         return []
     return [_mount(row, place, text) for place, text in enumerate(row.launch.data_volumes, 1)]
@@ -177,7 +187,7 @@ def _mount(row: Container, place: int, text: str) -> Mount:
 
 
 def volumes_on(index: Index, host_id: int) -> Generator[None, None, dict[int, Volume]]:
-    """Return the volumes on one host by id: those of its containers, and those that it remembers."""
+    """Return a host's volumes by id: those that its containers use, and those recorded as left behind on it."""
     found: dict[int, list[Mount]] = {}
     steps = count(1)
     for row in index.containers_of_host.get(host_id, ()):
@@ -232,7 +242,7 @@ def _unmounted_volume(host: Host, name: str) -> Volume:
 
 
 VolumeLister = Callable[[int], Iterable[str]]
-"""Returns the names of the volumes that Corral has made on a host, by its id, as far as they are still there."""
+"""Takes a host id, and returns the names of the Corral-made volumes that exist in that host's Docker."""
 
 
 def _untracked_volumes(index: Index, host_id: int, on_disk: VolumeLister) -> dict[int, Volume]:
@@ -338,7 +348,7 @@ def network_of(environment: Environment) -> Network:
 
 
 def host_part(host: Host, what: str) -> HostPart:
-    """Return a host's `storagePool` or `physicalHost`."""
+    """Return the host's resource of the type `what`, which is `storagePool` or `physicalHost`."""
     return HostPart(
         id=host.id,
         environment_id=host.environment_id,

@@ -17,7 +17,7 @@ from node.state.resources.volumes import sources_of
 from node.state.units import launches_of
 
 ROWS_PER_CHECKPOINT = 100
-"""Rows that are read between two pauses; a service has many launch configs."""
+"""How many services and containers `users_by_name` reads before it yields, so that other tasks can run."""
 
 
 class VolumeUser(msgspec.Struct, frozen=True, gc=False):
@@ -29,13 +29,20 @@ class VolumeUser(msgspec.Struct, frozen=True, gc=False):
 
 
 def users_of(index: Index, volume: Volume) -> Iterator[VolumeUser]:
-    """Yield the users of a volume, services first; no service needs an outdated copy."""
+    """Yield the users of a volume, services first.
+
+    Services do not count as users of an outdated copy, which a move to another host has left behind.
+    """
     named = index.found(users_by_name).get((volume.environment_id, volume.name or ""), ())
     return chain(() if copy_status(index.state, volume) == "outdated" else named, map(VolumeUser, volume.holders))
 
 
 def copy_status(state: State, volume: Volume) -> Literal["incomplete", "outdated"] | None:
-    """Return `incomplete` for a copy that a volume move is still writing, `outdated` for one left behind, else None."""
+    """Return whether `volume` is a by-product of moving a volume between hosts, and which.
+
+    `incomplete` is the copy still being written on the target, `outdated` the copy left on the source, and None an
+    ordinary volume.
+    """
     host = state.hosts.get(volume.host_id)
     if host is None or volume.holders:
         return None
@@ -46,7 +53,10 @@ def copy_status(state: State, volume: Volume) -> Literal["incomplete", "outdated
 
 
 def users_by_name(index: Index) -> Generator[None, None, dict[tuple[int, str], list[VolumeUser]]]:
-    """Return the services and unplaced containers that use volumes, by environment id and volume name or path."""
+    """Map (environment id, volume name or path) to the services, and containers without a host, that use it.
+
+    The map is the generator's return value; it yields only so that other tasks can run.
+    """
     found: dict[tuple[int, str], list[VolumeUser]] = {}
     for place, row in enumerate(chain(index.rows("services"), index.rows("containers")), 1):
         if row.removed is None and (isinstance(row, Service) or row.host_id is None):

@@ -20,7 +20,9 @@ from node.http.server.messages import Request, Response
 from node.model import host_of_node
 
 TEXT = "text/plain; version=0.0.4; charset=utf-8"
+"""The content type of Prometheus' text format."""
 FILES = {"prometheus.yml": "application/yaml", "corral.rules.yml": "application/yaml", "dashboard.json": JSON}
+"""The configuration files served below `/metrics/`, with their content types."""
 _KEY_HINT = "`node apikey create prometheus --metrics` makes one"
 
 

@@ -10,7 +10,9 @@ from node.api.metrics.series import HELP, Scrape, all_series
 MAX_SERIES = 2000
 """Maximum number of series per metric in one scrape."""
 MAX_LABEL = 200
+"""The number of characters to which label values are cut."""
 DROPPED = "corral_metrics_dropped_series"
+"""The name of the metric that counts the series left out because of MAX_SERIES."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,5 +42,5 @@ class _Collector:
 
 
 def render_metrics(scrape: Scrape) -> bytes:
-    """Return the body of `/metrics`; blocks."""
+    """Return the body of `/metrics`.  This can take long, so call it in a worker thread."""
     return generate_latest(_Collector(scrape))

@@ -67,21 +67,29 @@ class Scrape(msgspec.Struct, frozen=True, kw_only=True):
 
     state: State
     host: Host
+    """The host that is being scraped."""
     scope: int | None
     """The caller's environment; None for an administrator."""
     view: ConsensusView
+    """This node's view of its Raft group."""
     members: Mapping[NodeId, MemberView] = {}
+    """What the gossip protocol knows about each node."""
     lost: frozenset[NodeId] = frozenset()
+    """The nodes whose hosts do not answer."""
     problems: Sequence[Problem] = ()
     reading: UsageReading | None = None
+    """The CPU, memory, network and disk counters of this host and its containers, if measured."""
     balancers: Sequence[tuple[Service, BalancerStatus]] = ()
     dns_counts: Mapping[str, int] = {}
+    """The query counters of this host's DNS server, by outcome."""
     refusals: Mapping[str, int] = {}
+    """How many invalid network messages this node has refused, by kind."""
     slow_steps: int = 0
+    """How often a task has blocked the event loop for more than 20 ms."""
 
 
 def visible_hosts(state: State, scope: int | None) -> list[Host]:
-    """Return the hosts that a caller may scrape, the oldest first."""
+    """Return the hosts of the environment with the id `scope` (None: all hosts), the oldest first."""
     found = (row for row in state.hosts.values() if row.removed is None and scope in (None, row.environment_id))
     return sorted(found, key=lambda row: row.id)
 

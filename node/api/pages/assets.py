@@ -1,4 +1,4 @@
-"""Serves the public files below /static/: those of the API's pages, and those of the web pages."""
+"""Serves the scripts and style sheets below /static/, for the API explorer and the web UI, without a login."""
 
 from functools import lru_cache
 from pathlib import Path
@@ -13,7 +13,7 @@ _PREFIX = "/static/"
 
 
 async def handle_asset(request: Request) -> Response:
-    """Return the file at a path."""
+    """Answer a GET or HEAD with the static file that its path names; anything else gets 404."""
     name = request.path.removeprefix(_PREFIX)
     if request.path != _PREFIX + name or request.method not in ("GET", "HEAD"):
         return http_error(404)

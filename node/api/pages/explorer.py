@@ -42,12 +42,16 @@ class Page(msgspec.Struct, frozen=True):
     """The requested URL without the base, but with its query."""
     body: Json
     find_schema: Callable[[str], Json | None]
-    """Returns the caller's schema of a type, or None."""
+    """Takes a resource type's id, and returns its schema as the API client's role sees it, or None."""
     warning: str | None = None
+    """A text to show as a banner above the content."""
 
 
 def render_page(page: Page, status: int, headers: Sequence[tuple[str, str]]) -> Response:
-    """Return the page, with the headers of the JSON answer except its type."""
+    """Render `page` as an HTML response.
+
+    `status` and `headers` are those of the JSON response; its Content-Type is replaced, and HEADERS are added.
+    """
     kept = tuple((name, value) for name, value in headers if name.lower() != "content-type")
     return Response(status, _document(page).encode(), (*HEADERS, *kept))
 

@@ -1,6 +1,8 @@
-"""HTML forms, made from the schemas: to filter, create, edit and delete, and for actions.
+"""The API explorer's HTML forms, generated from schemas: to filter, create, edit, delete and run actions.
 
-Pure.  Filters are plain GET forms; the others have `data-` attributes for static/explorer.js.
+In all functions, `body` is the JSON response being shown, and `schema` the schema of its resource type.  They return
+empty markup if the schema does not allow the operation.  Filters are plain GET forms; the others have `data-`
+attributes, and static/explorer.js submits them.  This module does no I/O.
 """
 
 from collections.abc import Callable, Mapping
@@ -12,12 +14,13 @@ from node.api.pages.markup import EMPTY, Markup, join, tag
 
 Json = Mapping[str, Any]
 SchemaLookup = Callable[[str], Json | None]
+"""Takes a resource type's id, and returns its schema or None."""
 
 _SCALARS = {"string": "text", "int": "number", "float": "number", "password": "password", "date": "text"}
 
 
 def filter_form(url: str, body: Json, schema: Json | None) -> Markup:
-    """Return a form with an input for each field that can be filtered; `%` stands for any text."""
+    """Return a form that filters the collection at `url`; in its text inputs, `%` is a wildcard."""
     filters = (schema or {}).get("collectionFilters") or {}
     fields = (schema or {}).get("resourceFields") or {}
     used = body.get("filters") or {}

@@ -14,6 +14,7 @@ from node.api.resources.parse import parse_params
 from node.http.server.messages import Handler, Request, Response
 
 FOLDER = Path(__file__).parents[2] / "web" / "dist"
+"""The folder with the built web UI."""
 MAX_FILES = 256
 """Maximum number of asset files cached in memory."""
 

@@ -1,7 +1,7 @@
-"""`/v1/commandline`: how to install Corral's command line elsewhere, as the release that runs here.
+"""`/v1/commandline`: serves the running release as a Python wheel, to install Corral's CLI on other machines.
 
-The package is for callers who may use the API.  pip cannot log in, so its URL has a ticket that is valid for five
-minutes and opens nothing else.
+Only callers who may use the API get the wheel.  pip cannot log in, so the download URL carries a ticket: a signed token
+that is valid for five minutes and for nothing else.
 """
 
 import trio
@@ -21,7 +21,7 @@ _CLAIM = "package"
 
 
 async def read_command_line(call: Call, path: ResourcePath, method: str) -> Json | Response:
-    """Return where the package is and the command that installs it, or the package itself."""
+    """Return the wheel if `path` names its file, and otherwise JSON with its URL and the install command."""
     if method != "GET":
         raise ApiError("Method not allowed")
     if path.link is not None or path.id not in (None, wheels.NAME):
@@ -49,7 +49,7 @@ def _describe(call: Call, digest: str) -> Json:
 
 
 def has_ticket(audited: AuditedRequest, keys: SigningKeys, now: int) -> bool:
-    """Whether a request reads the package with a ticket for it."""
+    """Return whether the request `audited` is a GET of the wheel with a ticket valid at `now` (epoch ms)."""
     token = dict(audited.params).get("token")
     if token is None or (audited.method, audited.path.id, audited.path.link) != ("GET", wheels.NAME, None):
         return False
@@ -57,7 +57,10 @@ def has_ticket(audited: AuditedRequest, keys: SigningKeys, now: int) -> bool:
 
 
 async def send_package(name: str = wheels.NAME) -> Response:
-    """Return the package or its dependencies, or 404 if there is none here."""
+    """Return Corral's wheel as a download named `name`; any but the default name gets the dependencies' archive.
+
+    Raises ApiError 404 if this node cannot build the file.
+    """
     try:
         package = await trio.to_thread.run_sync(wheels.make_wheel if name == wheels.NAME else wheels.make_dependencies)
     except wheels.NoPackageError as error:

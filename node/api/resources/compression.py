@@ -38,11 +38,16 @@ class Compressor:
     """Compresses a node's API responses, one large response at a time."""
 
     def __init__(self, offload: Offload = trio.to_thread.run_sync) -> None:
+        """`offload` runs a blocking function in a worker thread."""
         self._offload = offload
         self._thread = trio.CapacityLimiter(1)
 
     async def compress(self, request: Request, call: Call | None, params: Params, response: Response) -> Response:
-        """Return the response, compressed if that is safe and worthwhile."""
+        """Return the response, compressed if that is safe and worthwhile.
+
+        `call` is the request's authenticated context, without which nothing is compressed.  `params` are its query
+        parameters.
+        """
         is_read = request.method in ("GET", "HEAD") and call is not None and call.scope is not None
         is_large = len(response.body) > SMALL_BYTES and ("Content-Type", JSON) in response.headers
         if not is_read or not is_large or not all(_is_harmless(*each) for each in params):

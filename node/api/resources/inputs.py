@@ -1,7 +1,7 @@
-"""Checks a request's body against a type's fields: drops unknown fields, converts values, checks rules, adds defaults.
+"""Validates a request body against the fields of an API resource type, converts values and adds defaults.
 
-Conversions are as lenient as Rancher's: numbers may be text, and a single value may stand for an array.  References
-become row ids.
+Unknown fields are dropped. Conversions are as lenient as those of Rancher, whose API this is: numbers may be text, and
+a single value may stand for an array. A reference such as `1s3` becomes the numeric id of a row in the cluster state.
 """
 
 import math
@@ -23,17 +23,20 @@ Mode = Literal["create", "update"]
 MAX_ITEMS = MAX_VALUES
 """Maximum entries in one array or map. No row can hold more, and checking here lets the error name the field."""
 MAX_TEXT = 64 * 1024
-"""The longest text for fields without a limit of their own."""
+"""Maximum characters in a text field that has no limit of its own."""
 MAX_KEY = 1024
 """The longest key in a map, such as a label or an environment variable."""
 LATEST_MS = 253_402_300_799_000
-"""The last time with a four-digit year."""
+"""The latest accepted date, in milliseconds since the epoch: the end of the year 9999."""
 _INT = re.compile(r"-?[0-9]{1,18}\Z")
 _WRAPPED = re.compile(r"(array|map|reference)\[(.*)\]\Z")
 
 
 def read_input(definition: Definition, data: Mapping[str, Any], mode: Mode, call: Call) -> Input:
-    """Return the fields of `data` that the caller may set, or raise ApiError for the first invalid one."""
+    """Return the fields of `data` that the caller may set, or raise ApiError for the first invalid one.
+
+    Only in the mode `create` are defaults added and required fields enforced.
+    """
     wanted: Input = {}
     for name, spec in definition.fields.items():
         if not may_set(spec, mode, call.role):
@@ -73,7 +76,11 @@ def _read_field(name: str, spec: Field, value: Any, wanted: Input, call: Call) -
 
 
 def convert(type_: str, value: Any, name: str, spec: Field, call: Call) -> Any:
-    """Convert `value` to the type, or raise ApiError."""
+    """Convert `value` to an API type such as `int` or `array[string]`, or raise ApiError.
+
+    `name` is the field's name for error messages, and `spec` has its limits. `call`, the request's context, is needed
+    to resolve references.
+    """
     if match := _WRAPPED.match(type_):
         return _convert_wrapped(match[1], match[2], value, name, spec, call)
     if type_ in _SCALARS:

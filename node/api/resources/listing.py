@@ -1,4 +1,8 @@
-"""Filtering, sorting and pagination of API collections (docs/api.md, "Types")."""
+"""Filtering, sorting and pagination of API collections (docs/api.md, "Types").
+
+A *row* is a stored record, which the `Definition` of its API type renders as a resource. `call` is the request's
+context, and `self_url` is the collection's URL without a query.
+"""
 
 import re
 from collections.abc import Callable, Iterable, Sequence
@@ -31,17 +35,19 @@ from node.http.server.errors import ApiError
 from node.runtime.checkpoints import RENDERED_AT_A_TIME, with_checkpoints
 
 DEFAULT_LIMIT = 100
+"""Rows per page if the query has no `limit`."""
 MAX_LIMIT = 10_000
 MAX_FILTERS = 32
 MAX_VALUE = 4096
 """The longest value of a filter; no field that can be filtered is longer."""
 LONG_TEXT = 4096
-"""Texts longer than this take so long to search that other tasks must run between them."""
+"""After a filter has matched a text of more characters than this, other tasks get to run."""
 
 SORTED_AT_A_TIME = 8192
 """Rows that are sorted, or merged, in one step."""
 
 Params = Sequence[tuple[str, str]]
+"""A request's query parameters as (name, value) pairs; a name may repeat."""
 _Key = tuple[int, Any, str]
 
 _MARKER = re.compile(r"m([0-9]{1,9})\Z")
@@ -49,7 +55,7 @@ _MARKER = re.compile(r"m([0-9]{1,9})\Z")
 
 @dataclass(frozen=True, slots=True)
 class QueryFilter:
-    """A condition of a query."""
+    """One filter of a query: `name_prefix=web` has the field `name`, the modifier `prefix` and the value `web`."""
 
     field: str
     modifier: str
@@ -57,7 +63,7 @@ class QueryFilter:
 
 
 async def list_rows(call: Call, definition: Definition, rows: Iterable[Any], params: Params, self_url: str) -> Json:
-    """Return the collection of the rows that the caller may see and the query selects."""
+    """Return the body of a list response: the rows that the caller may see, filtered, sorted and paged."""
     filters, sort = parse_filters(definition, params), _sort_of(definition, params)
     limit, start = _limit_of(params), _start_of(params)
     most = None if sort is not None or limit is None else start + limit + 1
@@ -112,7 +118,10 @@ async def render_with_includes(
     *,
     only: frozenset[str] | None,
 ) -> Json:
-    """Render a resource with the linked resources named in `includes` embedded."""
+    """Render a resource with the linked resources named in `includes` embedded.
+
+    `writer` enforces the response's size limit. `only` names the fields to render; None renders all.
+    """
     resource = render(call, definition, row, only=only)
     if includes:
         resource |= await embed(call, definition_of_row(row, definition), row, includes, writer)
@@ -125,7 +134,7 @@ def values_named(params: Params, wanted: str) -> list[str]:
 
 
 def empty_collection(resource_type: str, self_url: str) -> Json:
-    """Return an empty list for a type that has no resources here."""
+    """Return the body of a list response without any resources."""
     return {
         "type": "collection",
         "resourceType": resource_type,
@@ -194,7 +203,7 @@ def _matches_filter(condition: QueryFilter, spec: Field, value: Any) -> bool:
 
 
 def comparable(spec: Field, name: str, value: Any) -> Any:
-    """Normalize a stored or queried value for comparison; return None if it is invalid for the field."""
+    """Normalize a stored or queried value of the field `name` for comparison; return None if it is invalid."""
     if value is None:
         return None
     if name == "resourceId":
@@ -219,7 +228,10 @@ def _to_int(value: Any) -> int | None:
 
 
 def is_like(have: str, pattern: str) -> bool:
-    """Match SQL's LIKE, ignoring case: `%` is any text, `_` any character.  Takes linear time for all patterns."""
+    """Whether the text `have` matches an SQL LIKE `pattern`, ignoring case.
+
+    `%` matches any text, and `_` any character. Takes linear time for all patterns.
+    """
     first, *others = pattern.lower().split("%")
     text = have.lower()
     if not others:
@@ -328,7 +340,10 @@ def _start_of(params: Params) -> int:
 
 
 def page_of(rows: Sequence[Any], params: Params, self_url: str) -> tuple[Sequence[Any], Json | None]:
-    """Return the rows that `limit` and `marker` select, and the links to other pages."""
+    """Return the page that the query's `limit` and `marker` (offset) select, and its `pagination` object.
+
+    A limit of 0 or less turns paging off: the result is then all rows, and None.
+    """
     limit, start = _limit_of(params), _start_of(params)
     if limit is None:
         return rows, None

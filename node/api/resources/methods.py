@@ -2,6 +2,9 @@
 
 The `read_` functions return the response. The `plan_` functions validate a write, and return what node.api.v1 then
 submits or runs.
+
+A *row* is the stored record behind a resource, and a *command* is a change that goes through Raft. In all functions,
+`call` is the request's context, `text` is the resource id as written in the URL, and `data` is the parsed request body.
 """
 
 from collections.abc import Mapping
@@ -47,17 +50,18 @@ _UNIQUE_IN_CLUSTER: Mapping[type[Any], str] = {
 
 
 class Submission(msgspec.Struct, frozen=True):
-    """A command to submit, and how to answer after it took effect."""
+    """A planned write: the command to submit, and what is needed to build the response afterwards."""
 
     command: AnyCommand | Deferred | Effect
     definition: Definition
     row: Any
-    """The changed row; None if a new one is created."""
+    """The row before the change; None if the command creates a row."""
     status: int
+    """The HTTP status of the response on success."""
     reveal: Mapping[str, Any]
     """Values shown in this response only, such as a new secret."""
     identity: str | None = None
-    """Identifies the created row, if it has no number."""
+    """The API id of the created resource, for types whose ids are not derived from a row number."""
 
 
 class Operation(msgspec.Struct, frozen=True):
@@ -73,7 +77,7 @@ class Operation(msgspec.Struct, frozen=True):
 
 
 def find_row(call: Call, definition: Definition, text: str) -> Any:
-    """Return the row with the id in a path; 404 also if the caller may not see it."""
+    """Return the row with the id `text`. Raise 404 if it does not exist, or if the caller may not see it."""
     row = None if definition.find is None else definition.find(call, text)
     if row is None or not definition.may_see(call, row):
         raise ApiError("Not Found", f"there is no {definition.id} {text[:60]}")
@@ -81,7 +85,10 @@ def find_row(call: Call, definition: Definition, text: str) -> Any:
 
 
 async def prepare(call: Call, definition: Definition, text: str | None, method: str) -> Call:
-    """Compute or fetch what lists and `find_row` need; return the call that has it."""
+    """Run the type's optional `prepare` and `fetch` hooks, which load data for lists and for `find_row`.
+
+    `text` is None for a request to the collection. Return `call`, with the fetched rows added if the type fetches any.
+    """
     if definition.prepare is not None and text is not None:
         await finish(definition.prepare(call, text))
     if definition.fetch is not None and (method == "GET" or text is not None):
@@ -155,7 +162,7 @@ def plan_create_child(call: Call, definition: Definition, text: str, name: str, 
 
 
 def plan_update(call: Call, definition: Definition, text: str, data: Mapping[str, Any]) -> Submission | Json:
-    """PUT /TYPE/ID; without changes, answer at once."""
+    """Plan PUT /TYPE/ID. If the body sets no writable field, return the unchanged resource as the response."""
     require_permission(call, definition, "u", "PUT")
     row = find_row(call, definition, text)
     definition = definition_for_changes(row, definition)
@@ -189,7 +196,11 @@ def plan_delete(call: Call, definition: Definition, text: str) -> Submission | J
 def plan_action(
     call: Call, definition: Definition, text: str, name: str, data: Mapping[str, Any]
 ) -> Submission | Operation | Json:
-    """POST /TYPE/ID?action=NAME."""
+    """Plan POST /TYPE/ID?action=NAME.
+
+    Return a Submission if the action changes the cluster state, the finished response if it only grants access to a
+    websocket, and otherwise an Operation.
+    """
     require_permission(call, definition, "r", "GET")
     row = find_row(call, definition, text)
     definition = definition_of_row(row, definition)
@@ -239,7 +250,7 @@ def _action_input(call: Call, definition: Definition, action: Action, data: Mapp
 
 
 async def operate(call: Call, operation: Operation) -> Json | Response:
-    """Run the operation, or compute the answer."""
+    """Run an Operation on this node, and return its response."""
     action = operation.action
     if action.answer is not None:
         found = await action.answer(call, operation.row, operation.data)
@@ -250,9 +261,10 @@ async def operate(call: Call, operation: Operation) -> Json | Response:
 
 
 def explain_refusal(call: Call, command: Any, refused: RefusedError) -> RefusedError:
-    """Return the state's refusal in words for this caller.
+    """Return the error to show to this caller for a command that the state machine has refused.
 
-    The state names the owner of a name that is taken, which only administrators may know.
+    The error for a duplicate host or environment name says who has that name. Only administrators may know this, so
+    other callers get a generic message.
     """
     what = _UNIQUE_IN_CLUSTER.get(type(command))
     if call.caller.kind == "admin" or what is None or refused.code != "NotUnique":
@@ -261,7 +273,10 @@ def explain_refusal(call: Call, command: Any, refused: RefusedError) -> RefusedE
 
 
 def render_changed(call: Call, change: Submission, made_id: int) -> Json:
-    """Return the resource after a change; if it is gone for good, its last form."""
+    """Render the resource after its command was applied; if the row was purged, render the old row.
+
+    `made_id` is the id of the row that the command has created, if any.
+    """
     find = change.definition.find
     assert find is not None
     row = change.row
@@ -273,7 +288,10 @@ def render_changed(call: Call, change: Submission, made_id: int) -> Json:
 
 
 def require_permission(call: Call, definition: Definition, letter: str, method: str) -> None:
-    """Raise 404 if the caller's schemas lack the type, 405 if the caller lacks the right."""
+    """Raise 404 if the type is hidden from the caller, or 405 if the caller lacks the permission `letter`.
+
+    `letter` is one of `crud`. The HTTP `method` only appears in the error message.
+    """
     if not is_visible(call, definition):
         raise ApiError("Not Found", definition.access_hint)
     if letter not in rights(call, definition):
@@ -281,5 +299,6 @@ def require_permission(call: Call, definition: Definition, letter: str, method: 
 
 
 def not_allowed(method: str, definition: Definition) -> NoReturn:
+    """Raise the 405 error for an HTTP method on this type."""
     reason = "for you" if definition.later is None else f"here: {definition.later}"
     raise ApiError("Method not allowed", f"{method} is not permitted on {definition.plural} {reason}")

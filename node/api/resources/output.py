@@ -1,4 +1,9 @@
-"""Renders state rows as API resources in JSON: `id`, `type`, `links`, `actions`, then the fields by name."""
+"""Renders state rows as API resources in JSON: `id`, `type`, `links`, `actions`, then the fields by name.
+
+A *row* is a record of the cluster state, a `Definition` describes an API type, and `call` is the request's context.
+`asked` is the type named in the URL; a row may be rendered as a more specific type. *Project* is the API's word for an
+environment, and a request under `/v1/projects/ID` is in that project's *scope*.
+"""
 
 import difflib
 from collections.abc import Iterable, Iterator, Mapping
@@ -24,11 +29,13 @@ from node.runtime.checkpoints import RENDERED_AT_A_TIME, filter_rows, finish, wi
 Json = dict[str, Any]
 
 ALWAYS = ("id", "type")
+"""The keys that every resource has, whatever the query's `fields=` selects."""
 URLS = ("links", "actions")
+"""The keys of a resource that hold URLs."""
 REVISION = "revision"
-"""A name in `fields` for a value that no type has as a field; clients send it back in If-Match."""
+"""A pseudo-field that `fields=` can select: a digest of the writable fields, for use in If-Match."""
 MAX_QUOTED_CHARS = 60
-"""The characters of an unknown name that are quoted, and compared with the known ones."""
+"""An unknown field name is cut to this length for the error message and its "did you mean" hint."""
 MAX_RESPONSE_BYTES = 48 * 1024 * 1024
 """Maximum size of all resources in one response, which is held in memory twice while it is assembled."""
 
@@ -41,9 +48,10 @@ def render(
     *,
     only: frozenset[str] | None = None,
 ) -> Json:
-    """Return a resource as JSON; `reveal` overrides values in this answer only.
+    """Render a row as an API resource.
 
-    With `only`, it has its id, its type, and what `only` names.
+    `reveal` overrides field values in this response, for example to show a new secret once. If `only` is given, the
+    result has just `id`, `type` and the keys in `only`.
     """
     definition = definition_of_row(row, asked)
     assert definition.values is not None
@@ -75,7 +83,7 @@ def _revision(call: Call, definition: Definition, values: Values) -> str:
 
 
 def check_revision(call: Call, asked: Definition, row: Any, wanted: str) -> None:
-    """Refuse a change if the resource has changed since the client saw the revision in its If-Match."""
+    """Raise 412 unless `wanted`, the If-Match header, is `*` or lists the resource's current revision."""
     revision = render(call, asked, row, only=frozenset({REVISION}))[REVISION]
     if wanted.strip() != "*" and revision not in [each.strip().strip('"') for each in wanted.split(",")]:
         what = definition_of_row(row, asked).id
@@ -97,9 +105,9 @@ def _urls(call: Call, definition: Definition, row: Any, identity: str | None, st
 
 
 def chosen_fields(call: Call, asked: Definition, given: Iterable[str]) -> frozenset[str] | None:
-    """Return the names in `fields=`, of which each value may have several; None if there are none.
+    """Parse `given`, the comma-separated values of `fields=`, into field names; None if no field is named.
 
-    ApiError if no resource in a list of `asked` has such a field.
+    Raises ApiError for a name that no resource in a list of `asked` has.
     """
     names = frozenset(name for value in given for each in value.split(",") if (name := each.strip()))
     if not names:
@@ -115,14 +123,14 @@ def chosen_fields(call: Call, asked: Definition, given: Iterable[str]) -> frozen
 
 
 def collection_url(call: Call, definition: Definition) -> str:
-    """Return the URL of a type's list; projects are outside of all scopes."""
+    """Return the URL of a type's collection in the request's scope. That of projects is never scoped."""
     if definition is PROJECT:
         return f"{call.urls.base}/v1/projects"
     return call.urls.collection(definition.plural)
 
 
 def id_of(definition: Definition, row: Any) -> str | None:
-    """Return a row's id as that type."""
+    """Return a row's API id, such as `1s3`; None if the row has no id."""
     if definition.identify is not None:
         return definition.identify(row)
     return format_id(definition.id, row.id) or "" if isinstance(row.id, int) else definition.id
@@ -200,7 +208,7 @@ def _project_links(call: Call, self_url: str) -> Json:
 
 
 def is_visible(call: Call, definition: Definition) -> bool:
-    """Whether the caller's schemas have the type."""
+    """Whether the caller's role may know of this type at all, so that `/v1/schemas` lists it."""
     return permissions_of(definition, role_for(call, definition)) is not None
 
 
@@ -214,7 +222,10 @@ def rights(call: Call, definition: Definition) -> str:
 
 
 def role_for(call: Call, definition: Definition) -> Any:
-    """Return the role for a type; administrators keep theirs for types such as projects, in any scope."""
+    """Return the caller's effective role for a type.
+
+    That is `call.role`, except that administrators stay `admin` in any scope for some types, such as projects.
+    """
     return _role_among(definition, call.role, _acts_as_admin(call))
 
 
@@ -227,7 +238,7 @@ def _acts_as_admin(call: Call) -> bool:
 
 
 def available_actions(call: Call, definition: Definition, row: Any, state: str) -> list[Action]:
-    """Return the actions that are shown to this caller now."""
+    """Return the actions that the caller may run on a row, given the resource's `state`, such as `active`."""
     possible = _possible_actions(definition, role_for(call, definition), state)
     may_change = bool(possible) and definition.may_change(call, row) and why_read_only(call, row) is None
     return [
@@ -240,7 +251,10 @@ def available_actions(call: Call, definition: Definition, row: Any, state: str) 
 
 
 def why_read_only(call: Call, row: Any) -> str | None:
-    """Return why a row is protected from this caller, or None.  For commands, `apply` has the last word."""
+    """Return why a caller with the role `restricted` may not change this row; otherwise None.
+
+    This is only an early check: the state machine decides again when it applies a command.
+    """
     return call.index.protection.why_read_only(call.state, row) if call.role == "restricted" else None
 
 
@@ -250,22 +264,24 @@ def link_named(definition: Definition, name: str) -> Relationship | None:
 
 
 def is_shown(call: Call, definition: Definition, row: Any) -> bool:
-    """Whether the caller may see a row, and it is still listed."""
+    """Whether a row appears in this caller's lists. Removed rows of most types stay listed for a few minutes."""
     removed = getattr(row, "removed", None)
     is_listed = removed is None if definition.is_written_back else call.shows(removed)
     return is_listed and definition.may_see(call, row)
 
 
 def is_includeable(call: Call, link: Relationship) -> bool:
-    """Whether `include=` may name the link: it must lead to resources that do not depend on the caller."""
+    """Whether `include=` may embed this link: its target type must be visible to the caller, and not ephemeral."""
     target = BY_ID[link.type]
     return is_visible(call, target) and not target.is_ephemeral
 
 
 LARGE_BYTES = 1024 * 1024
+"""Above this size a response is large: it is copied in pieces, and may be rejected under load."""
 MAX_WRITTEN_BYTES = 256 * 1024 * 1024
 """Maximum total size of all responses being serialized at once; beyond it, large ones are rejected."""
 TOO_MANY_LARGE = "too many large answers at once: try again in a moment, or ask for fewer rows (limit=100)"
+"""The error message when MAX_WRITTEN_BYTES is exceeded."""
 
 
 @dataclass(slots=True, eq=False, weakref_slot=True)
@@ -275,8 +291,9 @@ class ResourceWriter:
     left: int = MAX_RESPONSE_BYTES
     """Bytes that the response may still grow by."""
     written: int = 0
+    """Bytes serialized so far."""
     is_list: bool = False
-    """Whether it also writes the resources that include others; those others then count twice."""
+    """Whether the response is a list, in which embedded resources count twice: alone, and within their parent."""
     _included: int = 0
     """Bytes of included resources still to be copied into their parent; lets the size check fail before that copy."""
 
@@ -284,7 +301,10 @@ class ResourceWriter:
         _WRITERS.add(self)
 
     def write(self, resource: Json, *, is_included: bool = False) -> msgspec.Raw:
-        """Return a resource as JSON; ApiError if the answer gets too large."""
+        """Serialize a resource; raise ApiError if the response gets too large.
+
+        Set `is_included` for a resource that will be embedded in another.
+        """
         return self.count(msgspec.json.encode(resource), is_included=is_included)
 
     def count(self, text: bytes, *, is_included: bool = False) -> msgspec.Raw:
@@ -306,7 +326,10 @@ _WRITERS: WeakSet[ResourceWriter] = WeakSet()
 
 
 async def encode_in_pieces(body: Json) -> bytes:
-    """Return a body as JSON.  Lists of written resources are copied with pauses: fresh memory costs 2 ms a MiB."""
+    """Serialize a response body, letting other tasks run while large lists of serialized resources are copied.
+
+    Such a copy is slow, since fresh memory costs 2 ms per MiB.
+    """
     lists = {name: value for name, value in body.items() if type(value) is list and _is_large(value)}
     if not lists:
         return msgspec.json.encode(body)
@@ -358,12 +381,12 @@ async def embed(call: Call, definition: Definition, row: Any, names: Iterable[st
 
 
 async def follow(call: Call, link: Relationship, row: Any) -> Any:
-    """Return the target of a link, after computing it with pauses."""
+    """Return the row or rows to which a link of `row` leads; other tasks may run during a long computation."""
     if link.prepare is not None:
         await finish(link.prepare(call, row))
     return link.follow(call, row)
 
 
 def as_role(call: Call, definition: Definition) -> Call:
-    """Return the call with the rights that its caller has on a type."""
+    """Return a copy of `call` whose role is the caller's effective role for this type."""
     return replace(call, role=role_for(call, definition))

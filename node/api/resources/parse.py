@@ -21,7 +21,7 @@ MAX_BODY_VALUES = 20_000
 Clients send whole resources back, and a service has its launch configs three times during an upgrade.
 """
 MAX_FRACTIONS = 10_000
-"""Numbers with a fraction or an exponent in a body, which take up to 6 µs each to parse."""
+"""Maximum number of fractions and exponents in a JSON body; such numbers take up to 6 µs each to parse."""
 MAX_FORM_BYTES = 64 * 1024
 
 _BRACKETS = bytes.maketrans(b"{}", b"[]")
@@ -38,13 +38,15 @@ class ResourcePath(msgspec.Struct, frozen=True):
 
     version: str | None = None
     scope: str | None = None
+    """The id of the project (environment) to which the request is confined, if the path names one."""
     type: str | None = None
     id: str | None = None
     link: str | None = None
+    """The name of a relationship of the resource, such as `instances` in `/v1/hosts/1h1/instances`."""
 
 
 def parse_path(path: str) -> ResourcePath:
-    """Parse a path; ApiError if there cannot be anything at it."""
+    """Split a URL path into its parts; raise ApiError if it does not have the shape of an API path."""
     segments = [unquote(segment) for segment in path.removesuffix("/").split("/")[1:]]
     if not segments or segments == [""]:
         return ResourcePath()
@@ -77,7 +79,7 @@ def parse_params(query: str) -> list[tuple[str, str]]:
 
 
 def method_of(request: Request, params: list[tuple[str, str]]) -> str:
-    """Return the effective method: `_method` overrides POST, and HEAD becomes GET."""
+    """Return the effective HTTP method: a query or form field `_method` overrides POST, and HEAD becomes GET."""
     method = request.method
     if method == "POST":
         given = [*params, *(_parse_form(request.body) if _is_form(request) else ())]
@@ -89,7 +91,10 @@ def method_of(request: Request, params: list[tuple[str, str]]) -> str:
 
 
 def parse_body(request: Request, params: list[tuple[str, str]]) -> dict[str, Any]:
-    """Return the fields of the body and the query, where the body wins; an empty body or `null` has none."""
+    """Parse a JSON or form body, and return its fields merged over the query's `params`.
+
+    An empty body or `null` contributes no fields. Raises ApiError if the body is invalid.
+    """
     if _is_form(request):
         return {**_flatten(params), **_flatten(_parse_form(request.body))}
     return {**_flatten(params), **_parse_json(request.body)}
@@ -150,7 +155,7 @@ def _check_cost(outside: bytes) -> None:
 
 
 def is_deeper(body: bytes, depth: int) -> bool:
-    """Whether JSON is nested deeper than `depth`; fast, and before parsing."""
+    """Whether a JSON text is nested deeper than `depth`, or has unbalanced brackets. Fast: it is not parsed."""
     brackets = _without_strings(body).translate(_BRACKETS, delete=_OTHERS)
     for _ in range(depth):
         if not brackets:

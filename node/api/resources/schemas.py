@@ -1,4 +1,8 @@
-"""Generates `/v1/schemas` from the definitions, for the caller's role."""
+"""Generates `/v1/schemas`, which describes each API type's fields, filters, actions and HTTP methods.
+
+A schema is derived from the type's `Definition`, and shows only what the caller's role may use. `call` is the request's
+context, which has that role.
+"""
 
 from typing import Any
 
@@ -24,7 +28,7 @@ _MODIFIERS = {
 
 
 def modifiers_of(spec: Field) -> tuple[str, ...]:
-    """Return the filter modifiers of a field; none if it cannot be filtered."""
+    """Return the operators, such as `eq` or `prefix`, with which a list can be filtered by this field, if any."""
     if not spec.is_filter:
         return ()
     return _EXACT if spec.type.startswith("reference[") else _MODIFIERS.get(spec.type, ())
@@ -107,7 +111,7 @@ def render_schemas(call: Call) -> Json:
 
 
 def find_schema(call: Call, name: str) -> Json:
-    """Return the schema of a type, ignoring case; 404 if the caller's role lacks it."""
+    """Return the schema of the type `name`, ignoring case; raise 404 if it is unknown or hidden from the caller."""
     definition = BY_PATH.get(name.lower())
     if definition is None or not is_visible(call, definition):
         why = definition.access_hint if definition is not None else None
@@ -116,7 +120,7 @@ def find_schema(call: Call, name: str) -> Json:
 
 
 def schema_or_none(call: Call | None, name: str) -> Json | None:
-    """Return the caller's schema of a type; None without one, or without a caller."""
+    """Like `find_schema`, but return None instead of raising, and also if `call` is None."""
     definition = BY_PATH.get(name.lower())
     return (
         None

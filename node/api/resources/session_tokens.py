@@ -1,7 +1,7 @@
-"""`/v1/token`: log in and out, and who is logged in; the only type that needs no credentials.
+"""The `/v1/token` endpoint: logs in, logs out, and tells who is logged in. It needs no credentials.
 
-Rancher's UI takes the session from `jwt` and has a script write it into a cookie, which it deletes to log out.  A page
-that sends `cookie` gets the session in a cookie that no script can read, and no `jwt`.
+By default a login returns the session token in the field `jwt`; Rancher's UI writes it into a cookie by script, and
+deletes that to log out. If the login request sets the field `cookie`, the token comes in an HttpOnly cookie instead.
 """
 
 from collections.abc import Mapping
@@ -74,7 +74,10 @@ def _values(state: State, urls: Urls, account: Account | None = None, token: str
 
 
 def session_cookies(token: str, seconds: int, urls: Urls) -> Headers:
-    """Return a cookie for each path: to a browser, `/v1-catalog` is not below `/v1`."""
+    """Return the Set-Cookie headers that store a session token for `seconds`; 0 deletes the cookies.
+
+    Each path prefix of the API needs its own cookie, since to a browser `/v1-catalog` is not below `/v1`.
+    """
     scopes = (f"Path={path}; HttpOnly; Max-Age={seconds}" for path in _PATHS)
     return tuple(cookie_header(SESSION_COOKIE, token, scope, urls) for scope in scopes)
 
@@ -160,7 +163,12 @@ async def _log_out(audited: AuditedRequest, urls: Urls, access: Access) -> Heade
 
 
 async def handle_token(audited: AuditedRequest, urls: Urls, state: State, access: Access) -> tuple[int, Json, Headers]:
-    """GET tells how to log in and who is logged in, POST logs in, DELETE ends the session with which it was sent."""
+    """Handle a request to `/v1/token`; return the HTTP status, the body and extra headers.
+
+    GET tells how to log in and who is logged in. POST logs in. DELETE ends the request's own session or, with
+    `?all=true`, all sessions of its account. `audited` is the parsed request with its caller; `access` performs logins
+    and logouts.
+    """
     match audited.method:
         case "GET":
             account = find_account(state, audited.caller.account_id or 0)

@@ -20,7 +20,10 @@ _NETWORK_MODES = ("bridge", "host", "none")
 
 
 def transform(body: Mapping[str, Any]) -> Json:
-    """Return the container for `{"Name", "Config", "HostConfig"}`; empty for an empty body."""
+    """Convert Docker's `{"Name", "Config", "HostConfig"}` to a container resource of the API.
+
+    An empty body gives an empty result. Raises ApiError for a value of the wrong type, or an unsupported network mode.
+    """
     if not body:
         return {}
     config, host = _object(body, "Config"), _object(body, "HostConfig")

@@ -1,6 +1,9 @@
 """Maps changed state rows to the API resources that have changed or disappeared, for the event feed.
 
 One row can appear as several resources, and one resource can show parts of several rows. Pure.
+
+A `Change` names a changed row of the cluster state by table and id. `call` is a subscriber's request context, with its
+permissions and the new state.
 """
 
 import logging
@@ -28,6 +31,7 @@ from node.state.traffic.domains import backend_service_ids
 log = logging.getLogger(__name__)
 
 CHANGES_AT_A_TIME = 100
+"""Number of changes after which `find_gone` lets other tasks run."""
 _DOMAIN_TABLES = ("services", "containers", "domain_certificates")
 
 Key = tuple[str, str]
@@ -42,7 +46,7 @@ class ChangedResource(msgspec.Struct, frozen=True):
 
 
 async def diff_states(old: State, new: State) -> list[Change]:
-    """Compare two states row by row, if there is no list of changes."""
+    """Return a Change for each row that differs between two states; for when no changes were recorded."""
     found: list[Change] = []
     for table in TABLES:
         known: dict[int, Any] = getattr(old, table)
@@ -57,7 +61,10 @@ async def diff_states(old: State, new: State) -> list[Change]:
 
 
 def affected_resources(call: Call, changes: Iterable[Change], before: State | None = None) -> Iterable[ChangedResource]:
-    """Return the resources that changes since `before` affect, each once, without purged rows."""
+    """Yield once each resource whose representation `changes` affect, except those whose rows no longer exist.
+
+    `before` is the state before the changes, if known; it is used to find resources that are affected indirectly.
+    """
     seen: set[tuple[str, int]] = set()
     touched = list[Change]()
     for change in _with_derived(call, changes, before):
@@ -101,7 +108,10 @@ def _resources_of(call: Call, change: Change, seen: set[tuple[str, int]]) -> Ite
 
 
 def find_gone(call: Call, changes: Iterable[Change], before: State) -> Iterator[Key | None]:
-    """Return the resources that the caller could see in the state `before`, and cannot see any more; with pauses."""
+    """Yield the resources that the caller could see in the state `before`, and cannot see any more.
+
+    None is yielded now and then, as a signal to let other tasks run.
+    """
     earlier = replace(call, state=before, index=Index(before, call.index))
     for number, change in enumerate(changes, 1):
         if number % CHANGES_AT_A_TIME == 0:
@@ -125,7 +135,10 @@ def _may_find(call: Call, definition: Definition, identity: str) -> bool:
 
 
 def event_types(name: str) -> frozenset[str]:
-    """Return the types that events have for the resources in a type's list; none if there are no such events."""
+    """Return the `resourceType` values that events can have for the collection `name`, such as `services`.
+
+    The result is empty if the collection is unknown, or has no events.
+    """
     definition = BY_PATH.get(name.lower())
     if definition is None or not (isinstance(definition.rows, RowsOf) or definition is DOMAIN):
         return frozenset()

@@ -29,12 +29,13 @@ from protocol.ids import Index, NodeId
 log = logging.getLogger(__name__)
 
 CHANGE, GONE = "resource.change", "resource.gone"
+"""The event names for a resource that has changed, and for one that the subscriber can no longer see."""
 MAX_BACKLOG = 4096
 """Maximum number of resources in a subscriber's backlog."""
 MAX_HELD_BYTES = 256 * 1024 * 1024
-"""The size of all unsent events; beyond that, the slowest subscribers are disconnected."""
+"""Maximum total size of all unsent events; beyond it, the slowest subscribers are disconnected."""
 TURNS_TO_READ = 10
-"""Rounds of the event loop before the next subscriber is disconnected."""
+"""Rounds of the event loop that subscribers get to drain their backlogs before the slowest is disconnected."""
 SUBSCRIBERS_PER_CHECKPOINT = 100
 """Subscribers that are processed before other tasks run."""
 PERMISSION_TABLES: frozenset[Table] = frozenset(
@@ -44,11 +45,11 @@ PERMISSION_TABLES: frozenset[Table] = frozenset(
 
 
 class EventText(str):
-    """An event's text.  Unlike a plain str, it can be tracked until the last backlog has dropped it."""
+    """An event's JSON text. Unlike a plain str it allows weak references, so EventMemory sees when it is freed."""
 
 
 class EventMemory:
-    """Counts the memory of events: the waiting ones, each once, and the copies that are being sent."""
+    """Tracks the total `bytes` of queued events (a shared event counts once) and of the copies being sent."""
 
     def __init__(self) -> None:
         self.bytes = 0
@@ -77,12 +78,13 @@ class Subscription(msgspec.Struct, frozen=True):
     """The event filters and options that a subscriber requested."""
 
     includes: tuple[str, ...] = ()
+    """The names of the links whose target resources are embedded in each event."""
     types: frozenset[str] | None = None
-    """The types of its events; None for all."""
+    """The resource types for which events are sent; None for all."""
     fields: frozenset[tuple[str, frozenset[str]]] = frozenset()
-    """The only fields of resources, by type; types that are not named have all."""
+    """Pairs of a resource type and the fields to send for it. Other types are sent with all fields."""
     is_indexed: bool = False
-    """Whether events carry the log index, and `resource.gone` events are sent too."""
+    """Whether events and pings carry the Raft log index, and `resource.gone` events are sent too."""
 
 
 class Subscriber:
@@ -91,9 +93,12 @@ class Subscriber:
     def __init__(self, call: Call, subscription: Subscription) -> None:
         assert call.again is not None
         self.again: Callable[[], Call] = call.again
+        """Authenticates the client again and returns a current `call`; raises ApiError if it has lost access."""
         self.call = call
+        """The client's request context (caller, role and state) at its last authorization."""
         self.subscription = subscription
         self.is_behind = False
+        """Whether the client must be disconnected to list everything again; `why_behind` is the reason it is told."""
         self.why_behind = "too far behind"
         self.is_ping_due = subscription.is_indexed
         self.lost: str | None = None
@@ -101,7 +106,7 @@ class Subscriber:
         self.backlog_bytes = 0
         """The size of its unsent events."""
         self.cut = trio.CancelScope()
-        """The cancel scope around all sends to this subscriber."""
+        """The cancel scope around all sends to this subscriber; the feed cancels it to drop a slow client."""
         self._frames: dict[Key, str] = {}
         self._has_pending = trio.Event()
 
@@ -112,7 +117,7 @@ class Subscriber:
         return (replace(call.caller, key_id=None, session=None), call.scope, call.role, call.urls, self.subscription)
 
     def offer(self, key: Key, frame: str) -> None:
-        """Add an event; it replaces an earlier one of the same resource."""
+        """Queue the event text `frame` for the resource `key`, replacing any unsent event of that resource."""
         self.backlog_bytes += len(frame) - len(self._frames.get(key, ""))
         self._frames[key] = frame
         self.is_behind = self.is_behind or len(self._frames) > MAX_BACKLOG
@@ -129,7 +134,10 @@ class Subscriber:
         self._has_pending.set()
 
     def request_ping(self) -> None:
-        """Request an immediate ping, if the subscription is indexed; other pings carry no information."""
+        """Request an immediate ping.
+
+        Does nothing unless `subscription.is_indexed`, since plain pings have no content.
+        """
         if self.subscription.is_indexed:
             self.is_ping_due = True
             self._has_pending.set()
@@ -151,12 +159,16 @@ class Feed:
     def __init__(
         self, now_ms: Callable[[], int], log_index: Callable[[], Index], *, most_bytes: int = MAX_RESPONSE_BYTES
     ) -> None:
-        """`log_index` returns the last entry that this node has applied; `most_bytes` limits the resources that an
-        event may include."""
+        """Create a feed without subscribers.
+
+        `log_index` returns the last Raft log index that this node has applied. `most_bytes` limits the size of the
+        linked resources embedded in one event.
+        """
         self.now_ms = now_ms
         self._log_index = log_index
         self._most_bytes = most_bytes
         self.held, self.max_held_bytes = EventMemory(), MAX_HELD_BYTES
+        """The memory that unsent events take, and its limit."""
         self._eviction_lock = trio.Lock()
         self._subscribers: dict[Subscriber, None] = {}
         self._published_state: State | None = None
@@ -182,11 +194,14 @@ class Feed:
         return self._published_index
 
     def note_group(self) -> None:
-        """Schedule a ping to the subscribers, since the leader may have changed."""
+        """Handle a change in the Raft group: schedule a ping, which tells subscribers who leads."""
         self._group_changed.set()
 
     def note(self, state: State, changes: Sequence[Change]) -> None:
-        """Queue a new state and its changes for publishing; do nothing without subscribers."""
+        """Queue a new state and its changes for publishing; do nothing without subscribers.
+
+        If `changes` is empty, they are found by comparing the states.
+        """
         if not self._subscribers:
             return
         self._state = state
@@ -195,12 +210,15 @@ class Feed:
         self._wakeup.set()
 
     def note_reach(self, state: State, nodes: Collection[NodeId]) -> None:
-        """Republish the hosts whose reachability has changed, which alters their resources but not their rows."""
+        """Publish the hosts of `nodes` again, because they have become reachable or unreachable.
+
+        Reachability shows in the API but is not in the state, so `note` would miss it.
+        """
         if changes := [Change("hosts", row.id) for row in state.hosts.values() if row.node in nodes]:
             self.note(state, changes)
 
     def add(self, subscriber: Subscriber) -> None:
-        """Add a subscriber, for changes after the state of its call."""
+        """Add a subscriber; it gets the changes that follow `subscriber.call.state`."""
         self._subscribers[subscriber] = None
         self._published_state = self._published_state or subscriber.call.state
 

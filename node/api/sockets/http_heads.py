@@ -18,6 +18,7 @@ from node.http.server.messages import Request
 from node.http.server.websocket import check_handshake, handshake_headers, wants_websocket
 
 PATH = "/v1/container-proxy"
+"""The URL prefix under which containers are proxied."""
 SANDBOX = "sandbox allow-downloads allow-forms allow-modals allow-popups allow-scripts"
 """A Content-Security-Policy that gives a page an opaque origin: no cookies, storage or rights of this address."""
 
@@ -52,7 +53,10 @@ class RewrittenHead(msgspec.Struct, frozen=True):
 
 
 async def copy_body(response: ResponseReader, answer: RewrittenHead, write: Callable[[bytes], Awaitable[None]]) -> None:
-    """Pass a response body on, without chunk extensions, trailers or the data that follows it."""
+    """Stream the body of `response` to `write`, in chunks if `answer`, the head sent to the client, says so.
+
+    Chunk extensions, trailers and any data after the body are dropped.
+    """
     while data := await response.receive():
         await write(render_chunk(data) if answer.is_chunked else data)
     if answer.is_chunked:
@@ -60,7 +64,7 @@ async def copy_body(response: ResponseReader, answer: RewrittenHead, write: Call
 
 
 def render_request(request: Request, target: str) -> bytes:
-    """Return the request for the container, with its body."""
+    """Serialize the request for the container, with its body; `target` is the path and query to request there."""
     own = [
         *([f"content-length: {len(request.body)}"] if request.body or request.method in ("POST", "PUT") else []),
         *(["connection: upgrade", "upgrade: websocket"] if _is_handshake(request) else ["connection: close"]),
@@ -69,7 +73,11 @@ def render_request(request: Request, target: str) -> bytes:
 
 
 def render_request_head(request: Request, target: str, own: list[str], dropped: tuple[str, ...] = ()) -> bytes:
-    """Return a head with our `own` lines, and without credentials and the headers that begin as in `dropped`."""
+    """Serialize the request line and headers to forward, without credentials and hop-by-hop headers.
+
+    `target` is the path and query to request. `own` has complete header lines to add, and `dropped` has the lower-case
+    name prefixes of further headers to remove.
+    """
     named = {word.strip().lower() for word in (request.header("connection") or "").split(",")}
     kept = [
         f"{name}: {value}"
@@ -115,7 +123,10 @@ def _values(headers: Headers, name: str) -> list[str]:
 
 
 def accept_websocket(headers: Headers, request: Request) -> Headers:
-    """Return the headers of a 101, if it accepts the client's handshake (RFC 6455, 4.1)."""
+    """Check the `headers` of the upstream's 101 response, and return the headers to send to the client.
+
+    Raises InvalidMessage unless the response accepts the client's websocket handshake (RFC 6455, 4.1).
+    """
     if not _is_handshake(request):
         raise InvalidMessage("it switches protocols, but the request opens no websocket")
     own = handshake_headers(request)

@@ -3,6 +3,8 @@
 Existing lines are sent in timestamp order, then new lines as they are written. Little is buffered here: a slow client
 applies backpressure to the hosts. Containers created later are picked up, and an interrupted log resumes after its last
 line.
+
+A *frame* is one log line, or a notice such as that a container has ended.
 """
 
 from collections.abc import Awaitable, Callable, Sequence
@@ -43,19 +45,21 @@ from node.state.tables.drains import with_effective_desired
 from node.state.units import launches_of
 
 MAX_FOLLOWED = 64
-"""Containers that one client reads at the same time: each needs a connection to its host."""
+"""Maximum number of containers that one client reads at a time; each needs a connection to its host."""
 REPLY_TIMEOUT = 3.0
 """Seconds for which an unresponsive host may hold up the lines of other containers."""
 FULL_READ_TIMEOUT = 30.0
-"""Replaces REPLY_TIMEOUT for a `project` query without `follow`, which must return every line."""
+"""Replaces REPLY_TIMEOUT for an environment-level (`project`) query without `follow`, which must miss no line."""
 MIN_POLL_INTERVAL = 1.0
 """Shortest time between two scans for new containers, in seconds."""
 IDLE_POLL_INTERVAL = 10.0
 """Seconds to wait for a state change before scanning anyway."""
 RETRY_AFTER = 5.0
+"""Seconds before a followed log that could not be read is opened again."""
 EXIT_REPORT_TIMEOUT = 5.0
 """Seconds to wait for the state to show a container's exit after its log has ended."""
 BATCH_FRAMES = 500
+"""Existing lines are sent in batches, which end at this many frames or at BATCH_BYTES of text."""
 BATCH_BYTES = 32 * 1024
 
 FrameSink = Callable[[Sequence[Frame]], Awaitable[None]]
@@ -68,7 +72,7 @@ class StreamOpener(Protocol):
 
 
 class WatchableState(Protocol):
-    """The current state and a way to wait for the next one; a subset of the replica."""
+    """Provides this node's copy of the cluster state, and a way to wait until it changes."""
 
     @property
     def state(self) -> State: ...
@@ -130,7 +134,11 @@ class MergedLogs:
         self._replica = replica
 
     async def read(self, query: LogQuery, give: FrameSink) -> None:
-        """Call `give` with frames until all is read or, if the logs are followed, until no more can come."""
+        """Pass the logs that `query` selects to `give`, in batches of frames.
+
+        Return after the existing lines or, with `query.follow`, once the selected containers and services can produce
+        no more.
+        """
         await _LogSession(self._streams, self._replica, query, give).run()
 
 

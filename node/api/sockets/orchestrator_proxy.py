@@ -36,7 +36,10 @@ from node.ports import Offload, Unavailable
 from node.runtime.error_groups import first_error
 
 MAX_PER_CALLER = 128
-"""Requests in progress through this node, of one account or of an environment's keys with one role."""
+"""Maximum concurrent requests through this node per account.
+
+API keys without an account share one such limit per environment and role.
+"""
 CONNECT_TIMEOUT = 4.0
 ROLE_CHECK_INTERVAL = 1.0
 """Seconds between checks that the caller still has its role."""
@@ -54,7 +57,10 @@ class OrchestratorProxy:
     _open: Counter[str] = field(default_factory=Counter)
 
     async def take(self, request: Request) -> Response | Tunnel:
-        """Return a tunnel for a request whose body is unread, or a refusal."""
+        """Authorize a request whose body is still unread, and return the Tunnel that will forward it.
+
+        Return a Response instead for an error, and for Docker's `/info`, of which read-only roles get a stub.
+        """
         try:
             proxied = await self._admit(request)
             if proxied.is_docker_reader and not proxied.is_harmless:

@@ -1,7 +1,8 @@
-"""What the proxy to Kubernetes and Swarm lets through, how it rewrites heads, and what it audits.
+"""Policy of the proxy to Kubernetes and Swarm: what it lets through, how it rewrites HTTP heads, what it audits.
 
-Kubernetes decides rights itself, by the group in the request.  Docker knows no rights, so they are decided here.
-Pure; node.api.sockets.orchestrator_proxy moves the bytes.  Rules: docs/orchestration.md.
+Kubernetes authorizes requests itself, by the caller's role, which is passed in X-Remote-Group. Docker has no
+authorization, so requests to Swarm are authorized here. Pure; node.api.sockets.orchestrator_proxy moves the bytes.
+Rules: docs/orchestration.md.
 """
 
 import base64
@@ -28,8 +29,11 @@ from node.state.tables.audit import MAX_WORD
 from protocol.ids import NodeId
 
 MAX_NAMED_HOSTS = 3
+"""Maximum number of hosts whose failures one error message lists."""
 MAX_SPECS_BYTES = 16 * 1024 * 1024
+"""Maximum size of a Swarm response with services or tasks that is buffered for redaction."""
 MAX_AUDITED_PATH = 300
+"""Characters of a request's path that the audit log keeps."""
 READERS_INFO = Response(
     200, b'{"Swarm":{"LocalNodeState":"active","ControlAvailable":true}}', (("Content-Type", JSON),)
 )
@@ -62,8 +66,11 @@ class ProxyPath(msgspec.Struct, frozen=True):
     """The parts of `/r/projects/ID/NAME/PATH`."""
 
     prefix: str
+    """`/r/projects/ID/NAME`."""
     project: str
+    """The environment's API id."""
     name: str
+    """`kubernetes` or `swarm`."""
     path: str
 
     @property
@@ -80,6 +87,7 @@ class ProxiedRequest:
     target: ProxyPath
     caller: Caller
     who: str
+    """The caller's display name, for the audit log and as the Kubernetes user."""
     environment_id: int
     role: str
 
@@ -126,7 +134,10 @@ def parse_target(path: str) -> ProxyPath:
 
 
 def with_basic_key(request: Request) -> Request:
-    """Return the request with `Bearer ACCESS:SECRET`, which is how kubectl sends a key, as the API expects it."""
+    """Convert `Authorization: Bearer ACCESS:SECRET`, which is how kubectl sends an API key, to Basic.
+
+    Any other request is returned unchanged.
+    """
     scheme, _, token = (request.header("authorization") or "").partition(" ")
     if scheme.lower() != "bearer" or ":" not in token:
         return request
@@ -144,7 +155,7 @@ def check_site(request: Request) -> None:
 
 
 def find_role(caller: Caller, target: ProxyPath, state: State) -> tuple[int, str]:
-    """Return the environment and the caller's role in it, or raise ApiError."""
+    """Return the id of the environment in the path and the caller's role there, or raise ApiError."""
     scope = scope_of(target.project, None, caller, state)
     environment = state.environments[scope.environment_id or 0]
     if environment.orchestration != target.name:
@@ -155,9 +166,10 @@ def find_role(caller: Caller, target: ProxyPath, state: State) -> tuple[int, str
 
 
 def choose_hosts(proxied: ProxiedRequest, state: State, me: NodeId, lost: Collection[NodeId]) -> list[Host]:
-    """Return the hosts to try, in order; raise ApiError if there is none.
+    """Return the hosts that serve the orchestrator's API, in the order to try; raise ApiError if there is none.
 
-    All of Docker's requests go to one manager, since containers, images and commands are its own.
+    Hosts in `lost` (unreachable) come last. For Kubernetes this node, `me`, is preferred. For Swarm all nodes prefer
+    the same manager, since containers, images and exec sessions are local to one Docker engine.
     """
     name = proxied.target.name
     hosts = [row for row in state.hosts.values() if row.environment_id == proxied.environment_id and not row.removed]
@@ -170,13 +182,16 @@ def choose_hosts(proxied: ProxiedRequest, state: State, me: NodeId, lost: Collec
 
 
 def unavailable(name: str, how: str, reasons: list[str]) -> ApiError:
-    """Return the error for an API that no host can reach."""
+    """Return the 503 error for the orchestrator `name`.
+
+    `how` continues the sentence, as in "does not answer"; `reasons` has the failures of single hosts.
+    """
     parts = [f"{name.title()} {how}", *reasons[:MAX_NAMED_HOSTS], f"see `node {name} status`"]
     return ApiError("Service Unavailable", "; ".join(parts))
 
 
 def render_error(request: Request, error: ApiError) -> Response:
-    """Return an error as the client expects it: Docker reads `message`, kubectl needs all of a Status."""
+    """Return an error response in the client's format: `{"message"}` for Docker, a Status object for kubectl."""
     message = error.detail or "Corral knows no such key: it may have been deleted, see `node apikey ls`"
     body: dict[str, object] = {"message": message}
     if request.path.split("/")[4:5] != ["swarm"]:
@@ -200,9 +215,9 @@ def render_request(proxied: ProxiedRequest) -> bytes:
 
 
 def rewrite_response(head: ResponseHead, proxied: ProxiedRequest) -> RewrittenHead:
-    """Return the head that the client gets for an orchestrator's response.  Raises InvalidMessage.
+    """Return the head that the client gets for an orchestrator's response. Raises InvalidMessage.
 
-    Any pod may have written it, through Kubernetes' own proxy.
+    The response is untrusted: any pod may have written it, through Kubernetes' own proxy.
     """
     status, headers, request = head.status, http_heads.checked_headers(head), proxied.request
     kept, is_chunked = _allowed(headers, proxied), False
@@ -219,7 +234,10 @@ def rewrite_response(head: ResponseHead, proxied: ProxiedRequest) -> RewrittenHe
 
 
 def render_specs(content: bytes) -> bytes:
-    """Return a complete response with services or tasks, with possible passwords redacted. Raises InvalidMessage."""
+    """Redact possible passwords in `content`, Swarm's JSON of services or tasks; return a whole HTTP response.
+
+    Raises InvalidMessage if `content` is not JSON.
+    """
     try:
         body = msgspec.json.encode(_without_settings(msgspec.json.decode(content)))
     except (ValueError, RecursionError):
@@ -251,7 +269,10 @@ def _allowed(headers: Headers, proxied: ProxiedRequest) -> Headers:
 
 
 def entry_of(proxied: ProxiedRequest, status: int, now: int) -> AuditEntry | None:
-    """Return the audit entry, or None.  It has neither body nor query: both may hold secrets."""
+    """Return the audit log entry for a request; None if it is harmless, or its HTTP `status` is not audited.
+
+    The entry omits body and query, which may hold secrets. `now` is in milliseconds since the epoch.
+    """
     if proxied.is_harmless or not is_audited_status(status):
         return None
     request, target = proxied.request, proxied.target

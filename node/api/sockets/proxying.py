@@ -1,7 +1,8 @@
-"""Proxies requests to a container's web pages: `/v1/container-proxy/PATH`, with a ticket of the action `proxy`.
+"""Reverse proxy from `/v1/container-proxy/PATH` to a web server in a container.
 
-One request for each connection; the answer is streamed.  If the container agrees, the connection becomes a websocket.
-node.api.definitions.streams issues the tickets, node.api.sockets.http_heads rewrites requests and answers.
+A request needs a *ticket*: a short-lived signed token that names the container and port, issued by the container's API
+action `proxy` (node.api.definitions.streams). Each connection carries one request, and the response is streamed. If the
+container agrees, the connection becomes a websocket. node.api.sockets.http_heads rewrites requests and responses.
 """
 
 from collections.abc import Callable
@@ -29,6 +30,7 @@ from node.peers.streams import StreamFailed
 from node.runtime.error_groups import first_error
 
 RECEIVE_BYTES = 32 * 1024
+"""Maximum size of one read from the client's connection."""
 IDLE_TIMEOUT = 300.0
 """Seconds of silence after which the connection to a container is closed."""
 WRITE_TIMEOUT = 30.0
@@ -43,7 +45,7 @@ class ContainerProxy(msgspec.Struct, frozen=True):
     now_ms: Callable[[], int]
 
     def __call__(self, request: Request) -> Response | Tunnel:
-        """Return a tunnel for a request, or a refusal."""
+        """Return the Tunnel that will forward the request, or an error response."""
         if request.header("service-worker") is not None:
             return http_error(403, "a container's script cannot be a service worker at the address of the API")
         token, query = _token_of(request)

@@ -1,7 +1,7 @@
-"""The websockets of the API: a table from the name in the path to the handler, and to what a client needs to connect.
+"""Routing of the API's websockets: maps the name in a URL path to a handler and its kind of authentication.
 
-Clients authenticate as for other calls or, if the route names a claim, with a ticket in the query that has this claim
-(docs/api.md, "Logs, exec, stats and Docker").
+A route takes either the usual API credentials or a *ticket*: a short-lived JWT in the query, which the client has
+requested from the API (docs/api.md, "Logs, exec, stats and Docker").
 """
 
 import re
@@ -17,7 +17,10 @@ from node.http.server.messages import Request
 from node.http.server.websocket import Socket
 
 SocketHandler = Callable[[Call, Socket, Params], Awaitable[None]]
-"""Serves a websocket; `call` is from the time of the handshake, `call.again()` is current."""
+"""Serves one websocket, given the request context, the socket and the query parameters.
+
+The context dates from the handshake. On routes without a ticket, its `again()` returns a current one.
+"""
 
 _PATH = re.compile(r"/v1(?:/projects?/([^/]+))?/([a-z]+)(?:/[A-Za-z0-9_-]*)?/?\Z", re.IGNORECASE)
 
@@ -27,7 +30,10 @@ class SocketRoute(msgspec.Struct, frozen=True):
 
     serve: SocketHandler
     claim: str | None = None
-    """The claim that a ticket must have, or None for normal authentication; `call.ticket` has all claims."""
+    """The JWT claim that the client's ticket must contain; None if the route takes the usual credentials.
+
+    The handler finds all of the ticket's claims in `Call.ticket`.
+    """
 
 
 class SocketRouteMatch(msgspec.Struct, frozen=True):
@@ -35,7 +41,7 @@ class SocketRouteMatch(msgspec.Struct, frozen=True):
 
     route: SocketRoute
     scope: str | None
-    """The project in the path."""
+    """The environment id in `/v1/projects/ID/…`; None if the path has no such prefix."""
 
 
 SocketRoutes = Mapping[str, SocketRoute]
@@ -52,7 +58,10 @@ def find_socket(routes: SocketRoutes, path: str) -> SocketRouteMatch:
 
 
 def check_origin(request: Request, urls: Urls) -> None:
-    """Refuse pages of other sites, since browsers send our cookies and saved passwords with their handshakes."""
+    """Raise 403 if the request has an Origin header with another host than the API's own, `urls.base`.
+
+    Browsers send our cookies and saved passwords even with handshakes that pages of other sites start.
+    """
     origin = request.header("origin")
     if origin is not None and urlsplit(origin).netloc.lower() != urlsplit(urls.base).netloc.lower():
         raise ApiError("Forbidden", "a page of another site may not open a websocket here")

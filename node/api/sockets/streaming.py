@@ -1,8 +1,9 @@
-"""The websockets for logs, execute, dockersocket and stats: they connect the client to a stream of the right host.
+"""The websockets for logs, exec, stats, images and Docker's socket, which connect a client to the right host.
 
-The API checked the rights when it issued the ticket; here only those that may have changed are checked again.  The
-format is in docs/api.md.  With `?control=true`, a command's socket also separates the outputs (`01 BASE64`),
-accepts `:resize COLUMNS ROWS` and `:eof`, and sends `:exit CODE` at the end; no base64 begins with a colon.
+Each needs a *ticket*, a short-lived JWT. The API checked permissions when it issued the ticket; only those that may
+have changed since are checked again. The format is in docs/api.md. With `?control=true`, an exec socket also tags
+output with its stream (`01 BASE64`), accepts `:resize COLUMNS ROWS` and `:eof`, and sends `:exit CODE` at the end; no
+base64 begins with a colon.
 """
 
 import base64
@@ -64,6 +65,7 @@ from node.ports import LogLine
 from node.runtime.error_groups import first_error
 
 INPUT_BYTES = 32 * 1024
+"""Maximum size of the pieces in which a client's input is forwarded to a host."""
 COLUMNS, ROWS = 80, 24
 """The size of a terminal if the client does not set one."""
 _CONNECTION_LOST = Ended(error="the connection to its host broke off")
@@ -75,14 +77,14 @@ MAX_LINE_BYTES = 1024 * 1024
 MAX_QUEUED_BATCHES = 4
 """Batches of log frames buffered for a slow client."""
 GONE, BROKEN = 1008, 1011
-"""Websocket close codes: policy violation and internal error."""
+"""Websocket close codes: GONE if the resource or the permission is gone, BROKEN if the host's stream failed."""
 _RESIZE = re.compile(r":resize ([0-9]{1,4}) ([0-9]{1,4})\Z")
 
 log = logging.getLogger(__name__)
 
 
 def stream_routes(streams: StreamOpener, replica: WatchableState) -> SocketRoutes:
-    """Return the routes of these websockets."""
+    """Return this module's websocket routes. `streams` connects to hosts; `replica` has the cluster state."""
     handlers = _StreamHandlers(streams, replica)
     stats = SocketRoute(handlers.with_access_check(handlers.stats), STATS)
     return {
@@ -296,7 +298,7 @@ class _StreamHandlers:
 
 
 def container_of(state: State, claims: Mapping[str, Any]) -> Container | None:
-    """Return the row that a ticket is for, if it exists and is still in the same environment."""
+    """Return the container that a ticket's claims name; None if it is removed, or not in the ticket's environment."""
     row = state.containers.get(claims.get("containerId") or 0)
     if row is None or row.removed is not None or row.environment_id != claims.get("environmentId"):
         return None

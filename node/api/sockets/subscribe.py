@@ -24,12 +24,13 @@ from protocol.ids import Index, NodeId
 PING_INTERVAL = 5.0
 PING = '{"name":"ping"}'
 POLICY_VIOLATION = 1008
+"""The websocket close code for an invalid subscription, or for a subscriber that the feed has dropped."""
 FIELDS = "fields."
 """Prefix of the query parameters that select the fields of a type."""
 
 
 def values_of(params: Params, wanted: str) -> list[str]:
-    """Return the values of a parameter that may be a list, and may be given several times."""
+    """Return all values of the query parameter named `wanted`, which may be repeated and comma-separated."""
     given = (value for name, value in params if name.lower() == wanted.lower())
     return [text for value in given for one in value.split(",") if (text := one.strip())]
 
@@ -120,7 +121,11 @@ async def _send_events(subscriber: Subscriber, socket: Socket, feed: Feed) -> No
 
 
 def render_ping(replica: Replica, index: Index, now_ms: int) -> str:
-    """Return a ping that says who leads, and since when this node has known no leader."""
+    """Return the JSON ping for clients that subscribed with `corral=1`.
+
+    It names the Raft leader, or says since when this node has known none. `index` is the Raft log index up to which the
+    client has been sent all changes.
+    """
     view = replica.consensus
     ping = {
         "name": "ping",

@@ -25,11 +25,14 @@ THREADS_PER_LANE = 8
 """Threads of one lane, including those whose callers have given up."""
 TIMEOUT = 25.0
 VALID_MS = SESSION_MS
-"""For how long a login or a confirmation lets an account in."""
+"""How long an external account keeps its access after the provider last vouched for it."""
 
 
 class ProviderSecretSealer(Protocol):
-    """Encrypts and decrypts provider secrets; implemented by node.capabilities.keys.cluster_secrets."""
+    """Encrypts and decrypts provider secrets; implemented by node.capabilities.keys.cluster_secrets.
+
+    A secret can be opened only with the same `purpose` text that it was sealed with.
+    """
 
     async def seal(self, text: str, purpose: str) -> SealedSecret: ...
 
@@ -42,6 +45,7 @@ class ProviderCalls:
 
     secrets: ProviderSecretSealer
     make: Callable[[ProviderKind, str, str], Provider] = make_provider
+    """Builds a provider from its kind, its settings as JSON, and its decrypted secret."""
     timeout: float = TIMEOUT
     found: dict[tuple[int | None, str], Sequence[ProviderIdentity]] = field(default_factory=dict)
     """Results of recent searches by account id and search text, held until the API has returned them."""
@@ -57,10 +61,11 @@ class ProviderCalls:
         *,
         address: str = "",
     ) -> T:
-        """Run `use(provider)` in a thread and return its result; raises ProviderError and LoginRefused.
+        """Build the provider for `config`, run `use(provider)` in a thread, and return the result.
 
-        Pass `secret` for settings that are not saved yet. Each client `address` may queue only THREADS_PER_LANE calls,
-        so a flood from it delays others by at most one round.
+        `secret` replaces the stored secret, for settings that are not saved yet. Each client IP `address` may have only
+        THREADS_PER_LANE calls in the lane's queue, so a flood from one address delays others by at most that many
+        calls. Raises ProviderError and LoginRefused.
         """
         secret = secret or self.secret_of(config)
         callers, threads = self._lanes.setdefault(
@@ -86,10 +91,14 @@ class ProviderCalls:
         return self._open(config.secret, provider_purpose(config.kind, config.settings))
 
     def token_of(self, row: ExternalAccount | None) -> str:
-        """Return the token of an account; raises ProviderError."""
+        """Return an account's decrypted OAuth token, or "" if it has none; raises ProviderError."""
         return "" if row is None else self._open(row.secret, row.secret_purpose)
 
     async def seal_token(self, realm: str, person: ProviderUser) -> SealedSecret | None:
+        """Encrypt a user's OAuth token for storage; return None if the user has no token.
+
+        The result is bound to the user's id and to `realm`, the provider's namespace of user ids.
+        """
         if not person.token:
             return None
         return await self.secrets.seal(person.token, person_purpose(realm, person.identity.id))
@@ -102,12 +111,15 @@ class ProviderCalls:
 
 
 def stored_identity(identity: ProviderIdentity) -> ExternalIdentity:
-    """Return an identity as the state has it.  Ids are never cut: the state refuses long ones."""
+    """Convert an identity to its form in the cluster state, truncating the login and the name.
+
+    The id is never truncated: the state machine rejects an id that is too long.
+    """
     login, name = (text[:MAX_TEXT].encode(errors="replace").decode() for text in (identity.login, identity.name))
     return ExternalIdentity(type=identity.type, id=identity.id, login=login, name=name)
 
 
 def stored_groups(person: ProviderUser) -> tuple[ExternalIdentity, ...]:
-    """Return the groups in a fixed order, without those for which the state has no room."""
+    """Convert a user's groups for storage: sorted, at most MAX_IDENTITIES, and without empty or overlong ids."""
     groups = {(each.type, each.id): stored_identity(each) for each in person.groups if 0 < len(each.id) <= MAX_TEXT}
     return tuple(groups[key] for key in sorted(groups)[:MAX_IDENTITIES])

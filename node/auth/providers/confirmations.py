@@ -22,17 +22,18 @@ from node.state.site_access import active_provider
 from protocol.ids import NodeId
 
 INTERVAL = 300.0
+"""Seconds between two rounds, each of which revalidates (confirms) all accounts."""
 RENEW_MS = 4 * 3600 * 1000
-"""A confirmation that changes nothing is written only this long after the last."""
+"""Minimum time between two extensions of `confirmed_until` for an account that has not changed."""
 MAX_FAILURES = 32
-"""After so many connections in a row have failed, the rest of the round is left out."""
+"""Number of consecutive connection failures after which a round skips the remaining accounts."""
 
 log = logging.getLogger(__name__)
 
 
 @dataclass(slots=True)
 class AccountConfirmer:
-    """The part that revalidates external accounts and their groups while this node leads."""
+    """The background task that revalidates external accounts and their groups while this node is the leader."""
 
     me: NodeId
     replica: Replica
@@ -50,7 +51,7 @@ class AccountConfirmer:
         )
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Confirm until cancelled; a new leader begins within a tenth of the interval."""
+        """Run a round every `interval` seconds while leading. A new leader starts within a tenth of that time."""
         task_status.started()
         while True:
             provider = active_provider(self.replica.state)

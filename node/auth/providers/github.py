@@ -1,7 +1,7 @@
 """Logins through an OAuth app at GitHub or GitHub Enterprise Server; organisations and teams are groups.
 
-All are known by their numbers, since names can be given up and taken by others.  Written from GitHub's documentation
-("Authorizing OAuth apps", the REST API).
+Users and groups are identified by their numeric ids, since names can be given up and taken by others. Written from
+GitHub's documentation ("Authorizing OAuth apps", the REST API).
 """
 
 from collections.abc import Sequence
@@ -23,11 +23,13 @@ from node.auth.providers.oauth import (
 from node.auth.providers.provider import LoginRefused, ProviderError, ProviderIdentity, ProviderUser, Redirect
 
 USER, ORGANISATION, TEAM = "github_user", "github_org", "github_team"
+"""The values of `ProviderIdentity.type` for this provider."""
 PUBLIC = "github.com"
 SCOPE = "read:org"
 MAX_PAGES = 10
 """Maximum pages read of a user's organisations or teams, at 100 each; further ones grant no permissions."""
 MAX_FOUND = 50
+"""Maximum number of search results."""
 
 T = TypeVar("T")
 
@@ -63,7 +65,7 @@ class GitHubSettings(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
     @property
     def plain_login_url(self) -> str:
-        """The authorization URL for clients that obtain a code themselves."""
+        """The authorization URL without `state`, `redirect_uri` and PKCE, for clients that run the flow themselves."""
         return f"{self.authorize_url}?client_id={quote(self.client_id)}&scope={SCOPE}"
 
 
@@ -109,12 +111,14 @@ class GitHub:
         return authorization_url(endpoint, redirect, client_id=self._settings.client_id, scope=SCOPE)
 
     def finish(self, redirect: Redirect, code: str) -> ProviderUser:
+        """Exchange the authorization code for a token, and return the user with their groups; raises LoginRefused."""
         tokens = self._request_tokens(code_grant(redirect, code))
         if not tokens.access_token:
             raise LoginRefused(f"GitHub refuses the code: {tokens.problem}")
         return self._person(tokens.access_token)
 
     def confirm(self, person: ProviderUser) -> ProviderUser:
+        """Fetch a user's current identity and groups with their stored token; raise LoginRefused if it is revoked."""
         now = self._person(person.token)
         if now.identity.id != person.identity.id:
             raise LoginRefused("the token is another user's")

@@ -15,12 +15,20 @@ from node.model import AccessMode, ProviderKind
 
 @dataclass(frozen=True, slots=True)
 class KindOfProvider:
+    """Describes how one kind of login provider is configured and built."""
+
     settings: type[msgspec.Struct]
     make: Callable[[Any, str], Provider]
+    """Builds the provider from its parsed settings and its decrypted secret."""
     secret_field: str
+    """The name of the API field that carries the provider's secret."""
     realm: Callable[[Any], str]
+    """Returns the realm, given the parsed settings."""
     access_mode: AccessMode
-    """The default access mode; restricted for providers such as GitHub or Google, where anybody has an account."""
+    """Who may log in by default: any user of the provider (`unrestricted`), or only admitted ones (`restricted`).
+
+    It is `restricted` for providers such as GitHub or Google, where anybody has an account.
+    """
 
 
 def _ldap_realm(settings: LdapSettings) -> str:
@@ -43,11 +51,14 @@ KINDS: Mapping[ProviderKind, KindOfProvider] = {
 }
 GITHUB = "githubconfig"
 DIRECTORIES = ("openldapconfig", "ldapconfig")
-"""The kinds to which Corral passes a password."""
+"""The LDAP kinds, to which Corral passes the user's password instead of redirecting the browser."""
 
 
 def settings_of(kind: ProviderKind, settings: str) -> Any:
-    """Return the settings of a row; None if this release cannot read them, which must not stop local logins."""
+    """Parse a provider's stored JSON `settings` into the settings class of its kind.
+
+    Return None instead of raising if they are invalid for this release, so that local logins keep working.
+    """
     try:
         return msgspec.json.decode(settings, type=KINDS[kind].settings)
     except (msgspec.MsgspecError, ProviderError, UnicodeError):
@@ -55,7 +66,7 @@ def settings_of(kind: ProviderKind, settings: str) -> Any:
 
 
 def site_url_of(kind: ProviderKind, settings: str) -> str:
-    """Return where an OAuth server sends the browser back, if the settings say so."""
+    """Return Corral's base URL for OAuth callbacks from a provider's JSON `settings`; empty if not set."""
     return str(getattr(settings_of(kind, settings), "site_url", "")).rstrip("/")
 
 

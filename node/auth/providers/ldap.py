@@ -23,7 +23,9 @@ if TYPE_CHECKING:
 
 MAX_SERVERS = 5
 MAX_GROUPS = 500
+"""Maximum number of groups that are read for one user."""
 MAX_FOUND = 50
+"""Maximum number of search results."""
 _NAME = re.compile(r"[A-Za-z][A-Za-z0-9-]{0,63}")
 _IN_CHAIN = "member:1.2.840.113556.1.4.1941:"
 """Active Directory's rule for members at any depth."""
@@ -31,16 +33,19 @@ _SECONDS_FROM_1601_TO_1970 = 11_644_473_600
 
 
 class LdapSettings(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """Settings shared by OpenLDAP and Active Directory; the defaults are Rancher's for OpenLDAP."""
+    """Settings shared by OpenLDAP and Active Directory; the defaults are Rancher's for OpenLDAP.
+
+    Each `…_field` and `…_attribute` is the name of an LDAP attribute.
+    """
 
     server: str
     """Names or addresses, each with an optional port, separated by commas; the first that answers is used."""
     domain: str
     """The search base."""
     port: int = 0
-    """0 is 636 with `tls`, and 389 without."""
+    """The port for servers that name none; 0 means 636 with `tls`, and 389 without."""
     tls: bool = False
-    """LDAPS."""
+    """Whether to connect with TLS from the start (LDAPS)."""
     start_tls: bool = True
     """Whether to use StartTLS; ignored if `tls` is set."""
     allow_plaintext: bool = False
@@ -50,17 +55,21 @@ class LdapSettings(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """In milliseconds."""
     service_account_username: str = ""
     login_domain: str = ""
+    """Active Directory only: the domain that may prefix login names, and that qualifies the service account."""
     user_object_class: str = "inetOrgPerson"
     user_login_field: str = "uid"
     user_name_field: str = "givenName"
     user_search_field: str = "uid"
     user_member_attribute: str = "gidNumber"
+    """The attribute of a user that names their groups."""
     user_enabled_attribute: str = ""
     user_disabled_bit_mask: int = 0
+    """The bits of `user_enabled_attribute` that mark a disabled user; with 0, a value such as `false` does."""
     group_object_class: str = "posixGroup"
     group_name_field: str = "cn"
     group_search_field: str = "cn"
     group_member_mapping_attribute: str = "memberUid"
+    """The attribute of a group that lists its members."""
 
     def __post_init__(self) -> None:
         if not 0 < len(self.addresses()) <= MAX_SERVERS:
@@ -112,7 +121,10 @@ class ActiveDirectorySettings(LdapSettings, frozen=True, kw_only=True):
 
 
 def equals(attribute: str, value: str | bytes, wildcard: str = "") -> str:
-    """Return an LDAP equality filter with every byte of the value escaped."""
+    """Return an LDAP equality filter with every byte of the value escaped.
+
+    `wildcard` is appended unescaped: `*` makes it a prefix match.
+    """
     raw = value.encode(errors="replace") if isinstance(value, str) else value
     escaped = "".join(f"\\{byte:02x}" for byte in raw)
     return f"({attribute}={escaped}{wildcard})"
@@ -134,9 +146,13 @@ class _LdapProvider(ABC):
     """Logic shared by OpenLDAP and Active Directory. Each call opens its own connection."""
 
     PREFIX: ClassVar[str]
+    """The prefix of this provider's identity types, as in `openldap_user`."""
     ID: ClassVar[str]
+    """The attribute with an entry's permanent id."""
     ATTRIBUTES: ClassVar[tuple[str, ...]]
+    """Further attributes to read for each user."""
     USER_FILTER: ClassVar[str] = ""
+    """An additional LDAP filter that users must match."""
 
     def __init__(self, settings: LdapSettings, secret: str) -> None:
         self._settings, self._secret = settings, secret
@@ -157,6 +173,7 @@ class _LdapProvider(ABC):
         )
 
     def check(self) -> None:
+        """Test the settings: raise ProviderError unless the service account can connect and find a user."""
         with self._connect() as connection:
             self._require_users(connection)
 
@@ -170,6 +187,7 @@ class _LdapProvider(ABC):
             return self._person(connection, entry)
 
     def confirm(self, person: ProviderUser) -> ProviderUser:
+        """Return a user's current identity and groups; raise LoginRefused if they are deleted or disabled."""
         with self._connect() as connection:
             if entry := self._by_id(connection, self._users, person.identity.id):
                 return self._person(connection, entry)
@@ -177,6 +195,7 @@ class _LdapProvider(ABC):
         raise LoginRefused("the person is no longer in the directory")
 
     def search(self, text: str, token: str) -> Sequence[ProviderIdentity]:
+        """Return the users and groups whose names start with `text`; `token` is unused."""
         if not text:
             return []
         found = set[ProviderIdentity]()
@@ -190,6 +209,7 @@ class _LdapProvider(ABC):
         return sorted(found, key=lambda one: (one.login.lower() != text.lower(), one.login, one.type))[:MAX_FOUND]
 
     def find(self, type: str, id: str, token: str) -> ProviderIdentity | None:
+        """Look up a user or group by identity type and permanent id; `token` is unused."""
         for kind in (self._users, self._groups):
             if kind.type == type:
                 with self._connect() as connection:

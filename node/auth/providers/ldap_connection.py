@@ -1,7 +1,7 @@
-"""A connection to the first directory server that answers (RFC 4511); every failure names its step.
+"""A blocking LDAP client connection (RFC 4511). A ProviderError names the step that failed, such as `bind`.
 
-ldap3 only encodes and decodes.  TLS is the standard library's, which checks the certificate and its name.  Referrals
-and aliases are never followed, so passwords go to the servers of the settings and nowhere else.
+ldap3 only encodes and decodes. TLS is the standard library's, which checks the certificate and its name. Referrals and
+aliases are never followed, so passwords go only to the configured servers.
 """
 
 import ssl
@@ -28,7 +28,7 @@ _REFUSALS = (19, 48, 49, 50, 53)
 
 @dataclass(frozen=True, slots=True)
 class LdapEntry:
-    """What a search has found; the names of the attributes are in lower case."""
+    """A search result: an entry's DN, and its values by lower-case attribute name."""
 
     dn: str
     values: Mapping[str, Sequence[bytes]]
@@ -37,9 +37,11 @@ class LdapEntry:
         return [value.decode(errors="replace") for value in self.values.get(attribute.lower(), ())]
 
     def text(self, attribute: str) -> str:
+        """Return the attribute's first value, or "" if it is missing."""
         return next(iter(self.texts(attribute)), "")
 
     def number(self, attribute: str) -> int:
+        """Return the attribute's first value as an integer, or 0 if it is missing; raises ProviderError."""
         try:
             return int(self.text(attribute) or 0)
         except ValueError:
@@ -47,7 +49,10 @@ class LdapEntry:
 
 
 class LdapConnection:
-    """A connection to one LDAP server, bound as the service account, or anonymously if there is none."""
+    """A connection to one LDAP server, bound as the service account, or anonymously if there is none.
+
+    `account` is the service account's name and password, and `timeout` is the connect timeout in seconds.
+    """
 
     def __init__(self, host: str, port: int, timeout: float, account: tuple[str, str]) -> None:
         self._host, self._account = host, account
@@ -63,6 +68,7 @@ class LdapConnection:
             )
 
     def open(self, encryption: Encryption, context: ssl.SSLContext) -> None:
+        """Connect, set up TLS unless `encryption` is `plain`, and bind as the service account."""
         with self._translate_errors():
             self._ldap.open(read_server_info=False)
             if encryption == "starttls" and not self._ldap.extended(_START_TLS):
@@ -90,7 +96,7 @@ class LdapConnection:
         self._bind_service_account()
 
     def search(self, base: str, filter: str, attributes: Sequence[str], limit: int) -> list[LdapEntry]:
-        """Return at most `limit` entries."""
+        """Return at most `limit` entries below the DN `base` that match `filter`; raises ProviderError."""
         with self._translate_errors():
             self._ldap.search(
                 base, filter, dereference_aliases=ldap3.DEREF_NEVER, attributes=attributes, size_limit=limit
@@ -163,7 +169,11 @@ def connect(
     timeout: float,
     account: tuple[str, str],
 ) -> Iterator[LdapConnection]:
-    """Connect to the first server that works. A rejected bind is not retried, since that would hasten a lockout."""
+    """Connect to the first server that works. A rejected bind is not retried, since that would hasten a lockout.
+
+    `authority` is the CA certificate in PEM, or empty for the host's trust store. `timeout` and `account` are as for
+    LdapConnection.
+    """
     try:
         context = ssl.create_default_context(cadata=authority or None)
     except (ssl.SSLError, TypeError, ValueError):

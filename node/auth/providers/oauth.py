@@ -21,6 +21,7 @@ from node.auth.providers.provider import ProviderError, Redirect, Step
 TIMEOUT = 10.0
 MAX_RESPONSE_BYTES = 2 * 1024 * 1024
 MAX_NAME = 255
+"""Maximum characters in a user's or group's id or name from a provider."""
 
 _ORIGIN = re.compile(r"https?://(?:[A-Za-z0-9._-]{1,253}|\[[0-9A-Fa-f:.]{2,45}\])(?::[0-9]{1,5})?/?\Z")
 
@@ -52,7 +53,11 @@ class OAuthResponse:
     body: bytes
 
     def read(self, shape: type[T], step: Step, statuses: tuple[int, ...] = (200,)) -> T:
-        """Return the body, or raise ProviderError."""
+        """Decode the JSON body into the type `shape`.
+
+        Raises ProviderError if that fails, or if the status is not in `statuses`. `step` is the stage of the login that
+        the error names.
+        """
         if self.status not in statuses:
             raise ProviderError(step, f"{self.url} answers with status {self.status}: check the address, or try later")
         try:
@@ -65,18 +70,24 @@ class OAuthClient:
     """A blocking HTTP client for an OAuth server; trusts the given CA, or else the host's trust store."""
 
     def __init__(self, authority: str, *, is_local: bool) -> None:
-        """`is_local` means that the server is on this host; only then are plain HTTP URLs on loopback allowed."""
+        """Create a client that trusts the CA certificate `authority` (PEM), or the host's trust store if it is empty.
+
+        `is_local` means that the server is on this host; only then are plain HTTP URLs on loopback allowed.
+        """
         self._authority, self._is_local = authority, is_local
         self._tls: ssl.SSLContext | None = None
 
     def checked(self, url: str) -> str:
-        """Return the URL if secrets may go there."""
+        """Return `url` unchanged if it uses HTTPS, or is an allowed loopback URL; otherwise raise ProviderError."""
         if not (url.startswith("https://") or (self._is_local and url.startswith("http://") and is_on_loopback(url))):
             raise ProviderError("connection", f"{url[:200]!r} would get secrets without encryption: use https://")
         return url
 
     def ask(self, url: str, authorization: str = "", form: Mapping[str, str] | None = None) -> OAuthResponse:
-        """GET, or POST a form without its empty fields."""
+        """Send a GET or, if `form` is given, a POST of its non-empty fields.
+
+        `authorization` is the value of that header, if any. Raises ProviderError if no response arrives.
+        """
         # The event loop imports this module for its settings, so only this worker thread may load httpx.
         from node.http.client import FetchError, environment_proxy, fetch, tls_context
 
@@ -116,7 +127,7 @@ def is_origin(url: str) -> bool:
 
 
 def check_site_url(url: str) -> None:
-    """Raise ValueError for a wrong `siteUrl`."""
+    """Validate the setting `siteUrl`, Corral's own base URL: raise ValueError unless it is empty or an origin."""
     if url and not is_origin(url):
         raise ValueError("siteUrl: give Corral's address without a path, such as https://corral.example.org")
 
@@ -131,7 +142,7 @@ def is_on_loopback(url: str) -> bool:
 
 
 def authorization_url(endpoint: str, redirect: Redirect, **more: str) -> str:
-    """Return the URL that asks for a code."""
+    """Return the provider's URL to which the browser is sent to log in; `more` adds query parameters."""
     challenge = base64.urlsafe_b64encode(hashlib.sha256(redirect.verifier.encode()).digest()).rstrip(b"=").decode()
     fields = {"response_type": "code", "redirect_uri": redirect.back_url, "state": redirect.state, **more}
     query = _encode({**fields, "code_challenge": challenge, "code_challenge_method": "S256"})

@@ -24,10 +24,11 @@ from node.auth.providers.oauth import (
 from node.auth.providers.provider import LoginRefused, ProviderError, ProviderIdentity, ProviderUser, Redirect
 
 USER, GROUP = "oidc_user", "oidc_group"
+"""The values of `ProviderIdentity.type` for this provider."""
 ALGORITHMS = ("RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "ES512", "EdDSA")
-"""Only asymmetric ones: with others, whoever can verify a token can also make one."""
+"""The accepted signature algorithms. All are asymmetric, so that whoever can verify a token cannot forge one."""
 SCOPES = ("profile", "email", "groups", "offline_access")
-"""Asked for by default, as far as the provider has them."""
+"""The scopes that are requested by default, if the provider supports them."""
 LEEWAY = 120
 """Seconds by which clocks may differ."""
 
@@ -40,10 +41,10 @@ class OidcSettings(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     issuer: str
     client_id: str
     scopes: str = ""
-    """Besides `openid`, separated by spaces; empty for SCOPES."""
+    """The scopes to request besides `openid`, separated by spaces; empty for SCOPES."""
     groups_claim: str = "groups"
     prompt: str = "consent"
-    """Without `consent`, some providers give no refresh token."""
+    """The `prompt` of the authorization request. Without `consent`, some providers give no refresh token."""
     certificate_authority: str = ""
     """The CA certificate in PEM; empty to use the host's trust store."""
     site_url: str = ""
@@ -68,7 +69,10 @@ class _KeySet(msgspec.Struct, frozen=True):
 
 
 def verify_id_token(token: str, keys: Sequence[dict[str, Any]], settings: OidcSettings, nonce: str | None) -> Claims:
-    """Return the claims, or raise ProviderError.  Tokens from a refresh need no nonce."""
+    """Verify an ID token against the provider's JWKs, `keys`, and return its claims; raises ProviderError.
+
+    Pass None as `nonce` for a token from a refresh, to skip that check.
+    """
     import jwt
 
     try:
@@ -113,7 +117,10 @@ class Oidc:
         self._client = OAuthClient(settings.certificate_authority, is_local=is_on_loopback(settings.issuer))
 
     def check(self) -> None:
-        """Fetch the keys, and verify the client's credentials with a dummy code; providers check them first."""
+        """Test the settings: fetch the signing keys, and try to redeem a dummy code. Raises ProviderError.
+
+        Providers check the client's id and secret before the code, so this reveals wrong credentials.
+        """
         self._keys()
         self._request_tokens(code_grant(Redirect("https://corral.invalid/", "", "", "check" * 9), "check"))
 
@@ -131,6 +138,7 @@ class Oidc:
         )
 
     def finish(self, redirect: Redirect, code: str) -> ProviderUser:
+        """Exchange the authorization code for tokens, and return the verified user with their groups."""
         tokens = self._require_tokens(code_grant(redirect, code))
         claims = verify_id_token(tokens.id_token or "", self._keys(), self._settings, redirect.nonce)
         return self._person(claims["sub"], claims, tokens, "")
@@ -149,6 +157,7 @@ class Oidc:
         return [group] if (group := self.find(GROUP, text, token)) else []
 
     def find(self, type: str, id: str, token: str) -> ProviderIdentity | None:
+        """Return a group named `id`, without asking the provider. Users cannot be looked up, and give None."""
         return ProviderIdentity(GROUP, id, id, id) if type == GROUP and 0 < len(id) <= MAX_NAME else None
 
     @cached_property

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from typing import Literal, Protocol
 
 Step = Literal["connection", "certificate", "bind", "search", "discovery", "token"]
+"""The stage at which a call to a provider has failed."""
 
 
 class ProviderError(Exception):
@@ -42,7 +43,7 @@ class ProviderUser:
     identity: ProviderIdentity
     groups: tuple[ProviderIdentity, ...] = ()
     token: str = field(default="", repr=False)
-    """The token, if any, with which `confirm` revalidates the user in their absence; stored sealed."""
+    """The OAuth token, if any, with which `Provider.confirm` revalidates the user later; stored encrypted."""
 
 
 class Provider(Protocol):
@@ -55,10 +56,13 @@ class Provider(Protocol):
         """Return the user's current identity and groups; raise LoginRefused if they are deleted or disabled."""
 
     def search(self, text: str, token: str) -> Sequence[ProviderIdentity]:
-        """Return at most 50 users and groups whose names start with `text`; `token` is the searching user's."""
+        """Return at most 50 users and groups whose names start with `text`.
+
+        `token` is the `ProviderUser.token` of the user who searches.
+        """
 
     def find(self, type: str, id: str, token: str) -> ProviderIdentity | None:
-        """Return one person or group."""
+        """Return the user or group with this `ProviderIdentity.type` and id, or None. `token` is as for `search`."""
 
 
 class PasswordProvider(Provider, Protocol):
@@ -73,6 +77,7 @@ class Redirect:
     """The parameters of one OAuth authorization request; any host can derive them for the callback."""
 
     back_url: str
+    """The OAuth `redirect_uri`."""
     state: str
     nonce: str
     verifier: str = field(repr=False)

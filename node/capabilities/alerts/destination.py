@@ -11,6 +11,7 @@ import msgspec
 from node.model import AlertFormat, RefusedError, State
 
 PORTS = {"http": 80, "https": 443, "smtp": 587, "smtps": 465, "smtp+plain": 25}
+"""The supported URL schemes with their default ports."""
 _URL = re.compile(r"[a-z+]{4,10}://(?:[A-Za-z0-9_.-]{1,253}|\[[0-9A-Fa-f:.]{2,45}\])(?::[0-9]{1,5})?(?:[/?][!-~]*)?")
 _MAILBOX = re.compile(r"[A-Za-z0-9_.+=-]{1,64}@[A-Za-z0-9.-]{1,190}")
 _KUBERNETES_SERVICE_NETWORK = "10.43.0.0/16"
@@ -21,7 +22,7 @@ class DeliveryError(Exception):
 
 
 class Destination(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A receiver's URL, credentials and mail addresses; stored together as its sealed secret."""
+    """The URL, credentials and mail addresses of a webhook or mailbox; stored together, encrypted."""
 
     url: str
     username: str = ""
@@ -47,7 +48,7 @@ class Destination(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
         return urlsplit(self.url).port or PORTS[self.scheme]
 
     def check(self, form: AlertFormat) -> None:
-        """Raise RefusedError unless messages of this format can go there."""
+        """Validate the fields for the alert format `form`, such as `mail` or `slack`; raises RefusedError. No I/O."""
         is_mail = form == "mail"
         try:
             is_valid = _URL.fullmatch(self.url) and self.scheme in PORTS and self.host.encode("idna") and self.port
@@ -70,7 +71,7 @@ class Destination(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
 
 
 def admin_only_networks(state: State) -> list[str]:
-    """Return the cluster's networks and addresses, at which only administrators may have a receiver."""
+    """Return the cluster's own networks and addresses, to which only administrators may send alerts (against SSRF)."""
     hosts = (row for row in state.hosts.values() if row.removed is None)
     addresses = (each for row in hosts for each in (row.address, *row.facts.addresses))
     return [_KUBERNETES_SERVICE_NETWORK, state.cluster.overlay_network, *addresses]

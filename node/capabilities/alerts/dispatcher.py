@@ -3,6 +3,8 @@
 Delivery is at least once. A message enters the receiver's outbox in the state before it is sent, and leaves it
 afterwards; if the leader dies in between, the next one resends it with the same id. Without a leader, a surviving host
 reports the outage (node.capabilities.alerts.outage).
+
+A *receiver* is a webhook or mailbox. Its *scope* is the id of its environment, or CLUSTER_WIDE.
 """
 
 import logging
@@ -34,7 +36,7 @@ from protocol.errors import AuthenticityError
 MAX_POLL_INTERVAL = 15.0
 """Longest time between two evaluations of the problem list, in seconds. Alerts due together share a message."""
 THREADS = 8
-"""Delivery threads for cluster-wide receivers; the other pools have half as many."""
+"""Size of a delivery thread pool for cluster-wide receivers; an environment's pools have half as many threads."""
 
 Pool = tuple[int, bool]
 """Key of a delivery thread pool: the receivers' scope, and whether an administrator added them."""
@@ -74,7 +76,11 @@ class AlertSender:
         await self._run((row.scope, row.is_by_admin), _deliver, to, row.format, message, cluster)
 
     async def check(self, to: Destination, scope: int, *, is_by_admin: bool) -> None:
-        """Raise DeliveryError if nothing can ever be sent there."""
+        """Validate a destination without sending; raise DeliveryError for an invalid CA, or if no address is allowed.
+
+        Internal addresses are allowed only with `is_by_admin`. Raises Unavailable if the thread pool of `scope` is
+        busy.
+        """
         self._check_room((scope, is_by_admin))
         await self._run((scope, is_by_admin), _check, to)
 
@@ -99,7 +105,11 @@ def _check(to: Destination, closed: list[str] | None) -> None:
 
 
 class AlertDispatcher:
-    """Turns lasting problems into alerts and delivers them. Idle while no receiver is configured."""
+    """Turns lasting problems into alerts and delivers them. Idle while no receiver is configured.
+
+    `problems` returns the cluster's current problems. `file` records the outage alerts sent while there was no leader.
+    `is_removed` tells whether this host was removed from the cluster, in which case it reports no outage.
+    """
 
     def __init__(
         self,
@@ -125,7 +135,10 @@ class AlertDispatcher:
         return Part("alerts", self.run, wakes_on=("alert_receivers",), wake=self._wakeup.set, handlers=handlers)
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Poll the problem list until cancelled, at least four times per alert delay."""
+        """Poll the problem list and send the due alerts, until cancelled.
+
+        There are at least four polls within the time that a problem must last to cause an alert.
+        """
         task_status.started()
         async with trio.open_nursery() as nursery:
             while True:

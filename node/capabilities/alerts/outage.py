@@ -27,6 +27,7 @@ from protocol.messages import Kind
 MAX_SURVIVORS = 5
 """Maximum number of surviving hosts that try to send the alert."""
 TIMEOUT = 5.0
+"""Seconds to wait for another host's OutageAlertStatus."""
 
 log = logging.getLogger("corral.alerts")
 
@@ -35,10 +36,11 @@ class OutageAlertStatus(msgspec.Struct, frozen=True):
     """The outage alerts that a host has sent or is sending, as reported to the other survivors."""
 
     is_in_charge: bool = False
-    """Whether it is about to send, or has a leader."""
+    """Whether the asking host should not send, because the replying host is about to, or still has a leader."""
     sent: dict[str, AlertItem] = {}
-    """Delivered alerts by `_outage_key`."""
+    """The delivered alerts, keyed by `RECEIVER_UUID/OUTAGE_NUMBER`; a receiver is a webhook or mailbox."""
     sending: frozenset[str] = frozenset()
+    """The keys, as in `sent`, of the alerts that are being delivered."""
 
 
 OUTAGE_ALERT_STATUS = Rpc(Kind.OUTAGE_ALERTS, EMPTY, json_codec(OutageAlertStatus), timeout=TIMEOUT)
@@ -49,7 +51,10 @@ def _outage_key(row: AlertReceiver) -> str:
 
 
 class OutageAlerts:
-    """Sends outage alerts from this host, in coordination with the other survivors."""
+    """Sends outage alerts from this host, in coordination with the other survivors.
+
+    `send` delivers one message, and `file` keeps the sent alerts across restarts.
+    """
 
     def __init__(
         self,
@@ -76,9 +81,10 @@ class OutageAlerts:
     async def check(
         self, nursery: trio.Nursery, problems: Callable[[], Awaitable[Sequence[Problem]]], now: int, turn: float
     ) -> None:
-        """Start the alerts that are due or, once there is a leader, report the sent ones to it.
+        """Run one poll: without a leader, start the due deliveries in `nursery`; with one, tell it what was sent.
 
-        Each survivor waits `turn` seconds longer than the one before it.
+        `problems` returns the cluster's current problems, and `now` is in milliseconds since the epoch. Survivors are
+        ordered by node id, and each waits `turn` seconds longer than the previous one before it sends.
         """
         if self._saved is None:
             self._saved = self._sent = await self._offload(self._load)

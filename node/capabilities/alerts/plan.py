@@ -2,6 +2,10 @@
 
 Reported problems are stored in the receiver's row (`told`), so a new leader repeats nothing. Their durations are only
 in the leader's `ProblemTracker`, so a new leader waits for the whole delay again. See docs/monitoring.md.
+
+A *receiver* (`row`) is a webhook or mailbox. The *delay* is how long a problem must last, or be gone, before that is
+reported. A *group* is a problem followed by those that it causes. `delay` is in ms, and times are in ms since the
+epoch.
 """
 
 from collections.abc import Iterable, Sequence
@@ -18,7 +22,9 @@ from node.model.timing import backoff
 from node.state.tables.alerts import MAX_NOTIFIED, MAX_OUTBOX, MAX_TEXT
 
 SETTING = "alert.delay.seconds"
+"""The name of the cluster setting for the delay."""
 DEFAULT_DELAY, MAX_DELAY = 60, 3600
+"""In seconds."""
 FLAP_WINDOW, FLAP_COOLDOWN = 60, 15
 """In multiples of the alert delay.
 
@@ -26,7 +32,9 @@ A problem that recurs within FLAP_WINDOW of its resolution is flapping, and must
 count as resolved.
 """
 MAX_LISTED = 10
+"""Maximum number of problems listed in one message; the rest are only counted."""
 FIRST_RETRY_MS, LAST_RETRY_MS, GIVE_UP_MS = 5_000, 300_000, 24 * 3600 * 1000
+"""The shortest and longest wait after a failed delivery, and the age at which a failing message may be dropped."""
 
 
 def read_delay(value: str) -> int | None:
@@ -36,7 +44,7 @@ def read_delay(value: str) -> int | None:
 
 
 def delay_ms(state: State) -> int:
-    """Return how long a problem has to last, or to be gone, before that is sent."""
+    """Return the configured delay."""
     return 1000 * (read_delay(state.settings.get(SETTING, "")) or DEFAULT_DELAY)
 
 
@@ -50,11 +58,16 @@ class ProblemTracker:
     """Tracks how long the leader has seen each problem. Gaps shorter than the delay are ignored, to catch flapping."""
 
     began: int
+    """The time since which problems have been observed without a gap."""
     spans: dict[str, tuple[int, int, str | None]] = field(default_factory=dict)
-    """By problem key: first seen with this cause, last seen, and the cause. `KEY!` tracks the time spent critical."""
+    """By problem key: when it was first seen with its current cause, when it was last seen, and the cause's key.
+
+    A critical problem has a second entry, under its key plus `!`, for the time during which it was critical.
+    """
     hidden: dict[str, int] = field(default_factory=dict)
     """By problem key: the last time at which the problem could not be observed."""
     looked: int = 0
+    """The time of the last call to `note`."""
 
     def note(self, problems: Sequence[Problem], now: int, delay: int) -> None:
         """Record the problems observed at `now`; times are in milliseconds."""
@@ -69,7 +82,11 @@ class ProblemTracker:
                 self.spans[key] = (first if cause == each.cause and now - last < delay else now), now, each.cause
 
     def should_fire(self, group: Sequence[Problem], reported: ToldProblem | None, delay: int) -> bool:
-        """Whether a new group has lasted for the delay, or one reported as a warning has been critical that long."""
+        """Whether an alert is due for a group; `reported` is the earlier alert for it, if any.
+
+        A new group is due once it has lasted for `delay`. A group that was reported as a warning is due again once it
+        has been critical for `delay`.
+        """
         if reported is not None and reported.item.severity == "critical":
             return False
         keys = [group[0].key] if reported is None else [f"{each.key}!" for each in group if each.severity == "critical"]
@@ -137,7 +154,10 @@ def groups_for(state: State, row: AlertReceiver, problems: Sequence[Problem], no
 def plan_alerts(
     state: State, row: AlertReceiver, problems: Sequence[Problem], watch: ProblemTracker, now: int
 ) -> QueueAlerts | None:
-    """Return the messages that are due, at most two; `watch` has noted `problems` at `now`."""
+    """Return the command that queues a receiver's due messages: at most one "resolved" and one "firing".
+
+    Return None if nothing is due, or if the outbox is full. Call `watch.note` with the same `problems` and `now` first.
+    """
     if len(row.outbox) + 2 > MAX_OUTBOX:
         return None  # Once the outbox has room, the receiver gets the problems that exist then.
     delay = delay_ms(state)
@@ -179,13 +199,16 @@ def _message(
 
 
 def is_due(row: AlertReceiver, now: int) -> bool:
-    """Whether the first message of the outbox is to be sent now."""
+    """Whether the receiver has a queued message, and the backoff after its last failed delivery has passed."""
     wait = backoff(row.failures, FIRST_RETRY_MS, LAST_RETRY_MS)
     return bool(row.outbox) and not 0 <= now - row.tried < wait
 
 
 def outage_message(state: State, row: AlertReceiver, problem: Problem, now: int) -> AlertMessage | None:
-    """Return what a survivor sends for the problem that there is no leader; all survivors give it the same id."""
+    """Return the alert for the "no leader" `problem`; None if the receiver has it already, or does not want it.
+
+    Any surviving host may send this message, and all give it the same id.
+    """
     is_told = any(each.item.key == problem.key and each.ended is None for each in row.told)
     if is_told or not groups_for(state, row, [problem], now):
         return None

@@ -2,6 +2,9 @@
 
 Against SSRF, a name is resolved once and the connection goes to the address that was checked; no redirect is followed
 and no proxy is used. Errors reveal nothing of the server's response but its status code.
+
+`closed` lists the cluster's networks and addresses, which are forbidden as targets along with other internal addresses.
+It is None for a destination that an administrator has configured, and then every address is allowed.
 """
 
 import base64
@@ -25,7 +28,9 @@ from node.model import AlertFormat, AlertMessage
 TIMEOUT = 20.0
 """Timeout for the whole exchange, in seconds."""
 MAX_ADDRESSES = 3
+"""Maximum number of a destination's IP addresses that are tried."""
 MAX_REPLY_BYTES = 64 * 1024
+"""Maximum size of an SMTP server's replies."""
 _ADVICE = {
     "certificate": "has an untrusted certificate ({}): check the name, or give its authority",
     "timeout": "does not answer in time: check the port and the firewall",
@@ -35,7 +40,7 @@ _ADVICE = {
 
 
 def find_addresses(to: Destination, closed: list[str] | None) -> list[str]:
-    """Return the addresses that may be connected to; `closed` is None for a receiver of an administrator."""
+    """Resolve the destination's host and return its allowed IP addresses; raise DeliveryError if there is none."""
     try:
         found, _ = resolve_checked(to.host, lambda address: closed is not None and is_internal(address, closed))
     except OSError:
@@ -171,7 +176,7 @@ def deliver(
     closed: list[str] | None,
     timeout: float = TIMEOUT,
 ) -> None:
-    """Deliver a message to a destination, or raise DeliveryError."""
+    """Deliver a message in the format `form`, or raise DeliveryError. `cluster` is the cluster id that it shows."""
     try:
         addresses = find_addresses(to, closed)
         if form == "mail":

@@ -17,7 +17,10 @@ def _severity(message: AlertMessage) -> str:
 
 
 def title_of(message: AlertMessage) -> str:
-    """Return one line that names the first problem; in a header `=?` would begin an encoded word of any bytes."""
+    """Return a message's subject line, such as `[CRITICAL] first problem (and 2 more)`.
+
+    Any `=?` is broken up, since in a header it would start an RFC 2047 encoded word, which can hold any bytes.
+    """
     word = _severity(message) if message.status == "firing" else message.status
     others = len(message.items) - 1 + message.more
     what = message.items[0].what.replace("=?", "= ?")[:150]
@@ -25,7 +28,7 @@ def title_of(message: AlertMessage) -> str:
 
 
 def text_of(message: AlertMessage, cluster: str) -> str:
-    """Return the plain-text body of a message."""
+    """Return the plain-text body of a message; `cluster` is the cluster's id, for the footer."""
     lines = []
     for each in message.items:
         lines.append(f"{'  - ' if each.cause else ''}{'Ended: ' if message.status == 'resolved' else ''}{each.what}")
@@ -43,7 +46,7 @@ def _problem(item: AlertItem) -> dict[str, object]:
 
 
 def request_of(form: AlertFormat, message: AlertMessage, cluster: str) -> tuple[dict[str, str], bytes]:
-    """Return the headers and the body of a POST."""
+    """Return the headers and the body of the webhook POST for a message, in the format `form`."""
     title, text = title_of(message), text_of(message, cluster)
     headers = {"Content-Type": "application/json", "Idempotency-Key": message.id, "User-Agent": "Corral"}
     if form == "ntfy":

@@ -1,1 +1,4 @@
-"""Runs the load balancers of this host: `part` is always there, and loads `haproxy` with the first balancer."""
+"""Runs the HAProxy load balancers of this host.
+
+The module `part` is the entry point. It imports the module `haproxy` only once the host has a load balancer.
+"""

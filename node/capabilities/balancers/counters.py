@@ -1,4 +1,4 @@
-"""The counters of load balancers, requested from their hosts when a client asks.  Nothing of them is in the state."""
+"""Collects the traffic counters of load balancers from their hosts on demand; they are never replicated."""
 
 from collections.abc import Awaitable, Callable, Collection
 from dataclasses import dataclass, field
@@ -19,7 +19,7 @@ MAX_QUERIED_HOSTS = 100
 
 
 BALANCER_STATUS = Rpc(Kind.BALANCER_STATUS, json_codec(int), msgpack_codec(BalancerStatus), timeout=REPLY_TIMEOUT)
-"""Returns a host's counters of the load balancer with a service id."""
+"""The RPC that takes a load balancer's service id, and returns its counters on the called host."""
 
 
 @dataclass(slots=True, eq=False)
@@ -34,6 +34,7 @@ class BalancerCounters:
     """Serves this host's load balancer counters to peers, and collects those of other hosts."""
 
     own_status: Callable[[int], Awaitable[BalancerStatus]]
+    """Returns a load balancer's counters on this host, given its service id."""
     link: PeerClient
     offload: Offload = trio.to_thread.run_sync
     _last: dict[int, _LastStatus] = field(default_factory=dict)

@@ -1,4 +1,8 @@
-"""The configuration of one HAProxy in its folder.  All methods block; they raise OSError or EngineError."""
+"""The configuration of one HAProxy in its folder.  All methods block; they raise OSError or EngineError.
+
+A configuration consists of the *targets* (the containers that get traffic) and the *layout* (everything else: ports,
+routes, certificates). A `TargetFinder` looks up a layout's current targets in the cluster state.
+"""
 
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -17,7 +21,9 @@ from node.state.traffic.certificates import ServedCertificate
 from protocol.errors import AuthenticityError
 
 CANDIDATE = "candidate.cfg"
+"""The file in which a new configuration is validated before it goes into `haproxy.cfg`."""
 ACCEPTED = "accepted"
+"""The file that keeps `HaproxyFiles.accepted` across restarts of the daemon."""
 
 
 @dataclass(slots=True, eq=False)
@@ -26,16 +32,18 @@ class HaproxyFiles:
 
     folder: BalancerFolder
     seal_private: bytes = field(default=b"", repr=False)
+    """This host's private key, needed to decrypt the keys of TLS certificates."""
     accepted: BalancerLayout | None = None
     """The last layout with which HAProxy has run."""
     layout: BalancerLayout | None = None
+    """The layout last written to `haproxy.cfg`; None if nothing was written since `open`."""
     targets: BalancerTargets = field(default_factory=BalancerTargets)
     digest: str = ""
     """The digest of the current `haproxy.cfg`, which was rendered from `layout` and `targets`."""
     _needed: frozenset[str] = frozenset()
 
     def open(self) -> None:
-        """Make the folder, or read which layout was accepted."""
+        """Create the folder if it is missing, reset `layout`, and load `accepted` from its file if there is one."""
         self.folder.make()
         self.layout = None
         with suppress(FileNotFoundError, msgspec.MsgspecError):
@@ -53,10 +61,14 @@ class HaproxyFiles:
         return True
 
     def write_candidate(self, layout: BalancerLayout, finder: TargetFinder) -> None:
+        """Write the configuration to CANDIDATE, leaving `haproxy.cfg` as it is."""
         self._put(CANDIDATE, render_config(layout, plan_targets(layout, finder)), finder.state)
 
     def accept(self) -> None:
-        """Note that HAProxy runs with `haproxy.cfg`, and delete the files and keys that this does not name."""
+        """Save the current layout as `accepted`, and delete the files that it does not use.
+
+        Call this once HAProxy runs with the current `haproxy.cfg`.
+        """
         self.accepted = self.layout
         (self.folder.path / ACCEPTED).write_bytes(msgspec.msgpack.encode(self.layout))
         self.folder.keep_only(self._needed)

@@ -31,27 +31,36 @@ from node.plan.host.spec import BALANCER_CONFIG
 from node.ports import EngineError, ExecSpec, Offload, StreamingEngine
 
 RESPONSE_TIMEOUT = 5.0
+"""Seconds to wait for a response on HAProxy's master socket."""
 CHECK_TIMEOUT = 30.0
 RELOAD_TIMEOUT = 15.0
 MAX_RESPONSE_BYTES = 16 * 1024 * 1024
 MAX_RESPONSE_CHUNKS = 16 * 1024
+"""Maximum number of socket reads for one response."""
 MAX_OUTPUT_BYTES = 64 * 1024
+"""How much of the output of `haproxy -c` is kept."""
 COMMANDS_AT_ONCE = 40
 """Runtime API commands per request; they form one line, which must fit HAProxy's buffer."""
 IDLE_INTERVAL, BUSY_INTERVAL = 10.0, 0.5
 """Seconds between rounds while nothing changes, and while something is unfinished."""
 MIN_RELOAD_INTERVAL = 1.0
 RETRY_AFTER = 2.0
+"""Seconds until the next round after a disk or Docker error."""
 RECHECK_INTERVAL = 60.0
 """Seconds after which a refused layout gets another try."""
 MAX_SILENT_ROUNDS = 20
+"""Consecutive rounds without a response from HAProxy after which UNRESPONSIVE_MESSAGE is reported."""
 UNRESPONSIVE_MESSAGE = "HAProxy does not answer on its socket, so its targets may be old: restart the container"
 
 log = logging.getLogger("corral.balancers")
 
 
 async def check_in_container(engine: StreamingEngine, external_id: str | None) -> str | None:
-    """Validate the candidate configuration with `haproxy -c` in the container; return its errors, or None if valid."""
+    """Validate the new, not yet loaded configuration with `haproxy -c`; return its errors, or None if it is valid.
+
+    `external_id` is the Docker id of the container to run the check in. Raises EngineError if it is None (not known
+    yet).
+    """
     if external_id is None:
         raise EngineError("not-found", "the new configuration waits until the cluster knows that the container runs")
     spec = ExecSpec(command=("haproxy", "-c", "-f", str(BALANCER_CONFIG.with_name(CANDIDATE))))
@@ -72,12 +81,12 @@ class Haproxy:
 
     files: HaproxyFiles
     check: Callable[[], Awaitable[str | None]]
-    """Has HAProxy check the candidate, and returns its output if that is bad; may raise EngineError."""
+    """Runs `check_in_container` for this container."""
     offload: Offload = trio.to_thread.run_sync
     has_run: bool = False
-    """Whether the container ran before this daemon did."""
+    """Whether the container had already been started when this daemon process first saw it."""
     problem: str | None = None
-    """Why it does not serve the wanted layout."""
+    """Why HAProxy does not serve the wanted layout; None if nothing is wrong."""
     _refused: BalancerLayout | None = None
     _check_at: float = -inf
     """When the refused layout gets another try."""
@@ -88,10 +97,13 @@ class Haproxy:
     _lock: trio.Lock = field(default_factory=trio.Lock)
 
     async def prepare(self, wanted: BalancerLayout, finder: TargetFinder) -> None:
-        """Write the files before a start, or raise EngineError.  The first layout cannot be checked: nothing runs.
+        """Write the configuration files before the container starts, or raise EngineError.
 
-        A reboot takes the accepted layout away.  If the start with the wanted one then fails, the next is without its
-        custom lines.  A new container keeps failing, so that an upgrade stops.
+        The accepted layout is used if there is one. A new container has none, and a reboot deletes it; then `wanted` is
+        written unchecked, since no HAProxy runs that could check it.
+
+        With `has_run`, repeated calls omit the user's custom lines from `wanted`, in case they made the start fail. A
+        new container gets no such fallback: it keeps failing, so that a bad upgrade stops.
         """
         async with self._lock:
             if self.has_run and self._was_prepared:
@@ -104,7 +116,10 @@ class Haproxy:
             self._sync_at, self._silent_rounds, self._was_prepared = -inf, 0, True
 
     async def follow(self, wanted: BalancerLayout, finder: TargetFinder) -> float:
-        """Run one reconciliation round; return the seconds until the next is due."""
+        """Run one reconciliation round towards `wanted`; return the seconds until the next round is due.
+
+        `finder` supplies the current targets. Failures are recorded in `problem`.
+        """
         async with self._lock:
             try:
                 return await self._reconcile(wanted, finder)
@@ -113,11 +128,12 @@ class Haproxy:
                 return RETRY_AFTER
 
     async def stats(self) -> StatsByProxy:
-        """Return the counters of the present worker; none if it does not answer."""
+        """Return the parsed `show stat` of the current worker; empty if it does not respond."""
         shown: StatsByProxy = await self.offload(parse_stats, await self._ask("@1 show stat"))
         return shown
 
     async def status(self) -> BalancerStatus:
+        """Return `stats` summarized for the API: the totals, and each target's state and counters."""
         files = self.files
         status: BalancerStatus = await self.offload(read_status, await self.stats(), files.layout, files.targets)
         return status

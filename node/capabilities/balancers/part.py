@@ -1,6 +1,6 @@
-"""The part that runs the load balancers of this host: one task for each of their containers.
+"""Runs the load balancers of this host, with one reconciling task for each HAProxy container.
 
-A host without any looks at the services when they change, and loads nothing of HAProxy.
+A host without load balancers only watches the services for one to appear, and does not import the HAProxy modules.
 """
 
 from collections.abc import Callable, Mapping
@@ -26,9 +26,10 @@ if TYPE_CHECKING:
 
 DEBOUNCE_DELAY = 0.01
 MIN_INTERVAL = 0.05
+"""Shortest time between two passes of `Balancers.run`, in seconds; MAX_INTERVAL is the longest."""
 MAX_INTERVAL = 60.0
 POLL_INTERVAL = 0.25
-"""How often a host with balancers looks for lost hosts, and for changes of other tables."""
+"""Seconds between checks for unreachable hosts and for state changes, while this host has a load balancer."""
 
 
 @dataclass(slots=True, eq=False)
@@ -41,18 +42,21 @@ class _OwnBalancer:
 
 @dataclass(slots=True, eq=False)
 class Balancers:
-    """Gives each balancer's container on this host its files, and keeps its HAProxy up to date."""
+    """Writes the configuration of each load balancer container on this host, and keeps its HAProxy up to date."""
 
     me: NodeId
     replica: HasState
     engine: StreamingEngine
     root: Path | None
-    """The parent directory of the balancers' folders; None if containers run nothing."""
+    """The parent directory of the balancers' configuration folders; None disables this class, as with a fake engine."""
     is_current: Callable[[], bool]
+    """Returns whether this node's copy of the cluster state has caught up with the leader."""
     lost: Callable[[], frozenset[NodeId]]
+    """Returns the nodes that are unreachable, whose containers should get no traffic."""
     on_problem: Callable[[], None]
     """Called when `problems` has changed."""
     seal_private: bytes = field(default=b"", repr=False)
+    """This host's private key, needed to decrypt the keys of TLS certificates."""
     offload: Offload = trio.to_thread.run_sync
     wakeup: Wakeup = field(default_factory=Wakeup)
     _own: dict[str, _OwnBalancer] = field(default_factory=dict)
@@ -89,11 +93,11 @@ class Balancers:
         return status
 
     async def targets(self) -> list[TargetStatus]:
-        """Return the targets of all balancers on this host."""
+        """Return the state and counters of each backend server of all load balancers on this host."""
         return [each for own in list(self._own.values()) for each in (await own.haproxy.status()).targets]
 
     async def remove_all(self) -> None:
-        """Delete all files, since this host leaves the cluster."""
+        """Stop managing load balancers and delete their files; called when this host leaves the cluster."""
         root, self.root = self.root, None
         self._forget(besides={})
         if root is not None:

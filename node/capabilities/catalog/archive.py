@@ -13,6 +13,7 @@ from node.config import VERSION
 INDEX = ".git/index.json"
 """Path of the index in the archive; no repository can have a file there."""
 LIBRARY = Path(__file__).with_name("library")
+"""The directory of the built-in catalog of application templates that ships with Corral."""
 
 
 class _ArchivedFiles(Mapping[str, bytes]):
@@ -36,7 +37,10 @@ class _ArchivedFiles(Mapping[str, bytes]):
 
 
 def write_archive(path: Path, commit: str, files: Files) -> int:
-    """Write the files and an index of their templates; return the number of templates. Takes seconds of CPU time."""
+    """Write a zip archive of `files` and an index of their templates; return the number of templates.
+
+    `commit` is the git commit that the files come from. Takes seconds of CPU time.
+    """
     templates = read_catalog(files)
     with zipfile.ZipFile(path, "w") as archive:
         archive.comment = commit.encode()
@@ -56,7 +60,7 @@ def open_archive(path: Path) -> OpenCatalog:
 
 
 def open_library() -> OpenCatalog:
-    """Return the built-in library; the release stands for its commit."""
+    """Read the built-in catalog from LIBRARY. It has no git commit, so its `commit` is Corral's version."""
     paths = {path.relative_to(LIBRARY).as_posix(): path for path in sorted(LIBRARY.rglob("*")) if path.is_file()}
     files = {name: path.read_bytes() for name, path in paths.items() if is_wanted(name)}
     return OpenCatalog(VERSION, files, tuple(read_catalog(files)))

@@ -25,6 +25,7 @@ from node.http.ssrf import is_cloud_metadata, resolve_checked
 USER = 65533
 """The uid that git runs as. It belongs to no account, so no other process can read git's environment."""
 MAX_MEMORY = 2 << 30
+"""The address space limit of this process and of each git process, in bytes."""
 LISTED_BYTES = 512
 """Average bytes allowed per file in the output of `git ls-tree`."""
 _INHERITED = ("PATH", "https_proxy", "http_proxy", "no_proxy", "HTTPS_PROXY", "NO_PROXY")
@@ -52,7 +53,7 @@ class GitError(Exception):
 
 
 class Git:
-    """Runs git in an empty folder."""
+    """Runs git commands with the job's credentials on a bare repository in `folder`, an empty scratch directory."""
 
     def __init__(self, job: FetchJob, folder: Path) -> None:
         self._job, self._folder = job, folder
@@ -62,7 +63,10 @@ class Git:
             os.chown(folder, USER, USER)
 
     def run(self, *words: str, stdin: bytes = b"", most_bytes: int = 1 << 20, timeout: float | None = None) -> bytes:
-        """Run a git command and return its stdout; raises GitError."""
+        """Run git with the arguments `words`, and return its stdout.
+
+        Raises GitError if git fails, prints more than `most_bytes`, or takes more than `timeout` seconds.
+        """
         with tempfile.TemporaryFile(dir=self._folder) as out, tempfile.TemporaryFile(dir=self._folder) as errors:
             with self._start(words, out.fileno(), errors.fileno()) as process:
                 try:
@@ -128,7 +132,10 @@ class Git:
 
 
 def fetch(job: FetchJob, git: Git) -> FetchResult:
-    """Fetch the branch and write its archive, unless its commit is unchanged; raises GitError."""
+    """Fetch the job's branch and write its templates to a zip archive at `job.path`; raises GitError.
+
+    If the branch is still at the commit `job.known`, write nothing and return an empty result.
+    """
     ref = f"refs/heads/{job.branch}" if job.branch else "HEAD"
     git.run("init", "--quiet", "--bare", "--template=")
     listed = git.run("ls-remote", "--", job.url, ref, timeout=job.limits.answer_timeout).decode(errors="replace")

@@ -9,23 +9,29 @@ class FetchLimits(msgspec.Struct, frozen=True, kw_only=True):
     """Limits on the time (in seconds) and size of one repository fetch."""
 
     answer_timeout: float = 20.0
+    """Timeout for the first contact with the server, `git ls-remote`."""
     timeout: float = 120.0
+    """Timeout for the whole job."""
     download_bytes: int = 256 * 1024 * 1024
     files: int = 50_000
+    """Maximum number of files in the repository."""
     file_bytes: int = 2 * 1024 * 1024
-    """A larger file is left out."""
+    """Maximum size of one template file; larger files are skipped."""
     total_bytes: int = MAX_ARCHIVE_BYTES * 3 // 4
+    """Maximum size of all template files together, uncompressed."""
 
 
 class FetchJob(msgspec.Struct, frozen=True, kw_only=True):
-    """Write the archive of a branch to `path`, unless the branch is still at the commit `known`."""
+    """A request to fetch a branch of the git repository at `url`, and write its templates to a zip file at `path`."""
 
     url: str
     path: str
     branch: str = ""
+    """Empty for the repository's default branch."""
     login: str = ""
-    """`user:password`."""
+    """`user:password`; empty for anonymous access."""
     known: str = ""
+    """The commit of the previous fetch, if any. If the branch is still there, nothing is written."""
     limits: FetchLimits = FetchLimits()
 
     def __repr__(self) -> str:
@@ -37,6 +43,10 @@ class FetchResult(msgspec.Struct, frozen=True, kw_only=True):
 
     commit: str = ""
     digest: str = ""
+    """The SHA-256 of the archive, in hex."""
     size: int = 0
+    """The archive's size in bytes."""
     templates: int = 0
+    """The number of templates in the archive."""
     error: str = ""
+    """Why the fetch failed; empty if it succeeded, or if the branch was unchanged."""

@@ -1,7 +1,8 @@
-"""Keeps this host's copy of each catalog, opens catalogs for the API, and has them fetched.
+"""Fetches catalogs of application templates, replicates them to this host, and opens them for the API.
 
-The leader refreshes each source every five minutes.  The host that wants a fetch runs git itself, or asks others if it
-cannot.  A refresh that finds nothing new writes nothing to the log.
+A *source* is a catalog's git repository, as registered in the cluster state. A *copy* is the zip archive of one of its
+commits, which hosts download from each other. The leader refreshes each source every five minutes. A host that cannot
+run git asks other hosts to fetch. A refresh that finds nothing new writes nothing to the Raft log.
 """
 
 import logging
@@ -42,12 +43,13 @@ FETCH_TIMEOUT = FetchLimits().timeout + 10
 FETCHES_AT_ONCE = 2
 MAX_PEERS_TRIED = 8
 NO_GIT = "no host that answers has git: `apt-get install git` on one"
+"""The error message for when git is not installed."""
 
 log = logging.getLogger("corral.catalogs")
 
 
 class FetchRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """Asks a host to fetch a source, unless it is still at the commit `known`."""
+    """Asks a host to fetch the source `name`, unless its branch is still at the commit `known`."""
 
     name: str
     remote: GitRemote
@@ -82,6 +84,7 @@ class Catalogs:
     secrets: ClusterSecrets
     rng: Random
     interval: float = REFRESH_INTERVAL
+    """Seconds between two refreshes of a source."""
     _wakeup: Wakeup = field(default_factory=Wakeup)
     _opened: "dict[str, tuple[Path | None, OpenCatalog]]" = field(default_factory=dict)
     _checked_at: dict[int, float] = field(default_factory=dict)
@@ -94,7 +97,7 @@ class Catalogs:
         return Part("catalogs", self.run, wakes_on=("catalog_sources",), wake=self._wakeup.set, handlers=handlers)
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Copy, refresh and tidy until cancelled."""
+        """Until cancelled: download missing copies, refresh sources while leading, and delete unused archives."""
         task_status.started()
         while True:
             sources, now = sources_of(self.replica.state), trio.current_time()
@@ -121,9 +124,10 @@ class Catalogs:
                 await self.refresh(name)
 
     async def open(self, source_name: str) -> "OpenCatalog":
-        """Return a catalog; RefusedError if there is no such source, Unavailable if no host has a copy.
+        """Return a source's catalog, downloading its current copy from another host if necessary.
 
-        While no host that answers has the present copy, this is the last one that this host has.
+        If that fails, the newest copy on this host is used. Raises Unavailable if there is none, and RefusedError for
+        an unknown source.
         """
         from node.capabilities.catalog.archive import open_archive, open_library
 
@@ -147,14 +151,21 @@ class Catalogs:
         return opened[1]
 
     async def refresh(self, source_name: str) -> None:
-        """Fetch a source now, and record the outcome in its row; raises the errors of `submit`."""
+        """Fetch a source now, and record a new copy or a changed error in the cluster state.
+
+        Raises RefusedError if the source is unknown or the change is rejected, and Unavailable if it cannot be
+        committed.
+        """
         row = self._source(source_name)
         report = await self.check(row)
         if report.copy is not None or report.error != row.error:
             await self.replica.submit(report)
 
     async def check(self, row: CatalogSource) -> ReportCatalogRefresh:
-        """Fetch a source if it has changed, or if its copy is lost; return the command that records the outcome."""
+        """Fetch a source if it has changed, or if its copy is lost.
+
+        Unlike `refresh`, return the command that records the outcome instead of submitting it.
+        """
         await self._copy(row)
         is_good = row.copy.release == VERSION and self.store.path_of(row).exists()
         remote = GitRemote(url=row.url, branch=row.branch, username=row.username, secret=row.secret)
@@ -162,7 +173,7 @@ class Catalogs:
         return ReportCatalogRefresh(id=row.id, after=row.fetched, copy=reply.copy, error=reply.error[:MAX_TEXT])
 
     async def fetch(self, name: str, remote: GitRemote) -> CatalogCopy:
-        """Fetch a repository that is to become a source; RefusedError says why that fails."""
+        """Fetch a repository before it is registered as the source `name`; raise RefusedError if that fails."""
         reply = await self._fetch(FetchRequest(name, remote))
         if reply.copy is None:
             raise RefusedError("InvalidReference", f"{remote.url} cannot be fetched: {reply.error}", "url")

@@ -1,6 +1,9 @@
 """On-disk store of catalog archives, named `SOURCE@DIGEST.zip`; they are built with git or copied from other hosts.
 
 A file gets its final name only when it is complete. A source's older archive stays until the current one has arrived.
+
+A *source* is a git repository of application templates; its row in the cluster state names the current archive's
+digest.
 """
 
 import os
@@ -26,11 +29,12 @@ from protocol.ids import NodeId
 from protocol.messages import Kind
 
 GRACE = 600.0
-"""Seconds for which a new file stays without a row: its command may be on its way."""
+"""Seconds for which a new file is kept although no source refers to it, since the state may be about to."""
 _STEM = re.compile(rf"{SOURCE_NAME.pattern}@[0-9a-f]{{64}}")
 
 
 CATALOG_PART = Rpc(Kind.CATALOG_PART, PART_REQUEST, BYTES)
+"""The RPC that returns one chunk of an archive."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,13 +55,16 @@ class ArchiveStore:
         return self.folder / f"{stem}.zip"
 
     def best_of(self, row: CatalogSource) -> Path | None:
-        """Return the present archive, or else the newest that is here; it blocks."""
+        """Return the path of a source's current archive, else of its newest one on this host, else None. Blocks."""
         if (path := self.path_of(row)).exists():
             return path
         return max(self.folder.glob(f"{row.name}@*.zip"), key=os.path.getmtime, default=None)
 
     async def run_git(self, name: str, job: FetchJob) -> FetchResult:
-        """Do a job in a process of its own, and keep the archive."""
+        """Run a git fetch in a subprocess, and store the resulting archive for the source `name`.
+
+        Failures are returned in the result's `error`.
+        """
         argv, written = [sys.executable, "-P", "-m", "node.capabilities.catalog.git"], Path(job.path)
         try:
             self.folder.mkdir(mode=0o700, exist_ok=True)
@@ -78,7 +85,10 @@ class ArchiveStore:
             written.unlink(missing_ok=True)
 
     async def copy(self, row: CatalogSource, nodes: Iterable[NodeId]) -> None:
-        """Get the present archive from the first of these hosts that has it.  Only one task may do this at a time."""
+        """Download a source's current archive from the first of `nodes` that has it; do nothing if none has.
+
+        Only one task may call this at a time.
+        """
         path, partial_path = self.path_of(row), self.folder / "copy.part"
         write = partial(self.offload, _write, partial_path)
         for node in nodes:
@@ -93,7 +103,7 @@ class ArchiveStore:
         return await serve_file_part(request, self._path, self.offload, missing_ok=True)
 
     def tidy(self, sources: Mapping[str, CatalogSource]) -> None:
-        """Delete what no source needs; it blocks."""
+        """Delete the files older than GRACE, except the `best_of` archive of each source. Blocks."""
         best = {self.best_of(row) for row in sources.values()}
         for path in set(self.folder.iterdir()) - best:
             with suppress(FileNotFoundError):

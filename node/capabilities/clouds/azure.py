@@ -43,7 +43,7 @@ class Azure:
 
     @sanitize_errors
     def offers(self) -> Offers:
-        """See Cloud."""
+        """Return Azure's locations, and the VM sizes and Debian images in the configured location."""
         locations = self._call("GET", "locations")["value"]
         here = f"providers/Microsoft.Compute/locations/{quote(self.settings.location, safe='')}"
         return Offers(
@@ -64,7 +64,10 @@ class Azure:
 
     @sanitize_errors
     def find(self, uuid: str) -> Sequence[Instance]:
-        """See Cloud.  A deployment that is under way is a pending instance; one that has failed raises its error."""
+        """Return the VM of the machine with this Corral uuid, as a list of at most one.
+
+        A deployment in progress counts as a pending instance. A failed deployment raises CloudError.
+        """
         if not (group := self._group(uuid)):
             return []
         id = f"{group['id']}/providers/{_MACHINE}/{_NAME}"
@@ -87,7 +90,10 @@ class Azure:
 
     @sanitize_errors
     def create(self, uuid: str, name: str, user_data: str, ports: Sequence[OpenPort]) -> Instance:
-        """See Cloud."""
+        """Start deploying the machine's VM and network without waiting, or return its existing instance.
+
+        `user_data` is for cloud-init, and `ports` are opened to the internet.
+        """
         if found := self.find(uuid):
             return found[0]
         machine, tags = self._machine(unique_hostname(name, uuid)), {TAG: uuid, "Name": name.lstrip("[")}
@@ -112,7 +118,7 @@ class Azure:
 
     @sanitize_errors
     def destroy(self, uuid: str) -> bool:
-        """See Cloud."""
+        """Start deleting the machine's resource group; return True once it is gone. Call again until then."""
         group = self._group(uuid)
         if group and group["properties"]["provisioningState"] != "Deleting":
             unless_missing(self._call, "DELETE", _group_path(uuid))

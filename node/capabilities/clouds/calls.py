@@ -17,13 +17,14 @@ from node.http.client import FetchError, environment_proxy, fetch
 MAX_RESPONSE_BYTES = 16 * 2**20
 MAX_PAGES = 50
 MAX_MESSAGE = 1000
+"""Maximum characters of an error message."""
 _TRY_AGAIN = {408, 409, 423, 429}
 _MISSING = {"not_found", "NotFound", "ResourceNotFound", "ResourceGroupNotFound", "DeploymentNotFound"}
 """Error codes that prove a resource absent. Other 404s, from a proxy or about the subscription, do not."""
 
 
 class CloudResponseError(CloudError):
-    """The provider has answered with an error."""
+    """An error response from the provider, with its HTTP `status` and the provider's own error `code`."""
 
     def __init__(self, status: int, code: str, message: str) -> None:
         text = f"{code or f'HTTP {status}'}: {message or 'no reason was given'}"
@@ -95,7 +96,11 @@ def send_json(
     content: bytes | None = None,
     params: Mapping[str, object] | None = None,
 ) -> Any:
-    """Send a request and return the response's JSON; `explain` extracts the code and message from an error's JSON."""
+    """Send a request and return the response's JSON; `explain` extracts the code and message from an error's JSON.
+
+    The body is either `json`, which is encoded here, or the raw `content`. Raises CloudResponseError for a status of
+    300 or more.
+    """
     if params:
         url += ("&" if "?" in url else "?") + urlencode(params)
     if json is not None:
@@ -111,7 +116,7 @@ def send_json(
 
 
 def unless_missing(request: Callable[..., Any], *arguments: Any) -> Any:
-    """Make a request, and return None if there is no such thing."""
+    """Return `request(*arguments)`, or None if the provider responds that the resource does not exist."""
     try:
         return request(*arguments)
     except CloudResponseError as error:
@@ -132,5 +137,5 @@ def resource_name(uuid: str) -> str:
 
 
 def unique_hostname(name: str, uuid: str) -> str:
-    """Return a name that every provider takes, and that no other machine has."""
+    """Return a host name that is valid at every provider: the machine's sanitized `name` and the end of its uuid."""
     return f"{re.sub('[^a-z0-9]+', '-', name.lower())[:50].strip('-') or 'corral'}-{uuid[-8:]}"

@@ -2,6 +2,8 @@
 
 Every call blocks, with a timeout per request, and runs in a thread. A driver is built as `Driver(settings)` and is
 stateless: every resource that it creates carries the machine's uuid, so that another host can find it.
+
+A *machine* is Corral's record of a requested server; its *instance* is the VM at the provider.
 """
 
 import importlib
@@ -38,7 +40,7 @@ class Instance:
 
 @dataclass(frozen=True, slots=True)
 class Offer:
-    """A region, a size or an image; `id` is what the settings take."""
+    """A region, a size or an image that a provider offers; `id` is the value to put into the driver's settings."""
 
     id: str
     description: str = ""
@@ -71,22 +73,23 @@ class Cloud(Protocol):
         """Return the machine's instances that have not ended, the oldest first; there should be one at most."""
 
     def create(self, uuid: str, name: str, user_data: str, ports: Sequence[OpenPort]) -> Instance:
-        """Start the instance, tagged in the same request, without waiting for it.
+        """Start creating the machine's instance, tagged with `uuid` in the same request; do not wait for it to boot.
 
-        What an earlier call has made is used again.  Where the provider allows, it starts no second instance.
+        `user_data` is for cloud-init. A repeated call reuses the resources of earlier calls and, as far as the provider
+        can guarantee it, starts no second instance.
         """
 
     def destroy(self, uuid: str) -> bool:
-        """Begin to delete all that was made for the machine, without waiting; return whether nothing is left."""
+        """Start deleting all of the machine's resources; return True once none is left. Call again until then."""
 
 
 class CloudSettings(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, rename="camel"):
     """Base class of driver settings: strings and booleans with Rancher's names, required if without a default."""
 
     KEYS: ClassVar[tuple[str, ...]]
-    """The API's names of the fields that are sealed and never returned."""
+    """The camelCase names of the credential fields, which are stored encrypted and never returned by the API."""
     REFUSED: ClassVar[Mapping[str, str]] = {}
-    """Rancher's fields that are refused, each with the reason."""
+    """The fields of Rancher's API that Corral does not support, each with the reason shown to the user."""
 
     endpoint: str = ""
     """The URL of the provider's API, if it is not the usual one."""
@@ -118,10 +121,11 @@ class Ec2Settings(CloudSettings, frozen=True, kw_only=True):
     """In GB."""
     volume_type: str = "gp3"
     device_name: str = ""
+    """The device name of the root volume; empty for the image's default."""
     vpc_id: str = ""
     subnet_id: str = ""
     security_group: str = ""
-    """The name of a group that exists, which is used as it is; empty: one is made for the machine."""
+    """The name of an existing security group, which is not modified; empty to create a group for the machine."""
     iam_instance_profile: str = ""
     keypair_name: str = ""
     tags: str = ""
@@ -183,7 +187,7 @@ class HetznerSettings(CloudSettings, frozen=True, kw_only=True):
     server_type: str = "cx23"
     image: str = "debian-13"
     ssh_key: str = ""
-    """The name of a key in the project."""
+    """The name of an SSH key that exists in the Hetzner project."""
 
 
 DRIVERS: Mapping[str, tuple[type[CloudSettings], str]] = {
@@ -192,11 +196,11 @@ DRIVERS: Mapping[str, tuple[type[CloudSettings], str]] = {
     "digitalocean": (DigitalOceanSettings, "digitalocean:DigitalOcean"),
     "hetzner": (HetznerSettings, "hetzner:Hetzner"),
 }
-"""By Rancher's name: the settings, and the module in this folder with its class."""
+"""By driver name: the settings class, and the driver's `module:Class` in this package."""
 
 
 def connect(driver: str, settings: CloudSettings) -> Cloud:
-    """Load a driver, which may take a while."""
+    """Import and instantiate the driver with this name. No request is sent, but the import may be slow."""
     module, _, name = DRIVERS[driver][1].partition(":")
     cloud: Cloud = getattr(importlib.import_module(f"node.capabilities.clouds.{module}"), name)(settings)
     return cloud

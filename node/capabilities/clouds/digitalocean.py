@@ -26,7 +26,7 @@ class DigitalOcean:
 
     @sanitize_errors
     def offers(self) -> Offers:
-        """See Cloud."""
+        """Return the available regions, and the sizes and images in the configured region."""
         region = self.settings.region
         return Offers(
             [Offer(each["slug"], each["name"]) for each in self._list("regions") if each["available"]],
@@ -40,13 +40,16 @@ class DigitalOcean:
 
     @sanitize_errors
     def find(self, uuid: str) -> Sequence[Instance]:
-        """See Cloud."""
+        """Return the droplets that are tagged with this Corral machine uuid, oldest first."""
         found = [each for each in self._list("droplets", tag_name=_tag(uuid)) if _tag(uuid) in each["tags"]]
         return [_instance(each) for each in sorted(found, key=lambda each: each["id"])]
 
     @sanitize_errors
     def create(self, uuid: str, name: str, user_data: str, ports: Sequence[OpenPort]) -> Instance:
-        """See Cloud."""
+        """Create the machine's resources without waiting for the boot, or return its existing droplet.
+
+        `user_data` is for cloud-init, and `ports` are opened to the internet.
+        """
         settings, name = self.settings, unique_hostname(name, uuid)
         # By name too, since a new droplet gets its tags a moment later.
         named = [_instance(each) for each in self._list("droplets", name=name) if each["name"] == name]
@@ -70,7 +73,10 @@ class DigitalOcean:
 
     @sanitize_errors
     def destroy(self, uuid: str) -> bool:
-        """See Cloud."""
+        """Delete the machine's droplets or, once they are gone, its other resources.
+
+        Return True when nothing is left; call again until then.
+        """
         if found := self.find(uuid):
             for each in found:
                 unless_missing(self._call, "DELETE", f"droplets/{each.id}")

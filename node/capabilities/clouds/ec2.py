@@ -19,7 +19,7 @@ from node.capabilities.clouds.cloud import TAG, CloudError, Ec2Settings, Instanc
 
 VERSION = "2016-11-15"
 DEBIAN = "136693071363"
-"""The account of Debian's cloud team; anybody can publish an image with Debian's name."""
+"""The AWS account id of Debian's cloud team. Images are filtered by it, since anybody can use Debian's name."""
 _STATES: Mapping[str, Literal["pending", "running", "stopped", "ending"]] = {
     "pending": "pending",
     "running": "running",
@@ -35,7 +35,7 @@ class Ec2:
 
     @sanitize_errors
     def offers(self) -> Offers:
-        """See Cloud."""
+        """Return all regions, and the current instance types and newest Debian images in the configured region."""
         regions = sorted(_text(each, "regionName") for each in self._list("DescribeRegions", "regionInfo"))
         types = self._list("DescribeInstanceTypes", "instanceTypeSet", {"current-generation": "true"})
         images = [image for kind in ("amd64", "arm64") for image in self._newest_debian(kind)]
@@ -47,7 +47,7 @@ class Ec2:
 
     @sanitize_errors
     def find(self, uuid: str) -> Sequence[Instance]:
-        """See Cloud."""
+        """Return the instances that are tagged with this Corral machine uuid and not terminated, oldest first."""
         reservations = self._list("DescribeInstances", "reservationSet", {f"tag:{TAG}": uuid})
         found = [each for reservation in reservations for each in reservation.findall("{*}instancesSet/{*}item")]
         found.sort(key=lambda each: _text(each, "launchTime"))
@@ -59,7 +59,11 @@ class Ec2:
 
     @sanitize_errors
     def create(self, uuid: str, name: str, user_data: str, ports: Sequence[OpenPort]) -> Instance:
-        """See Cloud."""
+        """Launch the machine's instance without waiting for the boot, or return its existing instance.
+
+        `user_data` is for cloud-init. `ports` are opened in a new security group, unless the settings name an existing
+        group.
+        """
         if found := self.find(uuid):
             return found[0]
         tags = [{"Key": key, "Value": value} for key, value in {"Name": name, **self._tags(), TAG: uuid}.items()]
@@ -84,7 +88,10 @@ class Ec2:
 
     @sanitize_errors
     def destroy(self, uuid: str) -> bool:
-        """See Cloud."""
+        """Terminate the machine's instances or, once they are gone, delete its volumes and security group.
+
+        Return True when nothing is left; call again until then.
+        """
         if found := self.find(uuid):
             self._call("TerminateInstances", InstanceId=[each.id for each in found])
             return False

@@ -31,7 +31,7 @@ class Hetzner:
 
     @sanitize_errors
     def offers(self) -> Offers:
-        """See Cloud."""
+        """Return all locations and system images, and the server types in the configured location."""
         images = self._list("images", type="system", status="available")
         return Offers(
             [Offer(each["name"], each["description"]) for each in self._list("locations")],
@@ -46,12 +46,15 @@ class Hetzner:
 
     @sanitize_errors
     def find(self, uuid: str) -> Sequence[Instance]:
-        """See Cloud."""
+        """Return the servers that are labelled with this Corral machine uuid, oldest first."""
         return [_instance(each) for each in sorted(self._labelled("servers", uuid), key=lambda each: each["id"])]
 
     @sanitize_errors
     def create(self, uuid: str, name: str, user_data: str, ports: Sequence[OpenPort]) -> Instance:
-        """See Cloud."""
+        """Create the machine's resources without waiting for the boot, or return its existing server.
+
+        `user_data` is for cloud-init, and `ports` are opened to the internet.
+        """
         if found := self.find(uuid):
             return found[0]
         settings = self.settings
@@ -75,7 +78,10 @@ class Hetzner:
 
     @sanitize_errors
     def destroy(self, uuid: str) -> bool:
-        """See Cloud."""
+        """Delete the machine's server or, once it is gone, its firewall and SSH key.
+
+        Return True when nothing is left; call again until then.
+        """
         servers = self._labelled("servers", uuid)
         try:
             for kind in ("servers",) if servers else ("firewalls", "ssh_keys"):

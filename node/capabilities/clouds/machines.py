@@ -2,6 +2,8 @@
 
 Only the leader reconciles; any host may query a provider for the API. node.capabilities.clouds.plan picks the calls.
 Each machine has at most one call in flight, in a thread.
+
+Before it creates an instance, the leader *claims* the machine in the Raft log, so that no later leader creates another.
 """
 
 import hashlib
@@ -34,8 +36,9 @@ from protocol.tokens import new_join_token, render_token, token_secret_hash
 
 T = TypeVar("T")
 POLL = 5.0
+"""Seconds between two reconciliations of one machine."""
 SLOW_POLL = 60.0
-"""Seconds between the calls for a machine that is in trouble."""
+"""Replaces POLL for a machine that has an error message."""
 MAX_CONCURRENT_CALLS = 4
 CLAIM_MS = 60_000
 """Longest delay between claiming a machine and calling `create`; a leader that stalled for longer skips the call."""
@@ -58,8 +61,10 @@ class CloudMachines:
     now_ms: Callable[[], int]
     rng: Random
     connect: Callable[[str, CloudSettings], Cloud] = connect
+    """Builds a cloud driver from its name and settings."""
     offload: Offload = in_thread
     digests: Callable[[], tuple[str, str]] = digests
+    """Returns the digests of the Corral package that new machines install, and of its dependencies."""
     _wakeup: Wakeup = field(default_factory=Wakeup)
     _for_machines: trio.Semaphore = field(default_factory=lambda: trio.Semaphore(MAX_CONCURRENT_CALLS))
     _for_api: trio.Semaphore = field(default_factory=lambda: trio.Semaphore(MAX_CONCURRENT_CALLS))
@@ -93,7 +98,7 @@ class CloudMachines:
                 await self._wakeup.wait(at_most=POLL / 2 if rows else inf)
 
     def settings_of(self, row: CloudMachine) -> CloudSettings:
-        """Return a machine's settings with its keys, or raise CloudError."""
+        """Return a machine's driver settings, including the decrypted cloud credentials; raises CloudError."""
         if row.secret is None:
             raise CloudError(f"its keys are lost: give them again with `node host keys {row.name}`")
         try:
@@ -103,7 +108,10 @@ class CloudMachines:
         return msgspec.convert(row.settings | msgspec.json.decode(keys), DRIVERS[row.driver][0])
 
     async def ask(self, driver: str, settings: CloudSettings, question: Callable[[Cloud], T]) -> T:
-        """Call a provider for a client of the API; raises CloudError."""
+        """Build the named driver, run `question` on it in a thread, and return the result; raises CloudError.
+
+        This serves API requests, which have their own concurrency limit.
+        """
         async with self._for_api:
             return await self._call(lambda: question(self.connect(driver, settings)))
 

@@ -1,7 +1,10 @@
 """Planner for cloud machines: picks the next provider call, and turns its result into a status report.
 
-`create` is called at most once per machine, by the leader whose claim was committed. Later leaders only search for the
-instance by its tag. So there are never two instances, even if the provider's calls are not idempotent.
+A *machine* (`row`) is a requested server, and its *instance* is the VM at the provider. A leader commits a *claim* to
+the Raft log before it calls `create`; later leaders only search for the instance by its tag. So there are never two
+instances, even if the provider's calls are not idempotent.
+
+Each `after_` function returns the command that updates the row, or None if nothing changes. `now` is in epoch ms.
 """
 
 from collections.abc import Sequence
@@ -21,7 +24,7 @@ QUIET_MS = 10 * 60_000
 LAG_MS = 30_000
 """How long after an instance was first listed the provider's other API servers may still not know it."""
 JOIN_MS = 30 * 60_000
-"""How long the join token is valid."""
+"""How long a new machine has to join the cluster; also the lifetime of its join token."""
 _ERROR_PREFIX_LENGTH = 40
 """Characters compared to recognize a repeated error; the rest of a provider's message may contain a request id."""
 
@@ -29,7 +32,10 @@ CloudCall = Literal["create", "find", "destroy"]
 
 
 def due_call(state: State, row: CloudMachine, voters: Sequence[str]) -> CloudCall | None:
-    """Return the provider call that a machine needs next. Nothing is destroyed while a removed host still votes."""
+    """Return the provider call that a machine needs next, or None.
+
+    `voters` are the node ids of the Raft voters. No machine is destroyed while a removed host is still among them.
+    """
     if state.cluster.is_paused:
         return None
     if row.state == "removing":
@@ -40,7 +46,7 @@ def due_call(state: State, row: CloudMachine, voters: Sequence[str]) -> CloudCal
 
 
 def ports_of(state: State, row: CloudMachine) -> list[OpenPort]:
-    """Return the ports that the provider's firewall lets in from anywhere; the API's is not among them."""
+    """Return the ports to open to the internet in a machine's cloud firewall. Corral's API port is not added."""
     more = ports_for(state.environments[row.host_environment_id].orchestration)
     tcp = {PEER_PORT, *row.open_ports, *(port for port, kind in more if kind == "tcp")}
     udp = {PEER_PORT, OVERLAY_PORTS["wireguard"], *(port for port, kind in more if kind == "udp")} - {SWARM_DATA_PORT}
@@ -55,7 +61,7 @@ def _report(row: CloudMachine, **changes: Any) -> ReportMachine | None:
 
 
 def after_hosts(state: State, row: CloudMachine, now: int) -> ReportMachine | None:
-    """Return the report that needs no provider call: the machine's host has joined, is gone, or is overdue."""
+    """Compare a machine with the cluster's hosts, and report if it has joined, has lost its host, or is overdue."""
     if row.instance is None or row.asked is None or row.state == "removing":
         return None
     if (host := host_of_machine(state, row)) is not None and host.start:
@@ -82,7 +88,10 @@ def after_find(row: CloudMachine, found: Sequence[Instance], now: int) -> Report
 
 
 def after_destroy(row: CloudMachine, is_gone: bool, now: int) -> ReportMachine | None:
-    """Return the report after a `destroy` call. `now` must have been read before the call."""
+    """Return the report after a `destroy` call whose result was `is_gone`.
+
+    The machine counts as removed once nothing is left and no instance can still appear. Read `now` before the call.
+    """
     if is_gone and now >= row.quiet_after:
         return _report(row, state="removed")
     return _report(row, message="")

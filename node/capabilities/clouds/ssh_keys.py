@@ -8,9 +8,9 @@ _D = -121665 * pow(121666, -1, _PRIME)
 
 
 def placeholder_key(uuid: str) -> tuple[str, str]:
-    """Return a machine's public key and its MD5 fingerprint.
+    """Return a public key in OpenSSH format for the cloud machine with this uuid, and the key's MD5 fingerprint.
 
-    It is a point of Ed25519 (RFC 8032, 5.1.3) that is derived from a hash, so no private key has ever existed.
+    The key is an Ed25519 point (RFC 8032, 5.1.3) derived from a hash of the uuid, so no private key has ever existed.
     """
     y = int.from_bytes(hashlib.sha256(uuid.encode()).digest()) % _PRIME
     while pow((y * y - 1) * (_D * y * y + 1), (_PRIME - 1) // 2, _PRIME) != 1:

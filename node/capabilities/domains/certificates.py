@@ -1,7 +1,8 @@
-"""Certificates that users upload for their services: parses them, and checks that they fit their key and chain.
+"""Parses and validates the TLS certificates that users upload for their services.
 
-Pure; the clock is an argument.  What cannot work is an error; what may be intended, such as an expired certificate, is
-a warning.  protocol.pki has the cluster's own certificates.
+`cert`, `key` and `chain` (the intermediate certificates) are PEM texts. Input that cannot work raises BadCertificate;
+input that may be intended, such as an expired certificate, only gets a warning. Pure; the time is an argument.
+protocol.pki has the cluster's own certificates.
 """
 
 from collections.abc import Sequence
@@ -21,8 +22,9 @@ if TYPE_CHECKING:
     from cryptography.hazmat.primitives.asymmetric.types import PublicKeyTypes
 
 MAX_CHAIN = 10
-"""The most certificates in one text."""
+"""Maximum number of certificates in one PEM text."""
 EXPIRES_SOON = 14 * 86_400
+"""Seconds of remaining validity below which a certificate gets a warning."""
 
 _ALGORITHMS = {
     Signed.RSA_WITH_MD5: "MD5withRSA",
@@ -66,6 +68,7 @@ class CertificateDetails(msgspec.Struct, frozen=True):
     begins: datetime
     ends: datetime
     algorithm: str
+    """The signature algorithm, such as `SHA256withRSA`."""
     serial: int
     key_bits: int | None
     fingerprint: str
@@ -85,7 +88,7 @@ def check_pair(cert: str, key: str, chain: str | None) -> None:
 
 
 def check_chain(cert: str, chain: str | None) -> None:
-    """Raise BadCertificate if the chain belongs to another certificate."""
+    """Raise BadCertificate if there are intermediate certificates, but none of them has issued `cert`."""
     leaf, *others = _read(cert, "cert")
     others = [each for each in (*others, *(_read(chain, "certChain") if chain else ())) if each != leaf]
     if others and not any(_is_issued_by(leaf, each) for each in others):
@@ -102,7 +105,7 @@ def has_same_key(cert: str, other: str) -> bool:
 
 
 def warnings_of(cert: str, chain: str | None, now: datetime) -> list[str]:
-    """Return warnings about a certificate that is accepted all the same."""
+    """Return warnings if a certificate is expired, expiring, not yet valid or weakly signed, or its chain unordered."""
     leaf, *others = _read(cert, "cert")
     others += _read(chain, "certChain") if chain else []
     found = []

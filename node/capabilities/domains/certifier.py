@@ -1,7 +1,8 @@
-"""Signs, orders and renews the certificates of the environment's domains; node.capabilities.domains.plan plans it.
+"""Obtains and renews the TLS certificates of an environment's domains, as node.capabilities.domains.plan decides.
 
-Runs on every host, and does nothing without domains.  Keys leave it only sealed, except that of the ACME account, which
-goes to a child process.
+A certificate is either *signed* by the environment's own CA or *ordered* through ACME. Runs on every host, and does
+nothing without domains. Private keys leave this module only encrypted, except the ACME account's key, which is passed
+to a child process.
 """
 
 import logging
@@ -30,17 +31,25 @@ from protocol.ids import NodeId
 
 MAX_POLL_INTERVAL = 60.0
 RETRY = 2.0
+"""Seconds before a step is tried again, after a failure or while there is no leader."""
 MAX_CHECKS = 16
+"""Maximum number of domains that this host tests for reachability, or orders, at a time."""
 MAX_ORDERS = 2
 """Limit of concurrent orders; each runs in its own process."""
 STORE_TIMEOUT = 600.0
-"""How long a new certificate waits for a leader; less than the shortest back-off, after which another host orders."""
+"""Seconds for which storing a newly ordered certificate is retried, for example while there is no leader.
+
+This is less than the shortest back-off after which another host would order again.
+"""
 
 log = logging.getLogger("corral.domains")
 
 
 class DomainCertifier:
-    """Carries out the certificate duties planned for this host. Without `internet` it signs but never orders."""
+    """The loop that signs, orders and drops certificates when it is this host's turn.
+
+    `seal_private` is this host's private key for decrypting secrets. If `internet` is None, nothing is ordered.
+    """
 
     def __init__(
         self,

@@ -1,8 +1,10 @@
 """Planner for domain certificates: decides which ones a host signs, orders or drops next.
 
-Pure and level-triggered; times are milliseconds. A name first gets a certificate from the environment's own CA. A
-public name is then checked and ordered through ACME. The hosts take turns, and the Raft log lets only one claim an
-order. The rate limits are those of Let's Encrypt, less a margin.
+Each domain name first gets a certificate *signed* by the environment's own CA. A public name is then *checked* (a
+rehearsal of the http-01 challenge) and *ordered* through ACME. Before ordering, a host commits a *claim* to the Raft
+log, which only one host can win. The rate limits are those of Let's Encrypt, less a margin.
+
+Pure and level-triggered. Durations are in ms, and points in time in ms since the epoch.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -21,7 +23,7 @@ from protocol.ids import NodeId
 
 MINUTE, HOUR, DAY = 60_000, 3_600_000, 86_400_000
 TURN_MS = 30_000
-"""How long a duty waits for each host whose turn comes earlier."""
+"""The head start that each host gets over the next host in line for the same duty."""
 ORDERS_PER_HOUR = 4
 """Rate limit per name; Let's Encrypt allows 5 failed validations."""
 CERTIFICATES_PER_WEEK = 4
@@ -29,9 +31,12 @@ CERTIFICATES_PER_WEEK = 4
 ORDERS_PER_ACCOUNT = 250
 """Rate limit per three hours; Let's Encrypt allows 300."""
 MAX_FAILED_CHECKS = 8
-"""After so many failed checks, about 9 minutes, a name that resolves is ordered all the same: behind NAT, hosts often
-cannot reach their own public address."""
+"""Number of failed checks (about 9 minutes) after which a name that resolves is ordered anyway.
+
+Behind NAT, hosts often cannot reach their own public address, although the ACME server can.
+"""
 CertificateStep = Literal["issuer", "sign", "order", "drop"]
+"""`issuer` creates the environment's CA and ACME account key; `drop` deletes an unused certificate."""
 
 
 class CertificateDuty(msgspec.Struct, frozen=True):
@@ -39,9 +44,11 @@ class CertificateDuty(msgspec.Struct, frozen=True):
 
     step: CertificateStep
     name: str = ""
+    """The domain name; empty for the step `issuer`."""
     revision: int = 0
+    """The certificate's change counter at planning time, so that only one host's result is accepted."""
     turn: int = 0
-    """How many hosts may try first."""
+    """This host's place in line: it acts once the duty has been pending for `turn * TURN_MS`."""
 
 
 class CertificatePlan(msgspec.Struct, frozen=True):
@@ -98,13 +105,13 @@ def _steps(row: DomainCertificate, directory: str, account_at: int) -> Sequence[
 
 
 def name_free_at(row: DomainCertificate) -> int:
-    """Return when the limits for one name allow the next order."""
+    """Return the earliest time at which the per-name rate limits allow another order; 0 for at once."""
     week = min(7 * DAY, row.ends - row.begins)  # Private servers issue certificates that last a day.
     return max(_free_at(row.orders, ORDERS_PER_HOUR, HOUR), _free_at(row.issued, CERTIFICATES_PER_WEEK, week))
 
 
 def account_free_at(rows: Iterable[DomainCertificate]) -> int:
-    """Return when the limit for an environment's account allows the next order."""
+    """Return the earliest time at which ORDERS_PER_ACCOUNT allows another order, given all its certificates."""
     return _free_at(sorted(at for row in rows for at in row.orders), ORDERS_PER_ACCOUNT, 3 * HOUR)
 
 
@@ -123,7 +130,10 @@ def order_backoff(attempts: int) -> int:
 
 
 def check_problem(state: State, row: DomainCertificate, answers: Mapping[str, bool]) -> str:
-    """Return why an order would fail, or nothing; `answers` says for each address whether it answered a challenge."""
+    """Explain why a check has failed, or return "" if it has passed.
+
+    `answers` maps each IP address of the name to whether it answered the challenge.
+    """
     if not answers:
         return f"{row.name} has no address in DNS: add an A record that points to hosts of this environment"
     wrong = min((address for address, is_right in answers.items() if not is_right), default=None)
@@ -145,7 +155,10 @@ def check_problem(state: State, row: DomainCertificate, answers: Mapping[str, bo
 def after_check(
     row: DomainCertificate, problem: str, *, resolves: bool, now: int
 ) -> ClaimDomainOrder | ReportDomainProblem:
-    """Return the command that follows on a check: the claim of an order, or the reason to wait."""
+    """Return the command to submit after a check: a claim to order now, or a report that schedules another check.
+
+    `problem` is the result of `check_problem`, and `resolves` says whether the name has any address.
+    """
     is_backoff_over = now >= max(row.orders, default=0) + order_backoff(row.attempts)
     if problem and not (resolves and row.failed_checks >= MAX_FAILED_CHECKS and is_backoff_over):
         return _report(row, row.revision, "check", problem, check_backoff(row.failed_checks + 1))
@@ -161,7 +174,11 @@ def after_check(
 def after_failure(
     row: DomainCertificate, claim: ClaimDomainOrder, problem: str, *, retry_after_ms: int = 0, may_be_issued: bool
 ) -> ReportDomainProblem:
-    """Return the report on a failed order.  A name that had failed its check is soon checked again: DNS may change."""
+    """Return the command that records a failed order and schedules the next attempt.
+
+    A name that had also failed its check is checked again soon, since its DNS record may change. `retry_after_ms` is
+    the server's Retry-After; `may_be_issued` says that the server may have issued a certificate despite the error.
+    """
     wait_ms = max(retry_after_ms, claim.wait_ms if claim.is_checked else check_backoff(row.failed_checks))
     return _report(row, claim.revision + 1, "unknown" if may_be_issued else "order", problem, wait_ms)
 

@@ -1,6 +1,9 @@
 """Resolves an image tag to a build, and gets that build from a registry or from another host.
 
 A build is the exact image that a tag stood for at one time, identified by its registry digest or its image id.
+
+A build without a digest came from no registry. Corral tracks such builds as *local images*, which hosts copy from each
+other. `seal_private` is this host's private key, needed to decrypt registry passwords.
 """
 
 import logging
@@ -26,12 +29,12 @@ from node.ports import Engine, EngineError, Login
 from protocol.errors import AuthenticityError
 
 REGISTRY_TIMEOUT = 5.0
-"""Seconds for which a host that has an image waits for its registry."""
+"""Seconds to wait for a registry's answer about an image, before this host's own copy is used."""
 
 Fetch = Callable[[str], Awaitable[str | None]]
-"""Gets an image that came from no registry from another host of the environment, by its name or id, unless it is here.
+"""A function that copies a local image, given by name or id, from another host if this host lacks it.
 
-It is a local image from then on.  Returns its id, or None if there was nothing to get.  Raises EngineError.
+It returns the image's id, or None if no host has the image. Raises EngineError.
 """
 
 T = TypeVar("T")
@@ -40,10 +43,11 @@ log = logging.getLogger("corral.images")
 
 
 async def resolve(engine: Engine, step: Resolve, login: Login | None, fetch: Fetch | None = None) -> Resolution:
-    """Return the build that an image's name stands for; the code of the EngineError says if it must be pulled first.
+    """Return the build that the tag `step.image` stands for now, with a warning if that is doubtful.
 
     A build that came from no registry is preferred to the registry's, which may be a stranger's image of the same name.
-    If the registry does not answer, this host's build counts.
+    If the registry does not answer, this host's build is used. Raises EngineError; the codes `image-missing` and
+    `outdated` mean that the image must be pulled first.
     """
     image, may_ask = step.image, step.asks and not is_local(step.image)
     is_origin_known = not may_ask or await verify_origin(engine, image, login)
@@ -64,7 +68,11 @@ async def resolve(engine: Engine, step: Resolve, login: Login | None, fetch: Fet
 
 
 async def verify_origin(engine: Engine, image: str, login: Login | None) -> bool:
-    """Call `Engine.verify_origin` under a deadline.  Return False if the registry was needed and did not confirm."""
+    """Let the engine find out whether this host's copy of `image` came from its registry.
+
+    Engines that do not record this ask the registry. Return False if that request fails or times out; the image then
+    counts as built on this host.
+    """
     try:
         await _ask_registry(partial(engine.verify_origin, image), login)
     except EngineError as error:
@@ -135,7 +143,11 @@ async def copy_build(image: str, build: ImageBuild, fetch: Fetch | None) -> None
 
 
 async def name_of(engine: Engine, image: str, build: ImageBuild, fetch: Fetch | None = None) -> str:
-    """Return the name from which to create a container of this build; the engine may lack it.  Raises EngineError."""
+    """Return the image reference or id with which to create a container of this `build` of the tag `image`.
+
+    If the tag now points to another build, this may first copy the wanted one from another host. Otherwise the returned
+    image may still have to be pulled. Raises EngineError.
+    """
     reference = build.reference(image)
     here = await engine.find_image(reference)
     if here is not None and (build.digest or here.id == build.id):
@@ -193,7 +205,7 @@ async def _pull(engine: Engine, action: Pull, seal_private: bytes) -> str | None
 
 
 def open_login(login: SealedLogin, seal_private: bytes) -> Login | None:
-    """Return a login with its password; EngineError says what to do if it cannot be opened.
+    """Decrypt a registry login; raise EngineError with advice if this host cannot.
 
     Return None if the login has no password: public images can be pulled without one.
     """

@@ -1,8 +1,8 @@
 """Builds, receives and replicates local images, which hosts get from each other instead of from a registry.
 
-A host that lacks an image queries the environment's other hosts and loads it from one of them. A host with the only
-copy of a needed or new image has another host fetch it, and each host keeps a backup of such images outside Docker.
-None of this is in the Raft log.
+A host that lacks an image queries the environment's other hosts and loads it from one of them. Needed and new images
+are *protected* against loss: each host keeps a backup outside Docker, and a host with the only copy asks another host
+to fetch a second one. None of this is in the Raft log.
 """
 
 import logging
@@ -55,11 +55,14 @@ from protocol.messages import Kind
 
 REPLICATION_INTERVAL = 60.0
 NEW_IMAGE_GRACE = 300.0
-"""Seconds for which an image is protected although nothing needs it: the state learns of a build after its host."""
+"""Seconds for which a new image is protected although unused, since the state refers to it only later."""
 RETRY_INTERVAL = 900.0
-"""Seconds until a second copy is tried again, unless there is a new image: each try may send all of it."""
+"""Replaces REPLICATION_INTERVAL after a failed replication, since each attempt may send a whole image.
+
+A new image ends the wait early.
+"""
 MAX_ALARMS = 3
-"""A host reports a limited number of alarms, and other parts need room for theirs."""
+"""Maximum number of alarms about images; a host's alarms are limited, and other components need room too."""
 REPLY_TIMEOUT = 10.0
 IDLE_TIMEOUT = 900.0
 """Seconds without data after which a transfer is given up; Docker packs a large image for minutes."""
@@ -68,12 +71,16 @@ MAX_IMAGES = 1000
 MAX_AT_ONCE = 8
 """Limit of concurrent builds and pushes on one host."""
 MAX_OUTPUT_BYTES = 64 * 1024
+"""Each chunk of build output is cut to this size before it is sent to the client."""
 
 log = logging.getLogger("corral.images")
 
 
 LIST_IMAGES = Rpc(Kind.IMAGES, TEXT, msgpack_codec(HostImages), timeout=REPLY_TIMEOUT, errors=(EngineError,))
-"""Returns what `ImageStore.find` has for a name.  Hosts of other environments may only list, with the empty name."""
+"""The RPC that returns a host's local image with a given id or tag, or all of them for an empty string.
+
+Hosts of other environments may only send the empty string.
+"""
 
 
 @dataclass(slots=True, eq=False)
@@ -85,10 +92,12 @@ class LocalImages:
     store: ImageStore
     link: PeerClient
     open_stream: Callable[[int, StreamRequest], AbstractAsyncContextManager[StreamEnd]]
+    """Opens a stream to the host with the given id."""
     now_ms: Callable[[], int]
     find_manual_builds: Callable[[str], Awaitable[Mapping[int, HostImages]]]
-    """`ManualBuildFinder.find`."""
+    """Given a tag, returns the images that `docker build` or `docker load` has put under it, by host id."""
     seal_private: bytes = b""
+    """This host's private key, needed to decrypt registry passwords for builds."""
     _wakeup: Wakeup = field(default_factory=Wakeup)
     _stored_at: dict[str, float] = field(default_factory=dict)
     """When each new image arrived, by reference. It counts as needed for NEW_IMAGE_GRACE seconds."""
@@ -172,15 +181,22 @@ class LocalImages:
         return HostImages(found.architecture, tuple(newest))
 
     async def ask(self, hosts: Collection[Host], name: str = "") -> dict[int, HostImages]:
-        """Return the images of those of the hosts that answer, by the id of the host."""
+        """Query `hosts` for their local images; return the replies by host id, omitting hosts that do not answer.
+
+        `name` selects one image by id or tag; empty lists all.
+        """
         return await LIST_IMAGES.gather(self.link, (host for host in hosts if host.up), name)
 
     async def request(self, host: Host, request: FetchImage | RemoveImage) -> None:
-        """Have a host fetch or remove an image, and wait until it is done. Raises EngineError."""
+        """Ask a host to fetch or remove an image, and wait until it has done so. Raises EngineError."""
         await self._exchange(host, request, _receive)
 
     async def fetch(self, reference: str) -> str | None:
-        """Get an image from another host and return its id; implements `node.capabilities.images.builds.Fetch`."""
+        """Make an image available on this host, copying it from another host if necessary; return its id.
+
+        `reference` is a local image's reference, or a plain Docker tag or id. Return None if no host has such a plain
+        tag or id; other failures raise EngineError. Implements `node.capabilities.images.builds.Fetch`.
+        """
         if not is_local(reference):
             return await self._copy(reference)
         lock = self._fetching.setdefault(reference, trio.Lock())
@@ -358,7 +374,10 @@ def _untagged(read: ReadBytes) -> ReadBytes:
 
 
 def open_logins(state: State, host: Host, seal_private: bytes) -> Mapping[str, Login]:
-    """Return the environment's logins, by registry; without a login Docker says itself what it cannot pull."""
+    """Return the decrypted registry logins of the host's environment, by registry address.
+
+    Logins that cannot be decrypted are left out; Docker then reports which pull fails.
+    """
     found = {}
     for address in {row.address for row in state.registries.values() if row.environment_id == host.environment_id}:
         sealed = find_login(state, host.environment_id, f"{address}/image", host)

@@ -1,7 +1,8 @@
-"""Finds manual builds: images that `docker build` or `docker load` has put under a tag on some host of an environment.
+"""Finds manual builds: images that `docker build` or `docker load` has put under a tag on some host.
 
-All hosts of a new service search at the same moment.  In a large environment they therefore delegate the search to its
-first host, which answers all waiting requests with one round of queries; the number of requests stays linear.
+When a service is created, all hosts that are to run it search at the same moment. In a large environment they therefore
+delegate the search to the host with the lowest id, which serves all waiting requests with one round of queries. The
+number of requests thus stays linear in the number of hosts.
 """
 
 from collections.abc import Sequence
@@ -78,6 +79,7 @@ class ManualBuildFinder:
     engine: StreamingEngine
     link: PeerClient
     seal_private: bytes = b""
+    """This host's private key, needed to decrypt registry passwords."""
     _searches: WeakValueDictionary[str, _SharedSearch] = field(default_factory=WeakValueDictionary)
 
     @property

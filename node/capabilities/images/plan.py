@@ -1,4 +1,9 @@
-"""Planner for local (registry-less) images: who needs them, where to fetch them, where to replicate them. Pure."""
+"""Planner for local (registry-less) images: who needs them, where to fetch them, where to replicate them. Pure.
+
+A *reference* is a local image's full name with its tag, and a *build* is the exact image that a service is pinned to.
+`own` lists this host's images, `others` those of the other responding hosts by host id, and `held` those of several
+hosts. `needed` has the references in use. `Steps[T]` is a generator that yields to the event loop and returns a T.
+"""
 
 from collections.abc import Collection, Iterator, Mapping
 
@@ -12,7 +17,7 @@ from node.state.units import launches_of
 
 
 def find_image_users(state: State, environment_id: int) -> Steps[dict[str, set[str]]]:
-    """Return the names of the services and containers that need each local image, now or for a rollback."""
+    """Return, by reference, the names of the services and containers that need it now or for a rollback."""
     users: dict[str, set[str]] = {}
     for row, launch, build in image_uses(state, environment_id):
         copy = local_reference(COPY, build.id) if build and build.id and not build.digest else None
@@ -25,7 +30,10 @@ def find_image_users(state: State, environment_id: int) -> Steps[dict[str, set[s
 
 
 def find_unpullable_builds(state: State, environment_id: int) -> Steps[set[str]]:
-    """Return what the versions of services need and no registry has: references of local images, and ids of others."""
+    """Return the images that any version of the environment's services needs, and that no registry has.
+
+    Local images are given by reference, and images made directly with a host's Docker by image id.
+    """
     found: set[str] = set()
     for service in state.services.values():
         if service.environment_id == environment_id and service.removed is None:
@@ -37,7 +45,10 @@ def find_unpullable_builds(state: State, environment_id: int) -> Steps[set[str]]
 
 
 def find_lost_images(state: State, environment_id: int, held: Collection[HostImages]) -> dict[str, str]:
-    """Return an alarm, by image id, for each build that a service needs to start or roll back, and no host lists."""
+    """Return an alarm text, by image id, for each registry-less build that a service needs and `held` lacks.
+
+    Builds that are needed only for a rollback count too.
+    """
     listed, alarms = {image.id for each in held for image in each.images}, {}
     for service in state.services.values():
         if service.environment_id == environment_id and service.removed is None:
@@ -56,7 +67,7 @@ def pick_protected(held: Collection[HostImages], needed: Collection[str]) -> set
 
 
 def other_hosts(state: State, host: Host) -> list[Host]:
-    """Return the hosts with which a host exchanges images."""
+    """Return the other hosts of `host`'s environment, except removed ones."""
     alike = (each for each in state.hosts.values() if each.environment_id == host.environment_id)
     return [each for each in alike if each.removed is None and each.id != host.id]
 
@@ -64,7 +75,10 @@ def other_hosts(state: State, host: Host) -> list[Host]:
 def pick_sources(
     state: State, host: Host, own: HostImages, others: Mapping[int, HostImages], reference: str
 ) -> list[tuple[Host, LocalImage]]:
-    """Return the hosts to try, in order; EngineError says what to do if the host lacks the image and cannot get it."""
+    """Return the hosts from which `host` can fetch `reference`, each with its image, in the order to try.
+
+    Raises EngineError if `host` lacks the image, and either no other host has it or it is for another architecture.
+    """
     held = [(key, image) for key, each in others.items() for image in each.images if image.reference == reference]
     if any(each.reference == reference for each in own.images):
         # Only the origin is to be taken over, so the latest comes first.
@@ -84,7 +98,10 @@ def pick_sources(
 def pick_spares(
     state: State, own: HostImages, others: Mapping[int, HostImages], needed: Collection[str]
 ) -> Iterator[tuple[LocalImage, Host]]:
-    """Yield the images that are needed or the newest of their name and have no copy, each with the host to get one."""
+    """Yield this host's images that need a second copy, each with the host that should fetch it.
+
+    These are the images chosen by `pick_protected` of which no other host has an up-to-date copy.
+    """
     fitting = (state.hosts[key] for key, each in others.items() if each.architecture == own.architecture)
     spare = next((each for each in fitting if each.state == "active" and not each.disk_is_full), None)
     copies = {image.reference: image.origin for image in _oldest_first(others.values())}

@@ -1,6 +1,6 @@
-"""Pulls images that users want on this host before a container needs them, and reports the results.
+"""Pre-pulls images onto this host when a user requests it (`node pull`), and reports the results.
 
-Level-triggered.  An interrupted pull is started again after a restart.
+The requests are read from the cluster state, so a pull that a restart interrupts is started again.
 """
 
 import logging
@@ -24,15 +24,16 @@ from node.state.tables.pull_tasks import MAX_ERROR
 from protocol.ids import NodeId
 
 MAX_CONCURRENT_PULLS = 2
-"""Fewer than the engine pulls in parallel, so that containers need not wait for these pulls."""
+"""Kept below the engine's own limit of parallel pulls, so that starting containers need not wait for pre-pulls."""
 MAX_POLL_INTERVAL = 30.0
 RETRY_AFTER = 1.0
+"""Seconds between attempts to report a result while there is no leader."""
 
 log = logging.getLogger("corral.images")
 
 
 class PullerReplica(Protocol):
-    """The part of node.consensus.driver.Consensus that the puller needs."""
+    """Reads the cluster state and submits changes through Raft; implemented by node.consensus.driver.Consensus."""
 
     @property
     def state(self) -> State: ...
@@ -52,7 +53,11 @@ class ImagePuller:
         seal_private: bytes = b"",
         fetch: Fetch | None = None,
     ) -> None:
-        """`seal_private` opens the registry passwords for image pulls."""
+        """Create the puller of the node `me`.
+
+        `seal_private` is this host's private key, needed to decrypt registry passwords. `fetch` copies images that are
+        in no registry from other hosts.
+        """
         self._me = me
         self._replica = replica
         self._engine = engine

@@ -1,6 +1,7 @@
-"""Carries out a rotation of the cluster's CA: each host does what the phase asks and reports it; the leader moves on.
+"""Rotates the cluster's CA in phases: hosts trust the new CA, get certificates from it, then drop the old CA.
 
-node.plan.authority and node.state.tables.authority decide.  A host reports only what is on its disk.
+Each host reports a phase as done only once the result is on its disk, and the leader then starts the next phase. The
+rules are in node.plan.authority and node.state.tables.authority.
 """
 
 import logging
@@ -24,7 +25,9 @@ from protocol.errors import ProtocolError
 from protocol.pki import certificate_from_der, certificate_to_pem, is_issued_by, key_digest
 
 SETTLE = 0.05
+"""Seconds to wait after a wakeup, so that a burst of changes causes only one pass."""
 RETRY = 1.0
+"""Seconds between passes while this host has unfinished work; otherwise IDLE_INTERVAL applies."""
 IDLE_INTERVAL = 3600.0
 
 log = logging.getLogger("corral.certificate")
@@ -37,7 +40,9 @@ class CaRotator:
     consensus: Consensus
     link: Link
     admission: Admission
+    """Generates the new CA when this node is the leader."""
     renewal: CertificateRenewal
+    """Updates this host's certificate and its trusted CAs."""
     is_api_renewed: Callable[[], bool] = lambda: True
     """Returns False while the API server still needs a certificate from the new CA."""
     wakeup: Wakeup = field(default_factory=Wakeup)
@@ -50,7 +55,7 @@ class CaRotator:
         return Part("CA rotation", self.run, wakes_on=("cluster", "hosts", "group"), wake=self.wakeup.set)
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Follow the state until cancelled."""
+        """Watch the cluster state for CA rotations and take part in them, until cancelled."""
         task_status.started()
         while True:
             is_done = False

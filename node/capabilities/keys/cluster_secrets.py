@@ -1,7 +1,7 @@
-"""Seals and opens the secrets that belong to no environment, and that every host can read.
+"""Seals (encrypts) and opens (decrypts) the secrets that belong to no environment, and that every host can read.
 
-The cluster's key is that of the reserved environment CLUSTER_WIDE.  The first `seal` makes it; from then on
-node.capabilities.keys.secret_keys gives it to new hosts, and replaces it when a host is removed.
+They share one key, which is stored under the reserved environment id CLUSTER_WIDE. The first call to `seal` creates
+that key. From then on node.capabilities.keys.secret_keys gives it to new hosts, and replaces it when a host is removed.
 """
 
 from contextlib import suppress
@@ -26,11 +26,15 @@ class ClusterSecrets:
     """
 
     seal_private: bytes = field(repr=False)
+    """This host's private key, which decrypts its copy of the shared key."""
     replica: Replica
     rng: Random
 
     async def seal(self, text: str, purpose: str) -> SealedSecret:
-        """Encrypt a secret; Unavailable if there is no key, and none can be made now."""
+        """Encrypt `text`; raise Unavailable if the shared key does not exist and cannot be created now.
+
+        `purpose` is a label that binds the ciphertext to its use: `open` must be given the same label.
+        """
         if not keys_of(state := self.replica.state, CLUSTER_WIDE):
             hosts = tuple(key_holders(state, CLUSTER_WIDE).values())
             first = MakeKey(environment_id=CLUSTER_WIDE, turn=0, why="", after=0, hosts=hosts)

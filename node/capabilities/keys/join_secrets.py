@@ -1,7 +1,7 @@
-"""Opens the secrets of join tokens, so that administrators can see the command for new hosts again.
+"""Decrypts the secrets of join tokens, so that the API can show administrators the join command again.
 
-Only hosts with the key of a token's environment can do that; other hosts ask one of them.  Any host may ask, since root
-on it could make a token of its own.  Opened secrets stay in memory.
+Only hosts with the key of a token's environment can decrypt its secret; other hosts ask one of them. Any host may ask,
+since root on that host could create a token anyway. Decrypted secrets are kept only in memory.
 """
 
 from collections.abc import Callable, Collection
@@ -20,20 +20,23 @@ from protocol.messages import Kind
 from protocol.tokens import secret_matches
 
 REPLY_TIMEOUT = 2.0
-"""How long a client waits for hosts that do not answer."""
+"""Seconds for which `refresh` waits for other hosts."""
 MAX_ASKED = 3
-"""Hosts that are asked for one secret."""
+"""Maximum number of hosts that are asked for one secret."""
 MAX_AT_ONCE = 100
-"""Secrets that are opened for one request: one page of them."""
+"""Maximum number of secrets that one `refresh` loads: one page of an API list."""
 MAX_CACHED = 1000
 
 
 JOIN_SECRET = Rpc(Kind.JOIN_SECRET, TEXT, TEXT, timeout=REPLY_TIMEOUT)
-"""Returns the secret of the token with a token id, or an empty string if the host cannot open it."""
+"""The RPC that takes a token id and returns its secret, or an empty string if the host cannot decrypt it."""
 
 
 class JoinSecrets:
-    """In-memory cache of the decrypted secrets of join tokens."""
+    """In-memory cache of the decrypted secrets of join tokens.
+
+    `seal_private` is this host's private key, which decrypts its copies of the environments' keys.
+    """
 
     def __init__(self, me: NodeId, seal_private: bytes, state: Callable[[], State], link: PeerClient) -> None:
         self._me = me
@@ -48,17 +51,20 @@ class JoinSecrets:
         return Part("join secrets", handlers=JOIN_SECRET.serve(self._handle_request))
 
     def latest(self, token: JoinToken) -> str | None:
-        """Return the secret of a token, None if it is not known here."""
+        """Return a token's secret from the cache, or None if neither `refresh` nor `note` has put it there."""
         return self._known.get(token.secret_hash)
 
     def note(self, secret_hash: bytes, secret: str) -> None:
-        """Remember a secret."""
+        """Cache a secret under its token's `secret_hash`, evicting the oldest entry beyond MAX_CACHED."""
         self._known[secret_hash] = secret
         if len(self._known) > MAX_CACHED:
             del self._known[next(iter(self._known))]
 
     async def refresh(self, tokens: Collection[JoinToken]) -> None:
-        """Open the secrets that are not known yet, or have them opened; returns soon, even if no host can."""
+        """Load the missing secrets of `tokens` into the cache, decrypting them here or asking other hosts.
+
+        Returns within REPLY_TIMEOUT, even if some secrets are still missing.
+        """
         due = [token for token in tokens if token.secret is not None and token.secret_hash not in self._known]
         with trio.move_on_after(REPLY_TIMEOUT):
             async with trio.open_nursery() as nursery:

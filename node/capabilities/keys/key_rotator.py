@@ -1,8 +1,11 @@
-"""This host's part in rotating the keys of gossip and sessions: it confirms each step, and the leader takes the next.
+"""Rotates the cluster-wide keys that encrypt gossip and sign login sessions.
 
-A host that has missed a rotation gets it with the log.  But if addresses have changed too, the leader finds it only by
-gossip.  So a host without a leader compares rotations with silent hosts over the peer link; they are sealed as in the
-state.  node.capabilities.keys.plan has the leader's rules.
+A rotation has steps: install the new key, use it, retire the old one. Each host confirms a step, and then the leader
+starts the next (node.capabilities.keys.plan).
+
+A host that has missed a rotation normally gets it from the Raft log. But if addresses have changed too, the leader can
+find that host only through gossip, which needs the new key. So a host without a leader exchanges the latest rotation,
+still encrypted, over TLS with the hosts that it does not hear in gossip.
 """
 
 import logging
@@ -35,10 +38,14 @@ from protocol.ids import NodeId
 from protocol.messages import Kind
 
 BUSY_POLL_INTERVAL = 0.5
+"""Seconds between passes while a rotation is requested or in progress."""
 PEER_QUERY_INTERVAL = 3.0
-"""Seconds without a leader before other hosts are asked, between two rounds, and for their answers."""
+"""Seconds that a host without a leader waits before each round of such exchanges; also the round's timeout."""
 MAX_KNOWN, MAX_GUESSED = 2, 8
-"""Connections in one round: to hosts at their last addresses, and to seeds, at which any host may be."""
+"""Limits on the connections of one round.
+
+MAX_KNOWN go to hosts at their last known addresses. MAX_GUESSED go to seed addresses, guessing which host is there.
+"""
 
 log = logging.getLogger("corral.keys")
 
@@ -51,6 +58,7 @@ class KeyRotator:
     keys: SharedKeys
     consensus: Consensus
     link: ClaimTransport
+    """Sends a request to a node at an explicit address, outside the connection pool."""
     rng: Random
     wakeup: Wakeup = field(default_factory=Wakeup)
     _saved: tuple[bytes, str] | None = None
@@ -88,7 +96,7 @@ class KeyRotator:
             await self.wakeup.wait(at_most=BUSY_POLL_INTERVAL if is_busy else 10 * PEER_QUERY_INTERVAL, debounce=0.05)
 
     async def answer(self, caller: PeerCaller, payload: bytes) -> bytes:
-        """Take note of the caller's rotation, and show it this host's."""
+        """Answer a peer: adopt the KeyRotation in `payload` if it is newer, and return this host's latest."""
         self._offer_rotation(payload)
         return self._encode_for(caller.node)
 

@@ -9,13 +9,19 @@ from typing import Literal
 from node.model import Host, State
 
 REMOVAL_DELAY = 10.0
-"""Seconds from a removal to the rotation: more removals may follow, and a host that leaves still gossips that."""
+"""Seconds between the removal of a host and the rotation that it triggers.
+
+More removals may follow, and a leaving host still needs the old key to gossip its departure.
+"""
 STEP_TIMEOUT = 60.0
-"""Seconds for which a step waits for a host that is up, but does not follow the log."""
+"""Seconds after which the leader advances although a host that is up has not confirmed the step."""
 
 
 def awaited_hosts(state: State) -> list[Host]:
-    """Return the hosts that have yet to take the present step.  Those that joined meanwhile began with the new key."""
+    """Return the hosts that are up and have not confirmed the current step.
+
+    Hosts that joined during the rotation are left out, since they started with the new key.
+    """
     rotation = state.cluster.key_rotation
     if rotation is None or rotation.step == "done":
         return []
@@ -24,7 +30,10 @@ def awaited_hosts(state: State) -> list[Host]:
 
 
 def plan_key_rotation(state: State, waited: float) -> Literal["begin", "go on", "wait"]:
-    """Return the leader's next action, after it has seen the rotation at this step for `waited` seconds."""
+    """Return the leader's next action: `begin` a requested rotation, `go on` to the next step, or `wait`.
+
+    `waited` is the number of seconds since this leader first saw the current step or request.
+    """
     rotation = state.cluster.key_rotation
     if rotation is None:
         return "wait"

@@ -1,7 +1,7 @@
-"""Finds out whether a secret has a certain value.
+"""Tests whether a stored, encrypted secret equals a given value, without revealing the secret.
 
-The state has no digest of a value, since guesses could be tried against that on any disk.  So a host with the
-environment's key opens the secret, and other hosts ask one of them.  The answer is only yes or no.
+The cluster state holds no hash of a secret, since that would allow offline guessing from any host's disk. So a host
+that has the environment's key decrypts the secret and compares; a host without the key asks such a host.
 """
 
 from collections.abc import Callable
@@ -23,12 +23,13 @@ from protocol.ids import NodeId
 from protocol.messages import Kind
 
 EQUAL, DIFFERENT, UNKNOWN = b"=", b"!", b""
+"""The replies to COMPARE_SECRET."""
 
 
 class CompareSecretRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True, array_like=True):
-    """A request to compare a secret with a SHA-256 digest.
+    """A request to decrypt `secret`, the secret with this `uuid`, and compare its SHA-256 with `digest`.
 
-    It carries the sealed value, because the receiver may not have applied the latest one yet.
+    The ciphertext is included because the receiver's copy of the state may be out of date.
     """
 
     uuid: str
@@ -37,11 +38,14 @@ class CompareSecretRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=Tr
 
 
 COMPARE_SECRET = Rpc(Kind.COMPARE_SECRET, msgpack_codec(CompareSecretRequest), BYTES, timeout=REPLY_TIMEOUT)
-"""Returns EQUAL, DIFFERENT, or UNKNOWN if the host cannot open the secret."""
+"""The RPC that compares on another host. It returns UNKNOWN if that host cannot decrypt the secret."""
 
 
 class SecretComparer:
-    """Compares stored secrets with given values, for this node's API and for other hosts."""
+    """Compares stored secrets with given values, for this node's API and for other hosts.
+
+    `seal_private` is this host's private key, which decrypts its copies of the environments' keys.
+    """
 
     def __init__(self, me: NodeId, seal_private: bytes, state: Callable[[], State], link: PeerClient) -> None:
         self._me = me
@@ -54,7 +58,7 @@ class SecretComparer:
         return Part("secret comparer", handlers=COMPARE_SECRET.serve(self._handle_request))
 
     async def has_value(self, row: Secret, value: bytes) -> bool | None:
-        """Return whether the secret has this value, None if no host can tell now."""
+        """Return whether the secret `row` equals `value`; None if no reachable host can decrypt it."""
         if row.secret is None:
             return False
         request = CompareSecretRequest(row.uuid, row.secret, sha256(value).digest())

@@ -1,6 +1,8 @@
-"""Distributes the keys of environments to hosts, and seals secrets again when a key is replaced.
+"""Distributes the keys that encrypt each environment's secrets, and re-encrypts secrets when a key is replaced.
 
-Runs on every host.  Does not keep, log or store any secret that it opens.
+A host gets its copy of such a key sealed (encrypted) to its own key pair, whose private half is `seal_private`. A
+*duty* is one pending task: make a key, share it with hosts, or reseal secrets. Runs on every host. Never keeps, logs or
+stores a decrypted secret.
 """
 
 import logging
@@ -33,9 +35,10 @@ from protocol.errors import AuthenticityError
 from protocol.ids import NodeId
 
 TURN = 2.0
-"""Seconds that each host gets for a duty before the next host does it."""
+"""The head start, in seconds, that each host gets over the next host in line for the same duty."""
 MAX_POLL_INTERVAL = 15.0
 RETRY = 0.5
+"""Seconds until the next pass after a command has failed, or while this node lags behind the leader."""
 DELAY_AFTER_SUCCESS = 0.02
 
 log = logging.getLogger("corral.keys")
@@ -103,12 +106,19 @@ def _name(duty: AnyKeyTask) -> tuple[type[AnyKeyTask], int]:
 
 
 def command_for(state: State, duty: AnyKeyTask, seal_private: bytes, rng: Random) -> SingleCommand | None:
-    """Return the command for a duty, or None if no host can take the key; AuthenticityError if this one cannot help."""
+    """Do a duty's cryptography, and return the command that stores the result in the cluster state.
+
+    Return None if the key could not be sealed to any of the receiving hosts. Raises AuthenticityError if this host
+    cannot decrypt the key that the duty needs.
+    """
     return finish(command_steps(state, duty, seal_private, rng))
 
 
 def command_steps(state: State, duty: AnyKeyTask, seal_private: bytes, rng: Random) -> Steps[SingleCommand | None]:
-    """As `command_for`, in steps of one sealed copy: an environment may have a thousand hosts."""
+    """Like `command_for`, but as a generator that yields after each encryption, so that other tasks can run.
+
+    An environment may have a thousand hosts.
+    """
     match duty:
         case MakeKey():
             private, public = generate_key_pair(rng)

@@ -1,6 +1,8 @@
 """Decrypts a container's secrets on its host: mounted files, and `${secret:NAME}` references in its configuration.
 
-Values live for one step of the agent or one response of the metadata server, and never appear in an error.
+`sealed` holds a container's encrypted secrets, `seal_private` is this host's private key, and `values` maps secret
+names to plain text. Plain text is kept only for one container operation or metadata response, and never appears in an
+error.
 """
 
 import json
@@ -46,7 +48,7 @@ def _open_text(sealed: SealedValue, seal_private: bytes) -> str:
 
 
 async def open_referenced(sealed: SealedFiles | None, seal_private: bytes) -> dict[str, str]:
-    """Return the values that a container's texts refer to, by name.  Raises EngineError."""
+    """Decrypt the secrets that a container references as `${secret:NAME}`; return them by name. Raises EngineError."""
     values = {}
     for each in sealed.referenced if sealed else ():
         values[each.row.name] = _open_text(each, seal_private)
@@ -55,7 +57,10 @@ async def open_referenced(sealed: SealedFiles | None, seal_private: bytes) -> di
 
 
 async def open_files(sealed: SealedFiles, seal_private: bytes, values: Mapping[str, str]) -> SecretFiles:
-    """Return a container's files, with these values in the place of references.  Raises EngineError."""
+    """Decrypt the files to mount into a container. Raises EngineError.
+
+    In mounts of the kind `file`, references are replaced by `values`, the result of `open_referenced`.
+    """
     files, expander = [], Expander(values)
     for file in sealed.files:
         content = _open(file, seal_private)
@@ -98,7 +103,10 @@ def _as_engine_error() -> Iterator[None]:
 
 @contextmanager
 def redacting_secrets(values: Mapping[str, str]) -> Iterator[None]:
-    """Replace secret values in an EngineError by their references: Docker quotes a command that it cannot run."""
+    """Replace secret values by `${secret:NAME}` in the message of any EngineError raised in the block.
+
+    Docker's errors quote a command that it cannot run, and that command may contain secrets.
+    """
     try:
         yield
     except EngineError as error:

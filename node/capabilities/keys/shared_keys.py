@@ -1,7 +1,8 @@
-"""The keys of gossip and sessions that this host uses at this moment: those of the rotation in its state.
+"""Provides this host's current cluster-wide keys, which encrypt gossip and sign login sessions.
 
-Until the host follows a leader, gossip takes a later rotation if one was saved or shown by another host.  Signing keys
-come from the state alone.
+The keys are stored encrypted in a *rotation*: the cluster state's record of the latest key change. While this host is
+not caught up with a leader, gossip may use a newer rotation from disk or from a peer. Signing keys always come from the
+state.
 """
 
 from collections.abc import Callable
@@ -19,6 +20,7 @@ from node.store.files import CorruptFileError, read_checked
 from protocol.seal import Keyring, derive_key
 
 NO_ROTATION = KeyRotation()
+"""Stands for a cluster whose keys were never rotated."""
 _STEPS = get_args(KeyStep)
 
 
@@ -39,7 +41,11 @@ class _SigningKeys:
 
 
 class SharedKeys:
-    """Provides the current gossip and signing keys, decrypting each rotation only once."""
+    """Provides the current gossip and signing keys, decrypting each rotation only once.
+
+    `owner` is this host's identity, with its private key. `path` is the file in which the last known rotation was
+    saved.
+    """
 
     def __init__(
         self, owner: RingOwner, path: Path, replica: Callable[[], LocalReplica], now_ms: Callable[[], int]
@@ -59,7 +65,7 @@ class SharedKeys:
 
     @property
     def latest(self) -> KeyRotation:
-        """The rotation that gossip goes by."""
+        """The rotation whose keys gossip uses: `applied`, or a newer one from `offer` until this host has caught up."""
         if self._ahead is NO_ROTATION:
             return self.applied
         if self._replica().is_current and self._replica().stale_since is None:
@@ -67,7 +73,7 @@ class SharedKeys:
         return max(self.applied, self._ahead, key=progress_of_rotation)
 
     def offer(self, rotation: KeyRotation) -> None:
-        """Note a rotation that the state may not have yet, if this host can open it."""
+        """Remember a rotation from disk or from a peer, if it is the newest so far and this host can decrypt it."""
         if progress_of_rotation(rotation) > progress_of_rotation(self._ahead) and open_ring(self._owner, rotation):
             self._ahead = rotation
 
@@ -85,7 +91,10 @@ class SharedKeys:
         return (opened.newest, *(key for key, expires_at in opened.fading if now < expires_at))
 
     def lasting(self) -> bytes:
-        """Return the key from which containers get their API keys, and services their tokens."""
+        """Return the key that rotations never change.
+
+        The API keys of containers and the tokens of services are derived from it.
+        """
         return self._open().lasting
 
     def _open(self) -> _SigningKeys:

@@ -3,6 +3,8 @@
 Pure. Lists of rows are rendered lazily, and long computations are generators that yield to the event loop. Names and
 formats are those of Rancher's metadata service. Environment variables and commands are left out; secrets appear only
 where the `metadata` of a service in the client's stack refers to them.
+
+A *row* is a host, stack, service or container in the cluster state.
 """
 
 from collections import defaultdict
@@ -21,20 +23,22 @@ from node.plan.host.spec import render_labels
 from node.state.tables.health import container_health
 
 VERSIONS = ("2015-07-25", "2015-12-19", "2016-07-29", "latest")
-"""Supported protocol versions. In the first, services list their containers and stacks their services by name."""
+"""Supported protocol versions. In the oldest, a service's containers and a stack's services are only names."""
 HASH_LABEL = "io.rancher.service.hash"
-"""A label that is hidden: it is a digest of the launch config, against which variables could be guessed."""
+"""A label that is hidden from containers: this hash of a service's configuration would let them guess variables."""
 ROWS_AT_A_TIME = 250
+"""Rows that `take_inventory` scans between two yields."""
 
 Fields = dict[str, Any]
 
 
 @dataclass(frozen=True, slots=True)
 class ServicePart:
-    """A service, or one of its sidekicks, which is listed as a service of its own."""
+    """One entry of the tree's `services`: a service itself, or one of its sidekicks (sidecar containers)."""
 
     service: Service
     sidekick: str = ""
+    """The sidekick's name; empty for the service itself."""
 
     @property
     def name(self) -> str:
@@ -47,7 +51,10 @@ class ServicePart:
 
 @dataclass(frozen=True, slots=True)
 class LazyRows:
-    """A list whose items are rendered on demand. All instances compare equal: the rows are compared separately."""
+    """A list whose items are computed on demand, as `render(row)`.
+
+    All instances compare equal, because `has_tree_changed` compares each row separately.
+    """
 
     rows: Sequence[Any] = field(compare=False)
     render: Callable[[Any], Any] = field(compare=False)
@@ -63,13 +70,18 @@ class Inventory:
     services: list[ServicePart] = field(default_factory=list)
     containers: list[Container] = field(default_factory=list)
     of_stack: dict[int, list[ServicePart]] = field(default_factory=lambda: defaultdict(list))
+    """The services by stack id."""
     of_service: dict[tuple[int | None, str], list[Container]] = field(default_factory=lambda: defaultdict(list))
+    """The containers by service id and sidekick name."""
     clients_by_address: dict[str, Container] = field(default_factory=dict)
-    """This host's containers, except load balancers, which forward requests from outsiders."""
+    """The containers on this host that may query metadata, by IP address.
+
+    Load balancers are excluded, since they forward requests from outsiders.
+    """
 
 
 def take_inventory(state: State, host: Host) -> Generator[None, None, Inventory]:
-    """Return what the containers of `host` may see."""
+    """Collect and index the rows of `host`'s environment."""
     found = Inventory(state)
     tables = (state.hosts, state.stacks, state.services, state.containers)
     for count, row in enumerate((row for table in tables for row in table.values()), 1):
@@ -144,9 +156,14 @@ class MetadataTree:
     inventory: Inventory
     protocol: str = "latest"
     metadata_of: Callable[[Service], Mapping[str, Any]] = attrgetter("metadata")
+    """Returns a service's user-defined `metadata`; the server overrides this to fill in secrets."""
 
     def root(self, asker: Container, version: str, token_of: Callable[[Service], str]) -> Fields:
-        """Return the whole tree as one container sees it."""
+        """Return the whole tree as the container `asker` sees it.
+
+        `version` is the change marker that clients poll at `/version`, not the protocol version. `token_of` returns a
+        service's secret token, which is shown only under `self`.
+        """
         known, state = self.inventory, self.inventory.state
         own = {"container": self.container(asker), "host": self.host(state.hosts[asker.host_id or 0])}
         if (service := state.services.get(asker.service_id or 0)) is not None:
@@ -162,7 +179,7 @@ class MetadataTree:
         }
 
     def show(self, row: Host | Stack | Service | Container) -> object:
-        """Return all of a row that the tree depends on."""
+        """Return a value for change detection, which differs whenever the row's contribution to the tree does."""
         if isinstance(row, Service):
             return [self.service(part) for part in _parts_of(row)], row.version_stamp
         if isinstance(row, Container):
@@ -254,7 +271,10 @@ def _without_hash(values: Mapping[str, Any]) -> Fields:
 
 
 def walk(value: Any, path: Iterable[str]) -> Any:
-    """Return what a path leads to, or raise LookupError.  Items of lists are found by number, name or uuid."""
+    """Return the node at `path` below the tree `value`, or raise LookupError.
+
+    A list item is selected by its index, name or uuid.
+    """
     for step in path:
         if isinstance(value, dict):
             value = value[step]
@@ -286,7 +306,7 @@ def leaf_text(value: Any) -> str | None:
 
 
 def write_text(value: Any) -> Iterator[bytes]:
-    """Yield a value, or a line for each key of a map or item of a list."""
+    """Yield the plain-text response for a node: a scalar's text, or one line per key of a map or item of a list."""
     if isinstance(value, dict):
         lines = (quote_plus(key) + _slash(value[key]) for key in sorted(value))
     elif isinstance(value, LazyRows):

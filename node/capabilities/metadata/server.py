@@ -47,16 +47,22 @@ LIMITS = HttpLimits(
     sockets_per_client=16,
     write_timeout=10.0,
 )
-"""All containers of a host are one network, and 256 of them at their limit leave room for each other."""
+"""The HTTP server's limits, sized so that 256 containers can all use their maximum of connections.
+
+The limit per network equals the total, since all containers of a host share one subnet.
+"""
 MAX_LONG_POLLS = 48
-"""Limit per container. One more ends the oldest long poll, whose client may have disconnected."""
+"""Maximum open long polls per container. A further poll ends the oldest, whose client may have disconnected."""
 DEFAULT_WAIT, LONGEST_WAIT = 60, 120
+"""The default and the maximum of a long poll's `maxWait`, in seconds."""
 LARGE_RESPONSE_BYTES = 128 * KIB
 """Larger responses are rendered one at a time."""
 MAX_ANSWER = 32 * MIB
+"""Maximum size of a response body, in bytes."""
 MIN_RESPONSE_GAP, BYTES_A_SECOND = 0.002, 4 * MIB
-"""Rate limit per container: after a response, the next waits these seconds plus the size divided by this rate."""
+"""Rate limit per container: each response delays the next by `MIN_RESPONSE_GAP + size / BYTES_A_SECOND` seconds."""
 SLICE = 0.002
+"""Seconds of computation after which other tasks get to run."""
 MIN_REFRESH_INTERVAL = 0.2
 """Shortest time between two checks of the state for long polls, in seconds."""
 LISTEN_RETRY_INTERVAL = 10.0
@@ -77,7 +83,11 @@ class _ClientUsage:
 
 
 class MetadataServer:
-    """Serves metadata to this host's containers. `api` builds the route for `/v1` on first use."""
+    """Serves metadata to this host's containers.
+
+    `key` returns the key from which services' tokens are derived. `api` builds the route for `/v1` on first use.
+    `seal_private` is this host's private key, needed to decrypt the secrets that metadata refers to.
+    """
 
     def __init__(
         self,
@@ -112,7 +122,7 @@ class MetadataServer:
             self.wakeup.set()
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Serve until cancelled; a port that is taken is an alarm, and does not keep the node from starting."""
+        """Serve until cancelled. If the port is in use, report an alarm and keep retrying; the node starts anyway."""
         task_status.started()
         listener = await self._listen()
         async with trio.open_nursery() as nursery:
@@ -134,7 +144,7 @@ class MetadataServer:
                 return listener
 
     async def upgrade(self, request: Request) -> Response | SocketServer:
-        """Check the handshake of a websocket of the API."""
+        """Handle a websocket handshake for `/v1`; return the function that serves the socket, or an error response."""
         return await self._refuse_for_api(request) or await self._routes().upgrade(request)
 
     async def handle(self, request: Request) -> Response:

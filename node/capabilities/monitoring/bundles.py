@@ -34,14 +34,17 @@ class HostFiles(msgspec.Struct, frozen=True):
     log: bytes = b""
     metrics: bytes = b""
     view: bytes = b""
+    """The host's Raft and gossip status, as JSON."""
     problems: bytes = b""
+    """The cluster's problems as this host sees them, as JSON lines."""
 
 
 BUNDLE = Rpc(Kind.BUNDLE, EMPTY, msgpack_codec(HostFiles), timeout=OWN_TIMEOUT)
+"""The RPC that returns a host's redacted files."""
 
 
 def truncate_lines(lines: Iterable[bytes], limit: int) -> list[bytes]:
-    """Return the first lines that fit, and a mark if there were more."""
+    """Return the leading lines that fit into `limit` bytes, followed by TRUNCATION_MARK if any were dropped."""
     kept: list[bytes] = []
     for line in lines:
         if (limit := limit - len(line)) < len(TRUNCATION_MARK):
@@ -68,8 +71,10 @@ class DebugBundles:
     """Creates debug bundles, and serves this host's files to other hosts that create one."""
 
     examiner: ClusterDoctor
+    """Runs the diagnostics of `node doctor`."""
     problems: Callable[[], Awaitable[Iterable[Problem]]]
     scrape: Callable[[], Awaitable[bytes]]
+    """Returns this host's Prometheus metrics."""
     offload: Offload
     _bundle_lock: trio.Lock = field(default_factory=trio.Lock)
     _own_files_lock: trio.Lock = field(default_factory=trio.Lock)
@@ -79,7 +84,10 @@ class DebugBundles:
         return Part("debug bundle", handlers=BUNDLE.serve(lambda *_: self._own_files()))
 
     async def make(self) -> bytes:
-        """Return a zip archive; its first file says which hosts are missing."""
+        """Collect the files of all hosts, and return the zip archive.
+
+        Its `bundle.json` lists hosts that did not answer.
+        """
         async with self._bundle_lock:
             doctor = self.examiner.doctor
             state = doctor.consensus.state

@@ -22,10 +22,11 @@ from protocol.messages import Kind
 
 HOSTS_AT_ONCE = 64
 MAX_PEERS = 50
-"""Most peers that one host probes; each uses one of the host's limited number of probe keys."""
+"""Maximum number of peers that one host probes, since a host accepts only so many probe sessions at a time."""
 OWN_TIMEOUT = 20.0
+"""Seconds to wait for a host's checks of itself."""
 PAIRS_SECONDS = 45.0
-"""After this a host reports the pairs that it has finished."""
+"""Time that a host gets to probe its peers; it then reports the probes that have finished."""
 ROUND_SECONDS = 55.0
 """Deadline for one round of requests to all hosts, however many do not respond."""
 
@@ -33,7 +34,7 @@ T = TypeVar("T")
 
 
 class ExamineRequest(msgspec.Struct, frozen=True):
-    """Ask a host to examine its paths to these nodes; without any, itself."""
+    """Asks a host to probe its network paths to `peers` or, if `peers` is empty, to check itself."""
 
     peers: Annotated[tuple[NodeId, ...], msgspec.Meta(max_length=MAX_PEERS)] = ()
 
@@ -42,26 +43,28 @@ class ExamineReply(msgspec.Struct, frozen=True):
     """The findings of one host."""
 
     own: tuple[Finding, ...] = ()
+    """The results of the host's checks of itself."""
     pairs: dict[NodeId, PairFindings] = {}
+    """The results of its probes, by peer."""
     refusal: str = ""
-    """Why the host refused the request."""
+    """Why the host refused the request; empty if it did not."""
 
 
 EXAMINE = Rpc(Kind.EXAMINE, msgpack_codec(ExamineRequest), msgpack_codec(ExamineReply))
 
 
 async def ask_all(hosts: Iterable[Host], ask: Callable[[Host], Awaitable[T]]) -> tuple[dict[int, T], dict[int, str]]:
-    """Return the answers of hosts by their ids, and why the others have given none."""
+    """Call `ask` for all hosts concurrently; return (results, reasons for failure), each by host id."""
     return await fan_out(hosts, ask, timeout=ROUND_SECONDS, concurrency=HOSTS_AT_ONCE)
 
 
 @dataclass(slots=True, eq=False)
 class ClusterDoctor:
-    """Examines the cluster from this host, and this host for others."""
+    """Coordinates the diagnostics of all hosts, and runs this host's share when another host coordinates."""
 
     doctor: Doctor
     more: Callable[[], Sequence[Finding]] = tuple
-    """Returns the findings of other parts of this node."""
+    """Returns extra findings from other components of this node, which are added to its checks of itself."""
     _lock: trio.Lock = field(default_factory=trio.Lock)
 
     @property
@@ -69,7 +72,10 @@ class ClusterDoctor:
         return Part("cluster doctor", handlers=EXAMINE.serve(lambda _, request: self._examine_here(request.peers)))
 
     async def examine(self, only: Host | None = None) -> list[Row]:
-        """Return the folded findings of all hosts, or every finding of one."""
+        """Examine all hosts, and return the report's rows, with equal findings merged into one row.
+
+        With `only`, examine just that host and its paths to the others, and return one row per finding.
+        """
         hosts = {each.id: each for each in self.doctor.consensus.state.hosts.values() if each.state != "removed"}
         if only is not None:
             return await self._examine_one(only, [each for each in hosts.values() if each.id != only.id])

@@ -1,7 +1,7 @@
 """Network checks of `node doctor` from a container's point of view: DNS, and reaching other hosts' containers.
 
-A stand-in (node.network.overlay.bridge_probe) attaches to the bridge like a container and sends the packets. Where that
-is impossible, the finding is a warning.
+The packets are sent by a *stand-in* (node.network.overlay.bridge_probe): a virtual network device that is attached to
+the host's container bridge as if it were a container. If it cannot be attached, the check gives a warning.
 """
 
 from collections.abc import Awaitable, Callable, Sequence
@@ -20,7 +20,9 @@ from node.runtime.logs import describe_error
 from protocol.join import Finding
 
 CHECK = "containers"
+"""The name under which the reachability check appears in the report."""
 TIMEOUT = 4.0
+"""Seconds to wait for the reply to a DNS query or a probe."""
 MAX_PROBED_CONTAINERS = 5
 
 
@@ -29,13 +31,17 @@ class StandIn(Protocol):
 
     bridge: str
 
-    async def run(self, *, task_status: trio.TaskStatus[None]) -> None: ...
+    async def run(self, *, task_status: trio.TaskStatus[None]) -> None:
+        """Process the device's packets whenever it is attached, until cancelled."""
 
-    async def plug(self, address: str) -> None: ...
+    async def plug(self, address: str) -> None:
+        """Attach the device to the bridge with this IP address, for a limited time. Raises OSError."""
 
-    async def ask(self, server: tuple[str, int], sent: bytes) -> bytes: ...
+    async def ask(self, server: tuple[str, int], sent: bytes) -> bytes:
+        """Send the UDP payload `sent` repeatedly, and return the first reply. The caller must set a timeout."""
 
-    async def echo(self, address: str) -> None: ...
+    async def echo(self, address: str) -> None:
+        """Return once a stand-in or container at `address` has reacted to a probe. The caller must set a timeout."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,7 +53,7 @@ class ContainerPathChecker:
     find_firewall: Callable[[], Awaitable[Firewall | None]]
 
     async def prepare(self, me: Host) -> Finding | None:
-        """Put the stand-in on the bridge for some seconds; return a warning if that is impossible."""
+        """Attach the stand-in to the bridge of this host, `me`, for a while. Return None, or a warning on failure."""
         try:
             if (address := self._address_on(me)) is None:
                 raise OSError("all addresses of its subnet are in use")
@@ -58,7 +64,7 @@ class ContainerPathChecker:
         return None
 
     async def ask_names(self) -> Finding:
-        """Ask the DNS server from the bridge."""
+        """Check that the cluster's DNS server answers a query from the stand-in. Call `prepare` first."""
         found = await check_dns_server(LISTEN, timeout=TIMEOUT, ask=self.stand_in.ask)
         if found.ok:
             return Finding("names", "ok", f"{found.detail}, asked from {self.stand_in.bridge}")
@@ -66,9 +72,10 @@ class ContainerPathChecker:
         return Finding("names", "fail", detail, await self.advise())
 
     async def reach(self, me: Host, other: Host) -> Finding:
-        """Send from this host's bridge to that of another, whose stand-in must be there, and then to containers there.
+        """Check that containers on this host, `me`, can reach those on `other`. Both must have called `prepare`.
 
-        Docker 28 and later has firewall rules for the address of each container, which the stand-in does not meet.
+        This probes the other host's stand-in, and then some of its real containers, because Docker 28 and later has
+        per-container firewall rules that do not apply to the stand-in.
         """
         began, address = trio.current_time(), self._address_on(other)
         if address is None:
@@ -102,7 +109,7 @@ class ContainerPathChecker:
         return [row for row in rows if row.desired == row.seen.status == "running" and row.removed is None]
 
     async def advise(self) -> str:
-        """Return what to do on this host if its firewall is in the way of containers."""
+        """Return advice for the operator on letting container traffic through this host's firewall."""
         tunnel = TUNNELS[self.state().cluster.overlay_mode]
         return advise_bridge(await self.find_firewall(), self.stand_in.bridge, tunnel)
 

@@ -1,7 +1,8 @@
-"""Checks this host and its paths to all other hosts, in both directions, and names the pair that fails.
+"""The checks of `node doctor` on one host: its own health, and its network paths to and from other hosts.
 
-Each member is asked over the peer link to answer probes and to probe back.  The findings include Docker, the overlay,
-gossip, and the path of containers (node.capabilities.monitoring.container_path).  Changes nothing that lasts.
+A *pair* is this host and one other. The other host is asked over the peer link (the TLS connection between nodes) to
+answer probes and to probe back. The findings cover Docker, the overlay, gossip, and traffic between containers
+(node.capabilities.monitoring.container_path). No check has a lasting effect.
 """
 
 import hashlib
@@ -47,22 +48,26 @@ from protocol.pki import certificate_from_pem
 from protocol.probe import derive_probe_key
 
 PROBE_SECONDS = 20.0
+"""How long a host keeps answering the probes for one nonce."""
 PAIR_TIMEOUT = 18.0
 PAIRS_AT_ONCE = 4
 NONCE_BYTES = 16
 STALE_HANDSHAKE = 300.0
+"""Age in seconds from which a tunnel's last WireGuard handshake counts as a failure."""
 LINK = "peer link"
+"""The name of the check that fails if the other host cannot be reached over the peer link."""
 
 
 class ProbeRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """Ask a member to answer probes with the key of this nonce, and to probe back."""
+    """Asks a host to answer the caller's probes, and to probe back; the probes' key is derived from `nonce`."""
 
     nonce: Annotated[bytes, msgspec.Meta(min_length=NONCE_BYTES, max_length=NONCE_BYTES)]
     clock: float
+    """The sender's wall clock, in seconds since the epoch."""
 
 
 class ProbeReply(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The other side's findings, and its clock."""
+    """The results of the other host's probes, and its wall `clock` in seconds since the epoch, to detect skew."""
 
     findings: Findings
     clock: float
@@ -74,12 +79,15 @@ class PairFindings(msgspec.Struct, frozen=True):
     there: tuple[Finding, ...] = ()
     back: tuple[Finding, ...] = ()
     down: Finding | None = None
-    """Why the other host could not be asked to take part."""
+    """The failure if the other host could not be reached over the peer link; otherwise None."""
 
 
 PROBE = Rpc(Kind.PROBE, msgpack_codec(ProbeRequest), msgpack_codec(ProbeReply), timeout=PAIR_TIMEOUT)
 PROBE_BRIDGE = Rpc(Kind.PROBE_BRIDGE, EMPTY, msgpack_codec(ProbeReply), timeout=PAIR_TIMEOUT)
-"""Has a host probe the caller's bridge. Even a success carries that host's firewall advice, for the reverse path."""
+"""The RPC that asks a host to probe the caller's container bridge.
+
+The reply has that host's firewall advice even on success, in case the opposite direction fails.
+"""
 
 
 @dataclass(slots=True, eq=False)
@@ -93,13 +101,15 @@ class Doctor:
     engine: Engine
     overlay_loop: OverlayLoop | None
     overlay_is_probed: bool
+    """Whether probes also test the other host's overlay UDP port."""
     now: Callable[[], float]
+    """Returns the wall clock time in seconds since the epoch."""
     names_alarms: Callable[[], Sequence[str]] = tuple
     """Returns problems with the DNS names of this host's containers."""
     ask_names: Callable[[], Awaitable[Finding]] | None = None
-    """Asks this host's DNS server a question, from the host itself."""
+    """Checks this host's DNS server with a query from the host's own network."""
     part_alarms: Callable[[], Sequence[str]] = tuple
-    """Returns the failing parts of this daemon."""
+    """Returns a message for each failing component of this daemon."""
     path: ContainerPathChecker | None = None
     """Checks of the container network; None without an overlay."""
     describe_firewall: Callable[[], Awaitable[tuple[Finding, ...]]] = no_firewall
@@ -111,6 +121,7 @@ class Doctor:
         return Part("doctor", handlers=PROBE.serve(self._handle_probe) | PROBE_BRIDGE.serve(self._handle_bridge_probe))
 
     def others(self) -> list[Host]:
+        """Return all other hosts of the cluster, except removed ones."""
         me = self.identity().node
         return [each for each in self.consensus.state.hosts.values() if each.state != "removed" and each.node != me]
 
@@ -160,7 +171,7 @@ class Doctor:
         return [await self.path.ask_names()] if all(each.ok for each in found) else found
 
     async def examine_self(self) -> list[Finding]:
-        """Return the findings about this host, and what it knows about the troubles of others."""
+        """Check this host, and add the problems that other hosts have reported through the state or gossip."""
         docker, version = await ask_docker(self.engine.version)
         certificate = check_certificate(certificate_from_pem(self.identity().certificate_pem.encode()), self.now())
         findings = [docker, self._examine_consensus(), certificate, *self._examine_others()]
@@ -298,7 +309,7 @@ class Doctor:
 
 
 def list_findings(hosts: Iterable[Host], pairs: Mapping[NodeId, PairFindings]) -> list[Finding]:
-    """Return the findings on one host's pairs, each under the name of the other host."""
+    """Flatten a result of `examine_pairs` into a list, adding the other host's name to the name of each check."""
     findings = []
     for host in hosts:
         ways = pairs.get(host.node, PairFindings())

@@ -30,6 +30,7 @@ from node.ports import UsageCounters
 SAMPLE_SECONDS = 0.2
 """How long to measure CPU usage, unless there was a measurement shortly before."""
 SAMPLE_AGE = 60.0
+"""Maximum age, in seconds, of the previous CPU sample for it to serve as the start of a new measurement."""
 
 
 class Hardware(msgspec.Struct, frozen=True):
@@ -39,8 +40,11 @@ class Hardware(msgspec.Struct, frozen=True):
     cpu_mhz: int
     has_kvm: bool
     file_systems: dict[str, int]
+    """The total size in bytes of each local file system, by device."""
     addresses: tuple[str, ...] = ()
+    """The machine's IPv4 addresses, without loopback; empty if they cannot be read."""
     gpus: dict[str, int] = {}
+    """The number of GPUs by vendor: `nvidia` or `amd`."""
 
 
 @dataclass(slots=True, eq=False)
@@ -59,11 +63,14 @@ class Machine:
         return await trio.to_thread.run_sync(self._read_hardware, limiter=self._one_at_a_time, abandon_on_cancel=True)
 
     async def usage(self) -> Usage:
-        """Return the current load."""
+        """Return the current load averages, and the usage of CPU cores, memory and disks."""
         return await trio.to_thread.run_sync(self._read_usage, limiter=self._one_at_a_time, abandon_on_cancel=True)
 
     def read_counters(self) -> UsageCounters:
-        """Return what the machine has used since its start; blocks."""
+        """Return the raw CPU, network and disk counters since boot, and the memory in use.
+
+        Blocks the calling thread.
+        """
         stat, memory, net, disks = (self._read(name) for name in ("stat", "meminfo", "net/dev", "diskstats"))
         return counters_of_host(host_sample(stat, memory, net, disks, ""))
 

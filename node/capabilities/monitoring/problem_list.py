@@ -16,11 +16,15 @@ from protocol.ids import NodeId
 from protocol.pki import certificate_from_der
 
 CACHE_TTL_MS = 10_000
-"""How long the list holds while nothing changes: some problems begin and end by the clock."""
+"""How long the list is cached while its inputs are unchanged. It must expire, as some problems depend on the time."""
 
 
 class ProblemList:
-    """The problems of the whole cluster; `Problem.concerns` says who may see one."""
+    """Computes and caches the problems of the whole cluster, such as failing services and hosts that are down.
+
+    `lost` returns the nodes whose machines do not answer at all. `view` returns this node's other observations that are
+    not in the replicated state. The list is not filtered by permission: use `Problem.concerns` for that.
+    """
 
     def __init__(
         self,
@@ -38,6 +42,7 @@ class ProblemList:
         """What `current` has returned last."""
 
     def local_view(self) -> LocalView:
+        """Return this node's observations from `view`, combined with the nodes from `lost`."""
         return replace(self._view(), lost=frozenset(self._lost()))
 
     async def current(self) -> Sequence[Problem]:

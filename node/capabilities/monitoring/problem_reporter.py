@@ -1,7 +1,7 @@
 """Publishes this host's alarms (problems that only it can see) to the cluster state.
 
-On the leader it also records the onsets: the start times of problems that no row dates. It writes only on change and
-under a rate limit, so that a flapping alarm cannot fill the Raft log.
+On the leader it also records onsets: the start times of problems for which the state has no other timestamp. It writes
+only on change and under a rate limit, so that a flapping alarm cannot fill the Raft log.
 """
 
 import logging
@@ -31,9 +31,12 @@ from protocol.pki import Certificate
 
 POLL_INTERVAL = 5.0
 LASTING_MS = 9000
-"""Connections that fail for less are no alarm: hosts restart, and programs take a moment to listen."""
+"""How long connections must fail before an alarm is raised: hosts restart, and programs take a moment to listen."""
 MAX_WRITES, WRITES_SPAN = 30, 600.0
-"""Rate limit: writes per host in so many seconds. An alarm in which only numbers change is written once per span."""
+"""Rate limit: each host writes to the state at most MAX_WRITES times in WRITES_SPAN seconds.
+
+An alarm in which only numbers change is written at most once in that span.
+"""
 MAX_PROBED_PORTS, MAX_PROBED_TARGETS = 8, 3
 """Most ports probed per poll, and most targets probed per port."""
 
@@ -51,7 +54,9 @@ class TargetProbes:
     """
 
     targets: Callable[[], Awaitable[Sequence[TargetStatus]]]
+    """Returns HAProxy's status of each target (backend server) of this host's load balancers."""
     check: Callable[[str, HealthCheck], Awaitable[str | None]]
+    """Runs a health check against an IP address; returns why it failed, or None if it passed."""
     _tried: dict[ServicePort, tuple[object, bool]] = field(default_factory=dict)
     """By port: its targets' status at the last probe, and whether all refused. Least recently probed first."""
 
@@ -90,10 +95,12 @@ class ProblemReporter:
 
     me: NodeId
     consensus: Consensus
+    """This node's access to Raft: reads the replicated state and submits changes to it."""
     now_ms: Callable[[], int]
     part_alarms: Callable[[], Sequence[str]]
+    """Returns the alarm messages of the daemon's components."""
     unconnected: Callable[[], Iterable[NodeId]] = tuple
-    """The nodes to which this one wants a connection and has none."""
+    """Returns the nodes to which this node wants a connection and has none."""
     certificates: Callable[[], dict[str, Certificate | None]] = dict
     """Returns this host's certificates, by display name."""
     probes: TargetProbes | None = None
@@ -108,7 +115,7 @@ class ProblemReporter:
         return Part("problem reporter", self.run)
 
     def view(self) -> LocalView:
-        """Return what this node knows of problems besides the state."""
+        """Return this node's observations that are not in the replicated state, including its alarms and onsets."""
         return replace(
             LocalView.of(self.consensus),
             alarms=self._alarms(),

@@ -38,12 +38,18 @@ KEPT_TEXTS: Mapping[str, str] = {
     "Stack": "name",
     "Wheel": "version",
 }
-"""The fields whose texts are kept, by record.  Numbers and choices from a fixed set are always kept."""
+"""By class name: the space-separated names of the fields whose strings are not redacted.
+
+Numbers and `Literal` fields are always kept.
+"""
 KEPT_CHECKS = (
     "peer ", "overlay port", "orchestrator port", "path MTU", "clock", "containers", "tunnel", "host", "leader",
     "certificate", "own checks", "pairs",
 )  # fmt: skip
-"""Name prefixes of the doctor's checks whose failures quote only names, addresses and network errors."""
+"""Name prefixes of the `node doctor` checks whose failure texts are not redacted.
+
+These texts quote only names, addresses and network errors.
+"""
 _KEPT_WORDS = ("alive", "suspect", "dead", "left", "leader", "follower", "candidate", "voter", "learner")
 _KEPT_ACTIONS = ("create", "start", "stop", "restart", "remove")
 
@@ -63,7 +69,10 @@ def _is_choice(kind: inspect.Type) -> bool:
 
 
 def redact(value: object, *, is_kept: bool = False) -> Any:
-    """Return a record as JSON values, without the texts that are not allowed, and without empty fields."""
+    """Convert `value` to JSON values, redacting what KEPT_TEXTS does not allow and omitting empty fields.
+
+    `is_kept` says that `value` comes from an allowed field: its strings, or the keys of a mapping, stay readable.
+    """
     if isinstance(value, msgspec.Struct):
         fields = ((name, getattr(value, name), kept) for name, kept in _kept_fields(type(value)).items())
         return {name: redact(each, is_kept=kept) for name, each, kept in fields if each not in (None, "", (), {})}
@@ -77,7 +86,10 @@ def redact(value: object, *, is_kept: bool = False) -> Any:
 
 
 def redact_state(state: State) -> Iterator[dict[str, Any]]:
-    """Yield the cluster, and the rows of all tables that are numbered."""
+    """Yield the redacted state as JSON objects: the cluster record, counters, and each table's size and rows.
+
+    Only rows with an integer id are included, at most MAX_ROWS per table.
+    """
     yield {"table": "cluster", "row": redact(state.cluster)}
     for name in state.__struct_fields__:
         if isinstance(table := getattr(state, name), int):
@@ -89,13 +101,13 @@ def redact_state(state: State) -> Iterator[dict[str, Any]]:
 
 
 def redact_finding(row: Mapping[str, Any]) -> dict[str, Any]:
-    """Return a row of the doctor's report, with its texts only if they are the doctor's own."""
+    """Return a result of `node doctor`, with detail and advice redacted unless it is `ok` or in KEPT_CHECKS."""
     is_kept = row["level"] == "ok" or row["check"].startswith(KEPT_CHECKS)
     return dict(row) if is_kept else {**row, "detail": REDACTED, "try": REDACTED}
 
 
 def known_words(state: State) -> frozenset[str]:
-    """Return the words that may be filled into lines of the log."""
+    """Return the words that `redact_line` may leave readable: names, node ids, addresses and some fixed terms."""
     words = {*_KEPT_WORDS, *_KEPT_ACTIONS}
     for host in state.hosts.values():
         words |= {host.name, host.node, host.node[:8], host.address, f"{host.address}:{host.peer_port}"}

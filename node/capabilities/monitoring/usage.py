@@ -1,6 +1,6 @@
-"""The load of each host, requested from it when a client asks for it, and cached for a while.
+"""Fetches the resource usage of hosts on demand, and caches it briefly.
 
-Nothing of it is written to the Raft log.  Cached values have the time of their measurement.
+Usage is never written to the Raft log. Each cached value carries the time of its measurement.
 """
 
 from collections.abc import Callable, Collection
@@ -21,11 +21,13 @@ CACHE_TTL = 10.0
 REPLY_TIMEOUT = 1.0
 """How long a client waits for hosts that do not answer."""
 MAX_ASKED = 100
-"""Hosts that are asked at the same time: one page of them."""
+"""Most hosts that one refresh queries: as many as one page of an API listing has."""
 MAX_CACHED = 10_000
+"""Most hosts in the cache."""
 
 
 USAGE = Rpc(Kind.USAGE, EMPTY, msgpack_codec(Usage), timeout=REPLY_TIMEOUT)
+"""The RPC that returns the current load of the called host."""
 
 
 class _CacheEntry(msgspec.Struct, frozen=True):
@@ -39,6 +41,7 @@ class HostUsageCache:
     """Fetches and caches the current load of hosts, and serves this host's load to others."""
 
     machine: Machine
+    """Measures this host's own load."""
     link: PeerClient
     now_ms: Callable[[], int]
     _cache: dict[int, _CacheEntry] = field(default_factory=dict)
@@ -49,12 +52,12 @@ class HostUsageCache:
         return Part("usage", handlers=USAGE.serve(lambda *_: self.machine.usage()))
 
     def latest(self, host_id: int) -> SeenUsage | None:
-        """Return the latest load of a host, or None."""
+        """Return the cached load of a host, however old; None if there is none."""
         entry = self._cache.get(host_id)
         return None if entry is None else entry.answer
 
     async def refresh(self, hosts: Collection[Host]) -> None:
-        """Ask those hosts whose load is not known or too old."""
+        """Fetch and cache the load of the `hosts` whose cache entry is missing or older than CACHE_TTL."""
         due = sorted((host for host in hosts if self._age(host) >= CACHE_TTL), key=self._age, reverse=True)
         if due:
             await fan_out(due[:MAX_ASKED], self._ask, timeout=REPLY_TIMEOUT)

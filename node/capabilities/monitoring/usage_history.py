@@ -1,6 +1,7 @@
-"""Samples what this host and its containers use once a minute, keeps a day of it, and tells other hosts on request.
+"""Samples the resource usage of this host and its containers once a minute, and serves a day of it to peers.
 
-Nothing of it is in the state.  All hosts sample at the full minute, so that the samples of a service can be added up.
+The samples are not in the replicated state. All hosts sample at the full minute, so that the samples of a service can
+be added up. A subject names what was measured: `host`, `container/<id>` or `service/<id>`.
 """
 
 import logging
@@ -29,8 +30,9 @@ from protocol.messages import Kind
 
 REPLY_TIMEOUT = 3.0
 MAX_ASKED = 100
+"""Most hosts that one call of `ask` queries; further hosts are ignored."""
 FRESH_MS = 1000
-"""How long a reading is used again: scrapes cannot keep the host busy."""
+"""How long `measure` reuses a reading, so that frequent metrics scrapes cannot keep the host busy."""
 
 log = logging.getLogger("corral.usage")
 
@@ -81,7 +83,7 @@ class UsageHistory:
                     before[period] = reading
 
     async def measure(self) -> UsageReading:
-        """Return the counters as they are now."""
+        """Return the cumulative usage counters of this host and its running containers, cached for FRESH_MS."""
         async with self._measuring:
             now = self.now_ms()
             if self._latest is None or not 0 <= now - self._latest.at < FRESH_MS:
@@ -102,7 +104,7 @@ class UsageHistory:
             self._cannot_write = True
 
     async def ask(self, hosts: Collection[Host], subject: str, period: Period) -> dict[int, list[UsageSample]]:
-        """Return the samples that each host has of a subject, if it answers in time."""
+        """Fetch a subject's samples from `hosts`, and return them by host id. Hosts that do not answer are left out."""
         return await USAGE_HISTORY.gather(self.link, list(hosts)[:MAX_ASKED], (subject, period))
 
     async def _read(self, subject: str, period: Period) -> list[UsageSample]:

@@ -1,6 +1,9 @@
-"""A ring of samples on disk: one file for each step of a period, which is overwritten a period later.
+"""On-disk ring buffer of the resource usage samples behind the charts.
 
-Each call blocks.  Nothing is synced: a file that a crash has torn is a gap in the charts.
+A period (an hour or a day) is divided into steps (one or five minutes). Each step has one file, which is overwritten a
+period later. A subject names what was measured: `host`, `container/<id>` or `service/<id>`.
+
+Each call blocks. Nothing is fsynced: a file that a crash has torn is a gap in the charts.
 """
 
 import struct
@@ -24,7 +27,7 @@ class UsageRing:
     period: Period
 
     def write(self, time: int, samples: Mapping[str, bytes]) -> None:
-        """Keep the packed samples of all subjects, for a time that is a multiple of the step; raises OSError."""
+        """Store `samples`, one packed sample per subject. `time` must be a multiple of the step. Raises OSError."""
         self.folder.mkdir(mode=0o700, exist_ok=True)
         self._file(time).write_bytes(msgspec.msgpack.encode((time, samples)))
 

@@ -1,4 +1,7 @@
-"""Pre-flight checks that a joining host can run its environment's Kubernetes or Swarm; a cluster member names which."""
+"""Pre-flight checks that a joining host can run the orchestrator of its environment: Kubernetes or Swarm.
+
+A member of the cluster tells the joining host which orchestrator that is.
+"""
 
 from collections.abc import Iterable
 from functools import partial
@@ -20,7 +23,11 @@ from protocol.join import Finding
 
 
 async def check_for(choice: str, overlay_network: str) -> tuple[Finding, ...]:
-    """Return the findings for a choice such as `swarm` or `kubernetes 1.34.3`; changes nothing."""
+    """Check whether this host can run the orchestrator `choice`, such as `swarm` or `kubernetes 1.34.3`.
+
+    `overlay_network` is the CIDR of Corral's container network. Any other orchestrator gives no findings. Nothing on
+    the host is changed.
+    """
     name, _, version = choice.partition(" ")
     if name == "kubernetes":
         check = partial(check_kubernetes, version, overlay_network, is_set_up=KUBELET_MARK.exists())
@@ -36,7 +43,10 @@ async def check_for(choice: str, overlay_network: str) -> tuple[Finding, ...]:
 
 
 def check_swarm(local: LocalSwarm) -> list[Finding]:
-    """Check that this Docker can join a swarm. Being in one is only a warning: it may be the environment's own."""
+    """Check that the local Docker can join a swarm.
+
+    If Docker is in a swarm already, that is only a warning, since it may be the swarm of this environment.
+    """
     if local.has_live_restore:
         return [Finding("Swarm", "fail", *LIVE_RESTORE.split(": ", 1))]
     if local.state != "inactive":

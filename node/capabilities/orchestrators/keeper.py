@@ -22,15 +22,18 @@ class KeeperDependencies:
     """The services and settings that the node provides to a keeper."""
 
     replica: Replica
+    """This host's copy of the replicated cluster state; also submits changes to it."""
     engine: StreamingEngine
     folder: Path
     """The keeper's private directory, readable by root only; it is deleted after `Keeper.remove`."""
     ask: Callable[[Host, bytes], Awaitable[bytes]]
     """Calls `Keeper.answer` on a host of the environment and returns the response; raises OrchestratorError."""
     seal_private: bytes = field(repr=False)
+    """This host's private key, which decrypts the keys of its environment's secrets."""
     now_ms: Callable[[], int]
     rng: Random
     offload: Offload
+    """Runs a blocking function in a worker thread."""
     is_current: Callable[[], bool] = lambda: True
     """Whether the replica has caught up since the node started."""
 
@@ -41,9 +44,12 @@ class Keeper(Protocol):
     async def step(self, state: State, host: Host) -> OrchestratorStatus:
         """Reconcile once, and return the orchestrator's status on this host.
 
-        Called after changes of environments and hosts, and on a timer; also with a stale or a paused state. It is
-        cancelled when the host leaves. A drain counts as done once the phase is not `starting`, and `node leave` waits
-        until an inactive host has given up `is_control`.
+        Called after changes of environments and hosts, and on a timer, even while `state` is outdated or the cluster is
+        paused after a restore. The call is cancelled when the host leaves.
+
+        Two operations wait on the returned status. A drain of the host counts as done once `phase` is not `starting`.
+        `node leave` waits until the deactivated host no longer reports `is_control`, which means that it holds the
+        orchestrator's data.
         """
 
     async def remove(self) -> None:
@@ -56,10 +62,10 @@ class Keeper(Protocol):
         """Handle a request from a keeper or from the API of any host of the cluster; `payload` is untrusted."""
 
     async def contents(self) -> list[str]:
-        """Name what users have in the orchestrator, and would lose with it: `service web`, `secret shop/db`.
+        """List user-created objects that removing the orchestrator would destroy: `service web`, `secret shop/db`.
 
-        Called where `serves_api` is true.  Workloads and data count, what Corral or the orchestrator has made does
-        not.  The first few names are enough.
+        Called only on hosts whose status has `serves_api`. The list covers workloads and data, but not objects that
+        Corral or the orchestrator has created. It need not be complete: the first few names are enough.
         """
 
     def connect(self) -> AbstractAsyncContextManager[Connection]:

@@ -36,25 +36,33 @@ from protocol.ids import NodeId
 from protocol.messages import Kind
 
 STEP_INTERVALS = {"starting": 0.5, "ready": 3.0, "problem": 3.0}
-"""Seconds between steps, by phase."""
+"""Most seconds between two steps (reconciliation passes), by the `phase` of the status that the last returned."""
 MIN_STEP_INTERVAL, BACKOFF_FRACTION = 0.1, 0.25
-"""Changes come in bursts, so the interval between steps is this fraction of the time since the last status change."""
+"""After a status change, steps run more often, since changes come in bursts.
+
+The interval is BACKOFF_FRACTION of the time since that change, but at least MIN_STEP_INTERVAL seconds.
+"""
 IDLE = 600.0
+"""Seconds between two steps while this host has no orchestrator."""
 STEP_TIMEOUT = 600.0
 REMOVE_TIMEOUT = 120.0
 FOLDER = "orchestrator"
 """Name of the keeper's folder within the data folder."""
 ASK_TIMEOUT = 60.0
 CONTENTS = b"contents"
-"""The request that is routed to `Keeper.contents` instead of `Keeper.answer`."""
+"""The request payload that asks a keeper to list user-created objects; see `Orchestrator.contents`."""
 CONTENTS_TIMEOUT = 20.0
 MAX_CONTENTS = 20
+"""Most object names in the response to CONTENTS."""
 
 log = logging.getLogger("corral.orchestrator")
 
 
 ASK_KEEPER = Rpc(Kind.ORCHESTRATOR, BYTES, BYTES, timeout=ASK_TIMEOUT, errors=(OrchestratorError, EngineError))
-"""Carries the messages of a keeper, which has its own formats and is loaded only when it is used."""
+"""The RPC for requests to another host's keeper.
+
+It carries raw bytes, since each keeper has its own formats and is imported only when it is used.
+"""
 
 
 def _import_keeper(name: str, outside: KeeperDependencies) -> Keeper:
@@ -64,14 +72,17 @@ def _import_keeper(name: str, outside: KeeperDependencies) -> Keeper:
 
 @dataclass(slots=True, eq=False)
 class Orchestrator:
-    """Kubernetes or Swarm on this host, if its environment has chosen one."""
+    """Sets up, reconciles and removes Kubernetes or Swarm on this host, as its environment has chosen."""
 
     me: NodeId
     consensus: Consensus
+    """This node's access to Raft: reads the replicated state and submits changes to it."""
     engine: StreamingEngine
     link: Link
+    """The connections to the other nodes."""
     folder: Path
     seal_private: bytes = field(repr=False)
+    """This host's private key, which decrypts the keys of its environment's secrets."""
     now_ms: Callable[[], int]
     rng: Random
     offload: Offload
@@ -116,7 +127,7 @@ class Orchestrator:
             await self._wakeup.wait(at_most=wait, min_interval=0.1)
 
     async def remove_all(self) -> None:
-        """Take the orchestrator off this host, which leaves the cluster; raises EngineError."""
+        """Remove the orchestrator for good, because this host is leaving the cluster; raises EngineError."""
         self._has_left = True
         self._stepping.cancel()
         async with self._lock:
@@ -133,7 +144,10 @@ class Orchestrator:
             raise OrchestratorError(f"host {host.name}: {error}") from None
 
     async def contents(self, environment_id: int) -> list[str]:
-        """Name some of what users have in an environment's orchestrator; raises OrchestratorError if nobody knows."""
+        """List some user-created objects in an environment's orchestrator, such as `service web`.
+
+        The list is empty if no host holds the orchestrator's data. Raises OrchestratorError if no host can answer.
+        """
         hosts = [each for each in self.consensus.state.hosts.values() if each.environment_id == environment_id]
         statuses = [(each, each.orchestrator) for each in hosts if each.removed is None and each.orchestrator]
         if not any(status.is_control for _, status in statuses):
@@ -149,7 +163,10 @@ class Orchestrator:
         raise OrchestratorError(why)
 
     def connect(self, name: str) -> AbstractAsyncContextManager[Connection]:
-        """Connect to the orchestrator's API; raises OrchestratorError or EngineError."""
+        """Connect to the orchestrator's API; raises OrchestratorError or EngineError.
+
+        `name` is `kubernetes` or `swarm`, and must be the orchestrator that this host runs.
+        """
         # A request that was authorized for one API must never reach the other.
         if (self._choice or "").partition(" ")[0] != name:
             raise OrchestratorError(f"{name[:20]} is not set up on this host yet")
@@ -234,7 +251,10 @@ class Orchestrator:
 
 
 async def remove_stopped(data: Path, engine: StreamingEngine) -> None:
-    """Take the orchestrator off a host whose daemon does not run; raises EngineError."""
+    """Remove the orchestrator from this host while the Corral daemon is stopped; raises EngineError.
+
+    `data` is the daemon's data folder.
+    """
     outside = (data / FOLDER, b"", lambda: time.time_ns() // 1_000_000, SystemRandom(), trio.to_thread.run_sync)
     await Orchestrator(NodeId(""), cast(Consensus, None), engine, cast(Link, None), *outside).remove_all()
 

@@ -1,6 +1,7 @@
-"""Decides the next step of a stack's redeploy: pull the tags, then upgrade the services that have a new build.
+"""Plans a stack's redeploy: pull its image tags again, then upgrade the services whose images have changed.
 
-Pure.  Pulls and upgrades are the ordinary ones.  An upgrade stays unfinished as the way back, until the next new build.
+Pure. It uses the ordinary commands for pulls and upgrades. An upgrade is left unconfirmed, so that it can be rolled
+back until a later redeploy finds a newer image.
 """
 
 from collections.abc import Iterator, Sequence
@@ -17,14 +18,20 @@ from node.state.tables.redeploys import next_number
 MIN_GAP_MS = 3000
 """Least time between two redeploys of a stack, so that callers can flood neither the Raft log nor a registry."""
 LONGEST_MS = 3_600_000
+"""Time limit of a redeploy; the services that are not done by then are marked as failed."""
 INTERVAL_MS = 1000
+"""Default pause between two batches of a service's rolling upgrade."""
 ROLL_BACK_AFTER_MS = 300_000
+"""Default time after which a stuck upgrade is rolled back, since nobody attends a redeploy."""
 MONITOR_MS = 5000
-"""Like INTERVAL_MS and ROLL_BACK_AFTER_MS, a default for services without their own: redeploys are unattended."""
+"""Default time for which an upgrade watches new containers for failure."""
 
 
 class RedeployMove(msgspec.Struct, frozen=True):
-    """What to do for one service: submit the command, and then note the step."""
+    """The next action for one service: submit `command`, then record `step` as the service's progress.
+
+    Either may be None, and is then skipped.
+    """
 
     service: Service
     command: CreatePullTask | FinishUpgrade | UpgradeService | None = None
@@ -38,7 +45,11 @@ def has_redeploy(stack: Stack) -> bool:
 
 
 def plan_redeploy(state: State, stack: Stack, now: int, uuid: str) -> AdvanceRedeploy | RedeployMove | None:
-    """Return the next step of a stack that `has_redeploy`, or None if it has to wait."""
+    """Return the next action for a stack for which `has_redeploy` is true, or None if it has to wait.
+
+    An AdvanceRedeploy command begins or ends the redeploy. `now` is in Unix milliseconds, and `uuid` is a fresh id for
+    the pull task, if one is created.
+    """
     redeploy = stack.redeploy
     if redeploy is None or redeploy.ended is not None:
         is_early = redeploy is not None and abs(now - (redeploy.ended or 0)) < MIN_GAP_MS
@@ -62,7 +73,7 @@ def plan_redeploy(state: State, stack: Stack, now: int, uuid: str) -> AdvanceRed
 
 
 def outcome(row: Service, status: RedeployStatus, message: str = "") -> RedeployMove:
-    """Return the move that only notes what has become of a service."""
+    """Return a move without a command, which records `status` and `message` as the result for the service `row`."""
     return RedeployMove(row, step=RedeployStep(name=row.name, status=status, message=message))
 
 

@@ -26,10 +26,11 @@ IDLE_INTERVAL = 60.0
 
 @dataclass(slots=True, eq=False)
 class Redeployer:
-    """The loop for redeploys."""
+    """Background task that advances all requested and running redeploys."""
 
     replica: Replica
     leads: Callable[[], bool]
+    """Returns whether this node is the Raft leader."""
     now_ms: Callable[[], int]
     rng: Random
     wakeup: Wakeup = field(default_factory=Wakeup)
@@ -39,7 +40,7 @@ class Redeployer:
         return Part("redeployer", self.run, wakes_on=("stacks",), wake=self.wakeup.set)
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Take the steps of all stacks in turn, until cancelled."""
+        """Advance each stack's redeploy by one action per round, until cancelled."""
         task_status.started()
         while True:
             busy = [row.id for row in self.replica.state.stacks.values() if has_redeploy(row)]

@@ -5,15 +5,21 @@ from typing import Literal
 from node.model import ClusterUpgrade
 
 UpgradeStep = Literal["rest", "tidy", "decline", "confirm", "fail", "install", "restart"]
-"""`tidy`: delete what only the upgrade needed.  `decline`, `confirm` and `fail` are reports."""
+"""A host's next action.
+
+`rest`: do nothing. `install`: install the target release. `restart`: restart the daemon into it. `tidy`: delete the
+files that only the upgrade needed. The others report to the cluster that the host cannot upgrade itself (`decline`),
+runs the target release (`confirm`), or does not run it despite a restart (`fail`).
+"""
 
 
 def plan_own_upgrade(
     upgrade: ClusterUpgrade, host_id: int, *, is_managed: bool, runs_target: bool, was_tried: bool
 ) -> UpgradeStep:
-    """Return the next step.
+    """Return the next action of this host, `host_id`, in the cluster-wide `upgrade`.
 
-    `is_managed`: the installer has put Corral here.  `was_tried`: this host has restarted for this upgrade before.
+    `is_managed` says that Corral's installer has set up this host, so it can upgrade itself. `runs_target` says that
+    the daemon already runs the target release, and `was_tried` that it has restarted for this upgrade before.
     """
     status = upgrade.of_host(host_id).status
     if status == "restarting" and runs_target:

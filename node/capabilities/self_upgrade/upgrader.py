@@ -1,8 +1,9 @@
 """Upgrades Corral itself on this host: installs the release, restarts on its turn, and reports the result.
 
-Level-triggered; node.capabilities.self_upgrade.plan decides. `current` is switched only after the new release has run
-here for a while; until then every start, even after a power loss, runs the old release. node.installation.trial does
-the restart.
+Level-triggered; node.capabilities.self_upgrade.plan decides. A new release first gets a trial: a test run that ends as
+soon as the daemon is healthy. node.installation.trial runs it and does the restart. The `current` link of the
+installation is switched only after the new release has run here for a while; until then every start, even after a power
+loss, runs the old release.
 """
 
 import logging
@@ -33,8 +34,10 @@ from protocol.ids import NodeId
 MAX_POLL_INTERVAL = 300.0
 RETRY_AFTER = 0.5
 READ_TIMEOUT = 5.0
+"""Seconds allowed for catching up with the leader before each step."""
 FETCH_ATTEMPTS = 30
 POLL = 0.1
+"""Seconds between two calls of `Upgrader.is_healthy`."""
 STEADY = 1.0
 """Seconds for which a release on trial must be healthy."""
 PROVEN_AFTER = 10.0
@@ -51,7 +54,7 @@ class LinearizableReplica(Replica, Protocol):
 
 @dataclass(slots=True, eq=False)
 class Upgrader:
-    """Follows the cluster's upgrade on this host."""
+    """Carries out this host's share of a cluster-wide upgrade."""
 
     me: NodeId
     replica: LinearizableReplica
@@ -60,12 +63,14 @@ class Upgrader:
     """The virtual environment (release directory) of this process."""
     is_healthy: Callable[[], bool]
     stop: trio.Event
+    """Setting this event shuts the daemon down."""
     rng: Random
     is_on_trial: bool = False
     """Whether this is the trial run of a new release; the upgrader then only stops the daemon once it is healthy."""
     has_passed: bool = False
+    """Whether this trial run ended because the daemon was healthy, and not for another reason."""
     trial: Trial | None = None
-    """What the process has to do after the daemon has stopped."""
+    """The trial that the process must run after the daemon has stopped; None if no restart is due."""
     wakeup: Wakeup = field(default_factory=Wakeup)
 
     @property

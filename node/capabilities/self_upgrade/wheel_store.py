@@ -19,6 +19,7 @@ from protocol.ids import NodeId
 from protocol.messages import Kind
 
 WHEEL_PART = Rpc(Kind.WHEEL, PART_REQUEST, BYTES)
+"""The RPC that returns one chunk of the called host's wheel."""
 
 
 @dataclass(slots=True, eq=False)
@@ -31,13 +32,16 @@ class WheelStore:
     _writing: trio.Lock = field(default_factory=trio.Lock)
 
     def path(self, digest: str) -> Path:
-        """Return where a complete wheel is; RefusedError if this is no digest."""
+        """Return the path for the verified wheel with the SHA-256 `digest`; RefusedError if the digest is malformed."""
         if not DIGEST.fullmatch(digest):
             raise RefusedError("InvalidFormat", "a digest is a SHA-256 in 64 hex digits, in lower case", "digest")
         return self.folder / f"{digest}.whl"
 
     async def add(self, digest: str, offset: int, part: bytes) -> None:
-        """Write a part; offset 0 begins again.  RefusedError for a gap, too many bytes, or a disk that fails."""
+        """Write the chunk `part` of a wheel at `offset`. Offset 0 starts over, and deletes any stored wheel.
+
+        Raises RefusedError if earlier chunks are missing, the wheel is too large, or the disk fails.
+        """
         if offset + len(part) > MAX_WHEEL_BYTES:
             raise RefusedError("MaxLimitExceeded", f"a wheel has at most {MAX_WHEEL_BYTES >> 20} MiB", "data")
         try:
@@ -57,13 +61,17 @@ class WheelStore:
         return wheel
 
     async def fetch(self, wheel: Wheel, node: NodeId) -> None:
-        """Copy a wheel from another host; raises the errors of the link, and RefusedError for other bytes."""
+        """Download and verify a wheel from `node`.
+
+        Raises RpcError if the transfer fails, and RefusedError if the data cannot be saved or does not match the
+        digest.
+        """
         write = partial(self.add, wheel.digest)
         await request_parts(self.link, node, WHEEL_PART, wheel.digest, size=wheel.size, write=write)
         await self.complete(wheel.digest)
 
     async def answer(self, caller: PeerCaller, request: PartRequest) -> bytes:
-        """Answer a WHEEL_PART request."""
+        """Return the chunk of the wheel that another host has requested."""
         return await serve_file_part(request, self.path, self.offload)
 
 

@@ -31,7 +31,9 @@ from protocol.seal import (
 
 MAGIC, FORMAT = b"corral-backup ", b"1"
 PUBLIC, PRIVATE = "corral-recipient-", "corral-private-key-"
+"""The prefixes of the text forms of a public key and a private key."""
 SALT_BYTES, CHECK_BYTES, SUM_BYTES = 16, 4, 32
+"""The lengths of a passphrase's salt, of the checksum in a key's text form, and of the file's checksum."""
 MIN_PASSPHRASE = 12
 
 
@@ -48,17 +50,23 @@ class Recipient(msgspec.Struct, frozen=True):
 
     @property
     def text(self) -> str:
+        """The text form, `corral-recipient-...`, which `read_recipient` parses."""
         return _render_key(PUBLIC, self.public + self.salt)
 
 
 class BackupHeader(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """The unencrypted metadata of a backup. Later releases may add fields."""
+    """The unencrypted metadata of a backup. Later releases may add fields.
+
+    `cluster` is the cluster's id, and `created` is in Unix milliseconds. `host` and `version` are the name and the
+    Corral version of the host that made the backup.
+    """
 
     cluster: str
     created: int
     index: int
-    """The last entry of the log that the state includes."""
+    """Index of the last Raft log entry that the state includes."""
     feature_level: int
+    """The version number of the cluster's feature set. A release that knows only lower levels cannot restore it."""
     version: str
     host: str
     recipient: str
@@ -69,6 +77,7 @@ class BackupHeader(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
     @property
     def problem(self) -> str:
+        """A message that says what the backup lacks; empty if it is complete."""
         lacks = "; ".join((*self.missing, *self.missing_snapshots))
         return f"it is incomplete, without {lacks}" if lacks else ""
 
@@ -79,6 +88,7 @@ class BackupContents(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_f
     state: bytes
     """The cluster state, encoded as in a Raft snapshot."""
     term: int
+    """The Raft term at the time of the backup."""
     gossip_key: bytes
     """The newest gossip key; it decrypts the other keys that all hosts share."""
     keys: dict[str, bytes]
@@ -104,7 +114,10 @@ def _read_key(prefix: str, text: str, *sizes: int) -> bytes:
 
 
 def read_recipient(text: str) -> Recipient:
-    """Read a public key; a typing error raises BackupError, since no one could open its backups."""
+    """Parse the text form of a public key.
+
+    A mistyped key raises BackupError, since no one could decrypt the backups made for it.
+    """
     raw = _read_key(PUBLIC, text.strip(), KEY_BYTES, KEY_BYTES + SALT_BYTES)
     try:
         seal_text(raw[:KEY_BYTES], b"", "", Random(0))
@@ -138,7 +151,7 @@ def recipient_of_passphrase(passphrase: str, rng: Random) -> Recipient:
 
 
 def encode_backup(header: BackupHeader, contents: BackupContents, rng: Random) -> bytes:
-    """Encrypt a backup and return the file's bytes; `rng` must be the system's."""
+    """Encrypt a backup to `header.recipient` and return the file's bytes. `rng` must be a SystemRandom."""
     head, key = MAGIC + FORMAT + b"\n" + msgspec.json.encode(header) + b"\n", rng.randbytes(KEY_BYTES)
     parts = [head, seal_text(read_recipient(header.recipient).public, key, _purpose(head), rng)]
     chunks = _cut(zlib.compress(msgspec.msgpack.encode(contents), 1), MAX_STORED_BYTES)
@@ -156,7 +169,7 @@ def read_header(data: bytes) -> BackupHeader:
 
 
 def decode_backup(data: bytes, private: bytes) -> BackupContents:
-    """Return the contents of a file, or raise BackupError."""
+    """Decrypt the backup file `data` with the recipient's `private` key; raises BackupError."""
     header, head, body = _split(data)
     recipient = read_recipient(header.recipient)
     if public_of(private) != recipient.public:

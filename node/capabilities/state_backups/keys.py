@@ -1,7 +1,10 @@
-"""The private keys that a backup needs, who holds them, and how a holder passes one on.  Pure.
+"""Finds the private keys that a backup needs, and re-encrypts them for the backup. Pure.
 
-A request carries the holder's own copy from the backup's state, so the key fits that state even if the holder's is
-newer.  The holder opens it only as a CA key or the key of an environment.
+The cluster state stores the CA key, and the keys for secrets, only as copies that are sealed (encrypted) to the
+individual hosts that hold them. A holder reseals its copy to the recipient, the public key of the backup.
+
+A request carries the copy from the state being backed up, so the key fits that state even if the holder's state is
+newer. The holder decrypts nothing but these two kinds of keys.
 """
 
 from random import Random
@@ -16,17 +19,21 @@ from protocol.errors import AuthenticityError
 from protocol.seal import open_sealed
 
 CA = "ca"
+"""The name of the CA's private key in a backup."""
 
 
 class HeldKey(msgspec.Struct, frozen=True):
     """A private key, and the copy of each host that holds it; hosts that are up come first."""
 
     name: str
+    """The key's name in the backup: CA, or the id of a key for secrets."""
     title: str
+    """A description of the key, for messages."""
     copies: tuple[tuple[Host, bytes], ...]
 
     @property
     def described(self) -> str:
+        """The title followed by the names of up to five holders."""
         return f"{self.title} (held by {', '.join(host.name for host, _ in self.copies[:5]) or 'no host'})"
 
 
@@ -51,7 +58,10 @@ def held_keys(state: State) -> list[HeldKey]:
 
 
 def reseal_for_recipient(request: KeyRequest, seal_private: bytes, rng: Random) -> bytes:
-    """Return the key sealed to the recipient; empty if this host cannot open the copy."""
+    """Decrypt `request.copy` with this host's private key `seal_private`, and return it sealed to the recipient.
+
+    Returns empty bytes if that fails.
+    """
     try:
         if request.name == CA:
             key = open_sealed(seal_private, request.copy, context=CA_CONTEXT)
@@ -63,7 +73,7 @@ def reseal_for_recipient(request: KeyRequest, seal_private: bytes, rng: Random) 
 
 
 def open_keys(boxes: dict[str, bytes], private: bytes) -> dict[str, bytes]:
-    """Return the keys in a backup by name, or raise AuthenticityError."""
+    """Decrypt a backup's sealed keys `boxes`, by name, with the recipient's `private` key; raises AuthenticityError."""
     return {name: open_sealed(private, box, context=_purpose(name).encode()) for name, box in boxes.items()}
 
 

@@ -1,7 +1,8 @@
-"""Makes backups of the state, for the API and on a schedule, and hands this host's keys to the backups of others.
+"""Makes backups of the cluster state, on request and on a schedule, and supplies keys for other hosts' backups.
 
-A backup is one value of the local state, so it is consistent and needs no leader.  The hosts that hold the CA key and
-the keys of environments seal them to the backup's recipient: the host that makes it never sees them.
+A backup is taken from one immutable value of the local state, so it is consistent and needs no leader. Its recipient is
+the public key to which it is encrypted. The hosts that hold the CA key and the keys for secrets seal (encrypt) them to
+that recipient, so the host that makes the backup never sees them.
 """
 
 import logging
@@ -57,9 +58,12 @@ from protocol.messages import Kind
 
 REPLY_TIMEOUT = 3.0
 GATHER_TIMEOUT = 20.0
+"""Seconds allowed for collecting all private keys from other hosts."""
 KEYS_AT_ONCE = 8
+"""Number of keys that are requested concurrently."""
 RECORD_TIMEOUT = 3.0
 CHECK_EVERY = 60.0
+"""Most seconds between two checks of the schedule."""
 RESTIC_TIMEOUT = 900.0
 
 log = logging.getLogger("corral.backups")
@@ -80,6 +84,7 @@ class StateBackups:
     rng: Random
     offload: Offload
     ask_keeper: Callable[[Host, bytes], Awaitable[bytes]]
+    """Sends a request to a host's Kubernetes reconciler and returns the response; used for etcd snapshots."""
     wakeup: Wakeup = field(default_factory=Wakeup)
     _making: trio.Lock = field(default_factory=trio.Lock)
     """Serializes backups, since each holds several copies of the state in memory."""
@@ -90,7 +95,11 @@ class StateBackups:
         return Part("state backups", self.run, wakes_on=("cluster",), wake=self.wakeup.set, handlers=handlers)
 
     async def make(self, recipient: str, passphrase: str = "") -> tuple[BackupHeader, bytes]:
-        """Return a backup and its header, which names what it lacks; BackupError if it cannot be encrypted."""
+        """Create a backup, and return its header and the bytes of its file.
+
+        A non-empty `passphrase` is used instead of `recipient`. Keys and snapshots that cannot be obtained are listed
+        in the header. Raises BackupError if the recipient is invalid or the passphrase too short.
+        """
         async with self._making:
             if passphrase:
                 recipient = (await self.offload(recipient_of_passphrase, passphrase, self.rng)).text
@@ -146,7 +155,10 @@ class StateBackups:
         return reseal_for_recipient(request, self.identity.current.seal_private, self.rng)
 
     async def record(self, place: str, size_bytes: int, problem: str) -> None:
-        """Record a backup in the cluster state if there is a leader; the backup is valid either way."""
+        """Record a backup in the cluster state if there is a leader; the backup is valid either way.
+
+        `place` says where the backup went. `problem` says why it failed or is incomplete, and is empty on success.
+        """
         command = RecordBackup(node=self.identity.current.node, place=place, size_bytes=size_bytes, problem=problem)
         if self.replica.stale_since is None:
             with suppress(RefusedError, Unavailable):

@@ -1,4 +1,7 @@
-"""Planner for scheduled backups of the cluster state: settings, which host makes them, retention and problems. Pure."""
+"""Planner for scheduled backups of the cluster state: settings, which host makes them, retention and problems. Pure.
+
+`now` and `at` are in Unix milliseconds.
+"""
 
 import re
 from collections.abc import Iterable, Mapping, Sequence
@@ -12,6 +15,7 @@ from node.state.jobs import has_ended
 from protocol.ids import NodeId
 
 EVERY, RECIPIENT, TO, KEEP = "backup.every", "backup.recipient", "backup.to", "backup.keep"
+"""The names of the settings for the interval, the public encryption key, the destination and the number to keep."""
 DEFAULTS = {EVERY: "24h", RECIPIENT: "", TO: "", KEEP: "14"}
 FORMATS = {
     EVERY: (re.compile(r"[1-9][0-9]{0,2}[mhd]"), "a span such as 30m, 6h or 1d"),
@@ -23,13 +27,16 @@ RETRY_MS = 600_000
 TURN_MS = 120_000
 """How long each host has to make a due backup before the next host tries."""
 OVERDUE_MS = 1_800_000
+"""How long after its due time a missing backup is reported as a problem."""
 MAX_NAMED = 50
+"""Most container names in one line of `describe_resuming`."""
 
 
 class StateSchedule(msgspec.Struct, frozen=True):
     """The parsed `backup.*` settings."""
 
     to: str
+    """The destination: an absolute folder, or `restic:<environment id>` for that environment's restic repository."""
     recipient: str
     every_ms: int
     keep: int
@@ -54,9 +61,10 @@ def _scheduled(state: State, schedule: StateSchedule) -> list[StateBackup]:
 
 
 def backup_turn(state: State, schedule: StateSchedule, me: NodeId, now: int) -> int | None:
-    """Return how many hosts may make the backup before `me`; None if none is due, or `me` cannot make it.
+    """Return the position of host `me` in the queue for making the due backup; 0 is first.
 
-    The oldest host that is up comes first, so that a folder of its own has all backups.  After a failure the next does.
+    Returns None if no backup is due, or `me` cannot make it. The oldest host that is up comes first, so that all
+    backups end up in one place if the folder is local. After each failure the next host comes first.
     """
     last = next(reversed(_scheduled(state, schedule)), None)
     has_failed = last is not None and bool(last.problem)
@@ -71,13 +79,19 @@ def backup_turn(state: State, schedule: StateSchedule, me: NodeId, now: int) -> 
 
 
 def file_name(cluster_id: str, at: int, mark: str = "") -> str:
-    """Return the name of a backup's file; only the complete ones of the schedule have no `mark`."""
+    """Return the file name for a backup made at `at`.
+
+    `mark` is a suffix such as `incomplete`. Only complete scheduled backups have none.
+    """
     stamp = datetime.fromtimestamp(at // 1000, UTC).strftime("%Y%m%dT%H%M%SZ")
     return f"corral-{cluster_id[:12]}-{stamp}{f'-{mark}' if mark else ''}.backup"
 
 
 def surplus_files(names: Iterable[str], cluster_id: str, keep: int, newest: str) -> list[str]:
-    """Return the files that `newest` makes unnecessary.  An incomplete backup replaces only other incomplete ones."""
+    """Return which of the files `names` to delete after writing `newest`, so that `keep` complete backups remain.
+
+    Older incomplete backups are always returned. If `newest` is incomplete, no complete backup is returned.
+    """
     own = re.compile(rf"corral-{cluster_id[:12]}-[0-9]{{8}}T[0-9]{{6}}Z(-incomplete)?\.backup")
     others = sorted((name for name in names if name != newest and own.fullmatch(name)), reverse=True)
     complete = [] if "incomplete" in newest else [name for name in others if "incomplete" not in name]
@@ -85,7 +99,7 @@ def surplus_files(names: Iterable[str], cluster_id: str, keep: int, newest: str)
 
 
 def explain_state_backups(state: State, now: int) -> tuple[str, str] | None:
-    """Return what is wrong with the scheduled backups, and what to try."""
+    """Return (problem, advice) if something is wrong with the scheduled backups, else None."""
     if state.cluster.is_paused or (schedule := read_schedule(state.settings)) is None:
         return None
     if not schedule.recipient:
@@ -101,9 +115,9 @@ def explain_state_backups(state: State, now: int) -> tuple[str, str] | None:
 
 
 def describe_resuming(state: State, unknown: Mapping[int, Sequence[str]]) -> list[str]:
-    """Describe what resuming a restored cluster will do.
+    """Describe what will happen to containers when a restored cluster, which starts paused, is resumed.
 
-    `unknown` lists, for each host that responded, its containers that have no row in the restored state.
+    `unknown` maps the id of each host that responded to the names of its containers that the restored state lacks.
     """
     rows = [row for row in state.containers.values() if row.removed is None]
     lines = []

@@ -1,8 +1,8 @@
-"""Restores a cluster from a backup onto a new host, which becomes its only voter and holds all its keys.
+"""Restores a cluster from a backup onto a new host, which becomes its only Raft voter and holds all its keys.
 
-The cluster starts paused, since its state is older than what the hosts run. node.state.recovery creates the new Raft
-group, which the retained hosts follow. As with a new cluster, the identity is written last, so a crash leaves an unused
-folder.
+The cluster starts paused (it touches no container), since its state is older than what the hosts run.
+node.state.recovery creates the new Raft group, which the retained hosts follow. The host's identity is written last, so
+after a crash the data folder still counts as unused.
 """
 
 from collections.abc import Collection
@@ -34,7 +34,9 @@ from protocol.raft.vocabulary import Snapshot
 from protocol.seal import public_of
 
 MAX_SEEDS = 64
+"""Most addresses of retained hosts that the new host stores for its first contact."""
 MAX_CLOCK_BEHIND_MS = 3_600_000
+"""How far this machine's clock may be before the backup's creation time."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,7 +48,9 @@ class OpenedBackup:
     term: int
     gossip_key: bytes = field(repr=False)
     keys: dict[str, bytes] = field(repr=False)
+    """The private keys: the CA's under `ca`, and those for secrets under their ids."""
     etcd: dict[str, tuple[str, bytes]] = field(repr=False, default_factory=dict)
+    """Name and gzip content of each etcd snapshot, by the uuid of its Kubernetes control plane."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,10 +60,15 @@ class RestoredCluster:
     identity: Identity = field(repr=False)
     state: State = field(repr=False)
     snapshot: Snapshot = field(repr=False)
+    """The Raft snapshot of `state`, with which the new log begins."""
     etcd: dict[str, tuple[str, bytes]] = field(repr=False)
+    """The same as `OpenedBackup.etcd`."""
 
     def write(self, folder: DataFolder) -> None:
-        """Fill an unused folder; blocks, and raises StoreFailedError or OSError."""
+        """Write the Raft log, etcd snapshots and identity to an unused data folder.
+
+        Blocks, and raises StoreFailedError or OSError.
+        """
         LogStore.create(folder.log_file).close()
         write_first_log(folder.log_file, self.snapshot)
         if self.etcd:
@@ -70,7 +79,7 @@ class RestoredCluster:
 
 
 def open_backup(data: bytes, private: bytes) -> OpenedBackup:
-    """Read and check a whole file, or raise BackupError."""
+    """Decrypt the backup file `data` with the key `private`, and validate it; raises BackupError."""
     header = read_header(data)
     if header.feature_level > FEATURE_LEVEL:
         knows = f"this release ({VERSION}) knows {FEATURE_LEVEL}: install {header.version}"
@@ -98,9 +107,11 @@ def restore_cluster(
     now: int,
     rng: Random,
 ) -> RestoredCluster:
-    """Return the cluster with a new host, and without the hosts that are not `kept`; BackupError if that is refused.
+    """Build the restored cluster in memory: add this host, and remove all old hosts that are not in `kept`.
 
-    A backup without the CA key gets a new CA, which no host trusts.
+    This host gets its name and address from `settings`, and joins the environment `environment_id`. `now` is in Unix
+    milliseconds. A backup without the CA key gets a new CA, which no old host trusts. Raises BackupError if the clock
+    is behind or the host cannot be admitted.
     """
     if now < backup.header.created - MAX_CLOCK_BEHIND_MS:
         raise BackupError("by this machine's clock the backup is from the future: set the clock")

@@ -27,6 +27,7 @@ REPLY_TIMEOUT = 3.0
 CALL_EVERY, CHECK_EVERY = 1.0, 60.0
 """Seconds between rounds: while some hosts need an introduction, and otherwise."""
 MAX_INTRODUCED = 16
+"""Most entries in `RestoredHosts.introduced`."""
 
 
 class PeerAddress(NamedTuple):
@@ -70,7 +71,10 @@ class RestoredHosts:
         )
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Call the hosts that may be unable to find this one, until cancelled."""
+        """Send this node's address to hosts that gossip does not reach, until cancelled.
+
+        Only the leader does so or, while there is none, the voters.
+        """
         task_status.started()
         while True:
             hosts = self._missing_from_gossip()
@@ -101,7 +105,10 @@ class RestoredHosts:
             self.join_gossip([where])  # All hosts that this one knows may be gone.
 
     async def effects_of_resuming(self) -> list[str]:
-        """Ask all hosts what they run, and return what the end of the pause will do."""
+        """Ask all hosts what they run, and describe which containers resuming the cluster will stop, start or move.
+
+        A restored cluster is paused, and touches no container until an operator resumes it.
+        """
         state = self.replica.state
         hosts = [host for host in state.hosts.values() if host.removed is None]
         unknown = await UNKNOWN_CONTAINERS.gather(self.link, hosts, None)

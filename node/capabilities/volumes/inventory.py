@@ -1,7 +1,7 @@
-"""The volumes on each host's disk: listed with their sizes when a client asks, and removed when a person does.
+"""Lists the Docker volumes of any host with their sizes, and removes them on request.
 
-Nothing of it is in the Raft log.  Docker reads every file to find the sizes, so it is asked only on demand, and for at
-most a tenth of the time.
+The lists are not stored in the Raft log. Docker visits every file to find the sizes, so they are measured only on
+demand, and for at most a tenth of the time.
 """
 
 from collections.abc import Collection, Mapping
@@ -32,10 +32,11 @@ from protocol.messages import Kind
 CACHE_TTL = 1.0
 """Seconds for which a response, or the lack of one, is cached."""
 SIZES_TIMEOUT = 2.0
-"""After so many seconds a host answers with the sizes that it has measured before."""
+"""Seconds that a listing waits for fresh sizes before it uses those of the previous measurement."""
 REPLY_TIMEOUT = 3.0
 REMOVE_TIMEOUT = 25.0
 PAUSE_FACTOR = 9
+"""After measuring the sizes, wait this many times as long as it took before measuring again."""
 MAX_ASKED = 100
 """Hosts that are asked at the same time."""
 MAX_VOLUMES = 2048
@@ -52,7 +53,8 @@ class VolumeEngine(Protocol):
 
     async def list_volumes(self) -> tuple[EngineVolume, ...]: ...
 
-    async def measure_volumes(self) -> Mapping[str, int]: ...
+    async def measure_volumes(self) -> Mapping[str, int]:
+        """Return the size of each volume in bytes, by name."""
 
     async def remove_volume(self, name: str) -> None: ...
 
@@ -78,7 +80,10 @@ class VolumeInventory:
         return Part("volumes", self.run, handlers=handlers)
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Measure the sizes on demand; that may take longer than any client waits."""
+        """Measure this host's volumes whenever a listing asks for it, until cancelled.
+
+        This runs in the background, since a measurement may take longer than any client waits.
+        """
         task_status.started()
         while True:
             await self._wanted.wait(at_most=inf)
@@ -94,7 +99,7 @@ class VolumeInventory:
         return self._known.get(host_id, {})
 
     async def refresh(self, hosts: Collection[Host]) -> None:
-        """Ask hosts for their volumes; return soon, even if some do not answer."""
+        """Update the cache that `latest` reads by querying `hosts`; waits at most REPLY_TIMEOUT."""
         for gone in self._asked_at.keys() - self.replica.state.hosts.keys():
             del self._asked_at[gone]
             self._known.pop(gone, None)

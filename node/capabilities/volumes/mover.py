@@ -1,8 +1,8 @@
 """Migrates volumes between hosts: sends this host's outgoing moves one at a time, and receives incoming ones.
 
-A move lives within one run of the source's daemon, which reports any error as a failure; so does a daemon that finds a
-move that it did not start. Only the source reports `done`, so until then it may restart its containers without
-coordination. The steps are in node.state.tables.volume_moves.
+A move copies the data in several passes, and stops the containers before the last pass. It is never resumed: the source
+host reports it as failed after any error, or after a restart of its daemon. Only the source reports `done`, so until
+then it may restart its containers without coordination. The steps are in node.state.tables.volume_moves.
 """
 
 import logging
@@ -46,10 +46,12 @@ log = logging.getLogger("corral.volumes")
 
 
 class MoverAgent(Protocol):
-    """The part of the agent that a move needs."""
+    """What a move needs from the agent, the reconciler that starts and stops this host's containers."""
 
     at_rest: frozenset[str]
+    """The uuids of the moves whose containers the agent has stopped."""
     given_up: set[str]
+    """The uuids of the moves that this host has abandoned, so that the agent may start their containers again."""
     wakeup: Wakeup
 
 
@@ -62,8 +64,11 @@ class VolumeMover:
     engine: Engine
     agent: MoverAgent
     open_stream: Callable[[int, StreamRequest], AbstractAsyncContextManager[StreamEnd]]
+    """Opens a stream to the host with the given id."""
     seal_private: bytes = b""
+    """This host's private key, needed to decrypt registry logins when pulling the images of arriving containers."""
     fetch: Fetch | None = None
+    """Fetches an image from another host of the cluster."""
     _wakeup: Wakeup = field(default_factory=Wakeup)
     _working: dict[str, trio.CancelScope] = field(default_factory=dict)
     """What this host sends or receives now, by the uuid of the move."""
@@ -78,7 +83,7 @@ class VolumeMover:
         return self.engine.copier()
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Follow the state until cancelled."""
+        """Start and cancel moves as the cluster state demands, and clean up after ended moves, until cancelled."""
         async with trio.open_nursery() as nursery:
             task_status.started()
             while True:
@@ -234,7 +239,7 @@ class VolumeMover:
             raise StreamFailed(f"the copy on {name} has other files, owners or modes than the original")
 
     async def receive(self, request: ReceiveVolumes, stream: StreamEnd) -> Ended:
-        """Serve one pass of a move to this host."""
+        """Receive one copy pass of a move to this host, pulling missing images first; raises StreamFailed."""
         with trio.move_on_after(PROGRESS_EVERY):
             while request.move not in open_moves(self.replica.state.hosts) or request.move in self._working:
                 await trio.sleep(POLL_INTERVAL)

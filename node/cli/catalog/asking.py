@@ -1,6 +1,8 @@
 """Collects the answers to a catalog template's questions: from options, from a file, or by prompting.
 
 The questions are untrusted text, so they are sanitized before printing. A password is never echoed.
+
+`version` is the API's JSON for one version of a template. Answers are keyed by variable name.
 """
 
 import json
@@ -32,7 +34,11 @@ def questions_in(version: Json) -> list[Question]:
 
 
 def given_answers(version: Json, file: Path | None, pairs: Sequence[str], domains: Sequence[str]) -> dict[str, str]:
-    """Return the answers given on the command line; --set overrides the answers file."""
+    """Return the answers from the options --answers (`file`), --domain (`domains`) and --set (`pairs`).
+
+    Later options in this list override earlier ones. `domains` answer the template's domain questions in order. Raises
+    click.UsageError for an unknown variable or too many domains.
+    """
     asked = [each["variable"] for each in version["questions"] if each["type"] == "domain"]
     if len(domains) > len(asked):
         raise click.UsageError(f"the template asks for {len(asked) or 'no'} domain(s): `node domain add` adds others")
@@ -58,7 +64,11 @@ def _read_answers(file: Path) -> dict[str, str]:
 
 
 def complete_answers(questions: Sequence[Question], given: Mapping[str, str], *, yes: bool) -> dict[str, str]:
-    """Return an answer to each question: the given one, else the person's, else the default."""
+    """Return the answers `given`, completed by prompting for the remaining questions.
+
+    With `yes`, or without a terminal, the defaults are used instead of prompting. Raises CliError if a given or default
+    answer is invalid.
+    """
     may_ask = sys.stdin.isatty() and not yes
     for each in questions:  # Before the first question, so that no typing is lost.
         if (each.variable in given or not may_ask) and (fault := _fault(each, given.get(each.variable, each.default))):

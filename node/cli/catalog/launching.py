@@ -28,12 +28,16 @@ class TemplateLaunch:
     session: ApiSession
     name: str
     version: Json
+    """The API's JSON for the template version, with its files and questions."""
     answers: Mapping[str, str]
     stack_id: str | None = None
     """The id of the stack to upgrade; None creates a new one."""
 
     def send(self, **params: str) -> Json:
-        """Send the change, or with `dryRun` ask for its plan."""
+        """Ask the API to create or upgrade the stack, and return its response.
+
+        `params` are query parameters. With `dryRun="true"`, nothing changes and the response is the plan.
+        """
         files = self.version["files"]
         body = {"dockerCompose": files[DOCKER_FILE], "rancherCompose": files[RANCHER_FILE]}
         body |= {"environment": dict(self.answers), "externalId": self.version["externalId"]}
@@ -54,14 +58,21 @@ class TemplateLaunch:
 
     @property
     def passwords(self) -> dict[str, str]:
-        """The generated passwords that are used: only this process knows them in the clear."""
+        """The generated passwords that the user has not overridden, by variable.
+
+        Only this process has their plain text.
+        """
         generated = (each for each in self.version["questions"] if each["type"] == "password" and each["generated"])
         pairs = ((each["variable"], each["default"]) for each in generated)
         return {name: value for name, value in pairs if self.answers.get(name) == value}
 
 
 def deploy_template(launch: TemplateLaunch, *, yes: bool, dry_run: bool, finish: bool = False) -> None:
-    """Show the plan, ask, make the change and wait for it and print the result; `finish` ends an upgrade."""
+    """Show the plan, ask for confirmation, create or upgrade the stack, wait for it, and print the result.
+
+    `yes` skips the confirmation, and `dry_run` stops after the plan. `finish` also removes the old containers, which an
+    upgrade otherwise keeps for a rollback.
+    """
     session, plan = launch.session, launch.send(dryRun="true")
     plan["warnings"] = [*launch.version["warnings"], *plan["warnings"]]
     text = "\n".join(map(clean, _describe(launch, plan)))
@@ -91,7 +102,10 @@ def deploy_template(launch: TemplateLaunch, *, yes: bool, dry_run: bool, finish:
 
 
 def deploy_to_swarm(launch: TemplateLaunch, *, yes: bool, dry_run: bool) -> None:
-    """Show the file, ask, and hand it to Swarm; no plan could tell its privileges."""
+    """Show the template's Compose file, ask for confirmation unless `yes`, and deploy it to Docker Swarm.
+
+    The whole file is shown, since Corral cannot work out the privileges of a Swarm stack. `dry_run` only shows it.
+    """
     session, version = launch.session, launch.version
     lines = [f"{version['name']} {version['version']} as stack {launch.name} of Swarm{session.where}:"]
     text = "\n".join(map(clean, lines + version["files"][DOCKER_FILE].expandtabs().splitlines()))

@@ -1,4 +1,7 @@
-"""`access-control`: show access control, turn it on with a first login or a provider, and off again."""
+"""`access-control`: show whether the API requires authentication, and turn that on or off.
+
+Users log in with local accounts, or through a provider: an external identity service such as OpenLDAP.
+"""
 
 from typing import Any
 
@@ -99,9 +102,9 @@ def enable() -> None:
 def enable_local(session: ApiSession, login: str | None, name: str | None, password_stdin: bool) -> None:
     """Create the first administrator, and require a key or a login for the API.
 
-    The cluster itself has the accounts.  Beside a provider, this is the login for when that is down.
+    The accounts are stored in the cluster. If a login provider is on, this login is the fallback for its outages.
 
-    Existing API keys keep working.  Root on a host of the cluster needs neither a login nor a key there.
+    Existing API keys keep working. Root on a host of the cluster needs neither a login nor a key there.
     """
     if _login_state(session).get("enabled") and (not _provider(session) or session.client.list(LOCAL)[0]["username"]):
         raise CliError("access control is on already, and people can log in", None, "see `node access-control status`")
@@ -129,7 +132,8 @@ for each in COMMANDS:
 def site_access(session: ApiSession, mode: str | None, allow: tuple[str, ...], revoke: tuple[str, ...]) -> None:
     """Show or change which of the provider's users may log in.
 
-    Restricted: administrators, the allowed users and groups, and members of environments that others have made.
+    The mode `restricted` admits only administrators, the users and groups on the allow list, and members of an
+    environment that someone else has created.
     """
     path, row = _active(session)
     allowed = row["allowedIdentities"]

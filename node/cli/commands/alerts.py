@@ -23,9 +23,9 @@ _KNOWN_HOSTS = {"hooks.slack.com": "slack", "ntfy.sh": "ntfy"}
 
 @click.group("alert", cls=CliGroup, examples=("node alert add phone https://ntfy.sh/TOPIC", "node alert silence 2h"))
 def command() -> None:
-    """Send problems to webhooks and mailboxes, once when they last and once when they end.
+    """Send alerts to webhooks and mailboxes when a problem persists, and when it ends.
 
-    Administrators act for the whole cluster, unless they give --env.  Owners act for their environment.
+    Administrators act for the whole cluster, unless they give --env. Owners act for their environment.
     """
 
 
@@ -127,7 +127,10 @@ def _find(session: ApiSession, name: str) -> Json:
 @connection_options()
 @pass_session
 def test(session: ApiSession, name: str) -> None:
-    """Send a message to a receiver now, from the host that answers; fails if it is not taken."""
+    """Send a test message to a receiver now; fails if the receiver does not accept it.
+
+    The message is sent by the host that serves this request.
+    """
     row = session.client.post(f"{_path(_find(session, name))}/?action=test", timeout=TIMEOUT)
     session.printer.one(row, clean(f"{row['target']} has taken the message"))
 
@@ -167,7 +170,7 @@ def silence(session: ApiSession, span: str, problem: str | None, why: str | None
 @connection_options()
 @pass_session
 def unsilence(session: ApiSession, name: str | None) -> None:
-    """End a silence early; without a name, the only one."""
+    """End a silence early. The argument may be left out if there is only one silence."""
     rows: Sequence[Json] = [
         row for row in _active(session, "alertsilences") if name is None or name in (row["id"], row["problem"])
     ]

@@ -20,6 +20,7 @@ from node.cli.session import PLURALS, ApiSession, pass_session
 Json = dict[str, Any]
 
 LINES = 50
+"""Default number of entries to print."""
 POLL = 1.0
 """Seconds between polls for new entries."""
 _ID = re.compile(r"1[a-z]+[0-9]+|1s!.+")
@@ -27,7 +28,11 @@ _ID = re.compile(r"1[a-z]+[0-9]+|1s!.+")
 
 @dataclass(frozen=True, slots=True)
 class AuditQuery:
-    """The filters that the user gave for the audit log."""
+    """The filters that the user gave for the audit log.
+
+    `since` is a duration such as `24h`, `user` a login or an account id, and `resource` a resource id or type. `failed`
+    keeps only requests whose status was not 2xx.
+    """
 
     since: str | None
     user: str | None
@@ -50,7 +55,11 @@ class AuditQuery:
         return params
 
     def exact_matches(self, rows: list[Json]) -> list[Json]:
-        """Drop rows that the API matched only loosely: `1e5` has the number of `1s5`, `al` is a prefix of `alice`."""
+        """Return the rows that match `user` and `resource` exactly.
+
+        The API's filters are looser: the user `al` also matches `alice`, and the id `1s5` also matches `1e5`, since
+        only its number is compared.
+        """
         user, resource = self.user, self.resource
         if user is not None and _ID.fullmatch(user) is None:
             rows = [row for row in rows if re.split(r" \(|, ", row["description"])[0].lower() == user.lower()]
@@ -60,7 +69,7 @@ class AuditQuery:
 
 
 def find_resource(session: ApiSession, text: str) -> str:
-    """Return the id or the type that is meant; CliError if nothing has that name."""
+    """Resolve the value of --resource to a resource id or a type name; CliError if it is unknown or ambiguous."""
     if _ID.fullmatch(text):
         return text
     try:
@@ -179,5 +188,5 @@ def command(
 
 
 def line_of(row: Json) -> str:
-    """Return a row as a line of its own."""
+    """Format an audit entry as one line of text, for --follow."""
     return clean("  ".join(str(column.value(row) or "-") for column in COLUMNS))

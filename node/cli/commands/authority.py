@@ -1,4 +1,7 @@
-"""`cluster rotate ca`, and the two commands that bring back a host without a valid certificate."""
+"""`cluster rotate ca`, and `host readmit` and `cluster rejoin`, which bring back a locked-out host.
+
+A host is locked out when it has no valid certificate. The Raft voters hold the CA's private key.
+"""
 
 import json
 from dataclasses import replace
@@ -64,7 +67,11 @@ def _find_host(cluster: Json, text: str) -> NamedRow:
 
 
 def follow_ca(session: ApiSession, cluster: Json) -> None:
-    """After a rotation, save the new CA in the context in place of the old one, which has vouched for the answer."""
+    """After a completed CA rotation, make the CLI's saved connection context trust the new CA instead of the old.
+
+    `cluster` is the API's cluster resource, which carries the new certificate. It can be trusted because it came over a
+    connection that the old CA has verified.
+    """
     authority, target = cluster.get("authority"), session.target
     if not authority or authority["phase"] != "done" or not target.base.startswith("https:"):
         return

@@ -172,9 +172,11 @@ def create(session: ApiSession, /, name: str, everywhere: bool, create_stack: bo
 def update(session: ApiSession, /, balancer: str, **option_values: Any) -> None:
     """Change a load balancer; `node lb create --help` explains rules.
 
-    --rule takes the place of the rules with the same listener, --cert that of all certificates, and custom lines that
-    of their section's; `node lb ls` says if HAProxy refuses them.  Containers are replaced, one by one, only for
-    another image or other public ports.  A new port is public, unless the balancer has only internal ones.
+    --rule replaces the rules with the same listener, and --cert replaces all certificates. --haproxy-global and
+    --haproxy-defaults replace the custom lines of their section; `node lb ls` says if HAProxy refuses them.
+
+    Containers are replaced, one by one, only for another image or other public ports. A new port is public, unless the
+    balancer has only internal ports.
     """
     found = session.find("lb", balancer)
     old, name, given = found.row, found.names[0], _read_rules(session, option_values["rules"])
@@ -292,8 +294,8 @@ def _message(row: Json, names: Mapping[str, str]) -> str:
 def ls(session: ApiSession) -> None:
     """List the load balancers of the environment with their rules.
 
-    SCALE is running of wanted, TARGETS is up of all.  REQUESTS and ERRORS (5xx) count since the last change of rules
-    or certificates.
+    SCALE shows running/wanted containers, and TARGETS shows up/all backends. REQUESTS and ERRORS (5xx) count since the
+    last change of rules or certificates.
     """
     names = {each.id: each.names[0] for each in session.candidates("service")}
     columns = [

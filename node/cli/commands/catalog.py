@@ -118,7 +118,7 @@ def rm(session: ApiSession, names: tuple[str, ...], yes: bool) -> None:
 @connection_options()
 @pass_session
 def refresh(session: ApiSession, names: tuple[str, ...]) -> None:
-    """Fetch all sources or some now, instead of within five minutes."""
+    """Fetch the named sources, or all, now; otherwise that happens within five minutes."""
     rows = []
     for row in _find_sources(session, names):
         session.note(f"fetching {row['name']}")
@@ -293,8 +293,8 @@ def install(session: ApiSession, /, template: str, name: str | None, yes: bool, 
     """Launch a template as a new stack.
 
     Asks its questions, shows the plan, waits until the services run, and prints the URL and the generated passwords.
-    Without a terminal the defaults are taken, and a template with privileges on hosts needs --yes.  In an environment
-    with Swarm it becomes a stack of Swarm, and always needs it.
+    Without a terminal the defaults are taken, and a template with privileges on hosts needs --yes. In an environment
+    with Swarm the template becomes a Swarm stack, which always counts as privileged.
     """
     from node.cli.catalog.asking import complete_answers, given_answers, questions_in
     from node.cli.catalog.launching import TemplateLaunch, deploy_template, deploy_to_swarm

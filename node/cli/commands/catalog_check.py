@@ -27,10 +27,10 @@ if TYPE_CHECKING:
 @click.option("--warnings", "shows_warnings", is_flag=True, help="Also print what a launch would warn of.")
 @click.option("--json", "as_json", is_flag=True, help="Print JSON.")
 def check(folder: Path, shows_warnings: bool, as_json: bool) -> None:
-    """Read and plan each version of the templates in a folder.
+    """Validate each version of the templates in a folder by simulating its launch.
 
-    FOLDER is a repository, one template or one version, in Rancher's format or Dokploy's.  It needs no cluster.
-    Required questions without a default get a made-up answer.  Exits with 1 if a version gives no plan.
+    FOLDER is a repository, one template or one version, in Rancher's format or Dokploy's. No cluster is needed.
+    Required questions without a default get a made-up answer. Exits with 1 if any version has an error.
     """
     checks = []
     for each in _checks(folder):

@@ -117,9 +117,10 @@ def _endpoint(made: Json, folder: str) -> tuple[str, dict[str, str]]:
 @_options("the contexts of this machine's docker")
 @pass_session
 def docker_context(session: ApiSession, install: bool, name: str | None, replace: bool) -> None:
-    """Install a context for Docker's client, or print a script that does.  It has a new key with your role.
+    """Install a Docker context for the swarm, or print a script that installs it.
 
-    For owners and members that is root on the hosts; the others only read.
+    The context has a new API key with your role in the environment. For the roles owner and member, that amounts to
+    root on the hosts; other roles can only read.
     """
     name = _context_name(session, "swarm", name)
     exists = install and _docker_context("inspect", "--", name).returncode == 0

@@ -1,4 +1,8 @@
-"""`host create`, `host offers`, `host keys`: provision hosts at cloud providers (docs/clouds.md)."""
+"""`host create`, `host offers`, `host keys`: provision hosts at cloud providers (docs/clouds.md).
+
+A machine is Corral's record of a cloud instance, which becomes a host once it has joined the cluster. A driver is the
+code for one provider, and "keys" are the credentials for the provider's API.
+"""
 
 import itertools
 import sys
@@ -182,7 +186,10 @@ def offers(session: ApiSession, driver: str, pairs: tuple[str, ...]) -> None:
 @connection_options()
 @pass_session
 def keys(session: ApiSession, machines: tuple[str, ...]) -> None:
-    """Replace the provider's keys with which machines are destroyed; they are read as by `host create`."""
+    """Replace the cloud credentials that Corral stores in order to destroy these machines.
+
+    The new credentials come from the provider's usual variables, such as HCLOUD_TOKEN, or else from the terminal.
+    """
     found = session.find_all("machine", machines)
     given = {
         driver: _read_credentials(session, driver, may_ask=True) for driver in {each.row["driver"] for each in found}
@@ -201,7 +208,10 @@ def describe_machine_removal(machine: Json, *, keep: bool) -> str:
 
 
 def remove_machine(session: ApiSession, found: NamedRow, *, keep: bool, yes: bool) -> None:
-    """Remove a machine that has no host."""
+    """Remove the machine `found`, which has no host, and destroy its cloud instance unless `keep` is set.
+
+    Asks for confirmation unless `yes` is set.
+    """
     session.confirm(f"Remove machine {found.names[0]}? {describe_machine_removal(found.row, keep=keep)}.", yes=yes)
     if keep:
         session.act("machine", found.id, "forget")

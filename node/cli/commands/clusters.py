@@ -14,6 +14,7 @@ from node.cli.output import Column, clean, paint, render_table
 from node.cli.session import CLUSTER, ApiSession, open_access_alarms, pass_session
 
 VOTE_LABEL = "corral.vote"
+"""The host label that marks a host as preferred (`yes`) or unwanted (`no`) as a Raft voter."""
 TRANSFER_TIMEOUT = 15.0
 Json = dict[str, Any]
 
@@ -56,7 +57,7 @@ def transfer_leader(session: ApiSession, host: str | None) -> None:
 @connection_options()
 @pass_session
 def promote(session: ApiSession, host: str) -> None:
-    """Prefer HOST as a voter: it gets a vote before others, in place of another if there are enough.
+    """Prefer HOST as a voter; if there are enough voters already, it replaces one of them.
 
     `node host label HOST corral.vote-` lets the cluster choose again.
     """
@@ -117,7 +118,7 @@ def _last_contact_of(row: Json) -> str | None:
 
 
 def describe_failure_tolerance(cluster: Json) -> str:
-    """Return how many more voters may fail."""
+    """Return a phrase that says how many more voters may fail without losing the quorum."""
     spare = cluster["spareVoters"]
     return "too many voters have failed" if spare < 0 else f"{spare or 'no'} more of the voters"
 

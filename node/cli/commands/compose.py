@@ -51,6 +51,7 @@ HINTS = {
 }
 """The command to suggest for each Docker Compose subcommand that does not exist here."""
 LOG_LINES = 100
+"""Default number of past log lines that are shown per container."""
 _MARKS = {"+": "green", "-": "red", "~": "yellow"}
 
 
@@ -424,9 +425,9 @@ def pull(session: ApiSession, services: tuple[str, ...], cached: bool) -> None:
 @_shared_options
 @pass_session
 def upgrade(session: ApiSession, /, old: str, new: str, **given: Any) -> None:
-    """Have service NEW take over from OLD, batch by batch.
+    """Replace service OLD with service NEW, batch by batch.
 
-    Of OLD the files need only the name.  To give a service itself new containers, use `up --upgrade`.
+    The files need only name OLD, not define it. To replace the containers within one service, use `up --upgrade`.
     """
     deployment = _load_deployment(session, [new], warns=True, deploys=True)
     resolve_built_images(deployment, [new], "missing", no_deps=True)

@@ -201,7 +201,10 @@ def start(session: ApiSession, containers: tuple[str, ...]) -> None:
 @connection_options()
 @pass_session
 def stop(session: ApiSession, containers: tuple[str, ...]) -> None:
-    """Stop containers that belong to no service; a service starts its own again, unless they are jobs."""
+    """Stop containers.
+
+    A container that belongs to a service is started again by that service, unless it is a run-once job.
+    """
     _note_services(session, _act(session, containers, "stop", "stopped"))
 
 
@@ -211,7 +214,10 @@ def stop(session: ApiSession, containers: tuple[str, ...]) -> None:
 @connection_options()
 @pass_session
 def kill(session: ApiSession, containers: tuple[str, ...]) -> None:
-    """End containers and their sidekicks at once, also while they stop; what they have not saved is lost."""
+    """Kill containers and their sidekicks (sidecars) at once; unsaved data is lost.
+
+    This also works on containers that are already stopping.
+    """
     _note_services(session, _act(session, containers, "kill", "killed"))
 
 
@@ -241,7 +247,7 @@ def restart(session: ApiSession, containers: tuple[str, ...]) -> None:
 @connection_options()
 @pass_session
 def rm(session: ApiSession, containers: tuple[str, ...], yes: bool) -> None:
-    """Stop and remove containers; a service replaces its own."""
+    """Stop and remove containers; a service replaces any container that it loses."""
     found = session.find_all("container", containers)
     # Removing one stopped container by its full name is unlikely to be a mistake.
     is_low_risk = len(found) == 1 and found[0].row["state"] == "stopped"

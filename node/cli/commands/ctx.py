@@ -87,7 +87,7 @@ def ls(session: ApiSession) -> None:
 def add(
     name: str, url: str, access_key: str | None, secret_key: str | None, environment: str | None, ca: str | None
 ) -> None:
-    """Save a context and choose it if there is none yet."""
+    """Save a context, replacing any of that name; it becomes current if no context is."""
     base = parse_url(url).base
     authority = None if ca is None else _authority(base, ca)
     if access_key is not None and secret_key is None and sys.stdin.isatty():
@@ -143,7 +143,7 @@ def use(name: str | None, is_none: bool) -> None:
 @connection_options()
 @pass_session
 def show(session: ApiSession) -> None:
-    """Show which API commands would talk to, and what chose it."""
+    """Show the API address in use, and the option, variable or context that selects it."""
     target = session.target
     key = f", key {target.access_key}" if target.access_key else ""
     environment = f", environment {target.environment}" if target.environment else ""
@@ -153,7 +153,7 @@ def show(session: ApiSession) -> None:
 @command.command("rm", examples=("node ctx rm lab", "node ctx rm old"))
 @click.argument("name", shell_complete=complete_names("context"))
 def rm(name: str) -> None:
-    """Forget a context, its key with it."""
+    """Delete a saved context and its locally stored key."""
     saved = _load()
     _find(saved, name)
     kept = tuple(each for each in saved.contexts if each.name != name)

@@ -28,9 +28,9 @@ def command() -> None:
 @connection_options()
 @pass_session
 def bundle(session: ApiSession, file: Path | None) -> None:
-    """Write the logs, states and figures of all hosts to FILE, or to a new zip archive in this folder.
+    """Write the logs, state and metrics of all hosts to FILE, or to a new zip archive in this folder.
 
-    It has no secrets, variables, commands or labels.  It has names, addresses and the names of images.
+    The archive contains names, addresses and image names, but no secrets, environment variables, commands or labels.
     """
     import zipfile
 

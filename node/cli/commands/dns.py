@@ -53,7 +53,7 @@ class DnsAnswer:
 
     @property
     def code(self) -> str:
-        """The response code by name."""
+        """The name of the response code, such as NXDOMAIN; empty if there was no response."""
         return "" if self.message is None else RCODE[self.message.header.rcode]
 
 
@@ -103,7 +103,10 @@ def _host_of(session: ApiSession, row: Json) -> str:
 
 
 def expand_name(name: str, conf: ResolvConf) -> Iterator[str]:
-    """Yield the names that C libraries try: with a dot in it, first the name itself; a final dot ends the search."""
+    """Yield the names that a C library would query for `name`, in order, using the search domains of `conf`.
+
+    The plain name comes first if it contains a dot, and otherwise last. A name that ends with a dot is not expanded.
+    """
     if name.endswith("."):
         yield name
         return

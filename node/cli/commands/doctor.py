@@ -1,4 +1,4 @@
-"""`doctor`: have all hosts check themselves and the connections between them."""
+"""`doctor`: run diagnostic checks on all hosts and on the connections between them."""
 
 from typing import Any
 

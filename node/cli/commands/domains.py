@@ -15,6 +15,7 @@ from node.cli.session import ApiSession, pass_session
 
 Json = dict[str, Any]
 DOMAIN = "NAME[:PORT][/PATH]"
+"""The syntax of a domain argument, for help texts."""
 
 
 @click.group("domain", cls=CliGroup, examples=("node domain add shop/web shop.example.com:8000", "node domain ls"))
@@ -53,9 +54,9 @@ def with_target_health(row: Json, targets: Sequence[Json]) -> Json:
 @connection_options()
 @pass_session
 def ls(session: ApiSession) -> None:
-    """List domains, with their certificates and what is wrong with them.
+    """List domains, with their certificates and any problems.
 
-    Browsers warn of a certificate that is private: the environment's own authority has signed it.
+    A certificate shown as `private` is signed by the environment's own CA, so browsers warn about it.
     """
     names = {each.id: each.names[0] for each in session.candidates("service")}
     columns = [
@@ -104,9 +105,10 @@ def announce_domains(session: ApiSession, service: Json, known: Sequence[str] = 
 @connection_options()
 @pass_session
 def add(session: ApiSession, service: str, domains: tuple[str, ...]) -> None:
-    """Publish a service under more domains, or give one of them another port; its containers stay.
+    """Publish a service under more domains, or change a domain's port; its containers stay.
 
-    PORT is that of the containers; without it, the only one that the service exposes or publishes, or else 80.
+    PORT is the port that the containers listen on. If the service exposes or publishes exactly one port, that is the
+    default; otherwise the default is 80.
     """
     found = session.find("service", service)
     known, places = found.row.get("domains") or (), set(map(_domain_key, domains))
@@ -164,9 +166,10 @@ def renew(session: ApiSession, name: str) -> None:
 @connection_options()
 @pass_session
 def authority(session: ApiSession) -> None:
-    """Print the certificate of the environment's own authority, in PEM.
+    """Print the certificate of the environment's own CA, in PEM.
 
-    Clients that trust it accept the private certificates of domains, and any other that hosts of the environment sign.
+    This CA signs the certificates that `node domain ls` shows as `private`. A client that trusts it also accepts any
+    other certificate that a host of the environment signs with it.
     """
     if not (rows := session.list("domain")):
         raise CliError(f"there is no domain{session.where}", "the first one brings the authority", "`node domain add`")

@@ -31,7 +31,10 @@ MAX_NAMED = 3
 
 
 def drain_of(row: Json) -> Json:
-    """Return the drain status of a host row. A host that was reactivated meanwhile counts as drained."""
+    """Return the drain status from `row`, the API's JSON for a host.
+
+    A host without a drain, for instance because it was reactivated meanwhile, counts as drained.
+    """
     return row.get("drain") or {"state": "drained", "containers": []}
 
 
@@ -74,9 +77,10 @@ def wait_for_drains(
     clock: Callable[[], float] = time.monotonic,
     sleep: Callable[[float], None] = time.sleep,
 ) -> list[Json]:
-    """Wait until the hosts are drained, and return their rows.
+    """Wait until the hosts `found` are drained, and return the API's final JSON for each.
 
-    Raises NotConverged if there is no progress for the wait timeout, but never within the first `deadline` seconds.
+    `deadline` is the drain's --deadline in seconds, or None. Raises NotConverged if nothing progresses for the
+    session's wait timeout, but never before that deadline.
     """
     names, total = ", ".join(clean(each.names[0]) for each in found), dict[str, int]()
     deadline_at = clock() + (deadline or 0)

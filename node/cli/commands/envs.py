@@ -1,4 +1,7 @@
-"""`env`: list, make, choose and remove environments, which the API calls projects, and choose their members."""
+"""`env`: list, make, choose and remove environments, which the API calls projects, and choose their members.
+
+An environment is an isolated set of hosts and stacks. Its orchestrator is Kubernetes, Swarm, or the built-in `cattle`.
+"""
 
 from dataclasses import replace
 from typing import Any
@@ -185,7 +188,10 @@ def members(session: ApiSession, environment_name: str) -> None:
 @connection_options()
 @pass_session
 def add_member(session: ApiSession, environment_name: str, login: str, role: str) -> None:
-    """Add an account to an environment, or a person or group of the login provider; or change its role."""
+    """Add a member to an environment, or change a member's role.
+
+    A member is a local account, or a user or group of the login provider.
+    """
     found = _find(session, environment_name)
     who = find_identity(session, login, _member_rows(session, found.id))
     _change_member(session, found.id, who, role)

@@ -58,7 +58,7 @@ def command(session: ApiSession, types: tuple[str, ...], as_json: bool) -> None:
 
 
 def find_type(session: ApiSession, text: str) -> str:
-    """Return the name that the API has for a type of resources, in lower case; NameNotFound if there is none."""
+    """Resolve a resource type as the user typed it to the API's lower-case name; NameNotFound if it is unknown."""
     rows = session.client.list(f"{session.scope}/schemas")
     known = {str(row[name]).lower(): str(row["id"]).lower() for row in rows for name in ("pluralName", "id")}
     known |= {f"{ours}{plural}": theirs for ours, theirs in TYPES.items() for plural in ("", "s")}

@@ -28,6 +28,7 @@ if TYPE_CHECKING:
     from node.cli.sockets import ClientSocket
 
 INPUT_BYTES = 16 * 1024
+"""Most bytes of standard input that are sent in one websocket message."""
 
 
 @click.command(
@@ -71,7 +72,11 @@ def command(session: ApiSession, container: str, words: tuple[str, ...], interac
 
 
 def attach_stdio(socket: "ClientSocket", *, interactive: bool, has_tty: bool) -> int:
-    """Connect this program's input and output to a command, and return its exit code."""
+    """Relay this process's standard streams to and from the remote command on `socket`; return its exit code.
+
+    Standard input is sent only if `interactive`. `has_tty` says that the command has a terminal, which then follows the
+    size of the local terminal.
+    """
     with _raw(is_wanted=has_tty and interactive), _resizes(is_wanted=has_tty) as resizes:
         return _StdioRelay(socket, sys.stdin.fileno() if interactive else None, resizes).run()
 

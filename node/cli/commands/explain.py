@@ -29,8 +29,8 @@ Json = dict[str, Any]
 def explain(session: ApiSession, service: str) -> None:
     """Say where the containers of a service are and why, and where one more would go.
 
-    The reasons hold now: they may have been others when a container was placed.  Of two hosts that fit, the first
-    column of numbers in which they differ decides, and the smaller number wins.
+    The reasons reflect the cluster as it is now, not as it was when a container was placed. Eligible hosts are ranked
+    by the table's numeric columns, from left to right; the smaller number wins.
     """
     found = session.find("service", service)
     if what := WITHOUT_CONTAINERS.get(found.row.get("type") or ""):

@@ -123,7 +123,10 @@ def _reserved_of(row: Json) -> str:
 @connection_options()
 @pass_session
 def ls(session: ApiSession) -> None:
-    """List the hosts of the environment, with machines on their way, and what is used / what there is."""
+    """List the hosts of the environment, with their resources as used / total.
+
+    Cloud machines that have not joined yet are listed too.
+    """
     rows = session.list("host", include="instances")
     rows += [{**row, "agentIpAddress": row["publicAddress"]} for row in session.list("machine") if not row["hostId"]]
     columns = [
@@ -177,7 +180,7 @@ def inspect(session: ApiSession, host: str) -> None:
 
 
 def change_labels(labels: dict[str, str], changes: Sequence[str]) -> dict[str, str]:
-    """Return labels after `key=value` and `key-` changes."""
+    """Return a copy of `labels` with `changes` applied: `key=value` sets a label, and `key-` removes it."""
     changed = dict(labels)
     for text in changes:
         key, equals, value = text.partition("=")

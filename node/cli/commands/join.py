@@ -46,7 +46,10 @@ if TYPE_CHECKING:
     from node.store.identity import Identity
 
 USUAL_NETWORK = "10.42.0.0/16"
-"""Used to ignore overlay addresses when choosing this host's own; the real range is checked later."""
+"""The default overlay network, whose addresses are skipped when this host's own address is chosen.
+
+The cluster's actual network is not known at that point, and is checked later.
+"""
 MAX_TOKEN_BYTES = 4096
 
 

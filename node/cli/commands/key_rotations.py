@@ -1,6 +1,8 @@
 """`cluster rotate gossip` and `cluster rotate sessions`: rotate the gossip and session keys.
 
 Both run the same rotation. `gossip` keeps existing login sessions valid, and `sessions` revokes them.
+
+The gossip key encrypts the hosts' membership protocol, and the session key signs users' login sessions.
 """
 
 from typing import Any
@@ -12,7 +14,9 @@ from node.cli.session import CLUSTER, ApiSession, pass_session
 Json = dict[str, Any]
 
 FIELD = "keyRotation"
+"""The field of the API's cluster resource that holds the status of the rotation."""
 MAX_NAMED = 8
+"""Most host names in one message."""
 _STEPS = {"install": "step 1 of 2, hosts install the new key", "use": "step 2 of 2, hosts use the new key"}
 _SESSIONS = {
     "gossip": "Sessions go on: the key that signed them is accepted for 16 more hours.",

@@ -1,4 +1,7 @@
-"""`service history`: list the versions of a service's launch config, and the differences between them."""
+"""`service history`: list the versions of a service's launch config, and the differences between them.
+
+A launch config says how containers run: image, command, ports and so on. `found` is the service, as looked up by name.
+"""
 
 import json
 import time
@@ -32,7 +35,7 @@ def versions_of(session: ApiSession, found: NamedRow) -> list[Json]:
 
 
 def pick_version(found: NamedRow, versions: Sequence[Json], number: int) -> Json:
-    """Return the version with this number."""
+    """Return the entry of `versions` with this number; raises CliError if there is none."""
     row = next((each for each in versions if each["number"] == number), None)
     if row is None:
         known = ", ".join(str(each["number"]) for each in versions)
@@ -42,7 +45,10 @@ def pick_version(found: NamedRow, versions: Sequence[Json], number: int) -> Json
 
 
 def changes_between(before: Json, after: Json, *, with_values: bool = False) -> list[Json]:
-    """Return the fields that differ between two versions; values of environment variables only if asked for."""
+    """Return a row with `field`, `before` and `after` for each field that differs between two versions.
+
+    Values that may be passwords, such as environment variables, are replaced by HIDDEN unless `with_values` is set.
+    """
     old, new = dict(_fields_of(before)), dict(_fields_of(after))
     return [
         {"id": name, "field": name, "before": _shown(old, name, with_values), "after": _shown(new, name, with_values)}

@@ -19,6 +19,7 @@ from node.installation.container import LEFT, read_membership
 
 LEAVE_TIMEOUT = 180.0
 EXIT_TIMEOUT = 30.0
+"""Seconds to wait for the daemon to exit after it has left the cluster."""
 
 
 @click.command("leave", cls=CliCommand, examples=("node leave", "node leave --force --yes"))
@@ -59,7 +60,10 @@ def command(session: ApiSession, force: bool, lose_data: bool, yes: bool, data_d
 
 
 def is_daemon_stopped(path: str) -> bool:
-    """Whether no daemon listens on a socket; other errors are left to the request, which explains them."""
+    """Return whether the Unix socket `path` is missing or refuses connections.
+
+    Any other error gives False, so that the following API request can report it.
+    """
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as connection:
         connection.settimeout(2.0)
         try:

@@ -1,4 +1,7 @@
-"""`login`: log in to the cluster of the chosen context; the session is saved there and never printed."""
+"""`login`: log in to a cluster, and save the session token in the current context without printing it.
+
+A context is a cluster's URL and credentials, saved on this machine by `node ctx add`.
+"""
 
 import secrets
 import time
@@ -17,7 +20,9 @@ from node.cli.passwords import post_with_second_factor, read_login, read_passwor
 from node.cli.session import ApiSession, pass_session
 
 BROWSER_PROVIDERS = ("githubconfig", "oidcconfig")
+"""The API's names of the login providers for which the login is done in a browser by default."""
 POLL_SECONDS, WAIT_SECONDS = 2.0, 600.0
+"""How often to check whether a browser login has been approved, and for how long."""
 
 
 @click.command(

@@ -1,4 +1,7 @@
-"""`logout`: end the session of `login` on every node, and delete it here."""
+"""`logout`: revoke the login session in the whole cluster, and delete its token from the current context.
+
+A context is a cluster's URL and credentials, saved on this machine by `node ctx add`.
+"""
 
 from dataclasses import replace
 

@@ -25,6 +25,7 @@ from node.cli.session import ApiSession, is_coloured, pass_session
 Json = dict[str, Any]
 
 MAX_LINES = 100_000
+"""Largest number that --tail accepts."""
 MAX_LINE_CHARS = 1024 * 1024
 """A line that reaches this length is split after the current chunk."""
 MAX_RESUME_CURSORS = 100

@@ -1,4 +1,7 @@
-"""`pull`: pull an image on hosts before a container needs it, and show the progress of each host."""
+"""`pull`: pull an image on hosts before a container needs it, and show the progress of each host.
+
+A pull task is the API resource that tracks one such pull on all hosts.
+"""
 
 import time
 from collections.abc import Callable
@@ -17,8 +20,9 @@ from node.cli.session import ApiSession, pass_session
 Json = dict[str, Any]
 
 HOST_LABEL = "io.rancher.scheduler.affinity:host_label"
-"""This label of a container requires hosts with certain labels."""
+"""The scheduling label whose value, `NAME=VALUE,...`, limits a pull to the hosts with those labels."""
 DONE = "Done"
+"""A host's status in a pull task once it has the image."""
 
 
 @click.command(
@@ -75,7 +79,7 @@ def has_other_build(task: Json, service: Json) -> bool:
 
 
 def check_pulled(row: Json) -> None:
-    """Raise CliError unless every host has the image."""
+    """Raise CliError if the finished pull task `row` matched no host, or failed on any host."""
     status, image = row["status"], row["image"]
     if not status:
         raise CliError(f"no host pulls {image}", "none is active and has these labels", "see `node host ls`")

@@ -31,10 +31,10 @@ Json = dict[str, Any]
 @connection_options()
 @pass_session
 def command(session: ApiSession, services: Sequence[str], is_all: bool, dry_run: bool, yes: bool) -> None:
-    """Move containers so that all hosts have equal shares, for example after a host has joined or returned.
+    """Spread containers evenly over the hosts, for example after a host has joined or returned.
 
-    Each container starts on its new host before the old one stops, one at a time or a tenth of a large service.
-    Nothing moves that has data on its host.
+    Each replacement starts on its new host before the old container stops. A service moves one container at a time, or
+    a tenth of its containers if it is large. Containers with data on their host do not move.
     """
     if services and is_all:
         raise click.UsageError("name services or use --all, not both")
@@ -72,7 +72,10 @@ def _columns(session: ApiSession) -> list[Column]:
 
 
 def wait_for_moves(session: ApiSession, moves: Sequence[Json]) -> None:
-    """Wait until the containers have moved. Raises CliError if some cannot move, and NotConverged on timeout."""
+    """Wait until the containers have moved. Raises CliError if some cannot move, and NotConverged on timeout.
+
+    `moves` are the API's entries for moves that have been requested, each with `containerId` and `name`.
+    """
     left, staying = {move["containerId"]: move for move in moves}, list[Json]()
 
     def poll() -> PollResult[None]:

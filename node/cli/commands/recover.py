@@ -20,6 +20,7 @@ Json = dict[str, Any]
 
 TIMEOUT = 150.0
 SHORT_ID = 12
+"""Number of leading characters of the cluster's id that the user must type to confirm."""
 
 
 @click.command(
@@ -37,9 +38,10 @@ SHORT_ID = 12
 @connection_options()
 @pass_session
 def command(session: ApiSession, typed_id: str | None, dry_run: bool) -> None:
-    """Give up a majority of the voters that is lost for good, and go on with the hosts that are left.
+    """Recover a cluster that has permanently lost the majority of its voters.
 
-    Run it on any of those; the others follow by themselves. Containers keep running.
+    The lost voters are given up. Run this on any surviving host; the others follow by themselves. Containers keep
+    running.
     """
     if session.target.socket is None:
         why = f"{session.target.base} is not this host's socket"

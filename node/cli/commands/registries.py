@@ -1,4 +1,4 @@
-"""`registry`: logins at private registries, which every host of the environment pulls with."""
+"""`registry`: manage the credentials with which an environment's hosts pull from private image registries."""
 
 from typing import Any
 
@@ -67,9 +67,10 @@ def _find(session: ApiSession, text: str) -> NamedRow:
 @connection_options()
 @pass_session
 def add(session: ApiSession, host: str, username: str, password_stdin: bool, email: str) -> None:
-    """Pull from HOST as NAME, on every host of the environment, also on those that join later.
+    """Store a login for the registry at HOST.
 
-    If the login exists already, this changes its password.
+    All hosts of the environment pull with it, including hosts that join later. If the login exists already, this
+    changes its password.
     """
     address = _read_host(host)
     found = next((row for row in _rows(session) if row["serverAddress"] == address), None)
@@ -102,7 +103,7 @@ def _activate(session: ApiSession, noun: str, row: Json) -> None:
 @connection_options()
 @pass_session
 def ls(session: ApiSession) -> None:
-    """List registries with who pulls from them; the last login is the one that is used."""
+    """List registries with their logins; pulls use the last login listed."""
     columns = [
         Column("ID", lambda row: row["id"]),
         Column("REGISTRY", lambda row: row["serverAddress"]),

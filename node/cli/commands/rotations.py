@@ -46,7 +46,11 @@ def read_cluster(session: ApiSession) -> Json:
 
 
 def confirm_rotation(session: ApiSession, effects: Sequence[str], *, yes: bool, dry_run: bool) -> bool:
-    """Show what a rotation will do, and ask.  Return False after a dry run; CliError if the user does not agree."""
+    """Print `effects`, the lines that describe a rotation, and return True if it should go ahead.
+
+    Asks for confirmation unless `yes` is set, and raises CliError if it is not given. With `dry_run`, returns False
+    without asking.
+    """
     if dry_run:
         session.printer.one({"dryRun": True, "effects": list(effects)}, "\n".join(map(clean, effects)))
         return False

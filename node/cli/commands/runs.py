@@ -32,7 +32,10 @@ POLL_SECONDS = 0.1
 PROGRESS_DELAY = 2.0
 """Seconds to wait before printing why a container is not ready."""
 ONE_OFF_LABEL = "corral.one_off"
-"""Duplicated from node.state.jobs, so that --help need not import that module."""
+"""The label that marks a one-off container; the value `remove` makes the cluster delete it when it exits.
+
+Duplicated from node.state.jobs, so that --help need not import that module.
+"""
 _SERVICE_ONLY_FIELDS = (
     "healthCheck",
     "labels",
@@ -47,7 +50,7 @@ _SERVICE_ONLY_FIELDS = (
 
 
 def run_options(func: F) -> F:
-    """The options that `run_container` takes."""
+    """Add the click options whose values `run_container` takes as keyword arguments."""
     for option in (
         click.option("--name", help="Container name; default: a random name."),
         click.option("--entrypoint", metavar="PROGRAM", help="Override the image's entrypoint."),
@@ -105,7 +108,10 @@ def _domain_of(stack: str) -> str:
 
 
 def one_off_body(session: ApiSession, service: NamedRow, words: tuple[str, ...], variables: tuple[str, ...]) -> Json:
-    """Return the request body for a container with a service's settings, on a host that has its image and data."""
+    """Return the request body for a container with a service's settings, on a host that has its image and data.
+
+    `words`, if any, replace the service's command. `variables` are extra environment variables, as `NAME=VALUE`.
+    """
     launch = service.row["launchConfig"]
     body = {name: value for name, value in launch.items() if name not in _SERVICE_ONLY_FIELDS and value is not None}
     body["environment"] = (launch.get("environment") or {}) | read_pairs(variables, "--env", session.variables)
@@ -116,7 +122,11 @@ def one_off_body(session: ApiSession, service: NamedRow, words: tuple[str, ...],
 
 
 def run_container(session: ApiSession, body: Json, *, detach: bool, removes: bool, **given: str | None) -> int:
-    """Create the container, and return its exit code; with `detach`, 0 once it has started."""
+    """Create and start the container that the API request `body` describes, attach to it, and return its exit code.
+
+    With `detach`, print its name and return 0 once it has started. With `removes`, it is removed when it exits. `given`
+    must hold the options `name`, `entrypoint`, `workdir` and `user`, each None if it is not set.
+    """
     name = check_name(given["name"] or f"run-{secrets.token_hex(4)}", "container")
     if given["name"]:
         check_name_unused(session, name)

@@ -20,9 +20,13 @@ from node.cli.output import Column, clean, render_table
 from node.cli.session import CLUSTER, ApiSession, pass_session
 
 PART_BYTES = 512 * 1024
+"""Size of the chunks in which the wheel is uploaded."""
 POLL_INTERVAL = 0.5
 UNREACHABLE_TIMEOUT = 300.0
-"""Seconds that the polled node may be unreachable: longer than its restart, including a failed trial of the release."""
+"""Seconds that the polled node may be unreachable.
+
+This covers its restart, even if the new release fails and the node falls back to the old release.
+"""
 IN_PROGRESS_STATES = ("upgrading", "rolling-back")
 Json = dict[str, Any]
 

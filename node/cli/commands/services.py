@@ -98,7 +98,7 @@ def scale_of(row: Json) -> str:
 @connection_options()
 @pass_session
 def ls(session: ApiSession, stack: str | None) -> None:
-    """List the services of the environment; SCALE is running of wanted."""
+    """List the services of the environment; SCALE shows running/wanted containers."""
     stacks = session.list("stack")
     names = {row["id"]: row["name"] for row in stacks}
     rows = session.list("service", include="instances")
@@ -130,9 +130,10 @@ def split_name(name: str) -> tuple[str, str]:
 
 
 def create_in_stack(session: ApiSession, kind: str, name: str, body: Json, *, may_create: bool) -> Json:
-    """Create a service in the stack `name`.
+    """Create the service that `body` describes in the stack `name`, and return the API's JSON for it.
 
-    With `may_create` a missing stack is created first, and removed again if the API rejects the service.
+    `kind` is the resource type: `service`, or `lb` for a load balancer. With `may_create` a missing stack is created
+    first, and removed again if the API rejects the service.
     """
     from node.cli.client import ApiFailure
 
@@ -260,10 +261,7 @@ def _create_without_containers(session: ApiSession, noun: str, name: str, labels
 def alias(
     session: ApiSession, name: str, targets: tuple[str, ...], selector_link: str | None, labels: tuple[str, ...]
 ) -> None:
-    """Create a name that stands for other services.
-
-    It answers with the addresses of their containers.
-    """
+    """Create a DNS name that resolves to the containers of other services."""
     if not targets and not selector_link:
         raise click.UsageError("name the services that it points to, or give --selector-link")
     links = [{"serviceId": session.find("service", each).id} for each in targets]
@@ -290,9 +288,9 @@ def alias(
 def external(
     session: ApiSession, /, name: str, targets: tuple[str, ...], labels: tuple[str, ...], **health: Any
 ) -> None:
-    """Create a name for something outside the cluster.
+    """Create a DNS name for addresses or a host name outside the cluster.
 
-    Its health check counts only for load balancers: the name answers with all addresses.
+    Only load balancers use the health check; DNS always returns all addresses.
     """
     check = read_health_check(health["health_port"], health["health_path"], health["health_interval"])
     made = _create_without_containers(session, "external", name, labels, external_fields(targets) | check)
@@ -344,7 +342,8 @@ def update(
 ) -> None:
     """Change a service without replacing its containers.
 
-    An empty SELECTOR removes it.  For another image or other options of the containers, use `node service upgrade`.
+    To remove a selector, give an empty SELECTOR. For another image or other options of the containers, use `node
+    service upgrade`.
     """
     fields = selector_fields(selector_link, selector_container) | external_fields(targets)
     if vip is None and not fields:
@@ -381,7 +380,10 @@ def _parse_scales(texts: Sequence[str]) -> list[tuple[str, int]]:
 @connection_options()
 @pass_session
 def scale(session: ApiSession, scales: tuple[str, ...], yes: bool) -> None:
-    """Set the number of containers of services.  Asks for 0 if a name is not written in full."""
+    """Set the number of containers of services.
+
+    Scaling to 0 asks for confirmation if the service's name is abbreviated.
+    """
     wanted = _parse_scales(scales)
     found = [(session.find("service", name), number) for name, number in wanted]
     if other := next((each for each, _ in found if each.row.get("scale") is None), None):
@@ -462,7 +464,10 @@ def rm(session: ApiSession, services: tuple[str, ...], yes: bool) -> None:
 
 
 def remove_services(session: ApiSession, found: Sequence[NamedRow], names: Sequence[str], *, yes: bool) -> None:
-    """Ask, then remove services; `names` are as they were typed."""
+    """Remove the services `found`, after asking for confirmation unless `yes` is set.
+
+    `names` are the possibly abbreviated names that the user typed for them.
+    """
     warn_of_anonymous_volumes(session, (each.row for each in found))
     confirm(session, "removes", "service", found, names, yes=yes, note="Volumes stay.", detail=_size_of)
     for each in found:

@@ -1,6 +1,8 @@
 """`start`: run this host's daemon; on a new host, first run the preflight checks and bootstrap a cluster.
 
 Nothing is written before every check has passed.
+
+A host's "facts" are what it reports about itself, such as its Docker version, CPUs, memory and MTU.
 """
 
 import dataclasses
@@ -119,7 +121,11 @@ def command(
 
 
 def plan_cluster(host: HostFlags, mode: "OverlayMode", network: str, bits: int, *, is_open: bool) -> "ClusterSettings":
-    """Return the settings of a new cluster from the flags and defaults. Most host facts are filled in later."""
+    """Return the settings of a new cluster from the flags and defaults. Most host facts are filled in later.
+
+    `mode` and `network` are the kind and the CIDR of the overlay network, and `bits` is the prefix length of each
+    host's subnet in it. `is_open` lets anyone use the API without a key.
+    """
     from node.membership.bootstrap import ClusterSettings
     from node.model import HostFacts
 

@@ -1,4 +1,8 @@
-"""`backup`: backups of the cluster's state and keys.  A passphrase never leaves this process."""
+"""The `backup` commands: create, list, inspect and restore backups of the cluster's state and keys.
+
+A backup is encrypted to a public key, called its recipient. If the user gives a passphrase instead, the key pair is
+derived from it here, so the passphrase never leaves this process.
+"""
 
 import json
 import os
@@ -24,6 +28,7 @@ if TYPE_CHECKING:
 Json = dict[str, Any]
 FILE = click.Path(dir_okay=False, path_type=Path)
 MAKE_TIMEOUT = 300.0
+"""Seconds to wait for the API to create and return a backup."""
 
 stdin_option = click.option("--password-stdin", "from_stdin", is_flag=True, help=STDIN_HELP.replace("word", "phrase"))
 key_option = click.option("--key-file", type=FILE, help="The private key, if the backup was made for a recipient.")
@@ -217,9 +222,9 @@ def inspect(session: ApiSession, file: Path, key_file: Path | None, opens: bool,
 @output_options()
 @pass_session
 def restore(session: ApiSession, /, file: Path, key_file: Path | None, from_stdin: bool, **flags: Any) -> None:
-    """Found the cluster of a backup again on this machine, and start its node.
+    """Recreate the cluster of a backup on this machine, and start its node.
 
-    This machine becomes a new host and the only voter.  Hosts that answer are taken back, the others are given up.
+    This machine becomes a new host and the only voter. Hosts that answer rejoin the cluster, the others are given up.
     No container is touched until `node backup resume`.
     """
     from node.cli.restoring import restore_here

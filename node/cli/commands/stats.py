@@ -74,12 +74,20 @@ class StatsWatch:
     names: dict[str, str]
     """The name of each watched resource, by id."""
     sockets: "dict[ClientSocket, str]" = field(default_factory=dict)
+    """The open stats websockets, each with the name of the resource that it was opened for."""
     latest: dict[str, Json] = field(default_factory=dict)
+    """The newest sample of each resource, by id."""
     before: dict[str, Json] = field(default_factory=dict)
+    """The second newest sample of each resource, by id."""
     sampled_at: dict[str, float] = field(default_factory=dict)
+    """When each resource's newest sample arrived, in `time.monotonic()` seconds, by id."""
 
     def run(self, sources: Sequence[NamedRow], *, is_once: bool, as_json: bool, link: str = "stats") -> None:
-        """Print the stats behind the links of `sources`, once or until Ctrl-C."""
+        """Stream and print the stats of the API resources `sources`, once or until Ctrl-C.
+
+        `link` names the entry in each resource's `links` that grants access to its stats websocket. Unless `is_once` is
+        set, raises CliError when all streams have ended.
+        """
         from node.cli.sockets import connect_with
 
         try:

@@ -1,4 +1,7 @@
-"""`status`: this node's view of its cluster; without a daemon, what its files say."""
+"""`status`: show the cluster as one node (a host's Corral daemon) sees it.
+
+If the local daemon is not running, the error says which cluster its data folder belongs to.
+"""
 
 import time
 from pathlib import Path
@@ -18,6 +21,7 @@ from node.config import DATA_DIR, sends_keys_in_clear
 
 Json = dict[str, Any]
 MAX_SHOWN = 10
+"""Maximum number of problems that `status` lists."""
 
 
 @click.command("status", cls=CliCommand, examples=("node status", "node status --url http://h2:8080 --json"))
@@ -126,7 +130,11 @@ def _may_fail(cluster: Json) -> str:
 def render_status(
     cluster: Json, own: Json, host: Json, environment: Json, *, colour: bool, width: int | None = None
 ) -> str:
-    """Render the node's status as a summary, the problems and a table of members."""
+    """Render the node's status as a summary, the problems and a table of members.
+
+    `cluster` is the API's cluster resource with an added `problems` list. `own` is the answering node's entry in its
+    `members`; `host` and `environment` are that node's API resources. These three are empty if unknown.
+    """
     members = cluster.get("members") or []
     leader = next((each.get("hostName") for each in members if each["nodeId"] == cluster.get("leader")), None)
     overlay = cluster.get("overlay") or {}

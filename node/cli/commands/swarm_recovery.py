@@ -14,6 +14,7 @@ from node.cli.output import clean
 from node.cli.session import ApiSession, pass_session
 
 TIMEOUT = 60.0
+"""Seconds to wait for the API to plan or to start a recovery."""
 
 
 @click.command("recover", cls=CliCommand, examples=("node swarm recover --dry-run", "node swarm recover"))
@@ -24,7 +25,7 @@ TIMEOUT = 60.0
 @connection_options()
 @pass_session
 def recover(session: ApiSession, yes: bool, empty: bool, dry_run: bool) -> None:
-    """Give up a majority of the managers that is lost for good, and go on with the best one that is left.
+    """Recover a swarm that has lost most of its managers for good, from a surviving manager.
 
     If Corral has lost its own majority, too, run `node recover` first.
     """

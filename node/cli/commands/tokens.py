@@ -73,7 +73,7 @@ def create(session: ApiSession, expires: str, uses: int | None, quiet: bool) -> 
 @connection_options()
 @pass_session
 def ls(session: ApiSession) -> None:
-    """List join tokens.  `--json` has the commands of active ones."""
+    """List join tokens. `--json` includes the join command of each active token."""
     columns = [
         Column("ID", lambda row: row["id"]),
         Column("STATE", lambda row: row["state"], is_state=True),

@@ -1,6 +1,7 @@
 """`uninstall`: remove Corral from a host that is in no cluster.
 
-Docker, its images and all volumes stay, and so do the contexts that users have saved: they have keys to other clusters.
+Docker, its images and all volumes stay. So do the users' saved CLI contexts (API URLs with credentials), because they
+may hold keys to other clusters.
 """
 
 import os
@@ -30,7 +31,7 @@ OTHER_INSTALL_METHODS = {
     "deb": ("a Debian package", "`apt-get purge corral`"),
     "image": ("an image", "`docker rm -f` with its container, and `docker rmi` with the image"),
 }
-"""For installations that this command cannot remove: a description, and how to remove them instead."""
+"""The installation methods that this command cannot undo, each mapped to (description, removal instructions)."""
 
 
 @click.command("uninstall", cls=CliCommand, examples=("node uninstall", "node uninstall --yes"))

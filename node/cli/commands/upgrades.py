@@ -1,5 +1,7 @@
-"""`service restart`, `service upgrade`, `service replace`, and what follows an upgrade of a service or a whole stack:
-finish, rollback, cancel, continue."""
+"""The CLI commands for rolling changes: `service restart`, `service upgrade` and `service replace`.
+
+Also defines the follow-up steps of an upgrade, for a service or a whole stack: finish, rollback, cancel and continue.
+"""
 
 from collections.abc import Callable, Sequence
 from dataclasses import replace as replace_fields
@@ -57,7 +59,10 @@ _UNFINISHED_HINTS = {
 def call_action(
     session: ApiSession, found: NamedRow, action: str, body: Json | None = None, noun: str = "service"
 ) -> None:
-    """Call an action of a service or a stack; if its state does not allow it, say what is possible instead."""
+    """POST the API action `action` to the resource `found`, whose type `noun` is "service" or "stack".
+
+    If the resource's state does not allow the action, raises a CliError that suggests what to run instead.
+    """
     from node.cli.client import ApiFailure
 
     try:
@@ -78,7 +83,10 @@ def call_action(
 
 
 def changed_launch(old: Json, changes: Json) -> Json:
-    """Return a service's launchConfig with the changes of an upgrade."""
+    """Return the launchConfig (container settings) `old` with `changes` applied.
+
+    `environment` and `labels` are merged key by key; all other changed fields are replaced.
+    """
     merged = {name: {**(old.get(name) or {}), **changes[name]} for name in _MERGED if name in changes}
     return {**old, **changes, **merged}
 
@@ -214,6 +222,7 @@ def _warn_if_old_stops_first(session: ApiSession, found: NamedRow) -> None:
 
 
 def fail_if_rolled_back(session: ApiSession, found: NamedRow) -> None:
+    """Fetch the service `found` after its upgrade has ended, and raise CliError if it was rolled back."""
     row = session.client.get(session.path("service", found.id))
     if is_rolled_back(row):
         name = found.names[0]
@@ -342,7 +351,10 @@ _STEPS = {
 
 
 def run_upgrade_step(session: ApiSession, noun: str, name: str, names: Sequence[str], *, yes: bool) -> None:
-    """Run the step `name` (finish, rollback, cancel or continue) on the services or stacks `names`, and wait."""
+    """Run the step `name` (finish, rollback, cancel or continue) on the services or stacks `names`, and wait.
+
+    `noun` is "service" or "stack". Abbreviated names need the user's confirmation, unless `yes` is set.
+    """
     action, done, _ = _STEPS[name]
     found = session.find_all(noun, names, **({} if noun == "service" else {"include": "services"}))
     confirm(session, "changes the upgrade of", noun, found, names, yes=yes, only_short=True)
@@ -448,4 +460,6 @@ COMMANDS = (
     _step("service", "continue"),
     history,
 )
+"""The subcommands that this module adds to `node service`."""
 STACK_COMMANDS = tuple(_step("stack", name) for name in _STEPS)
+"""The subcommands that this module adds to `node stack`."""

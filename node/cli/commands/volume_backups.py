@@ -58,7 +58,12 @@ def _latest(snapshots: Sequence[Json], known: Sequence[Json], volume: Json, envi
 def pick_rescue_snapshot(
     snapshots: Sequence[Json], known: Sequence[Json], volume: Json, environment: str
 ) -> Json | None:
-    """Return a volume's latest snapshot in this environment; the same name in another environment is other data."""
+    """Return the snapshot from which to restore `volume` of a dead host: its latest, or None if it has none.
+
+    Only snapshots taken in the environment with the uuid `environment` count, since a volume of the same name elsewhere
+    holds other data. `known` lists all volumes of the environment: if several hosts have one of this name, only
+    snapshots from the volume's own host count.
+    """
     return _latest([each for each in snapshots if each["environment"] == environment], known, volume, environment)
 
 
@@ -99,7 +104,8 @@ def _run_tasks(session: ApiSession, bodies: Sequence[Json]) -> None:
 def backup(session: ApiSession, volumes: tuple[str, ...], mode: str | None, command: str | None) -> None:
     """Back up volumes or folders of hosts, or all the data of a service (STACK/NAME) or a container.
 
-    Without the options the labels corral.backup.mode and corral.backup.command count; without those it is live.
+    --mode and --command default to the labels corral.backup.mode and corral.backup.command. If no mode is set, the
+    containers keep running (live).
     """
     known, by_host = _list_volumes(session, find_repository(session)), dict[str, list[str]]()
     for text in volumes:
@@ -159,9 +165,10 @@ def _target(session: ApiSession, known: Sequence[Json], text: str, host: str | N
 @connection_options()
 @pass_session
 def restore(session: ApiSession, volume: str, snapshot: str | None, host: str | None, dry_run: bool, yes: bool) -> None:
-    """Replace the files of a volume or a folder by those of a backup. What it has now is kept under another name.
+    """Restore a volume or a folder from a backup. Its current files are kept under another name.
 
-    Its containers run while the files are fetched, and restart with them.  After a failure they have the old ones.
+    Its containers run while the backup is fetched, and then restart with the restored files. If the restore fails, they
+    keep the old files.
     """
     repository = find_repository(session)
     known = _list_volumes(session, repository)

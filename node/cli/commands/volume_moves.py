@@ -1,6 +1,8 @@
 """`volume move` and `volume moves`: plan, confirm and follow the migration of volumes between hosts.
 
 `host drain --with-data` uses the same functions.
+
+A move is the API's JSON object for a group of volumes that go to another host together with their containers.
 """
 
 import math
@@ -25,7 +27,9 @@ STEPS = {
     "stopping": "the containers stop, and the rest is copied",
     "done": "moved",
 }
+"""The progress text for each value of a move's `step`, except "failed"."""
 DOWNTIME = "They stop for a few seconds, and for as long as it takes to read the files that change during the copy."
+"""The sentence that tells the user how long the containers of a move are stopped."""
 
 
 def _volume_names(move: Json) -> str:
@@ -51,9 +55,11 @@ def _describe(move: Json) -> str:
 
 
 def plan_moves(session: ApiSession, host_id: str, request: Mapping[str, Any]) -> list[Json]:
-    """Fetch the planned moves from a host, each with its size and the volumes it would overwrite on the target.
+    """Ask the API which moves would take volumes off the host `host_id`. Starts nothing.
 
-    Only a move that is already in progress has a `uuid`.
+    `request` is the body of the action `planvolumemoves`. Each returned move also has `sizeBytes` (None if unknown) and
+    `overwrites`, the names of its volumes that exist on the target. `why` is set if the move is impossible, and `uuid`
+    only if it is already in progress.
     """
     disks = {(row["hostId"], row["externalId"]): row for row in session.list("volume")}
     begun = {
@@ -71,7 +77,7 @@ def plan_moves(session: ApiSession, host_id: str, request: Mapping[str, Any]) ->
 
 
 def show_plan(session: ApiSession, moves: Sequence[Json]) -> None:
-    """Say what moves, what stops and what is lost."""
+    """Print the result of `plan_moves`: which volumes move, which containers stop and what is overwritten."""
     names = _host_names(session)
     for move in moves:
         if move["why"]:
@@ -96,7 +102,10 @@ def confirm_moves(session: ApiSession, moves: Sequence[Json], *, overwrite: bool
 
 
 def run_moves(session: ApiSession, moves: Sequence[Json], *, overwrite: bool) -> list[Json]:
-    """Start the moves that have not started yet, wait for all of them, and return their final rows."""
+    """Start the moves that have not started yet, wait for all of them, and return their final rows.
+
+    With `overwrite`, volumes of the same names on the target are deleted. Raises CliError if a move fails.
+    """
     uuids = []
     for move in moves:
         if "uuid" not in move:

@@ -13,6 +13,7 @@ from node.cli.session import ApiSession, pass_session
 
 Json = dict[str, Any]
 TIMEOUT = 60.0
+"""Seconds to wait for an API request for which a host must open the restic repository."""
 _FILE = click.File("r")
 _VARIABLES = {"accessKey": "AWS_ACCESS_KEY_ID", "secretKey": "AWS_SECRET_ACCESS_KEY", "region": "AWS_DEFAULT_REGION"}
 
@@ -25,14 +26,17 @@ def repository() -> None:
 
 
 def find_repository(session: ApiSession) -> Json:
-    """Return the repository of the environment."""
+    """Return the API resource of the current environment's repository. Raises CliError if none is set."""
     for row in session.list("repository"):
         return row
     raise CliError(f"there is no repository for backups{session.where}", None, "`node volume repository set --help`")
 
 
 def snapshots_in(session: ApiSession, row: Json, volume: str | None = None) -> list[Json]:
-    """Return the snapshots of a volume, or of all; the newest first."""
+    """Return the snapshots in the repository whose API resource is `row`, newest first.
+
+    If `volume` is given, only snapshots of the volume with that name are returned.
+    """
     path = f"{session.path('repository', row['id'])}/?action=snapshots"
     return list(session.client.post(path, {"volume": volume}, timeout=TIMEOUT)["snapshots"])
 

@@ -1,4 +1,7 @@
-"""`stack redeploy`, and `stack webhook`: the URLs with which a CI job or a registry does the same."""
+"""`stack redeploy` and `stack webhook`: upgrade the services whose image tags point to new images.
+
+A webhook is a secret URL with which a CI job or a registry triggers such a redeploy of one stack.
+"""
 
 from typing import Any
 
@@ -71,7 +74,10 @@ def webhook() -> None:
 @connection_options()
 @pass_session
 def create(session: ApiSession, stack: str, name: str | None) -> None:
-    """Print a new URL, once; a POST to it is `stack redeploy`, and with ?wait=true it answers with the outcome."""
+    """Create a webhook, and print its URL, which is shown only once.
+
+    A POST to the URL runs `stack redeploy`. With ?wait=true the response has the outcome.
+    """
     body = {"environmentId": session.find("stack", stack).id, "name": name}
     made = session.client.post(f"{session.scope}/webhooks", body)
     session.printer.one(made, made["url"])

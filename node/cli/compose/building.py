@@ -1,4 +1,7 @@
-"""Builds the images of a compose project on a host, and points its services at the resulting local images."""
+"""Builds the images of a compose project on a host, and points its services at the resulting local images.
+
+A local image is stored on the cluster's hosts and is in no registry.
+"""
 
 import re
 import shlex
@@ -22,6 +25,7 @@ from node.model.local_images import PREFIX, local_reference
 from node.state.units import launches_of
 
 BuildPolicy = Literal["nothing", "missing", "all"]
+"""Which images to build. "missing" means those without a build, and those that the files say to always rebuild."""
 _BUILDKIT_FLAGS = {"mount", "network", "security", "link", "chmod", "parents", "exclude", "checksum", "keep-git-dir"}
 _OWN_PLATFORMS = ("$BUILD", "${BUILD", "$TARGET", "${TARGET")
 _HEREDOC = re.compile(r"""<<-?["']?[A-Za-z_]""")
@@ -35,10 +39,11 @@ def resolve_built_images(
     no_deps: bool = False,
     flags: Collection[str] = (),
 ) -> dict[str, str]:
-    """Build images as needed, and point the deployment's services at the newest build of each.
+    """Build images as needed, and replace `deployment.project` by one that uses each image's newest build.
 
-    `policy` says what to build for the named services; `flags` are build options to turn on. Returns the references of
-    the newly built images, by name.
+    `policy` applies to the services `named` (all if empty) and, unless `no_deps` is set, to their dependencies. `flags`
+    names boolean build options to turn on, such as `no_cache`. Returns the references of the newly built images, by
+    image name.
     """
     project, built = deployment.project, {}
     if not project.builds:

@@ -1,4 +1,7 @@
-"""Carries out the commands of `node compose` that change a stack, with the messages of rancher-compose."""
+"""Carries out the commands of `node compose` that change a stack, with the messages of rancher-compose.
+
+The project is what the compose files describe. The stack is the group of services that runs for it in the cluster.
+"""
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -38,7 +41,10 @@ _NOT_HEALTHY = ("initializing", "degraded", "unhealthy")
 
 
 def choose_services(project: Project, texts: Sequence[str]) -> list[str]:
-    """Return the services that the user has named, or all."""
+    """Resolve the service names that the user typed (`texts`) to their names in the stack.
+
+    Returns all services of the project if `texts` is empty. Raises CliError for an unknown name.
+    """
     known = project.names
     for text in texts:
         if text not in known:
@@ -55,10 +61,14 @@ class Deployment:
     project: Project
     stack: RemoteStack
     report: Report
+    """The logger for progress and warnings."""
     _done: int = 0
 
     def plan(self, texts: Sequence[str], options: PlanOptions) -> list[PlanEntry]:
-        """Return the plan for the services that the user has named, or for all.  Raises CliError if it cannot work."""
+        """Return the changes that would make the stack match the project, without applying them.
+
+        `texts` are the service names that the user typed; empty means all. Raises CliError if a change is impossible.
+        """
         options = replace(options, services=choose_services(self.project, texts))
         for name in () if options.no_deps or options.command == "start" else options.services:
             self.report.debug(f"Finding service {name}")
@@ -70,7 +80,11 @@ class Deployment:
             raise self.stack.explain(error) from None
 
     def up(self, plan: Sequence[PlanEntry], *, starts: bool = True, no_deps: bool = False) -> None:
-        """Apply a plan. With `starts` false, as for `compose create`, services are created but not started."""
+        """Apply `plan`, and wait until its services run.
+
+        With `starts` false, as for `compose create`, services are only created. With `no_deps`, they do not wait for
+        dependencies that are outside the plan.
+        """
         services = [each for each in plan if each.kind == "service" and "remove" not in each.steps]
         for each in plan:
             if each.warning:
@@ -211,7 +225,7 @@ class Deployment:
         return self.stack.require(name)["state"] in STOPPED
 
     def stop(self, names: Sequence[str]) -> None:
-        """Stop services, each after those that need it."""
+        """Stop the named services, dependents before their dependencies, and wait until they have stopped."""
         jobs, needed = [], {name: needed_by(self.project, name) for name in names}
         for name in self.existing(names):
             steps = (
@@ -224,7 +238,10 @@ class Deployment:
         self._run_project("Stopping", "stopped", jobs)
 
     def restart(self, names: Sequence[str], batch_size: int, interval_ms: int) -> None:
-        """Restart services in batches, each after those that it needs."""
+        """Restart the named services, dependencies first. A stopped service is started.
+
+        Each service restarts `batch_size` containers at a time, with `interval_ms` between batches.
+        """
         body = {"rollingRestartStrategy": {"batchSize": batch_size, "intervalMillis": clamp_interval(interval_ms)}}
         jobs = []
         for name in (name for name in names if has_containers(self.stack.require(name))):
@@ -244,7 +261,7 @@ class Deployment:
         return name
 
     def existing(self, names: Sequence[str]) -> list[str]:
-        """Return those of the services that the stack has."""
+        """Return the `names` that are services of the stack. Warns if the stack itself does not exist."""
         if self.stack.row is None:
             self.report.warn(f"There is no stack {self.stack.name}{self.stack.session.where}: name it with -p")
         return [name for name in names if self.stack.find(name) is not None]
@@ -262,7 +279,7 @@ class Deployment:
         return Job(name, self._logged_steps(name, "Deleting", "Deleted", steps()), is_removal=True)
 
     def scale(self, scales: Mapping[str, int]) -> None:
-        """Set the number of containers of services."""
+        """Set each service's number of containers to `scales[name]`, and wait until it is reached."""
         for name in scales:
             self._check_scalable(name)
         for name, scale in scales.items():
@@ -281,7 +298,11 @@ class Deployment:
         self.stack.update(name, {"scale": scale})
 
     def pull(self, names: Sequence[str], *, cached: bool) -> set[str]:
-        """Pull the services' images on their eligible hosts; return the services that run an outdated digest."""
+        """Pull the images of the named services on the hosts that may run them.
+
+        With `cached`, only hosts that already have an image pull it. Returns the names of the services that run another
+        digest than the one pulled.
+        """
         session, outdated = self.stack.session, set[str]()
         configs = [self.project.services[name].config for name in names if name in self.project.services]
         pulls = {
@@ -303,7 +324,11 @@ class Deployment:
         return outdated
 
     def begin_replacing(self, old: str, new: str, strategy: Json) -> None:
-        """Have `new`, which is made without containers if it is missing, take over from `old`."""
+        """Start a rolling replacement of the service `old` by the service `new`, without waiting for its end.
+
+        If `new` does not exist, it is first created with scale 0. `strategy` is the API's `toServiceStrategy` without
+        `toServiceId`; if its `finalScale` is 0 or None, the scale of `old` is used.
+        """
         self._check_scalable(self._require_action(old, "upgrade"))
         scale = strategy["finalScale"] or self.stack.require(old)["scale"]
         if not scale:
@@ -321,7 +346,7 @@ class Deployment:
         self.stack.act(old, "upgrade", {"toServiceStrategy": strategy})
 
     def finish_replacing(self, old: str, new: str, *, cleanup: bool) -> None:
-        """Wait until `new` has taken over, and remove `old` if asked."""
+        """Wait until the service `new` has replaced `old`. With `cleanup`, then remove `old` if its scale is 0."""
         self._run([Job(old, self._settle_steps(), may_exit=True), Job(new, self._settle_steps())])
         if cleanup and self.stack.require(old)["scale"] == 0:
             self._run([self._removal_job(old)])

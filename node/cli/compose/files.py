@@ -16,6 +16,7 @@ from node.compose.read import ComposeFile, ComposeInput, read_project
 from node.compose.variables import VariableError, parse_env_file
 
 DEFAULT_FILES = ("compose.yaml", "compose.yml", DOCKER_FILE, "docker-compose.yaml", f"{DOCKER_FILE}.tpl")
+"""The compose file names to look for if the user names none, in order of preference."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,14 +25,16 @@ class FileOptions:
 
     files: Sequence[str]
     rancher_file: str | None
+    """Path of the rancher-compose.yml; None looks for one next to the first compose file."""
     env_files: Sequence[str]
     project_name: str | None
     profiles: Sequence[str]
     verbose: bool
     trust_stack_variables: bool
+    """Whether --trust-stack-variables was given, which turns `check_stack_variables` off."""
 
     def command(self, *words: str) -> str:
-        """Return a command for the same files and stack, quoted for a shell."""
+        """Return a shell-quoted `node compose` command line for the same files and stack, ending in `words`."""
         given = {
             "-f": self.files,
             "-r": [self.rancher_file],
@@ -51,7 +54,12 @@ def load_project(
     stack_variables: Callable[[str], Mapping[str, str]],
     stack_volumes: Callable[[], Collection[str]] = tuple,
 ) -> Project:
-    """Read the project, with the `named` services whatever their profiles.  Raises CliError."""
+    """Read and parse the files that `options` selects. Raises CliError if one is unreadable or invalid.
+
+    The services in `named` are included even if their profiles are inactive. Two callbacks describe the stack, which is
+    the project as deployed in the cluster: `stack_variables` takes its name and returns the interpolation variables
+    stored with it, and `stack_volumes` returns the named volumes that it uses.
+    """
     paths, env_files = _choose_files(options, report)
     folder = os.path.dirname(paths[0]) if os.path.isfile(paths[0]) and not paths[0].startswith("/dev/") else ""
     rancher = options.rancher_file or os.path.join(folder, RANCHER_FILE)
@@ -79,9 +87,10 @@ def load_project(
 
 
 def check_stack_variables(options: FileOptions, project: Project) -> None:
-    """Raise CliError if variables from the cluster would shape a stack with privileges on hosts, or a balancer.
+    """Raise CliError if a security-sensitive project interpolates variables that are stored in the cluster.
 
-    A restricted member may have set them while the stack had no privileges.
+    A project is sensitive if it has a service with privileges on its host, a load balancer or an image build. A user
+    with the restricted role may have set the variables while the stack had no privileges.
     """
     configs = [each.config for each in project.services.values()]
     guarded = [f"{name} has privileges on its host" for name in privileged_services(configs)]
@@ -134,6 +143,6 @@ def _open(path: str) -> ComposeFile:
 
 
 def read_file(path: str) -> bytes:
-    """Return a file, or enough of it to see that it is too long."""
+    """Return a file's first MAX_FILE_BYTES + 1 bytes, so that the caller can detect an oversized file."""
     with open(path, "rb") as file:
         return file.read(MAX_FILE_BYTES + 1)

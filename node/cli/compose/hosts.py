@@ -1,7 +1,9 @@
 """Adapts a compose project written for one machine to the cluster: host pinning and relative bind mounts.
 
-A path in the project's folder is mounted in place, uploaded as a read-only *copy*, or becomes data on a host, whose
-initial contents are uploaded as a *seed*. Copies and seeds are stored as secrets.
+Pinning keeps all services of the stack (the deployed project) on one host. A bind mount of a path in the project's
+folder is handled in one of three ways: it is mounted in place, it is uploaded as a read-only *copy*, or it becomes
+writable *data* on a host. The initial contents of such data are uploaded as a *seed*. Copies and seeds are stored as
+secrets.
 """
 
 import time
@@ -26,14 +28,19 @@ from node.state.tables.secret_files import check_mounts
 from node.state.units import launches_of
 
 ORPHANED_AFTER = 3600
-"""Age in seconds after which a copy without a stack is orphaned; a newer one may belong to a first `up` in progress."""
+"""Age in seconds from which a copy or seed is deleted if its stack does not exist.
+
+A younger one may belong to a first `up` that has not created the stack yet.
+"""
 
 
 class HostPinning(NamedTuple):
     """The options of `up` that pin the stack to a host (--on, --here) or unpin it (--anywhere)."""
 
     on: str | None = None
+    """Name or id of the host to pin the stack to."""
     here: bool = False
+    """Whether to pin the stack to the host on which this command runs."""
     anywhere: bool = False
 
     @property
@@ -43,10 +50,15 @@ class HostPinning(NamedTuple):
 
 
 KEEP_PINNING = HostPinning()
+"""No pinning option was given: the stack stays pinned or unpinned as it is."""
 
 
 def adapt_to_cluster(project: Project, stack: RemoteStack, report: Report, where: HostPinning) -> Project:
-    """Return the project with its host pinned and its local mounts resolved, and report each mount. Raises CliError."""
+    """Return the project pinned as `where` asks, and with its relative bind mounts resolved.
+
+    Logs how each path is mounted. Raises CliError if the pinning is impossible or would separate a service from its
+    data, or if a path cannot be mounted.
+    """
     session = stack.session
     if host := _choose_host(project, stack, where):
         project = pin_project(project, host, {} if project.host else {ON_LABEL: host})

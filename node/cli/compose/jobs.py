@@ -21,9 +21,12 @@ from node.cli.waiting import Goal, GoalStatus, lacks_health, progress_of
 Json = dict[str, Any]
 
 STEADY_SECONDS = 1.0
-"""Seconds that started containers must keep running."""
+"""Seconds that started containers must keep running before `run_jobs` succeeds; the default of --steady."""
 ERROR_TIMEOUT = 8.0
-"""Seconds that a container may stay in the error state: its host retries, and a registry outage may pass."""
+"""Seconds that a container may stay in the error state before its job fails.
+
+Its host retries meanwhile, and a registry outage may pass.
+"""
 MAX_POLL_DUTY_CYCLE = 0.15
 """Largest fraction of the time that is spent in polling requests."""
 
@@ -33,21 +36,29 @@ class Job:
     """The steps that change one service, and their progress."""
 
     name: str
+    """The name of the service."""
     steps: Iterator[None]
+    """The generator that sends the requests. It yields wherever the service must settle first."""
     after: Collection[str] = ()
-    """Services whose jobs must first finish, or lack only health: their health may depend on this service."""
+    """Names of the services whose jobs must finish before this job begins.
+
+    A job that only waits for health checks counts as finished here, because its health may depend on this service.
+    """
     is_removal: bool = False
     may_exit: bool = False
     """Whether containers may exit without failing the job."""
     auto_rollback: bool = False
+    """Whether the cluster rolls a failed upgrade back itself, so that crashes during it do not fail the job."""
     may_be_unhealthy: bool = False
+    """Whether running containers suffice, even if their health checks fail."""
     is_begun: bool = False
     is_done: bool = False
     seen: GoalStatus = field(default_factory=lambda: GoalStatus(False, "asked"))
     """The service's status at the last poll."""
     watch: CrashWatch = field(default_factory=CrashWatch)
+    """Detects crash loops among the service's containers."""
     errors_since: dict[str, float] = field(default_factory=dict)
-    """When each container was first seen in the error state, by container id."""
+    """When each container was first seen in the error state, by container id, on the `clock` of `run_jobs`."""
     health_reason: str = ""
     """The last reported reason for being unhealthy; saved because none is reported while a container is replaced."""
 

@@ -16,7 +16,11 @@ EXCLUDED_NAMES = frozenset({
 
 
 def read_local_path(path: str, warn: Callable[[str], None]) -> LocalPath:
-    """Return a path's kind and its contents, or why it cannot be uploaded. Reading stops at the size limits."""
+    """Read the file or folder at `path` into a LocalPath with its kind and its archive entries.
+
+    If it is too large, unreadable or otherwise unfit for upload, the result has no entries and its `obstacle` says why.
+    Special files, and symlinks to anything but a file inside the folder, are skipped and reported to `warn`.
+    """
     if not os.path.exists(path):
         return LocalPath("missing")
     if not os.path.isfile(path) and not os.path.isdir(path):

@@ -73,5 +73,5 @@ class Report:
 
 
 def render_planned(value: Any) -> str:
-    """Render the old or new value of a field that a plan changes."""
+    """Format a field's value as JSON for the list of planned changes; None becomes `(not set)`."""
     return "(not set)" if value is None else json.dumps(value, ensure_ascii=False)

@@ -1,7 +1,8 @@
 """Converts a service's routing fields to and from the API's JSON.
 
-These are domains, selectors, the stable address, and the settings of load balancers and external services
-(node.compose.project.ROUTING).
+Routing fields (node.compose.project.ROUTING) decide how traffic reaches a service: its public domains, its label
+selectors, its virtual IP, and the settings of a load balancer or of an external service (a name for outside addresses).
+A port rule tells a load balancer to which service it forwards a port, host name and path.
 """
 
 from collections.abc import Callable, Mapping
@@ -51,7 +52,10 @@ def routing_body(service: ComposeService, certificates: Mapping[str, str]) -> Js
 
 
 def rules_body(service: ComposeService, id_of: Callable[[str], str]) -> Json:
-    """Return the port rules of a balancer; `id_of` finds the service that a name stands for."""
+    """Return the `portRules` field of an API request, or an empty dict if `service` is not a load balancer.
+
+    `id_of` returns the API id for the name of a target service.
+    """
     rules = [
         {name: getattr(rule, field) for name, field in _RULE_FIELDS.items()} | {"serviceId": id_of(to) if to else None}
         for to, rule in service.routes.rules

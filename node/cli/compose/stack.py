@@ -1,4 +1,8 @@
-"""API client for the stack of a compose project; converts services between the API's JSON and node.compose's types."""
+"""API client for the stack of a compose project; converts services between the API's JSON and node.compose's types.
+
+A stack is the group of services that runs in the cluster for a project. A row is a resource's JSON object in the API. A
+launch config holds the settings of a container. Sidekicks are extra containers that run next to each primary one.
+"""
 
 import base64
 from collections.abc import Mapping, Sequence
@@ -41,30 +45,36 @@ class RemoteStack:
         self.session, self.name, self._report = session, name, report
         report.debug(f"Looking for stack {name}")
         self.row = next(iter(session.list("stack", name=name)), None)
+        """The stack's own row; None until the stack exists."""
         if self.row is not None:
             report.debug(f"Found stack: {self.row['name']}({self.row['id']})")
         self.services: dict[str, Json] = {}
+        """The cached rows of the stack's services, by lower-case name."""
         self.refresh()
 
     def refresh(self, *, with_containers: bool = False) -> None:
-        """Read all services again, in one request."""
+        """Fetch `services` again, in one request. `with_containers` adds each row's containers as `instances`."""
         if self.row is not None:
             more = {"include": "instances"} if with_containers else {}
             rows = self.session.list("service", environmentId=self.row["id"], removed_null="", **more)
             self.services = {row["name"].lower(): row for row in rows}
 
     def find(self, name: str) -> Json | None:
-        """Return a service as it was last seen."""
+        """Return the cached row of the service `name`, or None if the stack has no such service."""
         return self.services.get(name.lower())
 
     def require(self, name: str) -> Json:
-        """Return a service that must exist."""
+        """Return the cached row of the service `name`. Raises CliError if the stack has no such service."""
         if (row := self.find(name)) is None:
             raise self.explain(PlanError("no service", name))
         return row
 
     def running(self, project: Project, options: PlanOptions) -> RunningStack:
-        """Return the stack for the planner; secrets and other stacks are read only if the files have them."""
+        """Return what is deployed now, including stopped services, for `plan_project` to compare with `project`.
+
+        Secrets, certificates and the services of other stacks are fetched only if the project refers to any. `options`
+        selects the services whose secrets are compared.
+        """
         rows = self.services.items()
         services = {
             key: RunningService(
@@ -80,7 +90,7 @@ class RemoteStack:
         return RunningStack(services, secrets, targets, self._certificates if has_certificates else ())
 
     def configs(self) -> list[ServiceConfig]:
-        """Return the services as they were last seen."""
+        """Return the configuration of each service, parsed from its cached row."""
         return [_config(row) for row in self.services.values()]
 
     def volumes(self) -> set[str]:
@@ -160,7 +170,7 @@ class RemoteStack:
         return {each.id: each.names[0] for each in services if each.row["state"] not in REMOVAL_STATES}
 
     def link_target(self, target: str) -> str:
-        """Return the id of the service that a link leads to."""
+        """Return the API id of `target`, written `SERVICE` or `STACK/SERVICE`. Raises CliError if it is missing."""
         if "/" not in target and (row := self.find(target)) is not None:
             return str(row["id"])
         for identity, name in self._qualified_names.items():
@@ -188,7 +198,10 @@ class RemoteStack:
         return routing_body(service, self._certificates if service.routes.all_certificates else {})
 
     def route(self, name: str, service: ComposeService) -> None:
-        """Update a service's routing fields and port rules; the rules' target services must exist."""
+        """Set the domains, selectors and other routing fields of the service `name` to those of `service`.
+
+        This includes a load balancer's port rules, whose target services must already exist.
+        """
         self.update(name, self._routing(service) | rules_body(service, self.link_target))
 
     def update(self, name: str, body: Json) -> None:
@@ -196,11 +209,11 @@ class RemoteStack:
         self._cache_row(self.session.client.put(self.session.path("service", self.require(name)["id"]), body))
 
     def act(self, name: str, action: str, body: Json | None = None) -> None:
-        """Call an action of a service."""
+        """POST an API action, such as "upgrade", to the service `name`, and cache the returned row."""
         self._cache_row(self.session.act("service", self.require(name)["id"], action, body))
 
     def set_links(self, name: str, service: ComposeService) -> None:
-        """Replace the links of a service."""
+        """Replace the links of the deployed service `name` with those of `service`."""
         is_balancer = service.config.balancer is not None
         wanted = [
             {"serviceId": self.link_target(target), **({"ports": ports} if is_balancer else {"name": alias})}
@@ -221,7 +234,7 @@ class RemoteStack:
         return {row["name"]: row for row in self.session.list("secret")}
 
     def has_value(self, secret: str, value: bytes | None) -> bool:
-        """Whether a secret that exists has this value; None is equal to any."""
+        """Ask the API whether the existing secret named `secret` holds `value`. Always true if `value` is None."""
         identity = self.secrets[secret]["id"]
         return value is None or bool(self.session.act("secret", identity, "compare", _value(value))["equal"])
 
@@ -269,7 +282,7 @@ def service_body(config: ServiceConfig) -> Json:
 
 
 def upgrade_strategy_body(service: ComposeService) -> Json:
-    """Return the fields that say how fast a service is upgraded."""
+    """Return the API fields for a service's upgrade strategy: batch size, timing, order and rollback."""
     return {
         "batchSize": service.strategy.batch_size,
         "intervalMillis": service.strategy.interval_ms,

@@ -1,6 +1,9 @@
-"""The I/O of a join: checks on this host, the connection to a member, probes, and the files of the new identity.
+"""The network and disk I/O of a host that joins a cluster.
 
-Decides nothing; `node.cli.joining.join` does.  Simulated hosts replace JoinHostIO.
+A member is a host that is already in the cluster. Probes are test messages that show whether two hosts reach each
+other's ports. The identity is the file with the new host's id, certificates and keys.
+
+All decisions are made by `node.cli.joining.join`. Simulated hosts replace JoinHostIO.
 """
 
 from collections.abc import Sequence
@@ -21,7 +24,7 @@ from protocol.probe import ProbeKeys
 
 
 class Listener(Protocol):
-    """Answers probes on this host's future ports until cancelled."""
+    """A server that answers probes on the ports that the daemon will use later, until it is cancelled."""
 
     async def run(self, *, task_status: trio.TaskStatus[None]) -> None: ...
 
@@ -33,25 +36,35 @@ class JoinHostIO:
     """Source of the new node's id."""
 
     async def run_preflight(self, local: LocalRequirements, ask_version: AskVersion) -> tuple[Finding, ...]:
-        """Run the preflight checks that need only this host."""
+        """Check this host against the requirements `local`. `ask_version` fetches the Docker engine's version."""
         return await check_local(replace(local, find_firewall=find_firewall), ask_version)
 
     async def check_orchestrator(self, choice: str, overlay_network: str) -> tuple[Finding, ...]:
-        """Run the checks for Kubernetes or Swarm."""
+        """Check whether this host can run the orchestrator `choice`, such as `swarm` or `kubernetes 1.34.3`.
+
+        `overlay_network` is the CIDR of the cluster's container network.
+        """
         from node.capabilities.orchestrators.checks import check_for
 
         return await check_for(choice, overlay_network)
 
     async def connect(self, peers: Sequence[Endpoint], ca_pem: str) -> AnonymousConnection:
-        """Return a verified connection to the first member that answers; DecodeError when none does."""
+        """Connect to the first of `peers` that answers, over TLS verified with `ca_pem` and without a client
+        certificate.
+
+        Raises DecodeError if none answers.
+        """
         return await connect_as_stranger(peers, ca_pem)
 
     def listener(self, keys: ProbeKeys, facts: JoinFacts, address: str) -> Listener:
-        """Return a listener that answers connectivity probes on this host's peer and overlay ports."""
+        """Return a listener that answers probes on `address`, at the peer and overlay ports given in `facts`.
+
+        `keys` holds the keys that authenticate the probes.
+        """
         return ProbeListener(keys, peer_port=facts.peer_port, overlay_port=facts.overlay_port, address=address)
 
     async def probe(self, me: str, target: ProbeTarget, key: bytes) -> PairReport:
-        """Test the connectivity from this host, named `me`, to a member."""
+        """Test the connectivity from this host, named `me`, to the member `target`. `key` authenticates the probes."""
         return await probe_pair(me, target, key)
 
     async def write(self, folder: DataFolder, identity: Identity) -> None:
@@ -63,6 +76,9 @@ THIS_HOST = JoinHostIO()
 
 
 def write_membership(folder: DataFolder, identity: Identity) -> None:
-    """Write an empty log, then the identity: once there is an identity, a missing log means damage."""
+    """Write an empty Raft log and then `identity` to the data folder.
+
+    The order matters, because an identity without a log is treated as a damaged folder.
+    """
     LogStore.create(folder.log_file).close()
     folder.save(identity)

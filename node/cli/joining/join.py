@@ -2,6 +2,9 @@
 
 Nothing is written before all checks have passed, so a refused join leaves no trace.  The token carries the digest of
 the cluster's CA; its secret is sent only over TLS, to a member with a certificate of that CA.
+
+A member is a host that is already in the cluster. It sends probes (test messages) to the joining host's ports. The
+overlay is the container network between hosts. The identity is a host's id, certificates and keys.
 """
 
 import os
@@ -72,7 +75,9 @@ if TYPE_CHECKING:
     from node.cli.joining.leftovers import Leftovers
 
 PROBE_SECONDS = 60.0
+"""Seconds for which this host accepts the probes of one preflight check."""
 NONCE_BYTES = 16
+"""Length of the nonce from which, with the token's secret, the key for probes is derived."""
 
 
 class JoinRefusedError(Exception):
@@ -81,6 +86,7 @@ class JoinRefusedError(Exception):
     def __init__(self, message: str, try_: str, findings: Sequence[Finding] = ()) -> None:
         super().__init__(message)
         self.try_ = try_
+        """Advice on what the user should do next."""
         self.findings = tuple(findings)
 
 
@@ -92,7 +98,9 @@ class JoinSettings:
     address: str
     """The address to advertise; empty to use the source address that the cluster observes."""
     underlay_mtu: int
+    """The MTU of the real network between the hosts."""
     addresses: tuple[str, ...]
+    """All IP addresses of this host's interfaces."""
     api_port: int
     peer_port: int
     overlay_port: int | None
@@ -100,18 +108,21 @@ class JoinSettings:
     labels: dict[str, str]
     kernel: KernelFeatures
     range_in_use: Callable[[str], tuple[str, ...]]
-    """Returns what on this host overlaps a network, as text."""
+    """Takes a CIDR, and returns a description of each route on this host that overlaps it."""
     bind: str = "0.0.0.0"
     """The address that the daemon will listen on."""
     api_tls: ApiTls = DEFAULT_API_TLS
     dns_listen: tuple[str, ...] = ()
     """Where the DNS server will listen."""
     has_overlay: bool = True
-    """False with the in-memory engine, which needs no kernel."""
+    """Whether the overlay is needed; false with the simulated container engine, which needs no kernel features."""
     leftovers: "Leftovers | None" = None
-    """What a former membership left here, to be removed before the cluster admits this host."""
+    """Containers and networks from an earlier cluster membership, which are removed before this host is admitted."""
     mtu_at: Callable[[str], int] | None = None
-    """Returns the MTU for an address that the cluster sees; None if the user has named the address."""
+    """Returns the `underlay_mtu` to use if this host advertises the given address, as observed by the cluster.
+
+    None if the user has chosen `address`; the observed address is then never tried.
+    """
 
 
 def probe_address(joining: JoinSettings) -> str:
@@ -147,9 +158,13 @@ async def join_cluster(
     now: Callable[[], float],
     host_io: JoinHostIO = THIS_HOST,
 ) -> JoinResult:
-    """Check, join, and write this host's identity into the data folder, whose lock the caller holds.
+    """Run the preflight checks, join the cluster at the API `url`, and write this host's identity.
 
-    After a JoinRefusedError everything is as it was.
+    The caller must hold the data folder's lock. `token_text` is the join token. `fetch` downloads the cluster's join
+    information, given `url`. `ask_version` returns the Docker engine's version, `say` shows check results to the user,
+    and `now` returns Unix time in seconds.
+
+    Raises JoinRefusedError if the join fails. A failed check leaves everything as it was.
     """
     try:
         token = parse_token(token_text)

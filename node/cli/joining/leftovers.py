@@ -1,7 +1,8 @@
-"""What a former membership left on this host: containers, their network, the overlay, the DNS server, pods.
+"""Finds and removes what an earlier cluster membership left on this host.
 
-They remain when the data folder was moved away or lost, also after a reboot.  A new membership must not fail because of
-them: the pre-flight names them, and they are removed once all checks have passed.
+These leftovers are containers, their Docker network, the overlay (the tunnel between hosts), the DNS server and
+Kubernetes pods. They remain, even across a reboot, if the daemon's data folder was moved or lost. They must not make a
+new membership fail: the preflight checks list them, and they are removed once all checks have passed.
 """
 
 from pathlib import Path
@@ -20,13 +21,15 @@ from node.ports import EngineError, OrchestratorError
 from protocol.join import Finding
 
 CHECK = "former membership"
+"""The title of this module's preflight check."""
 MAX_NAMES = 5
+"""Maximum number of container names that `Leftovers.describe` lists."""
 UNREACHABLE = "*"
 """The interface name that /proc/net/route shows for the overlay's fallback `unreachable` route."""
 
 
 class LeftoversError(Exception):
-    """Something could not be removed; the message says what, and how to remove it."""
+    """Leftovers could not be searched for or removed; the message says what failed."""
 
 
 class Leftovers(msgspec.Struct, frozen=True):
@@ -44,9 +47,10 @@ class Leftovers(msgspec.Struct, frozen=True):
         return (*self.engine.bridges, *((UNREACHABLE,) if self.overlay.is_any else ()))
 
     def check(self, data_dir: Path, *, is_joining: bool) -> Finding | None:
-        """Return a preflight finding: a warning of what will be removed, or a failure if it must stay.
+        """Return the preflight result: None without leftovers, else a warning that they will be removed, or a failure.
 
-        None if clean.
+        The check fails if the containers belong to a stopped daemon with another data folder than `data_dir`. It also
+        fails if there are containers and the host is creating a new cluster (`is_joining` is false).
         """
         for folder in self.engine.data_dirs:
             if folder != data_dir and on_host(folder / "identity").exists():
@@ -61,7 +65,10 @@ class Leftovers(msgspec.Struct, frozen=True):
         return Finding(CHECK, "warn", f"left {words} here: removed when all checks have passed") if words else None
 
     async def remove(self) -> Finding | None:
-        """Remove everything, containers first; LeftoversError says what remains.  None on a clean host."""
+        """Remove all leftovers, containers first, and return a finding that lists them; None if there were none.
+
+        Volumes stay. Raises LeftoversError if something cannot be removed.
+        """
         words = self.describe()
         if not words:
             return None
@@ -96,6 +103,8 @@ async def find_leftovers(dns_socket: Path) -> Leftovers:
     """Scan this host, on which no node runs, for leftovers.
 
     Changes nothing; raises LeftoversError if the scan fails.
+
+    `dns_socket` is the path at which a surviving DNS server would have its control socket.
     """
     try:
         engine = await trio.to_thread.run_sync(find_in_engine)

@@ -1,6 +1,9 @@
-"""NAT detection for a joining host that learns its address from the cluster, as one behind one-to-one NAT must.
+"""NAT detection for a joining host, which may have to learn its public address from the cluster.
 
-A member reports the source address that it observes. That address is accepted only once the member's probes reach it.
+A member (a host already in the cluster) reports the source address that it observes. That address is accepted only once
+the member's test connections reach it, as they do with one-to-one NAT.
+
+`facts` describes the joining host's addresses and ports. `found` holds the findings (results) of the preflight checks.
 """
 
 from collections.abc import Sequence
@@ -15,7 +18,9 @@ from protocol.join import Endpoint, Finding, JoinFacts
 from protocol.messages import Kind
 
 MEMBER_TIMEOUT = 5.0
+"""Seconds that `check_members` waits for a TCP connection to each member."""
 MAX_NAMED = 5
+"""Maximum number of unreachable members that `check_members` lists."""
 
 
 async def fetch_observed_address(conversation: AnonymousConnection) -> str | None:
@@ -36,13 +41,17 @@ def is_unreachable(facts: JoinFacts, found: Sequence[Finding]) -> bool:
 
 
 def private_address_warning(own: str, observed: str) -> Finding:
-    """Return the warning for a host that the member reaches at its own address, but sees come from another."""
+    """Return the warning for a host that is reachable at the address `own`, but connects from `observed`."""
     advice = "leaving, and joining with `--advertise auto`, if hosts outside this network are to join"
     return Finding("address", "warn", f"{own} is advertised, but the cluster sees this host at {observed}", advice)
 
 
 def assess_observed_address(facts: JoinFacts, found: Sequence[Finding]) -> tuple[Finding, ...]:
-    """Return the findings of a pre-flight at the address that the cluster sees, with the verdict on it first."""
+    """Return `found`, preceded by a finding that says whether the observed address is usable.
+
+    The checks must have run with that address as `facts.advertise`. The new finding replaces a passed address check. It
+    is a failure if this host is behind NAT and the member could not connect back.
+    """
     rest = [each for each in found if each.check != "address" or not each.ok]
     if facts.advertise in facts.addresses:
         return (Finding("address", "ok", f"{facts.advertise}, as the cluster sees this host"), *rest)

@@ -1,6 +1,7 @@
-"""An incremental index of the containers that an environment's running services adopt by `selector_container`.
+"""An incremental index of the containers that an environment's running services adopt. Pure.
 
-Pure.
+A service *adopts* containers that it did not create if their labels match its `selector_container`. The service's DNS
+name then resolves to those containers too.
 """
 
 from collections.abc import Iterable, Iterator
@@ -11,6 +12,7 @@ from node.state.service_states import STATE_TRAITS
 from node.state.traffic.selectors import adopts
 
 MATCHED_AT_ONCE = 100
+"""Number of containers that `note_service` checks between two yields."""
 
 
 class AdoptionIndex:
@@ -21,10 +23,16 @@ class AdoptionIndex:
 
     def __init__(self) -> None:
         self.by_service: Groups[int] = Groups()
+        """Service id → ids of the containers that the service adopts."""
         self.selecting: dict[int, Service] = {}
+        """The running services that have a selector, by id."""
 
     def note_service(self, service_id: int, row: Service | None, containers: Iterable[Container]) -> Iterator[None]:
-        """Re-index a service against all `containers` noted so far, yielding periodically to let other tasks run."""
+        """Update the index for a changed service, or remove the service if `row` is None.
+
+        `containers` must be all containers indexed so far. The generator yields periodically to let other tasks run,
+        and the caller must exhaust it.
+        """
         old = self.selecting.pop(service_id, None)
         if row is None or not row.selector_container or not STATE_TRAITS[row.state].runs:
             self.by_service.pop(service_id, None)
@@ -40,6 +48,7 @@ class AdoptionIndex:
                 yield
 
     def note_container(self, row: Container) -> None:
+        """Add a container to every service whose selector matches. For a changed one, call `forget_container` first."""
         for service in self.selecting.values():
             if adopts(service, row):
                 self.by_service.add(service.id, row.id)
@@ -49,4 +58,5 @@ class AdoptionIndex:
             self.by_service.discard(service_id, row_id)
 
     def adopters_of(self, row_id: int) -> list[int]:
+        """Return the ids of the services that adopt the container with the id `row_id`."""
         return [service_id for service_id, rows in self.by_service.items() if row_id in rows]

@@ -1,8 +1,11 @@
-"""The agent's planner: computes the steps that make a host's Docker engine match the state, and what to report.
+"""The planner of a host's agent: computes the steps that make Docker match the state, and what to report.
 
-Level-triggered: the plan depends on the state, the engine's list, the agent's memory and `now`, never on the event that
-caused it.  One step per container at a time; the next follows when the engine's list shows the first.  A leftover is a
-container that the cluster gave up while this host or its Docker was down.
+Level-triggered: a plan depends on the state, Docker's container list, the agent's memory and `now` (epoch ms), never on
+the event that caused it. Each container gets one step at a time. In signatures, `row` is a container in the replicated
+state, `there` the same container in Docker (None if absent), and `attempt` its retry state.
+
+A *leftover* is a container that the cluster gave up while this host or its Docker was down. A *hold* keeps containers
+stopped while their volumes migrate to another host; its *owner* is the uuid of that migration.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
@@ -53,19 +56,22 @@ from node.state.tables.drains import with_effective_desired
 from node.state.units import unit_dependencies
 
 STEADY_MS = 30_000
-"""After a run of this length, earlier quick exits no longer count."""
+"""A container that ran for this long before it exited has its restart back-off reset."""
 MIN_REPORTED_BACKOFF_MS = 4_000
 """Shorter restart delays are not reported, because they end before a user could read the message."""
 STOP_OVERDUE_MS = 5_000
-"""A stop that is overdue by this long is not delayed: clients have forgotten the address.  Exceeds the clock skew."""
+"""A stop normally waits for DNS caches to expire, but not if it was requested longer ago than this.
+
+Clients have forgotten the address by then. The value exceeds the clock skew between hosts.
+"""
 MAX_PENDING_STEPS = 64
-"""Steps that are running or waiting: the engine does a few at a time, and each takes memory."""
+"""Maximum number of running or queued steps. The engine does only a few at a time, and each takes memory."""
 MAX_REMOVAL_ATTEMPTS = 3
-"""After so many attempts, a container that ended and cannot be removed no longer blocks its slot and its service."""
+"""Failed removals after which an exited container is reported as gone, so that it no longer blocks its service."""
 LEFTOVER_MS = 60_000
 """The longest time for which one leftover keeps its host from starting containers: its stop may hang, or take hours."""
 MAX_OBSERVATIONS = 128
-"""Containers in one report."""
+"""Maximum number of container statuses in one report to the leader."""
 ENDED_UNSEEN = "ended while Docker did not answer"
 VANISHED = "was deleted in Docker while it ran"
 CANNOT_PLAN = "cannot be planned: see the log of its host"
@@ -80,7 +86,7 @@ class HostPlan(msgspec.Struct, frozen=True):
 
     actions: tuple[AnyAction, ...] = ()
     observations: tuple[Observation, ...] = ()
-    """Only what differs from the state's rows and has not been sent already."""
+    """The container statuses to report to the leader: those that differ from the state and were not sent yet."""
 
     wake_at: int | None = None
     """When to plan again if nothing happens."""
@@ -89,10 +95,10 @@ class HostPlan(msgspec.Struct, frozen=True):
     """Errors raised while planning single containers; the other containers are planned regardless."""
 
     leftovers: Mapping[str, int] = msgspec.field(default_factory=dict)
-    """For each leftover, the time until which it blocks container starts; for `note_leftovers`."""
+    """Container uuid or Docker id of each leftover → the time until which it blocks container starts."""
 
     at_rest: frozenset[str] = frozenset()
-    """The owners of holds whose containers neither run nor are being started."""
+    """The owners of the holds that have taken effect: none of their containers is running or being started."""
 
 
 class _Wait(msgspec.Struct, frozen=True):
@@ -102,9 +108,10 @@ class _Wait(msgspec.Struct, frozen=True):
 
 
 def concerns_host(state: State, host_id: int, changes: Sequence[Change]) -> bool:
-    """Whether `changes`, which led to `state`, can change the plan of a host; no changes: anything may be different.
+    """Whether `changes`, which led to `state`, can affect the plan of a host.
 
-    A container stays on its host for life, so the row of a container on another host does not matter here.
+    An empty `changes` means that anything may have changed, and gives True. Containers on other hosts are ignored,
+    since a container stays on its host for life.
     """
     for change in changes:
         if change.table == "containers":
@@ -144,13 +151,12 @@ def host_steps(
     host_search: tuple[str, ...] = (),
     problems: Mapping[str, str] | None = None,
 ) -> Steps[HostPlan]:
-    """Plan for host `host_id`, whose engine has the containers `have` of this cluster.
+    """Compute a host's plan, yielding to let other tasks run. The plan of a removed host is empty.
 
-    `have` must have been listed after the last action that the memory knows to have ended.  Containers that the state
-    does not know are removed only if the state is current: a replica that lags does not know the newest ones.  A host
-    that is no member any more leaves its containers alone.  Unless they `may_run`, containers are only stopped and
-    removed; so it is while the host has leftovers.  New ones get the search domains of this host, `host_search`.
-    `problems` are reported of containers that run, by their uuid.
+    `have` is Docker's list of this cluster's containers, taken after the last finished action in `memory`. Containers
+    unknown to `state` are removed only if `state_is_current`, since a lagging replica lacks the newest ones. If
+    `may_run` is false or the host has leftovers, containers are only stopped and removed. New containers inherit the
+    DNS search domains in `host_search`. `problems` maps uuids of running containers to warnings to report.
     """
     host = state.hosts.get(host_id)
     if host is None or host.removed is not None:
@@ -214,7 +220,10 @@ def _at_rest(host: Host, running: Collection[Container]) -> frozenset[str]:
 
 
 def without_holds(state: State, host_id: int, owners: Collection[str]) -> State:
-    """Return the state as it will be once the leader has heard that a host has given up these moves."""
+    """Return a copy of `state` in which the host no longer has the holds of `owners`.
+
+    A host that has aborted these migrations uses it to restart containers before the leader learns of the abort.
+    """
     if not owners:
         return state
     host = state.hosts[host_id]
@@ -232,7 +241,10 @@ def running_ids(state: State, host_id: int) -> frozenset[str]:
 
 
 def plan_ended(state: State, host_id: int, ended: Collection[str], memory: AgentMemory) -> tuple[Observation, ...]:
-    """Return what to report of containers that have ended, known by their ids; the engine cannot say more."""
+    """Return `exited` reports for containers that ended while Docker was not answering.
+
+    `ended` holds their Docker ids. The reports have no exit code, which only Docker could supply.
+    """
     found: list[Observation] = []
     for row in state.containers.values():
         if row.host_id != host_id or row.removed is not None or row.seen.status != "running":
@@ -356,9 +368,10 @@ class _Actions:
 
 
 def pick_own(state: State, have: Sequence[EngineContainer]) -> tuple[EngineContainer, ...]:
-    """Leave out containers that a user runs from an image that was committed from one of ours.
+    """Return the containers in `have` that Corral itself created.
 
-    They have all our labels, but neither a name that we give nor an id that we know.
+    A container that a user runs from a `docker commit` of ours inherits all our labels. It is recognised by having
+    neither a name that we give nor an id that we know.
     """
     odd = {one.external_id for one in have if one.name not in (one.uuid, f"{DOCKER_NAME_PREFIX}{one.given_name}")}
     others = odd - {row.seen.external_id for row in state.containers.values()} if odd else odd

@@ -2,6 +2,8 @@
 
 `plan_host` decides on the actions. The agent executes at most one per `key` at a time, and records the results with the
 `note_` functions, which return an updated `AgentMemory`. Times are milliseconds since the epoch.
+
+`external_id` is Docker's id of a container. A *build* is the exact image (id or digest) that a tag stood for.
 """
 
 from collections.abc import Collection, Mapping
@@ -21,6 +23,7 @@ STOP_TIMEOUT = 10.0
 """Seconds that a container has to stop by itself, unless its launch config has a `stop_timeout`."""
 FIRST_RETRY_MS = 1_000
 LAST_RETRY_MS = 60_000
+"""The upper limit of the retry delay."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -40,7 +43,10 @@ class Pull(AgentStep):
     platform: str | None = None
     login: SealedLogin | None = None
     build: ImageBuild | None = None
-    """The build that the container's version is pinned to; if it has no digest, other hosts may have it."""
+    """The build that the container is pinned to.
+
+    A build without a registry digest may be available from other hosts.
+    """
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -51,11 +57,11 @@ class Resolve(AgentStep):
     platform: str | None = None
     login: SealedLogin | None = None
     asks: bool = True
-    """Whether to ask the registry; not right after a pull."""
+    """Whether to query the registry. False right after a pull, when the host's image is already current."""
     always: bool = False
-    """Whether to ask it also if this host's image came from no registry."""
+    """Whether to query the registry even if this host's image did not come from one."""
     previous: ImageBuild | None = None
-    """The service's latest earlier build of this name.  The new build is looked for where that came from."""
+    """The build that the service last used for this tag. The new build is looked for at the same origin."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -69,7 +75,7 @@ class Launch(AgentStep):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Create(Launch):
-    """Make the container, and start it unless another one still has its slot."""
+    """Create the container, and also start it if `starts` is true."""
 
     spec: ContainerSpec
     starts: bool = True
@@ -103,6 +109,7 @@ class Restart(Launch):
     external_id: str
     timeout: float = STOP_TIMEOUT
     after: float = 0.0
+    """Seconds to wait before stopping."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -123,7 +130,7 @@ class Resolution:
 
 
 StepResult = Resolution | str | None
-"""What Resolve has found, or the warning of a Pull that worked only without its login."""
+"""A step's result: a Resolution from Resolve, a warning from a Pull that only worked anonymously, or else None."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -150,40 +157,45 @@ class Attempt:
     """The engine has an image of that name, but an outdated one or one for another platform: only a pull helps."""
 
     resolved: ImageBuild | None = None
+    """The build that the last Resolve step found."""
     build_warning: str | None = None
+    """The `Resolution.warning` of the last Resolve step."""
 
     login: SealedLogin | None = None
     """The login of the last failed pull; with another login the agent tries again at once."""
 
     refused_login: SealedLogin | None = None
-    """A login without which the image could be pulled, though not with it."""
+    """The login that failed for a pull which then succeeded anonymously."""
 
     taken_address: str | None = None
     """An address that the engine could not give, because a foreign container has it."""
 
     pulled: bool = False
+    """Whether the image has just been pulled, so that pulling it again would not help."""
     name_taken: bool = False
+    """Whether the container's name is in use in Docker, so that it must be named by its uuid instead."""
     is_spoiled: bool = False
     """Whether the engine cannot start this container again, so that it must be recreated."""
     quick_exits: int = 0
     """How many times in a row the container exited soon after its start."""
     holds_until: int = 0
-    """For a leftover: until when the host starts nothing because of it."""
+    """Until when this container blocks the start of others on the host; see `note_leftovers`."""
 
     def has_failed(self, kind: type[AgentStep], times: int) -> bool:
-        """Whether the latest attempts, at least so many, were of this kind and failed."""
+        """Whether the latest action was of type `kind` and has failed at least `times` times in a row."""
         return self.failed is kind and self.failures >= times
 
 
 @dataclass(frozen=True, slots=True)
 class AgentMemory:
-    """Everything an agent knows besides state and engine; without it, the agent only forgets its back-offs."""
+    """What an agent remembers between plans. It is safe to lose, which only resets the back-offs."""
 
     attempts: Mapping[str, Attempt] = field(default_factory=dict)
     reported: Mapping[int, ContainerStatus] = field(default_factory=dict)
-    """The last report of each container: not repeated while it is on its way."""
+    """Container id → the status last sent to the leader, kept so that a report in flight is not repeated."""
 
     def attempt(self, key: str) -> Attempt:
+        """Return the retry state for an `AgentStep.key`, or a blank one if nothing is recorded."""
         return self.attempts.get(key, _NEVER)
 
 
@@ -202,14 +214,15 @@ def _is_same(attempt: Attempt, action: AnyAction) -> bool:
 
 
 def stop_timeout_of(container: EngineContainer, usual: float = STOP_TIMEOUT) -> float:
-    """Return the seconds that a container has between the stop signal and SIGKILL."""
+    """Return the seconds between the stop signal and SIGKILL: the container's own timeout, or else `usual`."""
     return usual if container.stop_timeout is None else container.stop_timeout
 
 
 def counts_toward_limit(action: AnyAction) -> bool:
-    """Whether an action counts for the limits on parallel steps.
+    """Whether an action counts toward the limits on parallel steps.
 
-    A long stop only waits, for up to a day, and must not keep others from their turn.  A kill waits for no turn.
+    Stops and restarts with a timeout above STOP_TIMEOUT are exempt, since they could block others for up to a day.
+    Kills (timeout 0) are exempt so that they run at once.
     """
     return not isinstance(action, Stop | Restart) or 0 < action.timeout <= STOP_TIMEOUT
 
@@ -226,7 +239,10 @@ def note_begun(memory: AgentMemory, action: AnyAction) -> AgentMemory:
 
 
 def note_leftovers(memory: AgentMemory, leftovers: Mapping[str, int]) -> AgentMemory:
-    """Remember until when each leftover holds the host up, so that the next plan does not begin the wait again."""
+    """Record until when each leftover blocks container starts, so that the next plan does not restart the wait.
+
+    A leftover is a container that the cluster gave up while this host was down. `leftovers` maps its key to that time.
+    """
     held = {key: replace(memory.attempt(key), holds_until=until) for key, until in leftovers.items()}
     return replace(memory, attempts={**memory.attempts, **held}) if held else memory
 
@@ -317,7 +333,10 @@ def note_report_lost(memory: AgentMemory) -> AgentMemory:
 
 
 def pruned(memory: AgentMemory, keys: Collection[str], container_ids: Collection[int]) -> AgentMemory:
-    """Forget containers that are neither placed on this host nor known to its engine."""
+    """Return `memory` with only the attempts for `keys` and the reports for `container_ids`.
+
+    Attempts with a running action are always kept.
+    """
     return AgentMemory(
         attempts={key: one for key, one in memory.attempts.items() if key in keys or one.busy is not None},
         reported={key: seen for key, seen in memory.reported.items() if key in container_ids},

@@ -24,9 +24,10 @@ K = TypeVar("K")
 
 
 class Groups(dict[K, dict[int, None]]):
-    """Groups ids of rows by a common key.
+    """A multimap from a key to a set of row ids.
 
-    Without sets, which the garbage collector would scan: there may be as many ids as containers.
+    The sets are stored as dicts, because the garbage collector would scan real sets, and there may be as many ids as
+    containers.
     """
 
     def add(self, key: K, row_id: int) -> None:
@@ -45,9 +46,14 @@ class ServiceNames:
 
     def __init__(self) -> None:
         self.by_id: dict[int, str] = {}
+        """Service id → its name, `service.stack`."""
         self.with_name: Groups[str] = Groups()
+        """`service.stack` → the ids of the services with that name."""
         self.unserved_links = 0
-        """Links beyond the environment's limit; those of the newest services create no alias."""
+        """Number of links that get no DNS alias because the environment has too many.
+
+        The newest services lose theirs.
+        """
 
         self._links: dict[int, tuple[ServiceLink, ...]] = {}
         self._consumers: Groups[int] = Groups()
@@ -97,16 +103,23 @@ class ServiceNames:
         return True
 
     def note_overwritten(self, name: str) -> None:
-        """Render the record of an alias once more, after its name was rendered like that of other services."""
+        """Record that the caller has overwritten the DNS record of `name`.
+
+        If an alias service has that name, the next `render` restores its record.
+        """
         if any(each in self._alias_services for each in self.with_name.get(name, ())):
             self._dirty[name] = None
 
     def has_link(self, name: str) -> bool:
-        """Whether a name without the domain is the alias of a link."""
+        """Whether `name`, given as `alias.service.stack`, is a DNS alias that a service link has created."""
         return f"{name}.{DEFAULT_DOMAIN}" in self._given.get(".".join(name.split(".")[-2:]), ())
 
     def render(self, names: Mutation[Record], left_out: list[str], on_drop: Callable[[str], None]) -> Iterator[None]:
-        """Render the aliases that may have changed, in pieces; `left_out` gets those that no DNS message can carry."""
+        """Write the aliases that may have changed into the DNS records `names`, yielding to let other tasks run.
+
+        Aliases that are not valid DNS names are appended to `left_out` instead. `on_drop` is called with each alias
+        that is deleted, as `alias.service.stack`.
+        """
         yield from self._find_consumers()
         if self._dirty:
             self._count_links()

@@ -11,9 +11,11 @@ from ipaddress import IPv4Address
 from node.plan.host.overlay_model import address_text, container_addresses
 
 MAC = bytes.fromhex("0a44636f7272")
+"""The MAC address of the imitated container."""
 ARP_REQUEST = bytes.fromhex("0806 0001 0800 0604 0001")
 ARP_REPLY = bytes.fromhex("0806 0001 0800 0604 0002")
 IP_WITHOUT_OPTIONS = bytes.fromhex("0800 45")
+"""The EtherType of IPv4, followed by the first byte of an IP header that has no options."""
 ICMP, UDP = 1, 17
 PORT_UNREACHABLE = bytes((3, 3))
 """Type and code of the ICMP message (RFC 792)."""
@@ -31,9 +33,11 @@ class UdpPacket:
 
 
 def pick_probe_address(subnet: str, used: Sequence[str]) -> str | None:
-    """Return a free address that no container gets soon, or None; `used` ends with that of the newest container.
+    """Return a free address in `subnet` for the imitated container, or None if the subnet is full.
 
-    Addresses are given out in a circle, so take the last free one of the half in which the newest is not.
+    `used` lists the addresses of real containers, with the newest container's last. Addresses are allocated
+    round-robin, so this picks one that will not be needed soon: the last free one in the half of the subnet that does
+    not contain the newest container.
     """
     every = [address_text(number) for number in container_addresses(subnet)]
     lower, upper = every[: len(every) // 2], every[len(every) // 2 :]
@@ -71,7 +75,7 @@ def parse_port_unreachable(frame: bytes) -> UdpPacket | None:
 
 
 def render_datagram(datagram: UdpPacket, next_hop: bytes) -> bytes:
-    """Return the frame that takes a datagram to a link address; UDP's checksum is optional, and left out."""
+    """Return an Ethernet frame that carries `datagram` to the MAC address `next_hop`, without a UDP checksum."""
     (source, source_port), (target, target_port) = datagram.source, datagram.target
     udp = struct.pack("!HHHH", source_port, target_port, 8 + len(datagram.payload), 0) + datagram.payload
     before = struct.pack("!BBHHHBB", 0x45, 0, 20 + len(udp), 0, 0x4000, 64, UDP)

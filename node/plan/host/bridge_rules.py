@@ -14,9 +14,10 @@ BRIDGE_TABLE = "bridge corral"
 
 
 def render_bridge_rules(addresses: Collection[str], ports: Mapping[str, str]) -> str:
-    """Return the script that guards `addresses`; `ports` has the address behind each port of the bridge.
+    """Return the nftables script that keeps metadata replies from reaching a container with a spoofed address.
 
-    Other addresses are of no container, and get the server's refusal.
+    `addresses` are the container IPs to protect. `ports` maps the interface name of each bridge port to the IP of its
+    container. Replies to other IPs are not filtered: those belong to no container, so the server refuses them anyway.
     """
     pairs = [f'"{port}" . {address}' for port, address in ports.items()]
     answers = f"ip saddr {NAMESERVER_ADDRESS} tcp sport {{ 80, {METADATA_PORT} }}"

@@ -13,10 +13,11 @@ MIN_FREE_BYTES = 2**30
 MIN_FREE_FRACTION = 0.05
 """Fraction of the disk that must be free; applies to small disks, where it is less than MIN_FREE_BYTES."""
 IMAGE_RETENTION = 24 * 3600.0
-"""Seconds for which an image stays when nothing needs it: it may have been pulled in advance, or be needed again."""
+"""Seconds for which an unneeded image is kept, since it may have been pulled in advance or be needed again."""
 IMAGE_RETENTION_WHEN_FULL = 300.0
 
 ImageUse = tuple[Container | Service, LaunchConfig, ImageBuild | None]
+"""One use of an image: its user, the launch config that names it, and the id or digest that it is pinned to, if any."""
 
 
 def min_free_bytes(space: DiskSpace) -> float:
@@ -30,7 +31,7 @@ def is_nearly_full(space: DiskSpace, *, was_full: bool) -> bool:
 
 
 def find_unneeded(state: State, environment_id: int, pulled: Sequence[PulledImage]) -> Steps[list[str]]:
-    """Return the ids of the images that no container of the environment needs, and no version that a service keeps."""
+    """Return the ids of the images in `pulled` that `image_uses` finds no use for, yielding to let other tasks run."""
     needed: set[str] = set()
     for _, launch, build in image_uses(state, environment_id):
         needed |= {build.id, build.digest} if build else set()
@@ -41,7 +42,7 @@ def find_unneeded(state: State, environment_id: int, pulled: Sequence[PulledImag
 
 
 def image_uses(state: State, environment_id: int) -> Iterator[ImageUse]:
-    """Yield each container, and each version that a service keeps, with its launch config and build."""
+    """Yield the image uses of an environment's containers and services, including versions kept for a rollback."""
     for row in state.containers.values():
         if row.environment_id == environment_id and row.removed is None:
             yield row, row.launch, row.build
@@ -60,7 +61,10 @@ def _key(name: str) -> str:
 
 
 def pick_removals(unneeded_since: Mapping[str, float], now: float, *, is_full: bool) -> list[str]:
-    """Return the images that have been unneeded for long enough; times are seconds."""
+    """Return the ids of the images whose retention time has passed. `is_full` selects the time for a full disk.
+
+    `unneeded_since` maps each image id to when it became unneeded, in seconds on the same clock as `now`.
+    """
     return [
         each
         for each, since in unneeded_since.items()

@@ -16,13 +16,14 @@ from protocol.join import Finding
 Firewall = Literal["ufw", "firewalld", "iptables"]
 
 CHECK = "firewall"
+"""The `Finding.check` name of the finding that describes a host's firewall."""
 _COMMANDS = re.compile(r"`.+`")
 _PORT_CHECK = re.compile(r"(peer|overlay|orchestrator) port ")
 Protocol = Literal["tcp", "udp"]
 SWARM_DATA_PORT = 4790
-"""Plain VXLAN: whoever reaches it can send packets into Swarm's networks."""
+"""The UDP port of Swarm's VXLAN. It is unauthenticated: whoever reaches it can send packets into Swarm's networks."""
 CONTROL_PORTS = frozenset({2377, 2380, 6443})
-"""Only managers and control hosts listen on these."""
+"""Ports on which only Swarm managers and Kubernetes control plane hosts listen."""
 _PORTS: Mapping[str, Sequence[tuple[int, Protocol]]] = {
     "kubernetes": ((2380, "tcp"), (6443, "tcp"), (10250, "tcp")),
     "swarm": ((2377, "tcp"), (7946, "tcp"), (7946, "udp"), (SWARM_DATA_PORT, "udp")),
@@ -30,14 +31,14 @@ _PORTS: Mapping[str, Sequence[tuple[int, Protocol]]] = {
 
 
 def ports_for(orchestration: str) -> Sequence[tuple[int, Protocol]]:
-    """Return the ports that the hosts of an environment need of each other besides Corral's."""
+    """Return the extra ports that `kubernetes` or `swarm` needs open between hosts; empty for any other value."""
     return _PORTS.get(orchestration, ())
 
 
 def describe_firewall(
     firewall: Firewall | None, api: int, peer: int, overlay: int, orchestration: str = ""
 ) -> tuple[Finding, ...]:
-    """Return the finding that names the firewall and the commands that open these ports; none without a firewall."""
+    """Return `describe_ports` for Corral's `api`, `peer` and `overlay` ports and the ports of `orchestration`."""
     own = [(api, "tcp"), (peer, "tcp"), (peer, "udp"), (overlay, "udp")]
     return describe_ports(firewall, [*own, *ports_for(orchestration)])
 
@@ -57,7 +58,11 @@ def describe_ports(firewall: Firewall | None, ports: Sequence[tuple[int, str]]) 
 
 
 def advise_ports(findings: Iterable[Finding], target_findings: Iterable[Finding], target: str) -> tuple[Finding, ...]:
-    """Return the findings of probes to `target`; failed ones get the commands from that host's own findings."""
+    """Return `findings`, with firewall commands added to the advice of each failed port check.
+
+    `findings` come from probing the host named `target`. The commands are taken from `target_findings`, which that host
+    has reported about itself.
+    """
     commands = next((_COMMANDS.search(each.detail) for each in target_findings if each.check == CHECK), None)
 
     def advise(finding: Finding) -> Finding:
@@ -69,7 +74,10 @@ def advise_ports(findings: Iterable[Finding], target_findings: Iterable[Finding]
 
 
 def advise_bridge(firewall: Firewall | None, bridge: str, tunnel: str) -> str:
-    """Return advice on how to let this host's containers reach their DNS server and the tunnel."""
+    """Return advice on how to let this host's containers reach their DNS server and the tunnel.
+
+    `bridge` and `tunnel` are the interface names of the containers' bridge and of the overlay tunnel to other hosts.
+    """
     match firewall:
         case "firewalld":
             trust = _firewall_cmd(f"--zone={TRUSTED_ZONE} --change-interface={tunnel}")

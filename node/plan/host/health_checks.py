@@ -2,6 +2,8 @@
 
 A container becomes healthy or unhealthy after several equal results in a row, as in HAProxy, which Rancher used. An
 *observer* is a host that checks a container.
+
+Times are seconds on the caller's clock, which it passes as `now`.
 """
 
 from collections.abc import Callable, Iterator, Mapping
@@ -20,10 +22,11 @@ from node.state.tables.health import ObserverRing, combine_verdicts, health_now,
 from protocol.ids import NodeId
 
 INITIAL_INTERVAL = 0.25
-"""Seconds between the first checks of a container that starts; they double up to its interval."""
+"""Seconds between the first checks of a starting container. The delay doubles up to the configured interval."""
 FLAP_THRESHOLD = 4
+"""Number of verdict changes in quick succession at which a container counts as flapping."""
 FLAP_WINDOW = 60.0
-"""Seconds that a verdict must last to reset the count of changes; at FLAP_THRESHOLD, a container is flapping."""
+"""Seconds that a verdict must last to reset the count toward FLAP_THRESHOLD."""
 CONTAINERS_PER_STEP = 200
 """Containers processed between two yields."""
 
@@ -67,9 +70,9 @@ class CheckState:
 
 
 def initial_check_state(row: Container, now: float) -> CheckState:
-    """Return the state of a container that this host begins to check.
+    """Return the check state for a container that this host begins to observe.
 
-    Once the cluster has decided about this start of the container, a new observer grants no grace period.
+    There is no grace period if the cluster has already found the container healthy or unhealthy since it last started.
     """
     check, state = row.launch.health_check, health_now(row).state
     if check is None or state in ("healthy", "unhealthy"):
@@ -81,10 +84,11 @@ def initial_check_state(row: Container, now: float) -> CheckState:
 
 
 class CheckTarget(msgspec.Struct, frozen=True):
-    """One start of one container, and how to check it."""
+    """A running container to check. After a restart, the container is a new target."""
 
     container_id: int
     starts: int
+    """How often the container has started, which identifies the run that results belong to."""
     address: str
     check: HealthCheck
 
@@ -93,6 +97,7 @@ class CheckSchedule:
     """The health checks that one host runs: their targets, due times and results."""
 
     def __init__(self, me: NodeId, spread: Callable[[], float]) -> None:
+        """`spread` returns a random number from 0 to 1, used as jitter for each container's first check."""
         self.me = me
         self._spread = spread
         """Returns a number from 0 to 1, so that checks do not begin all at once."""
@@ -101,7 +106,9 @@ class CheckSchedule:
         self._ring = ObserverRing(())
         self._host_id = 0
         self.targets: dict[int, CheckTarget] = {}
+        """The containers that this host checks, by container id."""
         self.runs: dict[int, CheckState] = {}
+        """The results so far for each target, by container id."""
         self._due: list[tuple[float, int, CheckTarget]] = []
         self._numbers = count()
         """Tie-breakers for the heap, since targets are not comparable."""
@@ -154,10 +161,11 @@ class CheckSchedule:
 
     @property
     def next_due(self) -> float:
+        """When the next check is due; infinite if none is scheduled."""
         return self._due[0][0] if self._due else inf
 
     def take_due(self, now: float, most: int) -> list[CheckTarget]:
-        """Return checks to make now; `note` plans the next one of each."""
+        """Dequeue and return up to `most` due targets. Pass each result to `note`, which schedules the next check."""
         found: list[CheckTarget] = []
         while self._due and self._due[0][0] <= now and len(found) < most:
             target = heappop(self._due)[2]
@@ -178,7 +186,7 @@ class CheckSchedule:
         return after.verdict != run.verdict and after.changes < FLAP_THRESHOLD
 
     def news(self, state: State, most: int) -> tuple[HealthVerdict, ...]:
-        """Return the verdicts to report: those that the state lacks, or that its health status does not reflect."""
+        """Return up to `most` verdicts to report to the leader, because `state` does not reflect them yet."""
         found: list[HealthVerdict] = []
         for row_id, run in self.runs.items():
             row = state.containers.get(row_id)

@@ -12,6 +12,7 @@ from node.model.images import registry_of
 from node.state.secrets import keys_of
 
 CANNOT_READ = "this host cannot read the password"
+"""Text by which a pull error is recognised as a failure to decrypt the password."""
 _REFUSED = (
     "unauthorized",
     "authentication required",
@@ -34,8 +35,9 @@ class SealedLogin(msgspec.Struct, frozen=True):
     registry: str
     username: str
     secret: SealedSecret | None
+    """The encrypted password; None if the cluster no longer has it."""
     key: bytes | None
-    """This host's copy of the key to which `secret` is sealed."""
+    """This host's copy of the key that decrypts `secret`; None if it has no copy."""
 
 
 def pull_login(state: State, row: Container, host: Host) -> SealedLogin | None:
@@ -46,7 +48,11 @@ def pull_login(state: State, row: Container, host: Host) -> SealedLogin | None:
 def find_login(
     state: State, environment_id: int, image: str, host: Host, *, wanted: int | None = None
 ) -> SealedLogin | None:
-    """Return the environment's login for an image's registry; it is never sent to another registry."""
+    """Return the environment's active login for the registry of `image`, or None if there is none.
+
+    The credential with the id `wanted` is preferred, then the newest. A login for another registry is never returned.
+    The result includes the key with which `host` decrypts the password.
+    """
     address = registry_of(image)
     open_registries = {
         row.id
@@ -79,7 +85,7 @@ def is_rate_limited(reason: str) -> bool:
 
 
 def login_warning(login: SealedLogin) -> str:
-    """Return the message of a container whose image came without the login of its registry."""
+    """Return the warning for a container whose image was pulled anonymously because `login` did not work."""
     who = f"{login.username} (1c{login.credential_id}) at {login.registry}"
     again = how_to_log_in(login.registry, login.username)
     return f"pulled without a login, since that of {who} does not work: set the password again with {again}"
@@ -104,5 +110,8 @@ def explain_pull(image: str, login: SealedLogin | None, reason: str) -> str:
 
 
 def how_to_log_in(address: str, username: str) -> str:
-    """Return the command to type; quoted, since another user may have chosen the name."""
+    """Return the CLI command that stores a login for the registry at `address`.
+
+    The arguments are shell-quoted, since another user may have chosen them. Pass `…` as a placeholder for the username.
+    """
     return f"`node registry add {quote(address)} --username {username if username == '…' else quote(username)}`"

@@ -12,7 +12,9 @@ class LookupAttempt(msgspec.Struct, frozen=True, array_like=True):
 
     server: str
     seconds: float
+    """How long the attempt took."""
     answer: bytes = b""
+    """The raw DNS response; empty if the attempt failed with `error`."""
     error: str = ""
 
 
@@ -23,7 +25,7 @@ class Lookup(msgspec.Struct, frozen=True, array_like=True):
     """The text of the container's resolv.conf."""
     tries: tuple[LookupAttempt, ...]
     forwards_to: tuple[str, ...] = ()
-    """The resolvers to which the host's DNS server passes questions for names that are not ours."""
+    """The upstream resolvers to which the host's DNS server forwards queries for names outside the cluster."""
 
 
 class LookupFailed(Exception):
@@ -36,4 +38,4 @@ class LookupQuestion(msgspec.Struct, frozen=True, array_like=True, forbid_unknow
     container: int
     """The container's id in the state."""
     query: Annotated[bytes, msgspec.Meta(min_length=13, max_length=MAX_QUERY_BYTES)]
-    """Longer than a DNS header."""
+    """The query in DNS wire format. It must be longer than the 12-byte header."""

@@ -1,10 +1,10 @@
 """Renders an environment's DNS records for one host's DNS server, and the resolv.conf of its containers.
 
-A name resolves to running containers on hosts that are not dead, and only to healthy ones if there are any; with none,
-the answer is empty. Containers with the same name share it. A service's name includes the containers that it adopts.
-With a stable address (VIP) it resolves to that, which forwards to the same containers. An external service resolves to
-its addresses or host name. Names that no DNS message can carry are left out. Pure. Answers and search lists follow
-Rancher 1.0.
+A name resolves to its running containers on live hosts, and only to the healthy ones if there are any. If none runs,
+the answer is empty. Containers may share a name. A service's name also covers the containers that its label selector
+matches. A service with a stable address (VIP) resolves to that address, which forwards to the same containers. An
+external service resolves to its configured addresses or host name. Invalid DNS names are left out. Pure. Answers and
+search lists follow Rancher 1.0.
 """
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
@@ -39,13 +39,13 @@ from protocol.ids import NodeId
 DOMAIN = DEFAULT_DOMAIN
 METADATA_NAME = f"rancher-metadata.{DOMAIN}"
 MAX_SEARCH_CHARS = 255 - len("search \n")
-"""musl ignores a line of resolv.conf with more than 255 characters."""
+"""Maximum length of the search list in resolv.conf, since musl ignores a line of more than 255 characters."""
 MAX_LABEL = 63
-"""A longer container name cannot be queried, so it gets no record."""
+"""Maximum length of a DNS label. A container with a longer name gets no record."""
 
 Row = TypeVar("Row")
 Forward = tuple[str, tuple[str, ...]]
-"""A stable address, and the addresses behind it."""
+"""A service's stable address, and the container addresses that it forwards to."""
 
 
 class NameTable(msgspec.Struct, frozen=True):
@@ -78,7 +78,7 @@ class NameRenderer:
     def __init__(self, environment_id: int, local_host_id: int) -> None:
         self.table = NameTable(FrozenMap[Record](), {}, {})
         self.left_out: list[str] = []
-        """Names that no DNS message can carry; each is reported once, and the caller may remove it."""
+        """Names that were skipped as invalid in DNS. Each is appended once, and the caller may clear the list."""
 
         self.services = ServiceNames()
         self.environment_id = environment_id
@@ -369,8 +369,11 @@ def _dns_inputs(row: Container) -> tuple[object, ...]:
 
 
 def address_of(row: Container, state: State) -> str | None:
-    """Return where others reach a container: its own address, or its host's if it uses the host's network or Docker's
-    bridge, or that of the container whose network it shares."""
+    """Return the IP address at which others reach a container, or None if it has none.
+
+    This is normally its overlay address. In the network modes `host` and `bridge` it is the host's address. A container
+    that shares another container's network has that container's address.
+    """
     if row.network_of is not None:
         owner = state.containers.get(row.network_of)
         return None if owner is None else address_of(owner, state)
@@ -386,9 +389,10 @@ def _address_changed(old: Host, new: Host) -> bool:
 def bridge_clients(
     state: State, host_id: int, addresses: Mapping[str, str]
 ) -> tuple[dict[str, tuple[str, ...]], dict[str, tuple[str, ...]]]:
-    """Return search lists and chosen resolvers of the containers on Docker's own bridge that ask our DNS server.
+    """Return the DNS settings of a host's containers that are on Docker's default bridge and use the cluster's DNS.
 
-    `addresses` are those of a host's containers there, by uuid: only the engine knows them.
+    `addresses` maps container uuids to their IPs on that bridge, which only Docker knows. The result is two maps keyed
+    by IP: the search suffixes, and the custom resolvers of the containers that have any.
     """
     if not addresses:
         return {}, {}
@@ -443,9 +447,10 @@ def _search_list(base: str | None) -> tuple[str, ...]:
 
 
 def resolv_conf_of(container: Container, state: State, host_search: Iterable[str] = ()) -> str:
-    """The text of a container's /etc/resolv.conf: our nameserver, and where to search.
+    """Return the text of a container's /etc/resolv.conf, which points to the cluster's DNS server.
 
-    First come the container's own domains, then ours.  Without domains of its own it has the host's, as Docker does it.
+    The search list has the container's `dns_search` domains, then the cluster's. If `dns_search` is empty, the host's
+    search domains (`host_search`) are appended, as in Docker.
     """
     own = container.launch.dns_search
     search = _join_search((*own, *_search_list(_service_name_of(container, state)), *(() if own else host_search)))

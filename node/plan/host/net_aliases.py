@@ -16,12 +16,17 @@ class NetAliases:
         self.containers: Groups[str] = Groups()
         """Name → the containers that have it."""
         self.due: dict[str, None] = {}
+        """An ordered set of the names whose DNS records must be rendered again. The renderer empties it."""
         self._names: dict[int, tuple[str, ...]] = {}
         self._by_alias: Groups[str] = Groups()
         """Alias with a dot → its containers; it may look like the name of a service in another stack."""
 
     def note(self, row_id: int, aliases: Collection[str], service: str | None) -> None:
-        """Update a container; `service` is its `service.stack`, None if it has none or is gone."""
+        """Replace the aliases of the container with the id `row_id`, and add its old and new names to `due`.
+
+        `service` is the name of its service, as `service.stack`. Pass None for a standalone or removed container, which
+        has no aliases.
+        """
         self.touch(row_id)
         for name in self._names.pop(row_id, ()):
             self.containers.discard(name, row_id)
@@ -40,7 +45,10 @@ class NetAliases:
         self.due |= dict.fromkeys(self._names.get(row_id, ()))
 
     def note_other(self, name: str) -> None:
-        """Mark the aliases that depend on a name of another kind, which may have come or gone."""
+        """Add to `due` the aliases that collide with `name`, the name of a service, container or link.
+
+        Call this when such a name may have appeared or disappeared, since it takes precedence over an alias.
+        """
         if name in self.containers:
             self.due[name] = None
         for row_id in self._by_alias.get(name, ()):

@@ -3,6 +3,8 @@
 Level-triggered: once a plan is executed, the next one is empty; without a configuration, the plan removes everything.
 What other programs created is never changed, only warned about. Firewall rules come before links and routes, so that no
 packet passes unfiltered.
+
+In signatures, `config` is the desired configuration, `facts` the observed one, and `now` seconds since the epoch.
 """
 
 from collections.abc import Mapping
@@ -60,7 +62,10 @@ KEEPALIVE = 25
 """WireGuard's keepalive interval in seconds; keeps NAT mappings open, and makes a returning host contact its peers."""
 
 STALE_AFTER = 180.0
-"""Seconds after which WireGuard refuses a session: with no handshake since, a peer's endpoint is doubtful."""
+"""Seconds after a handshake at which WireGuard's session expires.
+
+The peer's endpoint is then reset to the desired one.
+"""
 
 OVERHEAD = {"wireguard": 60, "vxlan": 50}
 """Encapsulation bytes per packet on an IPv4 underlay; WireGuard's would be 80 on IPv6."""
@@ -80,7 +85,7 @@ class OverlayPlan(msgspec.Struct, frozen=True):
 
 
 class OverlayLeftovers(msgspec.Struct, frozen=True):
-    """What a node has left of its overlay on a host that it no longer runs on."""
+    """Remains of the overlay (tunnel, routes, firewall rules) on a host where the daemon no longer runs."""
 
     port: int | None = None
     """The UDP port that a tunnel still holds."""
@@ -140,7 +145,7 @@ def tunnel_mtu(config: OverlayConfig, facts: NetworkFacts) -> int:
 
 
 def kind_in_use(link: Interface | None) -> TunnelKind | None:
-    """Return the data path that a tunnel's link stands for."""
+    """Return which tunnel implementation a network interface uses, or None if it is missing or not a tunnel."""
     kinds: dict[str, TunnelKind] = {"wireguard": "wireguard kernel", "tun": "wireguard-go", "vxlan": "vxlan"}
     return kinds.get(link.kind) if link else None
 

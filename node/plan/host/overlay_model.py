@@ -2,6 +2,9 @@
 
 No I/O. `overlay.py` plans with these values; `node/network/overlay/` observes the host and executes the steps.
 Addresses are IPv4 only, as text in the form that the kernel prints.
+
+The *overlay* connects containers through a WireGuard or VXLAN tunnel over the *underlay*, the hosts' own network. As in
+`ip link`, a *link* is a network interface.
 """
 
 from collections.abc import Mapping
@@ -14,13 +17,13 @@ import msgspec
 from dns.zone import NAMESERVER_ADDRESS
 
 MARK = "corral overlay"
-"""The `ifalias` of each link made here: what carries it is ours to change and to remove."""
+"""The `ifalias` that marks an interface as created by Corral, which may therefore change or remove it."""
 
 ROUTE_PROTOCOL = 99
 """The `proto` of each route made here."""
 
 LABEL_SUFFIX = ":dns"
-"""Ends the label of the resolver's address on the bridge, so that it is found again without a configuration."""
+"""Suffix of the label of the DNS server's address on the bridge. Cleanup recognises the address by it."""
 
 TUNNELS: Mapping[str, str] = {"wireguard": "corral-wg", "vxlan": "corral-vx"}
 """The usual names of the tunnel, by mode."""
@@ -33,7 +36,7 @@ TunnelKind = Literal["wireguard kernel", "wireguard-go", "vxlan"]
 
 
 def subnet_of_host(network: str, subnet_bits: int, number: int) -> str:
-    """Return the `number`th subnet of `network`; number 0 is the network's first."""
+    """Return the subnet at index `number`, from 0, when `network` is split into subnets of prefix `subnet_bits`."""
     whole = IPv4Network(network)
     if not whole.prefixlen <= subnet_bits <= 30:
         raise ValueError(f"expected a prefix between {whole.prefixlen} and 30 for a host's subnet, got {subnet_bits}")
@@ -43,7 +46,7 @@ def subnet_of_host(network: str, subnet_bits: int, number: int) -> str:
 
 
 def hosts_of_network(network: str, subnet_bits: int) -> int:
-    """Return how many subnets of that size the network holds."""
+    """Return how many hosts fit into `network` if each gets a subnet with the prefix length `subnet_bits`."""
     return 1 << max(0, subnet_bits - IPv4Network(network).prefixlen)
 
 
@@ -53,7 +56,7 @@ def gateway_of(subnet: str) -> str:
 
 
 def container_addresses(subnet: str) -> range:
-    """Return the addresses for containers as numbers (`address_text` prints one): from .2 to the last but broadcast."""
+    """Return a subnet's container addresses as integers: all except the network, gateway and broadcast addresses."""
     whole = IPv4Network(subnet)
     return range(int(whole.network_address) + 2, int(whole.broadcast_address))
 
@@ -98,6 +101,7 @@ class OverlayConfig:
 
     mode: Mode
     network: str
+    """The address range of the whole overlay, of which `subnet` is this host's part."""
     subnet: str
     gateway: str
     listen_port: int
@@ -106,16 +110,16 @@ class OverlayConfig:
     """X25519, raw; unused by VXLAN."""
     peers: tuple[Peer, ...] = ()
     mtu: int | None = None
-    """None: worked out from the link that carries the underlay address."""
+    """The tunnel's MTU. If None, it is derived from the interface that has the underlay address."""
     dns_address: str = NAMESERVER_ADDRESS
     bridge: str = "corral0"
     tunnel: str = ""
-    """Empty: the mode's usual name."""
+    """The name of the tunnel interface. If empty, it is taken from TUNNELS."""
     vni: int = 42
     peer_port: int = 8090
     """The TCP port at which other hosts probe the tunnel: node.network.overlay.tunnel_health."""
     address_is_own: bool = True
-    """False behind NAT, where no link is expected to have the underlay address."""
+    """Whether an interface of this host is expected to have `underlay_address`. False behind NAT."""
 
     def __post_init__(self) -> None:
         """Fill in the tunnel's name, and raise ValueError for an invalid configuration."""
@@ -151,6 +155,7 @@ class Vxlan(msgspec.Struct, frozen=True):
     vni: int
     port: int
     local: str
+    """The source address on the underlay; empty if the kernel chooses it."""
     learning: bool = False
 
 
@@ -163,6 +168,7 @@ class Interface:
     mtu: int
     is_up: bool
     mark: str = ""
+    """The interface's `ifalias`; see MARK."""
     mac: str = ""
     vxlan: Vxlan | None = None
     tx_checksum: bool | None = None
@@ -212,9 +218,10 @@ class WireGuardPeer:
     public_key: bytes
     endpoint: tuple[str, int] | None = None
     allowed: frozenset[str] = frozenset()
+    """The peer's AllowedIPs."""
     keepalive: int = 0
     handshake_at: float = 0.0
-    """Wall clock of the last handshake; 0 is never."""
+    """Time of the last handshake in seconds since the epoch; 0 if there was none."""
     rx_bytes: int = 0
     tx_bytes: int = 0
 
@@ -244,7 +251,7 @@ class NetworkFacts:
     iptables: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     """Our rules in chains of iptables; a chain that is absent or cannot be read is left out."""
     firewalld: tuple[str, ...] | None = None
-    """Our tunnels that firewalld has in a zone; None where it does not run."""
+    """Names of our tunnel interfaces that are in a firewalld zone; None if firewalld is not running."""
     sockets: tuple[str, ...] = ()
     """Tunnels for which a wireguard-go socket exists."""
     ip_forward: bool = True
@@ -289,6 +296,7 @@ class Conflict(msgspec.Struct, frozen=True):
     """An existing use of addresses on this host that overlaps the overlay's range."""
 
     what: str
+    """A description of the conflicting address or route, for messages."""
     network: str
     link: str | None
     is_wider: bool
@@ -307,12 +315,13 @@ class OverlaySupport(msgspec.Struct, frozen=True):
     """The result of checking whether this host can run an overlay: features, tools and conflicts."""
 
     has_wireguard: bool
+    """Whether the kernel supports WireGuard."""
     has_tun: bool
     wireguard_go: str | None
-    """Path of the program."""
+    """Path of the wireguard-go executable; None if it is not installed."""
     has_vxlan: bool
     nftables: str | None
-    """Why rules cannot be loaded; None: they can."""
+    """The reason why nftables rules cannot be loaded; None if nftables works."""
     conflicts: tuple[Conflict, ...]
     underlays: tuple[Underlay, ...]
     is_port_taken: bool

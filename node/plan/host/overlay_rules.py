@@ -11,13 +11,16 @@ from protocol.probe import MAGIC
 
 TABLE = "inet corral"
 VIP_TABLE = "ip corral_vips"
-"""The nftables table for stable addresses, rendered by node.plan.host.vip_rules."""
+"""The nftables table for the virtual IPs of services, rendered by node.plan.host.vip_rules."""
 DOCKER_BRIDGE = "docker0"
 COMMENT = "corral-overlay"
 """Marks our rules among those of others in iptables."""
 CHAINS = ("INPUT", "DOCKER-USER")
 METADATA_PORT = 942
-"""Where the metadata server listens, since a container may publish port 80 on all addresses.  Only root can bind it."""
+"""The port to which metadata requests for port 80 are redirected.
+
+The metadata server cannot listen on 80, which a container may publish on all addresses. Only root can bind this port.
+"""
 HOST_SERVICE_PORTS = (
     ("udp", 53),
     ("tcp", 53),
@@ -32,12 +35,15 @@ def digest(text: str) -> str:
 
 
 def script_chain(text: str) -> str:
-    """Return the name of the empty chain that says from which script the table was made."""
+    """Return the name of an empty marker chain, which records in the table the digest of its rules, `text`."""
     return f"script_{digest(text)}"
 
 
 def render_script(config: OverlayConfig, *, has_firewalld: bool = False) -> str:
-    """Return the whole script: it removes a table of that name and creates it again, in one transaction."""
+    """Return the nftables script that replaces TABLE in one transaction.
+
+    With `has_firewalld`, add rules that shield the host's ports from the tunnel, which firewalld would trust fully.
+    """
     lines = [*_members(config), *_guard_in(config), *_guard_out(config), *_mss(config), *_nat(config)]
     lines += _metadata(config)
     body = "\n".join([*lines, *_guard_host(config)] if has_firewalld else lines)
@@ -45,7 +51,7 @@ def render_script(config: OverlayConfig, *, has_firewalld: bool = False) -> str:
 
 
 def script_digest(config: OverlayConfig, *, has_firewalld: bool = False) -> str:
-    """Return the digest that the table has once the script for `config` is loaded."""
+    """Return the digest in the marker chain of `render_script`, used to check whether the loaded table is current."""
     script = render_script(config, has_firewalld=has_firewalld)
     return script.split("chain script_", 1)[1].split(" ", 1)[0]
 

@@ -2,6 +2,8 @@
 
 Each has its reason in `why`. If one with `is_vital` fails, the rest of the plan is skipped, since it would do harm or
 fail too.
+
+As in `ip link`, a *link* is a network interface, and the `link` fields hold its name.
 """
 
 from dataclasses import dataclass, field
@@ -29,14 +31,17 @@ class LoadRules:
 
 
 class DropRules(msgspec.Struct, frozen=True):
-    """Remove the nft table."""
+    """Remove the overlay's nftables table."""
 
     why: str
     is_vital: ClassVar[bool] = False
 
 
 class CreateTunnel(msgspec.Struct, frozen=True):
-    """Make the tunnel's link: VXLAN if `vxlan` is given, else WireGuard in the kernel or else in a process."""
+    """Create the tunnel interface: VXLAN if `vxlan` is given, otherwise WireGuard.
+
+    WireGuard falls back to a wireguard-go process if the kernel lacks it. `mac` is only used for VXLAN.
+    """
 
     link: str
     vxlan: Vxlan | None
@@ -55,7 +60,7 @@ class SetLink(msgspec.Struct, frozen=True):
 
 
 class StopChecksumOffload(msgspec.Struct, frozen=True):
-    """Have the kernel fill in transmit checksums itself."""
+    """Turn off transmit checksum offload on an interface, so that the kernel computes the checksums."""
 
     link: str
     why: str
@@ -63,7 +68,7 @@ class StopChecksumOffload(msgspec.Struct, frozen=True):
 
 
 class RemoveTunnel(msgspec.Struct, frozen=True):
-    """Remove a link of ours, with its process and socket if it has them."""
+    """Remove a tunnel interface, along with its wireguard-go process and control socket, if any."""
 
     link: str
     why: str
@@ -71,18 +76,20 @@ class RemoveTunnel(msgspec.Struct, frozen=True):
 
 
 class PeerChange(msgspec.Struct, frozen=True):
-    """What changes for one WireGuard peer; None leaves as is."""
+    """A change to one WireGuard peer. Fields that are None keep their current value."""
 
     public_key: bytes
     remove: bool = False
     endpoint: tuple[str, int] | None = None
     allowed: tuple[str, ...] | None = None
+    """The peer's AllowedIPs."""
     keepalive: int | None = None
+    """The persistent keepalive interval in seconds."""
 
 
 @dataclass(frozen=True, slots=True)
 class ConfigureWireGuard:
-    """Change a WireGuard device; peers that are not named keep their sessions."""
+    """Change a WireGuard device. Fields that are None stay unchanged, and unlisted peers keep their sessions."""
 
     link: str
     private_key: bytes | None = field(repr=False)
@@ -109,7 +116,7 @@ class RemoveAddress(msgspec.Struct, frozen=True):
 
 
 class PutRoute(msgspec.Struct, frozen=True):
-    """Add a route, or replace ours to the same destination; never another program's."""
+    """Add a route, or with `replace` overwrite our route to that destination. Other programs' routes are kept."""
 
     route: Route
     replace: bool

@@ -12,7 +12,11 @@ from node.state.tables.hosts import KEY_BYTES
 def render_overlay(
     state: State, host: Host, private_key: bytes, listen_address: str, *, address_is_own: bool = True
 ) -> OverlayConfig:
-    """Return what the overlay of `host` should be; `private_key` is the host's own and never in the state."""
+    """Return the desired overlay configuration of `host`.
+
+    `private_key` is its WireGuard key, which is never stored in the state. `listen_address` is its address on the
+    network between the hosts. Pass `address_is_own=False` if no local interface has that address, as behind NAT.
+    """
     peers = tuple(
         Peer(
             node=other.node,

@@ -17,6 +17,15 @@ from protocol.ids import NodeId
 
 LABEL = "corral.trouble"
 Problem = Literal["log-entry", "disk", "release", "room", "names", "copy"]
+"""The problem codes that a host can announce.
+
+- `log-entry`: its daemon keeps crashing on one Raft log entry.
+- `disk`: its disk is full or failing.
+- `release`: its release cannot read what the leader sends.
+- `room`: it lacks disk space for a snapshot.
+- `names`: its DNS server does not work.
+- `copy`: another machine tried to run with a copy of its data folder.
+"""
 READ_ONLY: Collection[str] = ("log-entry", "disk", "release")
 """Problems with which a host cannot save what the leader sends: its vote is useless."""
 NON_RAFT_PROBLEMS: Collection[str] = ("names", "copy")
@@ -77,7 +86,7 @@ class HostProblem(msgspec.Struct, frozen=True):
 
     host: Host
     part: str
-    """What the problem concerns, as `node doctor` names its checks."""
+    """The name of the `node doctor` check under which the problem is shown."""
     detail: str
     advice: str
 
@@ -92,7 +101,7 @@ def read_only_nodes(members: Mapping[NodeId, MemberView]) -> set[NodeId]:
 
 
 def nodes_with_problems(members: Mapping[NodeId, MemberView]) -> set[NodeId]:
-    """Return the living members that report a problem with their part in the Raft group."""
+    """Return the living members that report any problem other than NON_RAFT_PROBLEMS."""
     return {node for node, member in members.items() if _problem_of(member) not in ("", *NON_RAFT_PROBLEMS)}
 
 
@@ -103,7 +112,7 @@ def problem_text(member: MemberView | None) -> str | None:
 
 
 def orchestrator_problem(host: Host) -> str | None:
-    """Return what a host that is up reports as the problem of its Kubernetes or Swarm."""
+    """Return the Kubernetes or Swarm error that a host reports, or None if it has none or is down."""
     status = host.orchestrator
     return status.message if host.up and status is not None and status.phase == "problem" else None
 
@@ -111,7 +120,11 @@ def orchestrator_problem(host: Host) -> str | None:
 def host_problems(
     state: State, members: Mapping[NodeId, MemberView], voters: Collection[NodeId], me: NodeId
 ) -> list[HostProblem]:
-    """Return the other hosts that report a problem, in order of their ids; `me` has its own alarms."""
+    """Return the problems that other hosts announce, ordered by host id.
+
+    This node (`me`) is skipped, since it raises its own alarms. A read-only host among the Raft `voters` gets an added
+    warning about reduced fault tolerance.
+    """
     failing = {node for node, member in members.items() if _problem_of(member)} - {me}
     if not failing:
         return []

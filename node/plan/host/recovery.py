@@ -2,6 +2,8 @@
 
 All hosts that query the same survivors choose the same log, and only the host with that log (the *founder*) forms the
 new Raft group. So two concurrent recoveries meet on one host. Pure; node.membership.recovery does the I/O.
+
+Each recovery starts a new *generation* of the Raft group, and *gives up* (expels) the voters that did not answer.
 """
 
 from collections.abc import Collection, Mapping
@@ -17,6 +19,7 @@ from protocol.raft.messages import MAX_INT64, MAX_VOTERS
 from protocol.raft.quorum import majority
 
 MAX_NAMED = 100
+"""Maximum number of lost secrets that a plan lists by name."""
 _Number = Annotated[int, Meta(ge=0, le=MAX_INT64 >> 1)]
 Voters = Annotated[tuple[NodeId, ...], Meta(max_length=MAX_VOTERS)]
 
@@ -35,7 +38,7 @@ class LogReport(msgspec.Struct, frozen=True, kw_only=True):
     """The voters according to the host's log."""
     leader: NodeId | None = None
     is_fit: bool = True
-    """Whether it takes part in Raft; not with a failing disk, for instance."""
+    """Whether the host is able to take part in Raft. False with a failing disk, for instance."""
     is_founding: bool = False
     """Whether it is about to form a new group."""
     alive: Voters = ()
@@ -43,7 +46,7 @@ class LogReport(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def log_end(self) -> tuple[int, int, int]:
-        """Higher for a more complete log (3.6.1 of Ongaro's dissertation)."""
+        """A sort key that is higher for a more complete log (section 3.6.1 of Ongaro's Raft dissertation)."""
         return self.generation, self.last_term, self.last_index
 
 
@@ -52,21 +55,25 @@ Survey = Mapping[NodeId, LogReport]
 
 
 class RecoveryPlan(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
-    """What a recovery does, for the person who decides; hosts appear by their names."""
+    """A summary of a recovery's effects, shown to the operator for confirmation."""
 
     founder: NodeId
     founder_name: str
     survivors: dict[str, int]
     """Host name → the last index of its log."""
     uncommitted: int
-    """Entries of the founder that are not known to be committed.  They are kept: they may have been acknowledged."""
+    """Number of entries in the founder's log not known to be committed. They are kept, as they may be acknowledged."""
     give_up: dict[NodeId, str]
+    """Node id → host name of each voter to expel."""
     absent: tuple[str, ...]
     """Hosts without a vote that did not answer; they stay members."""
     stranded_data: dict[str, str]
+    """Name of an expelled host → a description of the data that only it has."""
     lost_secrets: tuple[str, ...]
+    """Names of the secrets, certificates and registry logins that no remaining host can decrypt."""
     is_ca_key_lost: bool
     is_done: bool = False
+    """Whether the recovery has been carried out; False in a preview."""
 
 
 def host_names(state: State) -> dict[NodeId, str]:
@@ -75,12 +82,15 @@ def host_names(state: State) -> dict[NodeId, str]:
 
 
 def pick_founder(survey: Survey) -> NodeId:
-    """Return the host with the most complete log; of equal ones a voter, which has the key of the authority."""
+    """Return the host with the most complete log. Ties go to fit hosts, then to voters, which have the CA key."""
     return max(survey, key=lambda node: (survey[node].log_end, survey[node].is_fit, node in survey[node].voters, node))
 
 
 def lost_voters(survey: Survey, founder: NodeId) -> tuple[NodeId, ...]:
-    """Return the nodes to give up.  Hosts without a vote cannot go on by themselves, so they may come back."""
+    """Return the voters in the founder's log that did not respond, and so must be expelled.
+
+    Silent non-voters may come back, since they cannot form a rival cluster by themselves.
+    """
     return tuple(voter for voter in survey[founder].voters if voter not in survey)
 
 
@@ -109,9 +119,10 @@ def why_no_recovery(survey: Survey, me: NodeId, names: Mapping[NodeId, str]) -> 
 
 
 def why_locked_out(refusing: Collection[NodeId], has_met_leader: bool, names: Mapping[NodeId, str]) -> str | None:
-    """Return an error message if this host is only locked out of the cluster; None if no live host refuses it.
+    """Return an error message if the cluster seems alive and has merely locked this host out, otherwise None.
 
-    Gossip cannot tell: a host that has missed a rotation of the gossip key receives nothing.
+    The evidence is that this host has reached a leader (`has_met_leader`), or that live nodes reject it or use another
+    CA (`refusing`). Gossip cannot tell: a host that has missed a rotation of the gossip key receives nothing.
     """
     if not (refusing or has_met_leader):
         return None
@@ -165,6 +176,7 @@ def _truncated(texts: Collection[str]) -> tuple[str, ...]:
 
 
 GIVEN_UP = "was given up by `node recover`"
+"""The phrase by which an expelled host recognises the refusal from `explain_given_up`."""
 
 
 def explain_given_up(state: State, node: NodeId) -> str | None:
@@ -176,7 +188,11 @@ def explain_given_up(state: State, node: NodeId) -> str | None:
 
 
 def given_up_alarms(refusals: Mapping[NodeId, str]) -> tuple[str, ...]:
-    """Return the alarm for a host that a recovery gave up, even if it still has a leader in the old group."""
+    """Return an alarm if a peer says that a recovery has expelled this host, otherwise an empty tuple.
+
+    `refusals` has each peer's reason for refusing this host. The alarm applies even if the old group still has a
+    leader.
+    """
     refusal = next((text for text in refusals.values() if GIVEN_UP in text), None)
     if refusal is None:
         return ()

@@ -18,7 +18,7 @@ class SealedValue:
 
     row: Secret = field(repr=False)
     key: bytes | None = field(repr=False)
-    """This host's copy of the key to which the value is sealed."""
+    """This host's copy of the key that decrypts the value; None if it has no copy."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,11 +33,13 @@ class SealedFiles(msgspec.Struct, frozen=True):
 
     files: tuple[SealedFile, ...]
     version: int
+    """The result of `HostSecrets.version_for` for these files."""
     referenced: tuple[SealedValue, ...] = ()
+    """The secrets that the container's configuration refers to as `${secret:NAME}`."""
 
 
 class HostSecrets:
-    """The secrets of a host's environment; they are looked up only if a container has some."""
+    """Looks up the secrets of a host's environment by name. The index is built on first use."""
 
     def __init__(self, state: State, host: Host) -> None:
         self._state = state
@@ -48,10 +50,11 @@ class HostSecrets:
         return secrets_by_name(self._state, self._host.environment_id)
 
     def version_for(self, row: Container) -> int:
-        """Return the version that the files of a container should have."""
+        """Return a number that rises whenever a secret that the container mounts gets a new value; 0 if it mounts none."""
         return secrets_version(row.launch, self._by_name)
 
     def files_for(self, row: Container) -> SealedFiles:
+        """Return the secrets that a container mounts or refers to. Raises KeyError if one does not exist."""
         referenced = tuple(map(self.value_of, row.launch.secret_references))
         return SealedFiles(tuple(map(self._file, row.launch.secrets)), self.version_for(row), referenced)
 

@@ -1,9 +1,9 @@
-"""Plans the distribution and rotation of environment keys, to which secrets are sealed (encrypted).
+"""Plans the distribution and rotation of environment keys, with which secrets are sealed (encrypted).
 
-Pure and level-triggered. The hosts of an environment have its key. If none of them is active, the holders of the CA key
-have it too: they could join the environment anyway. If a host has the key but should not, the key is rotated and all
-secrets are resealed. Several hosts could do each task, so they try in a fixed order. All hosts have the cluster-wide
-key, once there is one.
+Pure and level-triggered. Each environment's key is held by its hosts. If none of them is active, the holders of the CA
+key get a copy too, since they could join the environment anyway. If a host has a key that it should not have, the key
+is rotated and all secrets are resealed. Several hosts could do each task, so they try in a fixed order. Secrets that
+belong to no environment use a cluster-wide key, which all hosts hold.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -26,7 +26,7 @@ from node.state.secrets import SecretRow, secret_rows, secrets_of
 from protocol.ids import NodeId
 
 RESEAL_BYTES = 256 * 1024
-"""Bytes of sealed secrets that one command replaces."""
+"""Approximate size limit of the command for one `Reseal` task. Further secrets go into later tasks."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -35,7 +35,7 @@ class KeyTask:
 
     environment_id: int
     turn: int
-    """How many hosts may try first."""
+    """This host's position among the hosts that could do the task. 0 goes first, and the others are fallbacks."""
     why: str
 
 
@@ -157,12 +157,12 @@ def would_lose_secrets(state: State, host: Host) -> bool:
 
 
 def plan_secrets(state: State, me: NodeId) -> tuple[AnyKeyTask, ...]:
-    """Return what `me` may do now; once that is done, the next plan is empty."""
+    """Return the key creation, sharing and resealing tasks that the node `me` can perform now."""
     return finish(secrets_steps(state, me))
 
 
 def secrets_steps(state: State, me: NodeId) -> Steps[tuple[AnyKeyTask, ...]]:
-    """As `plan_secrets`, an environment at a time."""
+    """The generator form of `plan_secrets`, which yields regularly to let other tasks run."""
     index = yield from _index_steps(state)
     tasks: list[AnyKeyTask] = []
     for environment in state.environments.values():

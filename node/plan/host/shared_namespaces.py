@@ -1,7 +1,8 @@
-"""Sharing of volumes (`--volumes-from`) and networks (`--network container:`) within a container's unit.
+"""Sharing of volumes (`--volumes-from`) and networks (`--network container:`) between a container and its sidekicks.
 
-A unit is a container with its sidekicks. Docker refers to the providing containers by ids, which change when they are
-recreated. So each dependent container has a label with the ids that it was created for.
+Sidekicks are sidecar containers. Docker refers to the providing containers by ids, which change when they are
+recreated. So each dependent container has a label with the ids that it was created for. A `Container` is a row of the
+replicated state, and an `EngineContainer` is what Docker lists for it.
 """
 
 from collections import defaultdict
@@ -23,7 +24,7 @@ class SharedNamespaces(msgspec.Struct, frozen=True):
     owner: Container | None
     """The container whose network it shares."""
     network: EngineContainer | None
-    """The engine's container for `owner`."""
+    """`owner` as Docker lists it; None if there is no owner or Docker does not have it."""
     is_complete: bool
     """Whether all providing containers exist in the engine."""
 
@@ -38,11 +39,14 @@ class SharedNamespaces(msgspec.Struct, frozen=True):
         return self.owner is None or (self.network is not None and self.network.status == "running")
 
     def fits(self, there: EngineContainer) -> bool:
-        """Whether a container was made for the others as they are now; if some are missing, it has to wait anyway."""
+        """Whether the dependent container `there` was created for the current providers, and so need not be recreated.
+
+        Also true while a provider is missing, since the container could not be recreated yet.
+        """
         return not self.is_complete or there.uses == self.uses
 
     def has_lost_network(self, there: EngineContainer) -> bool:
-        """Whether the network's owner was restarted after this container, which leaves it without a network."""
+        """Whether `owner` was restarted after the dependent container `there`, which leaves `there` without a network."""
         return (
             self.network is not None
             and self.network.status == there.status == "running"
@@ -53,7 +57,10 @@ class SharedNamespaces(msgspec.Struct, frozen=True):
 def shared_namespaces_of(
     rows: Mapping[str, Container], known: Mapping[str, EngineContainer]
 ) -> dict[str, SharedNamespaces]:
-    """Return the shared namespaces of a host's containers, by uuid; `known` are those that the engine has."""
+    """Return the providers of each container that uses another's volumes or network.
+
+    `rows` has the host's containers in the state, and `known` those in Docker. All three maps are keyed by uuid.
+    """
     users = [row for row in rows.values() if row.removed is None and unit_dependencies(row.launch)]
     if not users:
         return {}
@@ -79,7 +86,10 @@ def _shared_by(row: Container, unit: Mapping[str, Container], known: Mapping[str
 
 
 def with_shared_namespaces(spec: ContainerSpec, shared: SharedNamespaces) -> ContainerSpec:
-    """Return `spec` with the shared volumes and network; the agent writes its resolv.conf if it has one."""
+    """Return `spec` with the shared volumes and network, and with the label that records their providers.
+
+    If the network's owner uses the cluster's DNS, `resolv_conf` is set to an empty string for the caller to fill in.
+    """
     labels = {**spec.launch.labels, USES_LABEL: shared.uses}
     changed = msgspec.structs.replace(
         spec, volumes_from=shared.volumes_from, launch=msgspec.structs.replace(spec.launch, labels=labels)
@@ -96,9 +106,10 @@ def with_shared_namespaces(spec: ContainerSpec, shared: SharedNamespaces) -> Con
 
 
 def predecessor_of(row: Container, rows: Iterable[Container], known: Mapping[str, EngineContainer]) -> str | None:
-    """Return the engine's id of the container whose anonymous volumes a new one takes over, also those without data.
+    """Return the Docker id of the container that `row` replaces and inherits all anonymous volumes from, or None.
 
-    A sidekick that gets another image takes over only those with data: it is there to bring the files of that image.
+    `rows` are the host's containers, and `known` maps uuids to those in Docker. A sidekick whose image has changed gets
+    None: its purpose is to supply the new image's files, so it inherits only the volumes that hold data.
     """
     if row.service_id is None:
         return None

@@ -23,9 +23,10 @@ OVERLAY_NETWORK = "corral"
 CLUSTER_LABEL = "io.corral.cluster"
 UUID_LABEL = "io.rancher.container.uuid"
 HOSTNAME_OVERRIDE = "io.rancher.container.hostname_override"
+"""A label that, when set to `container_name`, makes the container's name its hostname."""
 DOCKER_NAME_PREFIX = "r-"
 HEALTHCHECK_LABEL = "corral.healthcheck"
-"""`none` leaves out the HEALTHCHECK of the image, as `docker run --no-healthcheck` does."""
+"""A label that, when set to `none`, disables the image's HEALTHCHECK, as `docker run --no-healthcheck` does."""
 BALANCER_CONFIG = PurePosixPath("/etc/corral-balancer/haproxy.cfg")
 BALANCER_SOCKET = PurePosixPath("/run/corral-balancer/master.sock")
 _HAPROXY = {
@@ -37,8 +38,11 @@ _HAPROXY = {
 
 
 def render_spec(container: Container, state: State, *, by_uuid: bool = False) -> ContainerSpec:
-    """Return the container to create; it is called `r-<name>`, or by its uuid if it has no name or, with `by_uuid`, if
-    another container has that name."""
+    """Return the spec from which Docker creates `container`.
+
+    Its Docker name is `r-<name>`, or its uuid if it has no name. Pass `by_uuid` to force the uuid after a name
+    conflict.
+    """
     is_managed = container.launch.network_mode == "managed"
     return ContainerSpec(
         name=container.uuid if by_uuid or not container.name else f"{DOCKER_NAME_PREFIX}{container.name}",
@@ -55,7 +59,7 @@ def render_spec(container: Container, state: State, *, by_uuid: bool = False) ->
 
 
 def runs_haproxy(container: Container, state: State) -> bool:
-    """Whether a container is a load balancer, and none of its sidekicks."""
+    """Whether a container is the main container of a load balancer service, rather than a sidecar."""
     service = state.services.get(container.service_id or 0)
     return service is not None and service.kind == "loadBalancerService" and not container.sidekick
 
@@ -85,7 +89,7 @@ def _decide_launch(container: Container, state: State) -> LaunchConfig:
 
 
 def shorten_hostname(name: str) -> str:
-    """Shorten a container's name to what Linux allows; its end, the number in the service, stays."""
+    """Shorten a container's name to the maximum length of a Linux hostname, keeping its `_<number>` suffix."""
     if len(name) <= MAX_HOSTNAME:
         return name
     rest, mark, number = name.rpartition("_")

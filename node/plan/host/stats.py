@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from typing import Any
 
 Row = dict[str, Any]
+"""A JSON object: a usage sample, or a part of one."""
 
 NANOSECONDS_PER_TICK = 10_000_000
 """/proc reports CPU times in ticks of a hundredth of a second."""

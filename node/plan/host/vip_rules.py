@@ -1,8 +1,8 @@
-"""Renders the nftables table that load-balances the stable addresses (VIPs) of services to containers.  Pure.
+"""Renders the nftables table that load-balances the stable addresses (VIPs) of services to containers. Pure.
 
-Each address has a chain, which distributes new connections round-robin. A script is one transaction, and touches only
-the chains of the addresses that changed. Untranslated packets follow the range's route towards the tunnel, and are
-rejected there. The overlay has a separate table, which is only replaced as a whole.
+Each VIP has a chain, which distributes new connections round-robin. A script is one transaction, and touches only the
+chains of the VIPs that changed. Packets for a VIP without containers are routed towards the overlay's tunnel, and
+rejected there. The overlay's firewall rules are in a separate table, which is only replaced as a whole.
 """
 
 from collections.abc import Iterator, Mapping
@@ -23,7 +23,10 @@ def stamp_of(targets: Targets) -> str:
 
 
 def render_table(targets: Targets, bridge: str, tunnel: str) -> str:
-    """Return the script that replaces the table, whatever it has."""
+    """Return the script that rebuilds the whole table from scratch.
+
+    `bridge` and `tunnel` are the interface names of the containers' bridge and of the overlay tunnel to other hosts.
+    """
     forward = "ip daddr vmap @services"
     stray = f'ip daddr {VIP_NETWORK} oifname "{tunnel}" goto refuse;'
     # Without this, a container on the same bridge would answer directly, and from an address that was not called.

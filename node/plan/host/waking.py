@@ -10,15 +10,27 @@ from node.plan.host.agent import concerns_host
 from protocol.ids import NodeId
 
 Topic = Table | Literal["any row", "own containers", "cluster", "gossip", "group", "own address", "overlay", "trust"]
-"""A table or any row of the state; what this host's containers depend on; the cluster's own record; a member in
-gossip; the leader or members of the Raft group; this host's address; the kind or MTU of its tunnel; the CAs that
-it trusts."""
+"""A kind of change that a background loop can wait for. A table's name stands for any row of that table.
+
+- `any row`: a row of any table.
+- `own containers`: anything that this host's containers depend on.
+- `cluster`: the record `State.cluster`.
+- `gossip`: a member as gossip sees it.
+- `group`: the leader or the members of the Raft group.
+- `own address`: this host's address.
+- `overlay`: the kind or MTU of this host's tunnel.
+- `trust`: the CAs that this host trusts.
+"""
 
 WHOLE_STATE: frozenset[Topic] = frozenset((*get_args(Table), "any row", "own containers", "cluster"))
+"""All topics that depend on the replicated state."""
 
 
 def changed_topics(node: NodeId, before: State | None, state: State, changes: Sequence[Change]) -> frozenset[Topic]:
-    """Return the topics that `changes` may concern on `node`; without changes, the whole state is new."""
+    """Return the topics to wake on `node` after `changes` have turned `before` (None if unknown) into `state`.
+
+    An empty `changes` means that the state was replaced as a whole, and gives WHOLE_STATE.
+    """
     if not changes:
         return WHOLE_STATE
     topics: set[Topic] = set() if before is not None and before.cluster is state.cluster else {"cluster"}

@@ -2,6 +2,9 @@
 
 A row that could not be placed waits until resources are freed in its environment. A row whose commands had no effect
 backs off, so that it does not starve others.
+
+A *row* is a service, container or stack in the replicated state; the parameters `row` and `thing` are its id. A *pass*
+is one sweep through the queue. `now` is in milliseconds since the epoch.
 """
 
 from collections.abc import Callable, Collection, Iterable
@@ -21,19 +24,20 @@ class RowBackoff:
         """Row id → number of attempts, and the time of the next one."""
 
     def is_held(self, thing: int, now: int) -> bool:
-        """Whether it is too early to try again.  If the clock was set back, that must not add to the delay."""
+        """Whether the row is still backing off. A clock that was set back cannot extend the wait beyond the maximum."""
         return thing in self._tried and now < self._tried[thing][1] <= now + LAST_RETRY_MS
 
     def held(self, now: int) -> set[int]:
+        """Return the ids of the rows that are still backing off."""
         return {thing for thing in self._tried if self.is_held(thing, now)}
 
     def note(self, thing: int, now: int) -> None:
-        """Note that commands were made for this row."""
+        """Record that commands were planned for this row, which lengthens its back-off."""
         times = self._tried.get(thing, (0, 0))[0]
         self._tried[thing] = times + 1, now + backoff_ms(times)
 
     def forget(self, things: Iterable[int]) -> None:
-        """Forget these rows, since they have changed."""
+        """Reset the back-off of these rows. Call this when they have changed."""
         for thing in things:
             self._tried.pop(thing, None)
 
@@ -43,6 +47,7 @@ class Outcome(msgspec.Struct, frozen=True):
 
     environment_id: int
     requeue: Requeue
+    """The event after which the row must be planned again."""
     has_commands: bool
 
 
@@ -53,7 +58,7 @@ class WorkQueue:
         self.due: dict[int, None] = {}
         """Rows to look at in this pass."""
         self.retryable: dict[int, None] = {}
-        """Rows that found no place before and may find one now."""
+        """Rows for which no host fitted before, and which are queued for another try."""
         self._next: dict[int, None] = {}
         """Rows to look at in the next pass, even if nothing changes."""
         self._unschedulable: dict[int, int] = {}
@@ -64,13 +69,16 @@ class WorkQueue:
         return bool(self.due or self.retryable)
 
     def add(self, rows: Iterable[int]) -> None:
-        """Add changed rows."""
+        """Queue rows that have changed, and reset their back-off."""
         for row in rows:
             self.due[row] = None
             self._tries.forget((row,))
 
     def add_all(self, rows: Iterable[int]) -> None:
-        """Look at all rows again, first at those that are not waiting for a place."""
+        """Queue rows for a full resync, keeping their back-off.
+
+        Unschedulable rows go to `retryable`, others to `due`.
+        """
         for row in rows:
             (self.retryable if row in self._unschedulable else self.due)[row] = None
 
@@ -85,7 +93,10 @@ class WorkQueue:
         self.retryable.update(dict.fromkeys(filter(may_fit, self._unschedulable)))
 
     def pick(self, due: int, retryable: int, now: int) -> list[int]:
-        """Return the rows to plan now, up to the given number of each kind; rows in back-off go to the next pass."""
+        """Return the rows to plan now: at most `due` rows from `self.due` and `retryable` rows from `self.retryable`.
+
+        They stay queued until `note` or `drop` is called. Rows that are backing off are deferred to the next pass.
+        """
         picked = list(dict.fromkeys([*islice(self.due, due), *islice(self.retryable, retryable)]))
         held = [row for row in picked if self._tries.is_held(row, now)]
         for row in held:
@@ -115,5 +126,5 @@ class WorkQueue:
             self._unschedulable[row] = outcome.environment_id
 
     def turn(self) -> None:
-        """Start the next pass."""
+        """Start the next pass: replace `due` with the rows that were deferred to it."""
         self.due, self._next = self._next, {}

@@ -1,4 +1,8 @@
-"""`PlanBuilder`, which collects the commands and tentative reservations of one planning round on the leader."""
+"""`PlanBuilder`, which collects the commands and tentative reservations of one planning round on the leader.
+
+A *plan* is the batch of commands that a round proposes to Raft. A *reservation* makes a planned container's address,
+ports and name count as taken. A *slot* is a container's number within its service, which its replacement inherits.
+"""
 
 from collections import Counter
 from collections.abc import Collection, Generator, Mapping
@@ -19,13 +23,16 @@ from protocol.ids import NodeId
 MAX_COMMANDS = 128
 """Maximum number of commands in one plan; the rest follow in the next."""
 MAX_BYTES = 48 * 1024
-"""Size at which a plan is full: each replica applies it in one step, and 128 containers may have 256 ports each."""
+"""Encoded size at which a plan is full.
+
+Replicas apply a plan in one step, and MAX_COMMANDS alone would allow 128 containers with 256 ports each.
+"""
 MAX_MESSAGE = 1000
 """Maximum characters of a service's message; texts from hosts and engines may be longer."""
 
 T = TypeVar("T")
 Steps = Generator[None, None, T]
-"""A computation that yields where other tasks may run; it reads nothing that those could change."""
+"""A generator that yields wherever other tasks may run, and returns a T. It must not read data that they can change."""
 
 
 def finish(steps: Steps[T]) -> T:
@@ -39,7 +46,7 @@ def finish(steps: Steps[T]) -> T:
 
 
 class Failure(msgspec.Struct, frozen=True):
-    """What could not be planned, because the planner raised an error."""
+    """An error that a planner raised. `what` names the object that it was planning, for the log."""
 
     what: str
     error: Exception
@@ -59,7 +66,7 @@ class MoveBudget:
         self._refilled_at = 0
 
     def refill(self, now: int) -> None:
-        """Add what the time since the last call allows; `now` in milliseconds."""
+        """Add the tokens earned since the last call. `now` is in milliseconds."""
         passed = max(0, now - self._refilled_at) / 1000
         self._tokens, self._refilled_at = min(self.BURST, self._tokens + passed * self.PER_SECOND), now
 
@@ -84,7 +91,11 @@ class PlanBuilder:
         lost: Collection[NodeId] = (),
         dead_for: Mapping[NodeId, float] = MappingProxyType({}),
     ) -> None:
-        """`allocations` must be those of `state`; they hold what is reserved until `close`."""
+        """Start an empty plan for `state` at `now`, in milliseconds since the epoch.
+
+        `allocations` is the index of the resources in use, and must match `state`. Reservations are added to it until
+        `close`. `lost` holds the nodes whose whole machine is unreachable, not only their daemon.
+        """
         self.state = state
         self.now = now
         self.rng = rng
@@ -97,6 +108,7 @@ class PlanBuilder:
         self.allocations = allocations or Allocations(state.containers.values())
         self.scheduler = Scheduler(state, self.allocations)
         self.jobs = AwaitedJobs(state)
+        """An index of the run-once services whose completion other services wait for."""
         self.was_truncated = False
         """Whether a command had no room in the plan."""
         self._replaced: Counter[tuple[int | None, int | None]] | None = None
@@ -108,21 +120,21 @@ class PlanBuilder:
         self._reserved: list[tuple[Container | None, Container]] = []
 
     def count_replaced(self, row: Container) -> int:
-        """Return how many containers the slot of this one had in the last minutes, which the state still shows."""
+        """Return how many containers were removed from the slot of `row` in the last few minutes (not yet purged)."""
         if self._replaced is None:
             ended = (each for each in self.state.containers.values() if each.removed is not None and not each.sidekick)
             self._replaced = Counter((each.service_id, each.number) for each in ended)
         return self._replaced[row.service_id, row.number]
 
     def unhealthy_on(self, service_id: int, number: int) -> int | None:
-        """Return the host on which a container of this slot was last removed as unhealthy, in the last minutes."""
+        """Return the id of the host where slot `number` last lost a container as unhealthy, or None if not recently."""
         if self._unhealthy_on is None:
             rows = sorted([row for row in self.state.containers.values() if row.was_unhealthy], key=lambda row: row.id)
             self._unhealthy_on = {(row.service_id, row.number): row.host_id for row in rows}
         return self._unhealthy_on.get((service_id, number))
 
     def service_named(self, stack_id: int, name: str) -> Service | None:
-        """Return the service of a stack that has this name, or a sidekick of this name."""
+        """Return the stack's service that is called `name` or has a sidekick (sidecar) called `name`, or None."""
         if self._named is None:
             self._named = NameIndex((), self.state.services.values())
         key = stack_id, name.lower()
@@ -133,12 +145,15 @@ class PlanBuilder:
         return len(self.commands) >= MAX_COMMANDS or self._bytes >= MAX_BYTES
 
     def is_lost(self, row: Container) -> bool:
-        """Whether a container is on a host that is down: not only its daemon."""
+        """Whether the container's host is marked down and its whole machine is unreachable, not only its daemon."""
         host = None if row.host_id is None else self.state.hosts[row.host_id]
         return host is not None and not host.up and host.node in self._lost
 
     def emit(self, command: SingleCommand) -> None:
-        """Add a command; if there is no room, the next plan will contain it."""
+        """Add a command.
+
+        If the plan is full, drop the command and set `was_truncated`; a later round plans it again.
+        """
         if self.is_full:
             self.was_truncated = True
             return
@@ -152,7 +167,7 @@ class PlanBuilder:
         return "-".join((text[:8], text[8:12], text[12:16], text[16:20], text[20:]))
 
     def reserve(self, template: Container, placement: Placement) -> None:
-        """Count a container that this plan creates or places as if it were there."""
+        """Reserve the resources of the container `template` at `placement`, so that later placements avoid them."""
         self._next_id += 1
         old = self.state.containers.get(template.id)
         new = _placed(template, placement, self._next_id if old is None else old.id)
@@ -163,7 +178,7 @@ class PlanBuilder:
 
     @property
     def mark(self) -> tuple[int, int]:
-        """The current position, for `drop_since`."""
+        """A savepoint for `drop_since`: the numbers of commands and of reservations so far."""
         return len(self.commands), len(self._reserved)
 
     def drop_since(self, mark: tuple[int, int]) -> None:
@@ -180,7 +195,10 @@ class PlanBuilder:
         return tuple(new for _, new in self._reserved)
 
     def close(self) -> None:
-        """Release all reservations: the plan may still be refused."""
+        """Remove this plan's reservations from `allocations`, since the plan may never be applied.
+
+        `commands` is kept.
+        """
         self._release(0)
 
     def _release(self, since: int) -> None:

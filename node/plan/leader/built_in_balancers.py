@@ -1,4 +1,7 @@
-"""Gives an environment its built-in balancer with the first domain, and removes it some time after the last one."""
+"""Creates and removes the built-in load balancer, which serves the domains (public host names) of an environment.
+
+The balancer is created when a service publishes the first domain, and removed GRACE_MS after the last domain is gone.
+"""
 
 from node.commands import AddBuiltInBalancer, RemoveService, RemoveStack
 from node.model import LaunchConfig, Service, Stack, State
@@ -10,6 +13,7 @@ from node.state.traffic.domains import BUILT_IN_STACK, HTTP_PORT, HTTPS_PORT, is
 GRACE_MS = 60_000
 """How long a balancer outlives the last domain, so that a recreated stack need not wait for a new one."""
 RETRY_MS = 10_000
+"""How long to wait before requesting a missing balancer again, for example after a quota has refused it."""
 DESCRIPTION = "Serves the domains of this environment; it comes and goes with them."
 _LAUNCH = LaunchConfig(
     image_uuid="", labels={GLOBAL_LABEL: "true"}, ports=tuple(f"{port}:{port}" for port in (HTTP_PORT, HTTPS_PORT))
@@ -26,6 +30,7 @@ class BuiltInBalancers:
         """Environment id → when its missing balancer was last requested; a quota may refuse it."""
 
     def steps(self, plan: PlanBuilder) -> Steps[None]:
+        """Add commands to `plan` that create missing balancers and remove unused ones, yielding to let other tasks run."""
         state, now = plan.state, plan.now
         wanted = {row.environment_id for _, row, _ in published_domains(state)}
         yield

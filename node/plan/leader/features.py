@@ -1,4 +1,8 @@
-"""Raises the cluster's feature level once all hosts are upgraded.  See node/model/features.py."""
+"""Raises the cluster's feature level once all hosts are upgraded.  See node/model/features.py.
+
+The *feature level* is a number that gates new features. Each host announces the highest level that its release supports
+by gossip; `members` holds these announcements.
+"""
 
 from collections.abc import Iterable, Mapping
 
@@ -9,9 +13,10 @@ from protocol.ids import NodeId
 
 
 def plan_feature_level(state: State, members: Mapping[NodeId, MemberView]) -> tuple[RaiseFeatureLevel, ...]:
-    """Raise the cluster's feature level to the highest one that every host knows.
+    """Return the command that raises the feature level to the highest that all hosts support, or an empty tuple.
 
-    A host that gossip does not know prevents it: it may come back with an old release.
+    The level stays while a host is missing from `members`, since that host may come back with an old release. It also
+    stays while it is held so that an upgrade can be rolled back.
     """
     hosts = [host for host in state.hosts.values() if host.removed is None]
     common = min((_level_of(host, members) for host in hosts), default=0)
@@ -21,7 +26,7 @@ def plan_feature_level(state: State, members: Mapping[NodeId, MemberView]) -> tu
 
 
 def explain_needed_level(state: State, members: Mapping[NodeId, MemberView], level: int) -> str:
-    """Say which hosts must be upgraded before the cluster can use what needs `level`."""
+    """Return the error message for a feature that needs `level`, such as which hosts must be upgraded first."""
     behind = [host for host in state.hosts.values() if host.removed is None and _level_of(host, members) < level]
     if not behind and state.cluster.is_level_held:
         return "this is new in a release that can still be rolled back: `node upgrade --finish` turns it on"

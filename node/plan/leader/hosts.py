@@ -14,7 +14,7 @@ from protocol.ids import NodeId
 DOWN_AFTER = 3.0
 """The grace time: seconds for which gossip must have declared a host dead.  Enough for its daemon to restart."""
 LOST_AFTER = 2.0
-"""The grace time if its kernel is silent too.  Urgent moves begin then: 5 to 6 s after it fell silent."""
+"""The shorter grace time for a node in `lost`. Urgent rescheduling then begins 5 to 6 s after the machine failed."""
 
 
 def grace_time(node: NodeId, lost: Collection[NodeId]) -> float:
@@ -29,7 +29,10 @@ def next_down_in(dead_for: Mapping[NodeId, float], lost: Collection[NodeId]) -> 
 
 
 def plan_hosts(plan: PlanBuilder, dead_for: Mapping[NodeId, float], lost: Collection[NodeId]) -> Steps[None]:
-    """Mark hosts down or up; a node that is not in `dead_for` is alive or was never seen."""
+    """Add commands to `plan` that mark hosts down or up, and stop the containers of hosts past their drain deadline.
+
+    A node that is not in `dead_for` counts as alive, even if gossip has never seen it.
+    """
     yield
     for host in plan.state.hosts.values():
         if plan.is_full:

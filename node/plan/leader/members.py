@@ -21,14 +21,15 @@ def plan_members(
     dead: Collection[NodeId] = (),
     lately_removed: Collection[NodeId] = (),
 ) -> Config | None:
-    """Return the next configuration on the way to `hosts`, or None if nothing is left to do.
+    """Return the next Raft configuration on the way from `config` to `hosts`, or None if no change is due or safe.
 
-    `me` is the leader.  A leader without a host row leaves last: once another living voter has the CA key, it removes
-    itself and steps down (4.2.2).  A voter keeps its vote if the remaining voters have no living majority: without one
-    nothing could be committed, not even this change.
+    A removed host loses its vote first, since it may be turned off at any moment. That waits until a majority of the
+    remaining voters is not `dead`, or not even this change could be committed. Nodes in `lately_removed` stay as
+    learners (non-voters), so that they learn of their removal.
 
-    A removed host loses its vote before anything else changes, since people may turn it off at any moment.  The
-    `lately_removed` stay as learners, so that they learn of their removal.
+    `me` is the leader. If it is not in `hosts`, it leaves last (section 4.2.2 of Ongaro's Raft dissertation), once
+    another living voter is among `key_holders`, the nodes with the CA key. If it is the only voter, it first promotes a
+    learner from `caught_up`, the nodes whose log is up to date.
     """
     removed = {node for node in config.members if node not in hosts and node != me}
     removed_voters = [node for node in config.voters if node in removed]
@@ -53,9 +54,9 @@ def plan_members(
 
 
 def drained_nodes(state: State) -> set[NodeId]:
-    """Return the hosts that should not vote or hold the CA key; they give up both when another host can take over.
+    """Return the nodes whose host, or whose whole environment, is deactivated.
 
-    They, or their whole environment, are deactivated.
+    They should neither vote nor hold the CA key, and give up both when another host can take over.
     """
     active = {row.id for row in state.environments.values() if row.state == "active"}
     living = (host for host in state.hosts.values() if host.state != "removed")

@@ -1,4 +1,7 @@
-"""The setting that delays rescheduling a dead host's containers while their service can do without them.  Pure."""
+"""The setting for how many seconds to wait before a dead host's containers are rescheduled. Pure.
+
+The delay applies only to containers that their service can do without in the meantime.
+"""
 
 from node.model import State
 

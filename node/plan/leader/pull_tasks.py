@@ -5,12 +5,12 @@ from node.model import Host, PullTask, State
 from node.plan.leader.builder import PlanBuilder, Steps
 
 PULL_TIMEOUT_MS = 3_600_000
-"""From the start of the pull: a registry or engine that never answers must not keep clients waiting."""
+"""Time from a task's creation until its pulls are given up, so that a hung registry or engine cannot block clients."""
 TIMEOUT_MESSAGE = f"not done after {PULL_TIMEOUT_MS // 60_000} minutes"
 
 
 def plan_pull_tasks(plan: PlanBuilder) -> Steps[None]:
-    """End the pulls of hosts that are gone or down, and those that take too long."""
+    """Add commands to `plan` that give up pulls which have timed out, or whose host is removed or down."""
     for row in plan.state.pull_tasks.values():
         yield
         for pull in row.hosts if row.finished is None else ():

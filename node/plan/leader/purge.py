@@ -12,7 +12,7 @@ from node.state.tables.service_links import MAX_ENVIRONMENT_LINKS
 RETENTION_MS = 300_000
 """How long a removed or finished row stays visible."""
 MAX_ROWS = 500
-"""Rows of one purge; the rest follows with the next."""
+"""Maximum number of rows that one purge command deletes."""
 
 
 def _with_few_links(state: State, service_ids: list[int]) -> Steps[list[int]]:
@@ -31,7 +31,10 @@ def _with_few_links(state: State, service_ids: list[int]) -> Steps[list[int]]:
 
 
 def plan_purge(plan: PlanBuilder) -> Steps[None]:
-    """Purge unreferenced rows that ended more than RETENTION_MS ago, or that far in the future by a wrong clock."""
+    """Add a command to `plan` that deletes unreferenced rows which ended more than RETENTION_MS ago.
+
+    Rows whose end lies more than RETENTION_MS in the future are deleted too, since a wrong clock has dated them.
+    """
     shown = range(plan.now - RETENTION_MS, plan.now + RETENTION_MS)
     rows: list[tuple[str, int]] = []
     for table in CHILDREN_FIRST:

@@ -34,13 +34,15 @@ SERVICES_PER_ROUND = 256
 RETRIES_PER_ROUND = 64
 """Maximum unschedulable rows retried per round: explaining a refusal is the most expensive work here."""
 ROWS_PER_ROUND = 2048
-"""Changed containers that one round reads."""
+"""Maximum number of container changes that one round reads. With a larger backlog, the round plans nothing."""
 RESYNC_INTERVAL_MS = 60_000
 BALANCE_INTERVAL_MS = 20_000
+"""How often to look for containers to move onto hosts that have recently joined or returned."""
 PURGE_INTERVAL_MS = 10_000
-"""Also how often unchanged pulls are checked."""
+"""How often removed rows are purged from the state, and image pulls are checked for timeouts."""
 
 Pair = tuple[Container | None, Container | None]
+"""A changed container as (old row, new row), with None where the row does not exist."""
 
 
 class ClusterView(msgspec.Struct, frozen=True):
@@ -49,7 +51,7 @@ class ClusterView(msgspec.Struct, frozen=True):
     dead_for: Mapping[NodeId, float] = msgspec.field(default_factory=dict)
     """Seconds since gossip declared a node dead; nodes that are not named are alive or unknown."""
     lost: frozenset[NodeId] = frozenset()
-    """The dead nodes whose hosts do not answer either.  On the others only the daemon is dead: containers run on."""
+    """The dead nodes whose whole machine is unreachable. On other dead nodes, the containers are still running."""
 
 
 class Round(msgspec.Struct, frozen=True):
@@ -92,18 +94,24 @@ class Planner:
         """Pulls, hosts and time when pulls were last checked."""
 
     def is_at_rest(self, state: State, dead: Collection[NodeId], now: int) -> bool:
-        """Whether the planner is idle until the state changes or a periodic pass is due."""
+        """Whether the planner is idle until the state changes or a periodic pass is due.
+
+        It is never idle while a host is among `dead`, the nodes that gossip has declared dead.
+        """
         if self._services or self._unplaced or self._stacks.held(now):
             return False
         hosts = (host for host in state.hosts.values() if host.removed is None)
         return not any(host.node in dead or _has_deadline(host) for host in hosts)
 
     def round(self, state: State, view: ClusterView, now: int, rng: Random) -> Round:
-        """Run a whole round at once."""
+        """Run `steps` to completion without yielding, and return its result."""
         return finish(self.steps(state, view, now, rng))
 
     def steps(self, state: State, view: ClusterView, now: int, rng: Random) -> Steps[Round]:
-        """Return the next commands; `now` in milliseconds since the epoch."""
+        """Plan one round, as a generator that yields to let other tasks run.
+
+        `now` is in milliseconds since the epoch.
+        """
         if not (yield from self._follow(state)):
             return Round((), True)
         self._requeue_unchanged(state, now)

@@ -1,7 +1,7 @@
-"""Which hosts should have a copy of the CA key: all voters, and in the end no others.
+"""Plans the distribution of the CA's private key, so that all Raft voters, and eventually only they, have a copy.
 
-Pure and level-triggered.  Every holder gives copies, since a new leader may have none yet.  Only the leader removes
-copies, and only when each voter has one.
+Pure and level-triggered. Any host with the key hands out copies, since a new leader may not have the key yet. Only the
+leader removes copies, and only once every voter has one.
 """
 
 from collections.abc import Collection
@@ -20,7 +20,10 @@ class SealPlan(msgspec.Struct, frozen=True):
 
 
 def plan_seals(state: State, voters: Collection[NodeId], me: NodeId, *, leads: bool) -> SealPlan:
-    """Return the sealed (encrypted) copies of the CA key that `me` should hand out or drop."""
+    """Return the sealed (encrypted) copies of the CA key that `me` should hand out or drop.
+
+    `leads` says whether `me` is the Raft leader. The plan is empty if `me` does not have the key.
+    """
     holders = state.sealed_ca_keys.keys()
     if me not in holders:
         return SealPlan()

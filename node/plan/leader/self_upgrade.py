@@ -19,12 +19,17 @@ CATCH_UP_TIMEOUT_MS = 30_000
 """Time allowed for hosts to catch up with the log, after a restart or under a new leader."""
 
 Step = GiveUpgradeTurn | EndClusterUpgrade
+"""A command that lets one host restart, or that ends the upgrade with success or an error."""
 
 
 def plan_cluster_upgrade(
     state: State, group: ConsensusView, members: Mapping[NodeId, MemberView], healthy: Collection[NodeId], now: int
 ) -> tuple[Step, ...]:
-    """Return the next step, if one is due; `healthy` are the nodes that answer and keep up with the log."""
+    """Return the upgrade's next command, or an empty tuple if none is due.
+
+    `group` is the leader's view of Raft, and `members` its view of gossip. `healthy` holds the nodes that answer and
+    keep up with the log. `now` is in milliseconds since the epoch.
+    """
     upgrade = state.cluster.upgrade
     if upgrade is None or not upgrade.is_moving:
         return ()
@@ -61,7 +66,10 @@ def plan_cluster_upgrade(
 
 
 def has_trouble(host: Host, member: MemberView | None) -> bool:
-    """Whether a host has a Docker or node problem that would fail a release's trial, unless that release fixes it."""
+    """Whether the host's Docker is unresponsive, or its gossip entry `member` announces a problem other than a clone.
+
+    Such a host would fail the health check after its upgrade, unless the new release fixes the problem.
+    """
     return host.engine_trouble in SILENT_ENGINE or (member is not None and member.problem not in ("", "copy"))
 
 

@@ -1,6 +1,8 @@
 """The arithmetic of overlay addresses: subnets of the cluster's network, and the usable addresses of a subnet.
 
 The first address of every subnet is the bridge's own (the gateway); containers get the addresses after it.
+
+An *offset* is the distance of an address from the first (network) address of its subnet.
 """
 
 from collections.abc import Collection
@@ -16,7 +18,9 @@ class Subnet(msgspec.Struct, frozen=True):
     """An IPv4 network as numbers."""
 
     base: int
+    """The network address, as an integer."""
     size: int
+    """The number of addresses, including the network and broadcast addresses."""
 
     @property
     def places(self) -> int:
@@ -45,7 +49,10 @@ def parse_subnet(text: str) -> Subnet:
 
 
 def container_subnet(text: str, *, has_pods: bool) -> Subnet:
-    """Return the part of a host's subnet from which Corral gives out addresses."""
+    """Return the part of the host's subnet `text` (CIDR) from which Corral gives addresses to containers.
+
+    That is the whole subnet, or with `has_pods` the lower half, since Kubernetes pods use the upper half.
+    """
     whole = parse_subnet(text)
     return Subnet(whole.base, whole.pod_offsets.start + 1) if has_pods else whole
 
@@ -61,7 +68,10 @@ def address_number(address: str) -> int:
 
 
 def next_address(subnet: str, after: str, used: Collection[str], *, has_pods: bool = False) -> str | None:
-    """The next free address after `after`, from the beginning again at the end; None if all are used."""
+    """Return the first container address after `after` that is not `used`, or None if there is none.
+
+    The search wraps around at the end of the subnet. `has_pods` is as in `container_subnet`.
+    """
     parsed = container_subnet(subnet, has_pods=has_pods)
     start = (parsed.offset_of(after) or FIRST_CONTAINER_OFFSET) - FIRST_CONTAINER_OFFSET
     offsets = (FIRST_CONTAINER_OFFSET + (start + step) % parsed.places for step in range(1, parsed.places))
@@ -74,7 +84,7 @@ def gateway_of(subnet: str) -> str:
 
 
 def lowest_free_subnet(network: str, prefix: int, used: set[str]) -> str | None:
-    """The first subnet of `network` that is free, or None."""
+    """Return the first subnet of `network` with the prefix length `prefix` that is not `used`, or None."""
     whole = parse_subnet(network)
     size = 1 << (32 - prefix)
     for base in range(whole.base, whole.base + whole.size, size):

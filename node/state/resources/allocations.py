@@ -1,7 +1,10 @@
 """An index of the resources allocated to containers: names, addresses, host ports, slots and volumes.
 
-`apply` and the scheduler both use it, so they always agree. A container that is being removed holds everything until
-its host reports it gone.
+The command handlers and the scheduler both use it, so they always agree. A container that is being removed keeps its
+resources until it is *gone*, that is, until its host reports the removal.
+
+A *slot* is a container's position in its service. A *unit* is a service's container together with its sidekicks, the
+helper containers that run beside it.
 """
 
 from collections import defaultdict
@@ -20,15 +23,23 @@ class Allocations:
     """A mutable index over the given containers; a planner adds what it intends to place."""
 
     def __init__(self, containers: Iterable[Container], *, with_neighbours: bool = False) -> None:
-        """`with_neighbours` builds that index row by row, and not in one step on first use; replicas never use it."""
+        """Index `containers`.
+
+        With `with_neighbours`, the `neighbours` index is built as containers are added, instead of all at once on first
+        use. Command handlers never need that index.
+        """
         self._neighbours = NeighbourIndex() if with_neighbours else None
         self.uuids: set[str] = set()
+        """The uuids of all containers, including those that are gone."""
         self.addresses: dict[int, dict[str, Container]] = defaultdict(dict)
-        """Host → address → container; the oldest, where an upgrade gives a new one the address of the old one."""
+        """Host id → overlay address → container.
+
+        If containers share an address during an upgrade, the oldest is listed.
+        """
         self._sharing: dict[tuple[int, str], dict[int, Container]] = {}
         """Host and address → id → the other containers with this address."""
         self.newest_address: dict[int, tuple[int, int]] = {}
-        """Host → (container id, its address as a number): where the search for the next address starts."""
+        """Host id → (id, address as a number) of its newest container. The search for a free address starts there."""
         self.by_service: dict[int, dict[int, Container]] = defaultdict(dict)
         """Service → id → container."""
         self.sidekicks: dict[str, dict[int, Container]] = defaultdict(dict)
@@ -40,12 +51,19 @@ class Allocations:
         self.images: dict[int, dict[str, int]] = defaultdict(dict)
         """Host → image → number of containers created from it there; Docker keeps the image while they exist."""
         self.of_service_on_host: dict[tuple[int, int], int] = defaultdict(int)
+        """(Service id, host id) → number of the service's containers on the host that are not being removed."""
         self.ports: dict[int, HostPorts] = defaultdict(HostPorts)
         """Host → its published ports."""
         self.volumes: dict[tuple[int, str], dict[int, int]] = {}
-        """Environment and local volume, or one of the `folder_keys` → host → containers that have it there."""
+        """(Environment id, volume key) → host id → number of containers that mount the volume on that host.
+
+        The key is the name of a local volume, or one of the `folder_keys` of a bind-mounted folder.
+        """
         self.volumes_of_service: dict[tuple[int, str], dict[int, int]] = {}
-        """Service and local volume or folder → host → its containers that have it, and are to stay there."""
+        """(Service id, volume name or folder path) → host id → number of the service's containers that mount it.
+
+        Containers that are being removed are not counted.
+        """
         for container in containers:
             self.add(container)
 
@@ -57,7 +75,10 @@ class Allocations:
         return self._neighbours
 
     def replace(self, old: Container | None, new: Container | None) -> None:
-        """Update a row.  Ports that do not change are left alone, since there may be hundreds."""
+        """Update the index for a container that changed from `old` to `new`; None means that there is no row.
+
+        Unchanged ports are not indexed again, since there may be hundreds.
+        """
         keeps = old is not None and new is not None and _held_ports(old) == _held_ports(new)
         if old is not None:
             self.discard(old, with_ports=not keeps)
@@ -65,7 +86,10 @@ class Allocations:
             self.add(new, with_ports=not keeps)
 
     def add(self, container: Container, *, with_ports: bool = True) -> None:
-        """Add a row; of a container that is gone only the uuid and the position of its address remain."""
+        """Index a container. If `with_ports` is False, `ports` is not updated.
+
+        A container that is gone counts only for `uuids` and `newest_address`.
+        """
         self.uuids.add(container.uuid)
         host_id = container.host_id
         if host_id is not None and container.address is not None:
@@ -98,9 +122,9 @@ class Allocations:
                 self.of_service_on_host[container.service_id, host_id] += 1
 
     def discard(self, container: Container, *, with_ports: bool = True) -> None:
-        """Remove a row exactly as it was added, except for the newest address, which is only a hint.
+        """Undo `add` for the same row. `newest_address` is not reverted, since it is only a hint.
 
-        Another row may have its address by now, since the rows of two states are compared in any order.
+        If another container has taken over the address, that entry stays: changed rows are indexed in any order.
         """
         self.uuids.discard(container.uuid)
         if container.removed is not None:
@@ -138,7 +162,7 @@ class Allocations:
                 _count_on_host(self.volumes_of_service, (container.service_id, name), host_id, change)
 
     def count_image(self, host_id: int, image: str, change: int) -> None:
-        """Note that a host has one container more or less of an image."""
+        """Add `change` (1 or -1) to the number of containers of `image` on the host."""
         images = self.images[host_id]
         images[image] = images.get(image, 0) + change
         if not images[image]:
@@ -178,7 +202,10 @@ class Allocations:
 
     @contextmanager
     def lending_ports(self, containers: Sequence[Container]) -> Iterator[None]:
-        """Treat the ports of these containers as free: another one takes them over, and never runs beside them."""
+        """Treat the ports of `containers` as free within the block.
+
+        Use it to place a replacement that takes over the ports and never runs at the same time as `containers`.
+        """
         held = [(self.ports[row.host_id], row) for row in containers if row.host_id is not None and row.ports]
         for ports, row in held:
             ports.discard_all(row.ports, row.id)
@@ -190,7 +217,7 @@ class Allocations:
 
     @contextmanager
     def lending_addresses(self, containers: Sequence[Container]) -> Iterator[None]:
-        """Treat the addresses of these containers as free: each goes to one that never runs beside them."""
+        """Treat the addresses of `containers` as free within the block, as `lending_ports` does for ports."""
         held = [(row.host_id, row.address, row) for row in containers if row.host_id is not None and row.address]
         for each in held:
             self._release_address(*each)
@@ -201,7 +228,7 @@ class Allocations:
                 self._hold_address(*each)
 
     def port_holder(self, host_id: int, port: PortBinding) -> int | None:
-        """The first container whose published port overlaps `port` on that host, if any."""
+        """Return the id of the first container on the host whose published port conflicts with `port`, or None."""
         held = self.ports.get(host_id)
         return None if held is None else held.holder(port.protocol, port.public, port.bind)
 

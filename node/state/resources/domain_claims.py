@@ -1,4 +1,4 @@
-"""Which services have which domain names, and which wait for them: an index."""
+"""An index of which services hold each domain name, and which wait for it to become free."""
 
 from collections import Counter
 from collections.abc import Iterable
@@ -10,6 +10,7 @@ ClaimKey = tuple[int, str]
 
 
 def is_leaving(row: Service) -> bool:
+    """Return whether the service is being removed or has been removed."""
     return row.state in ("removing", "removed")
 
 
@@ -23,15 +24,16 @@ class DomainClaims:
 
     def __init__(self, services: Iterable[Service]) -> None:
         self.holders: dict[ClaimKey, set[int]] = {}
+        """The ids of the services that hold each name."""
         self.waiting: dict[ClaimKey, set[int]] = {}
-        """Services whose labels ask for a name that they did not get."""
+        """For each name, the ids of the services that requested it by a label and did not get it."""
         self.counts = Counter[int]()
         """Environment id → number of claimed domains."""
         for row in services:
             self.replace(None, row)
 
     def replace(self, old: Service | None, new: Service | None) -> None:
-        """Note a written row; None means no row."""
+        """Update the index for a service that changed from `old` to `new`; None means that there is no row."""
         for row, sign in ((old, -1), (new, 1)):
             if row is None or is_leaving(row) or not (row.domains or row.label_domains or row.refused_names):
                 continue

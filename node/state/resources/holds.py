@@ -1,4 +1,8 @@
-"""Holds: a host keeps containers stopped while their volumes migrate, or if it has only outdated copies."""
+"""Queries for whether a host must keep a container stopped because of a volume migration.
+
+A *hold* is a record on a host that stops the containers of certain services and volumes while the volumes move. An
+*outdated copy* is what a moved volume leaves on its old host; containers must not run on that either.
+"""
 
 from node.model import Container, Hold, Host
 
@@ -9,7 +13,7 @@ def volumes_in(row: Container) -> set[str]:
 
 
 def hold_applies(hold: Hold, row: Container) -> bool:
-    """Whether a hold keeps this container of its host stopped."""
+    """Return whether `hold` covers the container's service or one of its volumes. Hosts are not compared."""
     return row.service_id in hold.service_ids or not volumes_in(row).isdisjoint(hold.volumes)
 
 

@@ -39,7 +39,7 @@ class MigrationGroup(msgspec.Struct, frozen=True):
 
     @property
     def units(self) -> list[list[Container]]:
-        """Each container with its sidekicks."""
+        """The containers, grouped into units: a service's main container with its sidekicks (helper containers)."""
         found: dict[str, list[Container]] = {}
         for row in self.rows:
             found.setdefault(row.deployment_unit, []).append(row)
@@ -47,7 +47,10 @@ class MigrationGroup(msgspec.Struct, frozen=True):
 
 
 def migration_groups_on(host: Host, rows: Iterable[Container], services: Mapping[int, Service]) -> list[MigrationGroup]:
-    """Return all volumes that the state knows on a host, in groups; `rows` are its containers that are not gone."""
+    """Split the known volumes of `host` into the groups that must move together.
+
+    `rows` are the host's containers that have not been removed.
+    """
     rows = sorted(rows, key=lambda row: row.id)
     owners: dict[str, set[int]] = {}
     volumes: dict[int, set[str]] = {}
@@ -131,7 +134,7 @@ def _why_service_stays(service: Service, shared: Collection[str]) -> Iterator[st
 
 
 def check_target(source: Host, target: Host, group: MigrationGroup, target_rows: Iterable[Container]) -> None:
-    """Raise RefusedError unless a host, whose containers are `target_rows`, can take these volumes."""
+    """Raise RefusedError unless `target` can take the group's volumes. `target_rows` are its containers."""
     if target.id == source.id or target.environment_id != source.environment_id:
         raise RefusedError("InvalidOption", f"they cannot move to {target.name}: name another host", "hostId")
     if target.state != "active" or not target.up:
@@ -147,12 +150,18 @@ def check_target(source: Host, target: Host, group: MigrationGroup, target_rows:
 
 
 def replaced_units(group: MigrationGroup) -> list[list[Container]]:
-    """Return the units that are made again on the target; a job that has ended must not run again."""
+    """Return those of `group.units` that are recreated on the target host.
+
+    Finished one-off jobs are left out, since they must not run again.
+    """
     return [unit for unit in group.units if not outlives_host(unit)]
 
 
 def after_move(source: Host, target: Host, group: MigrationGroup, at: int) -> tuple[Host, Host]:
-    """Return both hosts once the containers are gone, and the target is the home of the volumes."""
+    """Return `(source, target)`, updated for a move that was completed at the time `at` (epoch ms).
+
+    The target now owns the volumes and may run containers on them. The source's copies are marked as outdated.
+    """
     names = set(group.volumes)
     named = {name: service_id for name, service_id in source.volumes if name in names}
     slots = tuple(each for each in source.anonymous_volumes if each.name in names)

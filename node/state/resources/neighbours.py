@@ -14,11 +14,15 @@ SERVICE_LABELS = ("io.rancher.stack_service.name", "io.rancher.project_service.n
 """Labels that all containers of a service have, with the value `stack/service`."""
 
 Part = tuple[int, str]
-"""A service, and the name of a sidekick or "" for the primary."""
+"""A container's role in a service: (service id, sidekick name), with "" for the main container."""
 
 
 def key_of(kind: str, text: str) -> int:
-    """Return the index key for a lower-case `container` or `container_label` text: a hash, as labels reach 64 KB."""
+    """Return the index key for a container's name or label. It is a hash, since labels can reach 64 KB.
+
+    `kind` is `container` if `text` is a name or id, and `container_label` if it is `key=value`. `text` must be in lower
+    case.
+    """
     return hash((kind, text))
 
 
@@ -33,16 +37,23 @@ class NeighbourIndex:
 
     def __init__(self, containers: Iterable[Container] = ()) -> None:
         self.keys: dict[int, dict[int, int]] = defaultdict(dict)
-        """Host → `key_of` → containers."""
+        """Host id → key from `key_of` → number of containers with that name or label."""
         self.parts: dict[int, Counter[Part]] = defaultdict(Counter)
-        """Host → part → containers; their labels follow from names that can change without the containers."""
+        """Host id → Part → number of containers.
+
+        `find` derives STACK_LABEL and SERVICE_LABELS from this. They are not in `keys`, since a stack or service can be
+        renamed without a change to its containers.
+        """
         self._implied: dict[int, frozenset[int]] = {}
         self._implied_in: State | None = None
         for row in containers:
             self.count(row, 1)
 
     def count(self, row: Container, change: int) -> None:
-        """Add a container with 1, take it out with -1."""
+        """Add a container to the index (`change` = 1) or remove it (-1).
+
+        Containers that have no host or are not meant to run are ignored.
+        """
         if row.host_id is None or row.removed is not None or row.desired != "running":
             return
         counts = self.keys[row.host_id]
@@ -60,7 +71,7 @@ class NeighbourIndex:
 
     @contextmanager
     def without(self, rows: Collection[Container]) -> Iterator[None]:
-        """Leave out some of the containers for a while."""
+        """Remove the containers `rows` from the index for the duration of the block."""
         for row in rows:
             self.count(row, -1)
         try:
@@ -70,7 +81,10 @@ class NeighbourIndex:
                 self.count(row, 1)
 
     def find(self, host_id: int, keys: Mapping[int, str], state: State | None) -> set[int]:
-        """Return which of the keys a host has; with a state, also among the labels that name services and stacks."""
+        """Return those of `keys` (from `key_of`) that some container on the host has. The values are ignored.
+
+        If `state` is given, the implicit labels STACK_LABEL and SERVICE_LABELS are matched too.
+        """
         found = keys.keys() & self.keys[host_id].keys()
         if state is None:
             return found

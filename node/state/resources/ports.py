@@ -2,6 +2,9 @@
 
 Lookups, additions and removals take about constant time. The dynamic port range is also kept as a bitmap in an int,
 whose lowest zero is the lowest free port. All ports of a container are written at once.
+
+In the signatures, `public` is the port number on the host, `bind` is the host address that it is bound to, and `holder`
+is the id of the container (or service) that uses it.
 """
 
 from collections import defaultdict
@@ -16,14 +19,14 @@ LAST_PORT = 65535
 _ALL_CHOSEN = (1 << (LAST_PORT - FIRST_CHOSEN_PORT + 1)) - 1
 
 ANY_ADDRESS = frozenset({"", "0.0.0.0", "::"})
-"""Bind addresses that cover every address of a host; between containers, those of one IP version count as both."""
+"""Wildcard bind addresses. In conflicts between containers, each of them covers both IPv4 and IPv6."""
 _ANYWHERE = ""
 _SOMEWHERE = "*"
 """Stands for all bind addresses together; no real one is written like this."""
 
 
 def port_bit(public: int) -> int:
-    """Return the bit of a port, 0 for a port outside the range to choose from."""
+    """Return the mask of a port in the bitmap of dynamic ports, or 0 if it is outside the dynamic range."""
     return 1 << (public - FIRST_CHOSEN_PORT) if FIRST_CHOSEN_PORT <= public <= LAST_PORT else 0
 
 
@@ -73,14 +76,18 @@ class _Claims:
 
 
 MANY_PORTS, MAX_ENDED = 16, 640
-"""Limits of the cache of removed containers: the minimum ports to be cached, and the maximum entries.
+"""Limits of the cache that makes it cheap to add the ports of a just removed container again.
 
-The latter is more than can be removed in one step.
+Only containers with at least MANY_PORTS ports are cached. The cache holds MAX_ENDED containers, which is more than one
+change can remove.
 """
 
 
 class HostPorts:
-    """Published ports: two conflict if protocol and port are equal and one address serves both."""
+    """The published ports that are in use on one host.
+
+    Two ports conflict if protocol and number are equal, and their bind addresses are equal or either is a wildcard.
+    """
 
     def __init__(self) -> None:
         self._holders: dict[_Key, _Claim | _Binds] = {}
@@ -134,7 +141,10 @@ class HostPorts:
                 self._bits[key[0], bind] ^= bit  # The bit is set: clearing it with a mask would cost as much again.
 
     def add_all(self, ports: tuple[PortBinding, ...], holder: int) -> None:
-        """Add the ports of a container: it may have hundreds, and hundreds of containers may start or end at once."""
+        """Mark all ports of the container `holder` as used.
+
+        This is faster than `add` for each port: hundreds of containers with hundreds of ports may change at once.
+        """
         claims = self._ended.pop(holder, None)
         if claims is None or claims.ports != ports:
             claims = _Claims(ports, holder)
@@ -183,7 +193,10 @@ class HostPorts:
         return (protocol, public) in self._holders
 
     def meets(self, other: "HostPorts") -> bool:
-        """Whether `other` has any port that is in use here: if not, a quick check shows that nothing conflicts."""
+        """Return whether `other` and this index share any protocol and port number, ignoring bind addresses.
+
+        This is a quick pre-check: False means that no ports conflict.
+        """
         return not self._holders.keys().isdisjoint(other._holders.keys())
 
     def holder(self, protocol: str, public: int, bind: str) -> int | None:
@@ -197,7 +210,7 @@ class HostPorts:
         return min(holder for ids in overlapping for holder in ids)
 
     def used(self, protocol: str, bind: str) -> int:
-        """Return the ports that are not free for this bind address, as bits."""
+        """Return the bitmap of the dynamic ports that are not free for the address `bind`."""
         if bind in ANY_ADDRESS:
             return self._bits.get((protocol, _SOMEWHERE), 0)
         return self._bits.get((protocol, _ANYWHERE), 0) | self._bits.get((protocol, bind), 0)

@@ -1,7 +1,8 @@
 """Memory and CPU reservations: the containers of a host never reserve more than its capacity.
 
-Like ports, reservations are held until the container is gone, so that a stopped one can start again. But only one
-container runs in each slot of a service: one that an upgrade has stopped shares its replacement's reservation.
+A container keeps its reservation until it is removed, as it keeps its ports, so that it can start again after a stop. A
+container that an upgrade has stopped shares one reservation with its replacement, since only one of the two runs at a
+time.
 """
 
 from collections.abc import Iterable

@@ -1,7 +1,7 @@
-"""Public ports of services: a service that names only a container's port gets a public one, the same on every host.
+"""Assigns public (host) ports to services that specify only the container side of a port.
 
-As in Rancher, the port is written into the service's launch config when the service is made, so it stays the same for
-all its containers and for its life.
+As in Rancher, the chosen port is written into the service's launch config at creation. It is therefore the same for all
+of the service's containers, on every host, for as long as the service exists.
 """
 
 from collections import defaultdict
@@ -21,11 +21,12 @@ class ServicePorts:
 
     def __init__(self, services: Iterable[Service]) -> None:
         self.by_environment: dict[int, HostPorts] = defaultdict(HostPorts)
+        """Environment id → the public ports of its services, with service ids as the holders."""
         for service in services:
             self.add(service)
 
     def replace(self, old: Service | None, new: Service | None) -> None:
-        """Update a row; most changes leave its ports alone."""
+        """Update the index for a service that changed from `old` to `new`; None means that there is no row."""
         if old is not None and new is not None and _published(old) == _published(new):
             return
         if old is not None:
@@ -56,7 +57,7 @@ def _published(service: Service) -> list[LaunchConfig]:
 
 
 def keep_public_ports(launch: LaunchConfig, before: LaunchConfig) -> LaunchConfig:
-    """Return the launch config of an upgrade with the public ports that the service had `before`."""
+    """Return `launch` with unspecified public ports copied from `before`, the config that it upgrades."""
     had = {
         (spec.private, spec.protocol, spec.bind): text
         for text, spec in zip(before.ports, wanted_ports(before), strict=False)
@@ -72,8 +73,11 @@ def keep_public_ports(launch: LaunchConfig, before: LaunchConfig) -> LaunchConfi
 def with_public_ports(
     launch: LaunchConfig, named: HostPorts, hosts: Iterable[Host], allocations: Allocations
 ) -> LaunchConfig:
-    """Return the launch config with a public side for each port: the lowest that neither a service of the environment
-    (`named`) nor anything on its hosts has."""
+    """Return `launch` with a public port assigned to each port that lacks one.
+
+    Each gets the lowest dynamic port that is neither in `named`, the ports of the environment's services, nor in use on
+    any of `hosts`. Raises RefusedError if no port is left.
+    """
     specs = wanted_ports(launch)
     if all(spec.public is not None for spec in specs):
         return launch

@@ -16,10 +16,11 @@ from node.state.rules.affinity import is_global
 MAX_ANONYMOUS = 16
 """Maximum anonymous volumes recorded per container; its image decides how many it has."""
 MAX_PATH = 1024
+"""Maximum length of a recorded volume's mount path, in characters."""
 
 
 def limit_anonymous_volumes(volumes: dict[str, str]) -> dict[str, str]:
-    """Return as many of a container's anonymous volumes as the state takes."""
+    """Cut `volumes` (mount path → volume name) to MAX_ANONYMOUS entries, skipping overlong paths and names."""
     if not volumes:
         return {}
     fitting = (each for each in sorted(volumes.items()) if len(each[0]) <= MAX_PATH and len(each[1]) <= MAX_NAME)
@@ -33,14 +34,20 @@ def inherits_volume(launch: LaunchConfig, path: str) -> bool:
 
 
 def slot_number(launch: LaunchConfig, number: int | None) -> int:
-    """Return the number of a slot in `SlotVolume`; `launch` is that of the service."""
+    """Return the slot number under which the volumes of the container in slot `number` are recorded.
+
+    It is 0 if `number` is None, or if the service's config `launch` makes it global (one container per host).
+    """
     return 0 if is_global(launch.labels) else number or 0
 
 
 def inherit_slot_volumes(
     host: Host, row: Container, number: int, predecessors: Iterable[Container]
 ) -> tuple[Host, Container]:
-    """Move a slot's volumes to its new container; return the updated host and container."""
+    """Give the new container `row` the anonymous volumes of slot `number`; return the updated host and row.
+
+    The volumes come from the host's record and from `predecessors`, the containers that `row` replaces.
+    """
     slot = row.service_id, number, row.sidekick
     left = [each for each in host.anonymous_volumes if _slot_of(each) == slot]
     found = {each.path: each.name for each in left}
@@ -55,7 +62,11 @@ def inherit_slot_volumes(
 def record_left_volumes(
     host: Host, row: Container, number: int, others: Iterable[Container], exists: Callable[[int], bool]
 ) -> Host:
-    """Return a host that remembers the volumes of a container that is gone, except those that `others` have."""
+    """Return `host` with the anonymous volumes of the removed container `row` recorded for slot `number`.
+
+    Volumes that a container in `others` still uses are skipped. `exists` tells whether a service id still exists: if
+    the host's list is full, the volumes of removed services are forgotten first.
+    """
     held = {name for other in others for name in other.anonymous_volumes.values()}
     left = tuple(
         SlotVolume(

@@ -29,7 +29,7 @@ MAX_REMEMBERED = 512
 MAX_NAME = 255
 """The longest volume name that Docker accepts."""
 MAX_DEPTH = 12
-"""A folder that is deeper in the tree is not connected with those below it."""
+"""Maximum number of a folder's ancestors that are indexed. Overlaps with deeper ancestors are not detected."""
 _PLAIN = VolumeOptions()
 _SYSTEM_FOLDERS = frozenset({
     "/", "/etc", "/tmp", "/usr", "/var", "/var/lib", "/var/log", "/var/lib/docker", "/var/lib/docker/volumes",
@@ -60,15 +60,15 @@ class HostData(msgspec.Struct, frozen=True, kw_only=True):
     path: str = ""
     """The mount path of an anonymous volume, by which users know it."""
     service_ids: tuple[int, ...] = ()
-    """Services that are not removed, and use it or have left it there."""
+    """The existing services that use the data or have left it on the host."""
     container_ids: tuple[int, ...] = ()
     """Containers that use it and are not gone."""
 
 
 def data_on_host(state: State, host_id: int) -> tuple[HostData, ...]:
-    """Return the data that is lost with a host, by kind and name; looks at all containers.
+    """Return the data that would be lost with a host, sorted by kind and name. Scans all containers.
 
-    It includes what containers have left there, and leaves out that of containers with `corral.move=always`.
+    Data left behind by removed containers is included. Data of containers with `corral.move=always` is not.
     """
     shared = shared_folders(state.settings)
     users: dict[tuple[DataKind, str, str], tuple[set[int], set[int]]] = {}
@@ -116,12 +116,15 @@ def is_on_network(launch: LaunchConfig, name: str) -> bool:
 
 
 def may_lose_data(launch: LaunchConfig) -> bool:
-    """Whether a container may start without its data: by the user's label, or because a keeper manages it."""
+    """Return whether a container may start without its data.
+
+    That is so with the label `corral.move=always`, and for the system containers that Corral manages itself.
+    """
     return launch.is_system or launch.labels.get(MOVE_LABEL) == "always"
 
 
 def shared_folders(settings: Mapping[str, str]) -> tuple[str, ...]:
-    """Return the folders that the setting names as shared storage."""
+    """Return the folders that SHARED_SETTING lists."""
     named = (each.strip() for each in settings.get(SHARED_SETTING, "").split(","))
     return tuple(_normal(each) for each in named if is_folder(each))
 
@@ -182,7 +185,7 @@ def local_volumes(launch: LaunchConfig) -> list[str]:
 
 
 def local_folders(launch: LaunchConfig) -> Mapping[str, bool]:
-    """Return the folders that the scheduler follows, and whether the container may write to each."""
+    """Return the bind-mounted folders that tie a container to its host, as path → whether it is writable."""
     if not launch.data_volumes or may_lose_data(launch):
         return {}
     return _folders_in(launch.data_volumes)
@@ -201,17 +204,24 @@ def local_data(launch: LaunchConfig) -> list[str]:
 
 
 def anonymous_data(row: Container) -> Mapping[str, str]:
-    """Return the anonymous volumes of a container that must not be left behind: path in it → name."""
+    """Return the container's anonymous volumes as mount path → volume name; empty if it `may_lose_data`."""
     return {} if may_lose_data(row.launch) else row.anonymous_volumes
 
 
 def folder_keys(path: str, *, writes: bool) -> list[str]:
-    """Return the keys of a folder in an index: its path, and those of the folders above with a slash for "below"."""
+    """Return the keys under which a mount of the folder `path` is indexed.
+
+    They are the path itself and each ancestor with a trailing slash: `/a/b` gives `/a/b` and `/a/`. Unless the mount is
+    writable (`writes`), each key has the prefix `ro:`.
+    """
     return [each if writes else f"ro:{each}" for each in (path, *(f"{above}/" for above in _parents(path)))]
 
 
 def overlapping_keys(path: str, *, writes: bool) -> list[str]:
-    """Return the `folder_keys` that find this folder, those above it and those below it."""
+    """Return the `folder_keys` to look up to find mounts of `path`, of its ancestors and of its subfolders.
+
+    With `writes` the keys find writable mounts, otherwise read-only mounts.
+    """
     return [each if writes else f"ro:{each}" for each in (path, f"{path}/", *_parents(path))]
 
 
@@ -227,10 +237,11 @@ def with_volumes_of(host: Host, row: Container, names: Collection[str], exists: 
 
 
 def trim_volumes(volumes: Sequence[T], service_ids: Sequence[int], exists: Callable[[int], bool]) -> tuple[T, ...]:
-    """Return as many volumes as a host's row holds, in their order.
+    """Cut a host's list of left-behind volumes (oldest first) to MAX_REMEMBERED entries, keeping the order.
 
-    It forgets the oldest of those whose service no longer `exists`, then of the service that has the most: no service
-    loses its home because another one leaves many volumes.
+    `service_ids[i]` owns `volumes[i]`, and `exists` tells whether a service id still exists. The oldest volumes of
+    removed services are dropped first, then those of the service with the most volumes. A service that leaves many
+    volumes therefore cannot evict the only record of another.
     """
     if len(volumes) <= MAX_REMEMBERED:
         return tuple(volumes)
@@ -250,10 +261,10 @@ def without_volumes(host: Host, names: Collection[str]) -> Host:
 def why_old_stops_first(
     old: Iterable[LaunchConfig], new: Collection[LaunchConfig], anonymous: Iterable[str]
 ) -> str | None:
-    """Return why an upgrade must not start new containers first, None if it may.
+    """Return why an upgrade must stop the `old` containers before it starts the `new`; None if it need not.
 
-    `anonymous` are the paths of the old ones' anonymous volumes with data.  Two programs that write to the same files
-    can destroy them, on shared storage too.
+    Two programs that write to the same files can destroy them, on shared storage too. `anonymous` holds the mount paths
+    of the old containers' anonymous volumes with data.
     """
     if any(launch.labels.get(START_FIRST_LABEL) == "always" for launch in new):
         return None

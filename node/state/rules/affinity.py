@@ -1,6 +1,6 @@
 """Parses Rancher's labels for host affinity (`io.rancher.scheduler.affinity:host_label`) and global services.
 
-Soft rules exclude no host. Case is ignored, as in Rancher.
+Soft rules, which only state a preference, are ignored here. Matching is case-insensitive, as in Rancher.
 """
 
 from collections.abc import Mapping
@@ -9,7 +9,10 @@ from node.model.hosts import NAME_LABEL
 
 RULE_PREFIX = "io.rancher.scheduler.affinity:"
 HOST_LABEL = f"{RULE_PREFIX}host_label"
-"""`zone=a,disk=ssd`: the host has all of these labels; with `_ne` behind it none of them."""
+"""The container label that lists the labels which its host must have, such as `zone=a,disk=ssd`.
+
+With the suffix `_ne` on the key, the host must have none of the listed labels.
+"""
 ON_HOST = f"{NAME_LABEL}="
 """Prefix of a rule entry that selects a host by its name."""
 
@@ -34,7 +37,7 @@ def pinned_host(labels: Mapping[str, str]) -> str:
 
 
 def pinned_to(host: str, labels: Mapping[str, str]) -> dict[str, str]:
-    """Return the labels with a rule for this host, unless they name one already."""
+    """Return `labels` plus a rule that pins the container to the host named `host`. An existing pin wins."""
     rules = ",".join(filter(None, (labels.get(HOST_LABEL), ON_HOST + host.lower())))
     return {**labels} if pinned_host(labels) else {**labels, HOST_LABEL: rules}
 

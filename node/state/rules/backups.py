@@ -13,10 +13,13 @@ BACKUP_LABEL = "corral.backup"
 """The label for the backup interval, and the prefix of the other backup labels."""
 KEEP_LABEL, MODE_LABEL, COMMAND_LABEL = (f"{BACKUP_LABEL}.{each}" for each in ("keep", "mode", "command"))
 DEFAULT_KEEP = "last=3,daily=7,weekly=4,monthly=6"
+"""The retention policy for containers without KEEP_LABEL."""
 MAX_COMMAND = 1024
+"""Maximum length of the value of COMMAND_LABEL, in characters."""
 PRE_RESTORE_INFIX = ".before-"
 """Data replaced by a restore is kept under the volume's name, this infix, and eight characters."""
 MAX_KEPT_NAME = 200
+"""How many characters of a volume's name are used in the names of its pre-restore copies."""
 _KEEP = re.compile(r"(?:(last|hourly|daily|weekly|monthly|yearly)=)?([1-9]\d{0,3})", re.ASCII)
 
 
@@ -28,7 +31,9 @@ class BackupSchedule(msgspec.Struct, frozen=True):
     keep: dict[str, int]
     """Retention policy: period (`last`, `daily`, ...) → number of snapshots."""
     mode: BackupMode
+    """Whether the containers that write to a volume keep running, are paused or are stopped during its backup."""
     command: str
+    """A shell command that runs in the container before each backup; empty for none."""
 
 
 def backup_labels(labels: Mapping[str, str]) -> dict[str, str]:

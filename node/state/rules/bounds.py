@@ -29,14 +29,17 @@ WRITTEN_BY_CLUSTER: Mapping[type[Any], frozenset[str]] = {
     Service: frozenset({"builds", "launch_history", "retained", "skip_dependencies", "upgrade"}),
     Stack: frozenset({"previous", "redeploy", "warnings"}),
 }
-"""Fields that do not count: reports, and copies of what was counted before.  Their handlers bound them."""
+"""Row type → fields that are exempt from the limits.
+
+They hold reports of hosts, or copies of data that was already counted. Their command handlers limit their size.
+"""
 
 _RESTORING = (ChangeStackUpgrade, RollBackFailedUpgrade, RollBackUpgrade)
 _NESTED = (dict, list, tuple, msgspec.Struct)
 
 
 class RowSize(NamedTuple):
-    """What a row holds, in the units of the bounds."""
+    """The size of a row: its numbers of values, labels and volumes, and the characters of its affinity rules."""
 
     values: int = 0
     labels: int = 0
@@ -54,10 +57,10 @@ _REFUSALS = (
 
 
 def check_bounds(command: msgspec.Struct, changed: Iterable[tuple[Any, Any]]) -> None:
-    """Raise RefusedError if a command has made a row grow beyond a bound; `changed` are rows before and after.
+    """Raise RefusedError if `command` has made a row grow beyond BOUNDS.
 
-    A row from before the bounds may stay as large as it is.  Its containers have copies of it, and a rollback
-    restores it.
+    `changed` holds an (old, new) pair for each written row. A row that predates the limits may keep its size. Rollbacks
+    and the containers of services are exempt, since they only copy what such a row holds.
     """
     for old, new in () if isinstance(command, _RESTORING) else changed:
         if new is None or isinstance(new, History) or (isinstance(new, Container) and new.service_id is not None):

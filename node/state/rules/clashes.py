@@ -10,7 +10,11 @@ from node.state.rules.published import PortSpec, port_text, wanted_ports
 
 
 def check_start_first(name: str, old: Sequence[LaunchConfig], new: Sequence[LaunchConfig]) -> None:
-    """Raise RefusedError if a new unit has to start on the host of the old one, and needs a port of that one."""
+    """Raise RefusedError if a port conflict would block an upgrade that starts new containers first.
+
+    That happens if the service `name` cannot change hosts, and its `old` and `new` versions need the same host port.
+    Both list the launch configs of the main container and then of its sidekicks.
+    """
     why = _why_pinned(new)
     if why is None or _why_pinned(old) is None:
         return
@@ -36,7 +40,11 @@ def _ports_of(launches: Iterable[LaunchConfig]) -> list[PortSpec]:
 
 
 def find_shared_port(units: Sequence[Sequence[LaunchConfig]]) -> tuple[int, int, PortSpec] | None:
-    """Return the index of a service that runs on all hosts, that of another one with one of its ports, and the port."""
+    """Find a host port that a service needs although another service occupies it on every host.
+
+    `units` holds the launch configs of each service. Returns (index of the service that runs everywhere, index of the
+    other service, port), or None if there is no such conflict.
+    """
     held = HostPorts()
     everywhere = {index for index, launches in enumerate(units) if _runs_everywhere(launches)}
     for index in sorted(range(len(units)), key=lambda index: index not in everywhere):

@@ -1,6 +1,7 @@
-"""Rules for names and configuration: names must work as DNS labels, and an engine must be able to run launch configs.
+"""Validation of names, which must work as DNS labels, and of launch configs (how to run a container).
 
-Each check raises RefusedError with the API's code and field.  Nothing here reads the state.
+Each check raises RefusedError with the API's code and field. A parameter `what` is the noun for the error message, such
+as "stack". Nothing here reads the state.
 """
 
 import re
@@ -22,11 +23,12 @@ MAX_SCALE = 1000
 MAX_LABEL = 63
 """A DNS label's length."""
 MAX_FREE_NAME = 255
+"""Maximum length of a free-form name or a host's name, in characters."""
 MAX_METADATA_DEPTH = 32
 MAX_PORTS = 256
-"""Published ports of one container."""
+"""Maximum number of published ports per container."""
 HOST_GATEWAY = "host-gateway"
-"""In extraHosts: Docker puts an address of the container's host in its place."""
+"""The placeholder address in `extraHosts` that Docker replaces with an address of the container's host."""
 RESERVED_CONTAINER_NAMES = frozenset({"rancher-metadata"})
 UNSUPPORTED_LABELS = {
     "io.rancher.container.requested_ip": "addresses are chosen by the cluster",
@@ -132,7 +134,7 @@ def _children(value: Any) -> list[Any]:
 
 
 def check_launch(launch: LaunchConfig) -> None:
-    """Refuse a launch config that no engine can run, or whose texts would break the files that we write."""
+    """Refuse a launch config that Docker cannot run, or that would corrupt a generated file like /etc/hosts."""
     _check_image(launch.image_uuid)
     check_ports(launch.ports)
     for volume in launch.data_volumes:
@@ -161,7 +163,7 @@ def check_launch(launch: LaunchConfig) -> None:
 
 
 def check_labels(labels: Mapping[str, str]) -> None:
-    """Refuse labels that request something unsupported: it would be missed later."""
+    """Refuse labels that request an unsupported feature, instead of silently ignoring them."""
     if labels.get(AGENT_LABEL, "false").lower() != "false" and not requests_api_key(labels):
         advice = f"for an API key set it to true, and {AGENT_ROLE_LABEL} to environment; there are no other roles"
         raise RefusedError("InvalidOption", f"label {AGENT_LABEL}: {advice}", "labels")

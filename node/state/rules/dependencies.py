@@ -1,6 +1,7 @@
-"""Rules for `depends_on`: it names services or sidekicks of the same stack, which need not exist, without a cycle.
+"""Validation of a service's `depends_on`.
 
-node.plan.leader.services.dependencies decides when a service has waited long enough.
+Entries name services or sidekicks (helper containers) of the same stack. They need not exist yet, but must not form a
+cycle. node.plan.leader.services.dependencies decides when a service has waited long enough.
 """
 
 from node.model import RefusedError, Service
@@ -10,13 +11,16 @@ from node.state.txn import Txn
 MAX_DEPENDENCIES = 64
 """Maximum direct dependencies of one service."""
 MAX_FOLLOWED = 2048
-"""Maximum transitive dependencies of one service: each replica follows them in one step."""
+"""Maximum transitive dependencies of one service. It bounds the search for cycles, which every host runs."""
 MAX_NAMED = 8
 """Maximum number of a cycle's services that a message names."""
 
 
 def check_dependencies(txn: Txn, row: Service) -> None:
-    """Check a service that has just been written.  There was no cycle before, so a new one leads through it."""
+    """Raise RefusedError if a service's dependencies are too many, have invalid names or form a cycle.
+
+    `row` must already be written to `txn`. Only cycles through `row` are searched, since there was none before.
+    """
     if len(row.depends_on) > MAX_DEPENDENCIES:
         message = f"a service depends on at most {MAX_DEPENDENCIES} others, got {len(row.depends_on)}"
         raise RefusedError("MaxLimitExceeded", message, "dependsOn")

@@ -9,6 +9,7 @@ from node.state.resources.ports import LAST_PORT
 MAX_DOMAINS = 32
 """Maximum number of domains per service."""
 MAX_NAME, MAX_PATH = 253, 255
+"""Maximum lengths of a domain's host name and of its URL path, in characters."""
 _NAME = re.compile(r"(?:(?!-)[a-z0-9-]{1,63}(?<!-)\.)+[a-z][a-z0-9-]{0,62}(?<!-)")
 _PATH = re.compile(r"(?:/[A-Za-z0-9._~-]+)+/?")
 _TCP_PORT = re.compile(r"(?:.*:)?([0-9]{1,5})(?:/tcp)?", re.IGNORECASE)

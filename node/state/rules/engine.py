@@ -14,12 +14,16 @@ from node.model import LaunchConfig, RefusedError
 from node.state.rules.options import check_options, wrong_format
 
 DNS_LABEL = "io.rancher.container.dns"
+"""If this label is `true`, a container in the network mode `host` or `bridge` uses Corral's DNS server."""
 MAX_HOSTNAME = 64
 """Longest host name that Linux allows, in bytes."""
 MIN_MEMORY_BYTES = 6 * 2**20
 MAX_UID = 2**31 - 1
 OPEN_SYSTEM_PATHS = "systempaths=unconfined"
-"""A security option that engines do not know: their clients turn it into empty lists of hidden paths."""
+"""The security option that unmasks system paths in a container.
+
+The Docker daemon does not know it: a client has to translate it into empty lists of masked paths.
+"""
 
 _VOLUME_NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]+\Z")
 _ACCESS = frozenset({"ro", "rw"})

@@ -10,6 +10,7 @@ from node.model import LaunchConfig, RefusedError
 from node.state.resources.ports import LAST_PORT
 
 MAX_REQUEST = 1024
+"""Maximum length of a health check's `request_line`, including any headers, in characters."""
 _DAY = 24 * 3600 * 1000
 _METHOD = re.compile(r"[A-Za-z]{1,20}\Z")
 _PRINTABLE = re.compile(r"[ -~]*\Z")
@@ -26,7 +27,10 @@ _LIMITS: Mapping[str, tuple[str, int, int]] = {
 
 
 def check_health_check(launch: LaunchConfig) -> None:
-    """Refuse a health check that no host could make, or that would keep hosts busy."""
+    """Raise RefusedError if the health check has a value out of range or an invalid request line.
+
+    A check is also refused in a network mode in which other hosts cannot reach the container.
+    """
     check = launch.health_check
     if check is None:
         return
@@ -56,17 +60,21 @@ class HealthRequest(msgspec.Struct, frozen=True):
     path: str
     version: Literal["HTTP/1.0", "HTTP/1.1"] = "HTTP/1.0"
     headers: tuple[str, ...] = ()
+    """Complete header lines, each `Name: value`."""
 
     def encode(self, host: str) -> bytes:
-        """Return the request as bytes."""
+        """Return the request as bytes. `host` is sent as the Host header, unless `headers` has one."""
         has_host = any(each.lower().startswith("host:") for each in self.headers)
         lines = (f"{self.method} {self.path} {self.version}", *(() if has_host else (f"Host: {host}",)), *self.headers)
         return "".join(f"{line}\r\n" for line in (*lines, "Connection: close", "")).encode()
 
 
 def read_request_line(text: str) -> HealthRequest | None:
-    """Read a request line as HAProxy did: `/ping`, `GET /ping`, `GET "/ping" "HTTP/1.0"`, or with headers behind
-    `HTTP/1.1`, each after a line break or `\\r\\n` in letters, with `\\ ` for a space.  Return None if it is none."""
+    """Parse a health check's request line in HAProxy's syntax; return None if it is invalid.
+
+    Examples are `/ping`, `GET /ping` and `GET "/ping" "HTTP/1.0"`. Headers may follow the HTTP version, each after a
+    line break or a literal `\\r\\n`. A backslash escapes a space.
+    """
     text = _normalize_request_line(text)
     request, *headers = text.replace("\\ ", "\0").split("\\r\\n")
     words = [word.strip('"') for word in request.split()]

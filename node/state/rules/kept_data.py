@@ -45,7 +45,10 @@ def abandoned_data(
 
 
 def check_successor(old: Service, new: Service) -> None:
-    """Raise RefusedError if a service and the one that replaces it write to the same data: both run for a while."""
+    """Raise RefusedError if the service `old` and its replacement `new` write to the same volume or folder.
+
+    The two would run side by side for a while. The label `corral.start_first=always` on `new` allows that.
+    """
     if new.launch.labels.get(START_FIRST_LABEL) != "always" and (both := _written_by(old) & _written_by(new)):
         message = (
             f"{old.name} and {new.name} would both write to {min(both)[:MAX_NAME]}: upgrade {old.name} itself, which"
@@ -60,7 +63,10 @@ def _written_by(service: Service) -> set[str]:
 
 
 def check_rename(stack: Stack, name: str, services: Iterable[Service]) -> None:
-    """Raise RefusedError if compose files would mean other volumes under the new name of their stack."""
+    """Raise RefusedError if renaming `stack` to `name` would detach its `services` from a volume.
+
+    Compose prefixes volume names with the stack's name, so the next deployment would create empty volumes.
+    """
     launches = (launch for each in services for launch in launches_of(each.launch, each.sidekicks))
     prefix = f"{stack.name.lower()}_"
     volume = next((each for launch in launches for each in launch.named_volumes if each.startswith(prefix)), None)

@@ -12,7 +12,10 @@ _IDLE = ("founding", "gone")
 
 
 def with_release(state: State, row: Environment, version: str | None, prefix: str | None) -> Environment:
-    """Return the environment with the Kubernetes version and image prefix set, where given, or raise RefusedError."""
+    """Return the environment `row` with a new Kubernetes `version` and image `prefix` (registry and path).
+
+    None or "" keeps the current value. Raises RefusedError for a malformed value, or a version that the policy forbids.
+    """
     if prefix and not _PREFIX.fullmatch(prefix):
         message = "expected a registry and perhaps a path, such as registry.example:5000/k8s"
         raise RefusedError("InvalidFormat", message, "kubernetesImagePrefix")

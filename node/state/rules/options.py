@@ -14,6 +14,7 @@ from node.model import LaunchConfig, RefusedError
 MAX_ENTRIES = 64
 """Maximum number of entries in an option that is a list or a map."""
 MAX_ALIAS = 128
+"""Maximum length of a network alias, in characters."""
 DAY = 24 * 60 * 60
 """One day in seconds."""
 _LARGEST = 2**63 - 1
@@ -75,7 +76,7 @@ _TMPFS_OPTION = re.compile(
 
 
 def check_options(launch: LaunchConfig) -> None:
-    """Refuse options that no engine takes, or that would break the files and names that we write."""
+    """Raise RefusedError for options that Docker always rejects, or that would corrupt DNS names or files."""
     for name, (least, most) in RANGES.items():
         value = getattr(launch, name)
         if value and not least <= value <= most and not (value == -1 and name in _UNLIMITED):

@@ -1,7 +1,8 @@
 """Detection of launch config fields that give a container privileges on its host.
 
-node.state.protection decides what follows from them. Every bind mount counts: a container that can write below a host
-path can create a symlink to `/` there, and the next container would mount that. Pure.
+node.state.protection uses this to keep restricted users away from such containers. Every bind mount counts as a
+privilege: a container that can write below a host path can create a symlink to `/` there, and the next container would
+mount that. Nothing here does I/O.
 """
 
 import re
@@ -21,7 +22,7 @@ VOLUME_DRIVERS = ("", "local")
 RUNTIMES = ("", "runc")
 """Unprivileged runtimes. Others are programs on the host, which may give its devices to a container."""
 REALTIME_LIMITS = ("nice", "rtprio")
-"""Limits that let processes run ahead of the host's own, as SYS_NICE does."""
+"""The ulimits that let a container's processes take priority over the host's, as SYS_NICE does."""
 ANONYMOUS_VOLUME = re.compile(r"[0-9a-f]{64}")
 """Matches Docker's names of anonymous volumes. These may belong to any container, and the state knows only some."""
 _HARDENING = re.compile("no-new-privileges(?:[:=]true)?")
@@ -32,17 +33,20 @@ _PLAIN_TMPFS = re.compile(
 )
 """Options of `mount` that concern only the new tmpfs.  `remount`, for one, makes the host's /sys writable."""
 PULL_LABEL = "io.rancher.container.pull_image"
+"""With the value `always`, this label makes a host pull the image even if it already has it."""
 AGENT_LABEL = "io.rancher.container.create_agent"
+"""With the value `true`, this label requests an API key for the container. AGENT_ROLE_LABEL must be set too."""
 AGENT_ROLE_LABEL = "io.rancher.container.agent.role"
+"""The label for the scope of the requested API key. Only `environment` is supported."""
 
 
 def requests_api_key(labels: Mapping[str, str]) -> bool:
-    """Whether a container is to get an API key of its environment, with which it can start privileged ones."""
+    """Return whether the labels request an API key, with which a container could start privileged containers."""
     return labels.get(AGENT_LABEL, "").lower() == "true" and labels.get(AGENT_ROLE_LABEL) == "environment"
 
 
 def host_privileges(launch: LaunchConfig) -> Iterator[tuple[str, str]]:
-    """Yield the fields that give privileges on the host, with their values."""
+    """Yield (API field name, value as shown in messages) for each option that gives privileges on the host."""
     if launch.privileged:
         yield "privileged", "true"
     if requests_api_key(launch.labels):

@@ -1,6 +1,9 @@
 """Published ports as the API writes them: `[bind:][public:]private[/tcp|/udp]`, an IPv6 address in brackets.
 
 Only parses and compares text; the scheduler chooses public ports.
+
+`private` is the port in the container, `public` is the port on the host, and `bind` is the host address to listen on
+(empty for all).
 """
 
 import re
@@ -107,7 +110,7 @@ def _as_listener(spec: PortSpec) -> PortSpec:
 
 
 def own_ports(host: Host) -> dict[tuple[str, int], str]:
-    """The ports that Corral itself uses on `host`, by protocol and public port."""
+    """Return the ports that Corral itself uses on `host`, as (protocol, port) → description for messages."""
     return {
         ("tcp", host.api_port): "the API",
         ("tcp", host.peer_port): "the peer port",
@@ -117,7 +120,7 @@ def own_ports(host: Host) -> dict[tuple[str, int], str]:
 
 
 def check_dns_port(launch: LaunchConfig) -> None:
-    """Refuse a port that the DNS server has on every host."""
+    """Raise RefusedError if `launch` publishes port 53 on an address that Corral's DNS server occupies."""
     taken = {*ANY_ADDRESS, NAMESERVER_ADDRESS} - _ANY_IPV4
     for spec in wanted_ports(launch):
         if spec.public == DNS_PORT and spec.bind in taken:
@@ -126,10 +129,10 @@ def check_dns_port(launch: LaunchConfig) -> None:
 
 
 def effective_binding(host: Host, port: PortBinding) -> PortBinding:
-    """Return the binding that Docker should open for a port on `host`.
+    """Return the binding that Docker should open for `port` on `host`.
 
-    Only a wildcard binding of port 53 changes: it gets the host's address, since Corral's DNS server has that port on
-    another. A host behind NAT lacks the address that the cluster knows it by, so its first local address is used.
+    Only a wildcard binding of port 53 changes. It would collide with Corral's DNS server, so it is narrowed to the
+    host's address. If that address is not local, as behind NAT, the host's first local address is used.
     """
     if port.public != DNS_PORT or port.bind not in _ANY_IPV4:
         return port

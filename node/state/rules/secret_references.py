@@ -76,7 +76,7 @@ def check_references(launch: LaunchConfig) -> None:
 
 
 def refuse_references(record: msgspec.Struct, names: Collection[str]) -> None:
-    """Raise UnsupportedReferenceError if a field of a record refers to one of these secrets."""
+    """Raise UnsupportedReferenceError if any field of `record` refers to one of the secrets in `names`."""
     for field, value in zip(record.__struct_encode_fields__, msgspec.structs.astuple(record), strict=True):
         for name in references_in(value):
             if name in names:
@@ -86,7 +86,10 @@ def refuse_references(record: msgspec.Struct, names: Collection[str]) -> None:
 
 
 class Expander:
-    """Puts the values of secrets into the texts of one container; a value is never expanded again."""
+    """Expands the secret references in the strings of one container.
+
+    `values` maps the names of secrets to their plaintext. References inside a substituted value are not expanded.
+    """
 
     def __init__(self, values: Mapping[str, str]) -> None:
         self._values = values

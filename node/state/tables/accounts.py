@@ -53,20 +53,24 @@ At the limit, expired ones are dropped. If none has expired, all sessions of the
 storage.
 """
 EXPIRY_MARGIN_MS = 24 * 3600 * 1000
-"""How long after its expiry a session is expired by every clock that is roughly right."""
+"""How long past its expiry a revoked session is kept at least, to allow for clock skew between hosts."""
 MAX_SETTINGS = 1000
 MAX_SETTING = 64 * 1024
-"""Characters of one setting's value."""
+"""Maximum length of one setting's value, in characters."""
 MAX_PREFERENCES = 64 * 1024
-"""Characters of all preferences of one account, names included."""
+"""Maximum total length of the names and values of one account's preferences, in characters."""
 MAX_LOGIN = 255
+"""Maximum length of a login name, in characters."""
 
 PROVIDER_SETTING = "api.auth.provider.configured"
+"""The setting that holds the kind of login provider in use; unset if none is configured."""
 SECURITY_SETTING = "api.security.enabled"
+"""The setting that tells clients whether access control is on."""
 ACCESS_MODE_SETTING = "api.auth.local.access.mode"
 READ_ONLY_SETTINGS = (PROVIDER_SETTING, SECURITY_SETTING)
 """Settings that access control writes; clients cannot set them."""
 LOCAL_AUTH = "localauthconfig"
+"""The value of PROVIDER_SETTING when users log in with passwords that the cluster stores itself."""
 
 
 @handles(CreateAccount)
@@ -125,6 +129,10 @@ def _check_not_essential(txn: Txn, row: Account, what: str) -> None:
 
 @handles(SetAccountState)
 def set_account_state(txn: Txn, command: SetAccountState) -> Done:
+    """Activate, deactivate, remove or purge an account. All but activation end its sessions.
+
+    Removal also removes its passwords, API keys, memberships and second factor.
+    """
     row = _existing(txn, command.id)
     if command.state == row.state:
         return Done("account", row.id)
@@ -203,6 +211,10 @@ def _existing_password(txn: Txn, password_id: int) -> Password:
 
 @handles(UpdatePassword)
 def update_password(txn: Txn, command: UpdatePassword) -> Done:
+    """Change the name, description or state of a password row. `set_password` changes the password itself.
+
+    Deactivating or removing an active password ends the account's sessions.
+    """
     row = _existing_password(txn, command.id)
     if command.state in ("inactive", "removed") and row.state == "active":
         account = find_account(txn, row.account_id)
@@ -223,6 +235,7 @@ def update_password(txn: Txn, command: UpdatePassword) -> Done:
 
 @handles(SetPassword)
 def set_password(txn: Txn, command: SetPassword) -> Done:
+    """Replace a password's hash, and end the account's sessions unless the same password was only rehashed."""
     row = _existing_password(txn, command.id)
     if row.secret_hash != command.old_hash:
         raise RefusedError("Conflict", "the password was changed meanwhile: try again with the new one")
@@ -234,7 +247,10 @@ def set_password(txn: Txn, command: SetPassword) -> Done:
 
 @handles(EnableLocalAuth)
 def enable_local_auth(txn: Txn, command: EnableLocalAuth) -> Done:
-    """Enable local logins, giving the first administrator this name and login in place of any other login."""
+    """Turn access control on, and replace the built-in administrator's name, login and password.
+
+    With `command.is_trial` the login is set up for testing, but authentication is not yet required.
+    """
     check_free_name(command.name, "account")
     _check_login(txn, command.login, besides=ADMIN_ACCOUNT_ID)
     account = find_account(txn, ADMIN_ACCOUNT_ID)
@@ -267,7 +283,11 @@ def _set_only_login(txn: Txn, command: EnableLocalAuth) -> None:
 
 
 def assign_missing_owners(txn: Txn, seed: str, account_id: int = ADMIN_ACCOUNT_ID) -> None:
-    """Make an account the owner of all environments without one, which were created before there were accounts."""
+    """Make `account_id` the owner of every environment that has no owner.
+
+    Such environments were created before there were accounts. The uuids of the new memberships are derived from `seed`,
+    so that they are equal on all hosts.
+    """
     owned = {
         row.environment_id for row in txn.table(ProjectMember).values() if row.role == "owner" and row.removed is None
     }
@@ -280,6 +300,7 @@ def assign_missing_owners(txn: Txn, seed: str, account_id: int = ADMIN_ACCOUNT_I
 
 @handles(DisableLocalAuth)
 def disable_local_auth(txn: Txn, command: DisableLocalAuth) -> Done:
+    """Turn access control off altogether, including any external login provider."""
     txn.set_cluster(msgspec.structs.replace(txn.cluster, open_access=True))
     txn.set_setting(PROVIDER_SETTING, None)
     retire_provider(txn)
@@ -287,7 +308,10 @@ def disable_local_auth(txn: Txn, command: DisableLocalAuth) -> Done:
 
 
 def retire_provider(txn: Txn) -> None:
-    """Turn the active login provider, if any, into the draft. It gets a new uuid, so old tickets cannot be reused."""
+    """Disable the active external login provider, if any, and keep its configuration as the draft.
+
+    An earlier draft is deleted. The provider gets a new uuid, so that login tickets issued for it cannot be reused.
+    """
     if (row := active_provider(txn)) is None:
         return
     if (draft := draft_provider(txn)) is not None:

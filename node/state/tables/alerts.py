@@ -1,4 +1,7 @@
-"""Command handlers for alert receivers and silences; node.capabilities.alerts.plan decides what is sent."""
+"""Command handlers for alert receivers and silences; node.capabilities.alerts.plan decides what is sent.
+
+A *receiver* is a webhook or mailbox that is notified of problems. A *silence* suppresses new alerts for a time.
+"""
 
 import re
 
@@ -19,7 +22,9 @@ MAX_SCOPES = 64
 MAX_NOTIFIED, MAX_OUTBOX = 100, 8
 """Limits per receiver: problems that it has been notified of, and messages awaiting delivery."""
 MAX_TEXT = 300
+"""Maximum length of a receiver's target, a silence's texts or a delivery error, in characters."""
 MAX_ITEM_BYTES = 4096
+"""Maximum encoded size of the problem in a ReportOutageAlert command."""
 MAX_SILENCE_SECONDS = 30 * 24 * 3600
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,62}")
 
@@ -95,6 +100,7 @@ def remove_silence(txn: Txn, command: c.RemoveAlertSilence) -> Done:
 
 @handles(c.QueueAlerts)
 def queue_alerts(txn: Txn, command: c.QueueAlerts) -> Done:
+    """Append messages to a receiver's outbox, and store which problems the receiver has been notified of."""
     row = _receiver(txn, command.id)
     if row.revision != command.revision:
         raise RefusedError("Conflict", "the receiver was told of something else meanwhile")
@@ -106,6 +112,7 @@ def queue_alerts(txn: Txn, command: c.QueueAlerts) -> Done:
 
 @handles(c.RecordAlertDelivery)
 def record_delivery(txn: Txn, command: c.RecordAlertDelivery) -> Done:
+    """Record a delivery attempt. The message leaves the outbox if it was delivered or the sender gives up."""
     row = replace(_receiver(txn, command.id), tried=txn.at, error=command.error[:MAX_TEXT])
     if command.gives_up or not command.error:
         row = replace(row, outbox=tuple(each for each in row.outbox if each.id != command.message))
@@ -118,7 +125,10 @@ def record_delivery(txn: Txn, command: c.RecordAlertDelivery) -> Done:
 
 @handles(c.ReportOutageAlert)
 def report_outage(txn: Txn, command: c.ReportOutageAlert) -> Done:
-    """Record an outage alert as sent, so that the leader reports its resolution like that of any other problem."""
+    """Record afterwards that a host has alerted a receiver while the cluster had no leader.
+
+    The leader then announces the end of the outage, as it does for any other problem.
+    """
     row = _receiver(txn, command.id)
     if len(msgspec.msgpack.encode(command.item)) > MAX_ITEM_BYTES:
         raise RefusedError("MaxLengthExceeded", f"a problem has at most {MAX_ITEM_BYTES} bytes", "item")

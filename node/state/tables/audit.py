@@ -1,7 +1,8 @@
 """Command handler for the audit log: validation of new entries and eviction of old rows.
 
-The size limit is shared fairly among actors and environments. One that fills the log loses its own oldest rows and
-cannot evict those of others. Age is the order of arrival, regardless of timestamps.
+The log's capacity is divided fairly among *shares*; a share is the rows of one account in one environment. An account
+that floods the log loses its own oldest rows and cannot evict those of others. Age is the order of arrival, regardless
+of timestamps.
 """
 
 from collections.abc import Iterable, Sequence
@@ -12,14 +13,14 @@ from node.state.handlers import handles
 from node.state.txn import Txn
 
 LOGIN, LOGOUT, JOIN, LEAVE = "account.login", "account.logout", "host.join", "host.leave"
-"""Events that are not calls of the API's types."""
+"""Names of the audit events that do not correspond to an operation on an API resource."""
 MAX_ROWS = 2000
 MAX_REFUSED = 400
 """How many of the rows may be refusals, so that an attacker cannot flood the log to hide an action."""
 MAX_UNAUTHENTICATED = 200
 """How many of the rows may come from unknown callers."""
 MAX_CLOCK_SKEW_MS = 86_400_000
-"""How much a host's clock may differ; a time that is further off is replaced by the cluster's."""
+"""An entry's timestamp is replaced by the leader's time if the two differ by more than this."""
 MAX_TEXT = 2048
 """Maximum length of an entry's `request`, `response` and `before`, in characters."""
 MAX_WORD = 255
@@ -56,7 +57,7 @@ def _check(entry: AuditEntry) -> None:
 
 
 def rows_to_evict(rows: Iterable[AuditRow]) -> list[int]:
-    """Return the rows to drop; `rows` are in the order of ids."""
+    """Return the ids of the rows to delete so that the log is within its limits. `rows` must be sorted by id."""
     evicted: list[int] = []
     shares: dict[object, list[int]] = {"strangers": [], "refused": []}
     for row in rows:

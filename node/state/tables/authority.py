@@ -1,6 +1,10 @@
-"""Command handlers for the rotation of the cluster's CA and for the readmission of hosts.
+"""Command handlers for the rotation of the cluster's CA, and for readmitting hosts without a valid certificate.
 
-A phase ends only when every host has done its part, so any two hosts trust each other's certificates at all times.
+A rotation has the phases `asked` (the leader generates the next CA), `trust` (hosts add it), `issue` (hosts get
+certificates from it), `drop` (hosts stop trusting the old CA) and `done`. A phase ends only when every host has done
+its part, so any two hosts trust each other's certificates at all times.
+
+The *step* is a counter that rises with every phase. A command that carries another step is stale and is refused.
 """
 
 from collections.abc import Iterable
@@ -15,6 +19,7 @@ from node.state.tables.keys import note_former_holder
 from node.state.txn import Txn
 
 DIGEST_BYTES = 32
+"""Size of the digest of its public key that a host reports when it confirms a phase."""
 MAX_PREVIOUS = 4
 """Maximum number of earlier CA certificates that a rotation keeps."""
 
@@ -33,6 +38,7 @@ def hosts_blocking_phase(rotation: CaRotation, hosts: Iterable[Host]) -> list[Ho
 
 @handles(RotateCa)
 def rotate_ca(txn: Txn, command: RotateCa) -> Done:
+    """Request a rotation, unless one is running. No phase will wait for the hosts in `command.without`."""
     rotation = _latest(txn)
     without = {live_host(txn, each).id for each in command.without}
     without.update(host.id for host in txn.table(Host).values() if host.removed is None and host.id in rotation.without)
@@ -44,6 +50,7 @@ def rotate_ca(txn: Txn, command: RotateCa) -> Done:
 
 @handles(AnnounceCa)
 def announce_ca(txn: Txn, command: AnnounceCa) -> Done:
+    """Store the next CA, which the leader has generated, and begin the phase `trust`."""
     check_ca_step(txn, command.step)
     if not command.next.sealed_keys:
         raise RefusedError("MissingRequired", "a CA needs a host that holds its key")
@@ -52,6 +59,7 @@ def announce_ca(txn: Txn, command: AnnounceCa) -> Done:
 
 @handles(ReportCaStep)
 def report_ca_step(txn: Txn, command: ReportCaStep) -> Done:
+    """Record that a host has done its part of the current phase."""
     host, rotation = host_by_node(txn, command.node), txn.cluster.ca_rotation
     check_ca_step(txn, command.step)
     if rotation is None:
@@ -64,6 +72,10 @@ def report_ca_step(txn: Txn, command: ReportCaStep) -> Done:
 
 @handles(FinishCaStep)
 def finish_ca_step(txn: Txn, command: FinishCaStep) -> Done:
+    """Advance the rotation to its next phase; refused while a host has yet to confirm the current phase.
+
+    Leaving `trust` makes the next CA the signer and deactivates all join tokens.
+    """
     check_ca_step(txn, command.step)
     rotation = _latest(txn)
     if late := hosts_blocking_phase(rotation, txn.table(Host).values()):
@@ -82,6 +94,7 @@ def finish_ca_step(txn: Txn, command: FinishCaStep) -> Done:
 
 @handles(ReadmitHost)
 def readmit_host(txn: Txn, command: ReadmitHost) -> Done:
+    """Allow a host, for a limited time, to get a new certificate without presenting a valid one."""
     txn.put(replace(live_host(txn, command.id), readmitted=txn.at))
     return Done("cluster", 0)
 

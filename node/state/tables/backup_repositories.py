@@ -12,12 +12,15 @@ from node.state.tables.environments import live_environment
 from node.state.txn import Txn
 
 MAX_LOCATION = 512
+"""Maximum length of a repository's location (URL or path), in characters."""
 NO_REPOSITORY = "the environment has no repository for backups: see `node volume repository set --help`"
+"""The error message for a backup or restore in an environment without a repository."""
 _HOST = r"[A-Za-z0-9][A-Za-z0-9.-]*"
 _PATH = r"/[A-Za-z0-9_./-]+"
 SFTP = re.compile(
     rf"sftp://(?P<user>[A-Za-z0-9_][A-Za-z0-9_.-]*)@(?P<host>{_HOST})(?::(?P<port>\d{{1,5}}))?{_PATH}", re.ASCII
 )
+"""Matches an SFTP location, and captures `user`, `host` and `port`."""
 _S3_OR_FOLDER = re.compile(rf"s3:(?:https?://)?{_HOST}(?::\d{{1,5}})?{_PATH}|{_PATH}", re.ASCII)
 """restic's other backends are excluded: `rclone:` runs programs, and `rest:` has its password in the location."""
 
@@ -50,6 +53,7 @@ def set_repository(txn: Txn, command: SetBackupRepository) -> Done:
 
 @handles(RemoveBackupRepository)
 def remove_repository(txn: Txn, command: RemoveBackupRepository) -> Done:
+    """Forget the repository and its credentials. The backups in it are not deleted."""
     row = txn.table(BackupRepository).get(command.id)
     if row is None or row.removed is not None:
         raise RefusedError("Not Found", f"there is no repository 1br{command.id}: see `node volume repository show`")

@@ -12,11 +12,12 @@ from node.state.tables.self_upgrade import DIGEST
 from node.state.txn import Txn
 
 BUILTIN = "builtin"
-"""The name of the library that comes with Corral; it has no row."""
+"""The reserved source name of the templates that ship with Corral. No CatalogSource row exists for it."""
 MAX_SOURCES = 16
 MAX_TEXT = 512
-"""Characters of a URL, a branch, a user name or an error."""
+"""Maximum length of a URL, branch, user name or error message, in characters."""
 MAX_ARCHIVE_BYTES = 128 * 1024 * 1024
+"""Maximum size of the archive in which hosts store a fetched source."""
 SOURCE_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,62}")
 _URL = re.compile(r"(?:https?|git)://(?:[A-Za-z0-9][A-Za-z0-9_.-]*|\[[0-9A-Fa-f:]+\])(?::[0-9]+)?/[A-Za-z0-9_.~%+/-]*")
 """Allowed git URLs. Other transports would read the host's files, use its SSH keys or run programs."""
@@ -96,6 +97,10 @@ def remove_source(txn: Txn, command: RemoveCatalogSource) -> Done:
 
 @handles(ReportCatalogRefresh)
 def report_refresh(txn: Txn, command: ReportCatalogRefresh) -> Done:
+    """Record the new copy or the error that fetching a source again has produced.
+
+    The report is ignored if the source was refreshed or updated after this fetch began.
+    """
     row = _live_source(txn, command.id)
     if row.fetched == command.after:
         if command.copy is not None:

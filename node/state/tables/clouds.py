@@ -1,4 +1,8 @@
-"""Command handlers for machines at cloud providers, and the matching of machines to hosts."""
+"""Command handlers for machines at cloud providers, and the matching of machines to hosts.
+
+A *machine* is Corral's record of a requested VM, and its *instance* is the VM at the provider. Once the VM has joined
+the cluster, it is also a *host*. Handlers only change records and never call a provider.
+"""
 
 from msgspec.structs import replace
 
@@ -12,6 +16,7 @@ from node.state.txn import Txn
 
 MAX_MACHINES = 250
 MAX_MESSAGE = 1024
+"""Length at which a machine's status message is cut, in characters."""
 
 
 def live_machines(tables: Txn | State) -> list[CloudMachine]:
@@ -20,7 +25,10 @@ def live_machines(tables: Txn | State) -> list[CloudMachine]:
 
 
 def runs_on_machine(host: Host, row: CloudMachine) -> bool:
-    """Whether a host has joined with the machine's token, or by hand with its name and from its address."""
+    """Return whether `host` runs on the machine `row`.
+
+    It does if it joined with the machine's join token, or if it has both the machine's name and one of its addresses.
+    """
     if host.removed is not None or row.removed is not None:
         return False
     if row.token is not None and host.counted_token == row.token:
@@ -69,6 +77,7 @@ def create_machine(txn: Txn, command: CreateMachine) -> Done:
 
 @handles(SetMachineKeys)
 def set_keys(txn: Txn, command: SetMachineKeys) -> Done:
+    """Replace the encrypted credentials with which the machine's provider is called."""
     check_secret(txn, CLUSTER_WIDE, command.secret)
     txn.put(replace(_live_machine(txn, command.id), secret=command.secret))
     drop_unused_keys(txn, CLUSTER_WIDE)
@@ -96,6 +105,7 @@ def claim_machine(txn: Txn, command: ClaimMachine) -> Done:
 
 @handles(ReportMachine)
 def report_machine(txn: Txn, command: ReportMachine) -> Done:
+    """Store a machine's new state and instance; refused if its state is no longer `command.before`."""
     row = _live_machine(txn, command.id)
     if row.state != command.before:
         raise RefusedError("Conflict", f"{row.name} is {row.state} by now")
@@ -108,6 +118,10 @@ def report_machine(txn: Txn, command: ReportMachine) -> Done:
 
 @handles(RemoveMachine)
 def remove_machine(txn: Txn, command: RemoveMachine) -> Done:
+    """Revoke a machine's join token and mark its instance for destruction; refused while it is a host.
+
+    With `command.keeps_instance`, or if no instance was requested yet, only the record is removed.
+    """
     row = _live_machine(txn, command.id)
     if (host := host_of_machine(txn, row)) is not None:
         raise RefusedError("Conflict", f"{row.name} is host 1h{host.id}: use `node host rm {host.name}`")

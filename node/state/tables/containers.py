@@ -2,6 +2,9 @@
 
 Placements are validated here, whatever the planner proposes: no name, address, host port or slot (a container's
 position in its service) is given to a second container before the first one is removed.
+
+A *placement* is a container's host, overlay address and host ports. A *unit* is a service's container together with its
+sidekicks, the helper containers that run beside it.
 """
 
 from collections.abc import Collection, Iterable
@@ -72,10 +75,14 @@ from node.state.txn import Txn
 from node.state.units import check_standalone, launches_of, resolve_sidekick_name
 
 SHORT_RUN_MS = 600_000
-"""Only a run shorter than this counts as a completion, since servers also exit with 0 when their host shuts down."""
+"""An exit with code 0 counts in `Container.completions` only if the container ran for less than this.
+
+Long-running servers also exit with 0 when their host shuts down.
+"""
 
 
 def live_container(txn: Txn, container_id: int) -> Container:
+    """Return the container, running or not; raise RefusedError if it is missing or removed."""
     container = txn.table(Container).get(container_id)
     if container is None or container.removed is not None:
         raise RefusedError("Not Found", f"there is no container 1i{container_id}: see `node container ls`")
@@ -83,7 +90,10 @@ def live_container(txn: Txn, container_id: int) -> Container:
 
 
 def service_container_name(stack: Stack, service: Service, number: int, sidekick: str = "") -> str:
-    """The name of the container in a slot; it stays the same when the service is renamed."""
+    """Return the name for a new container in slot `number`: `STACK_SERVICE[_SIDEKICK]_NUMBER`.
+
+    Existing containers keep their names when the service is renamed.
+    """
     return "_".join(filter(None, (stack.name, service.name, sidekick, str(number))))
 
 
@@ -168,9 +178,10 @@ def _inherit_anonymous_volumes(txn: Txn, row: Container, number: int, predecesso
 
 
 def address_donors(service: Service, predecessors: Iterable[Container]) -> tuple[Container, ...]:
-    """Return the predecessors, kept by an upgrade for a rollback, whose address their replacement may reuse.
+    """Return those of `predecessors` whose overlay address their replacement may take over in an upgrade.
 
-    Two containers that share an address must never run at the same time.
+    `predecessors` are the old containers of a slot, which are kept for a rollback. The result is empty unless the
+    service has `retain_ip` and stops old containers first: two containers with one address must never run together.
     """
     if not service.retain_ip or service.upgrade is None or service.upgrade.start_first:
         return ()
@@ -243,6 +254,7 @@ def _may_replace(service: Service, holder: Container) -> bool:
 
 @handles(PlaceContainer)
 def place_container(txn: Txn, command: PlaceContainer) -> Done:
+    """Assign a placement to a standalone container, or record why no host fits if the command has none."""
     row = live_container(txn, command.id)
     if row.host_id is not None or row.service_id is not None or row.desired == "removed":
         raise RefusedError("Conflict", f"container {row.title} is placed already or to be removed")
@@ -332,11 +344,11 @@ def _check_ports(txn: Txn, host: Host, ports: tuple[PortBinding, ...], launch: L
 
 @handles(SetContainerDesired)
 def set_container_desired(txn: Txn, command: SetContainerDesired) -> Done:
-    """Set the desired state of a container and of the others in its unit.
+    """Set the desired state of a container and of the others in its unit. The state `removed` is final.
 
-    `removed` is final. The row is marked removed when its host reports the removal. That happens at once if it has no
-    host, if the host is down, or if the container is not running and Docker does not respond: on recovery, the host
-    removes the containers that the cluster does not know or has given up.
+    A row is normally marked removed when its host reports the removal. It is marked at once if the container has no
+    host, if the host is down, or if the container is not running and Docker does not respond. That is safe because a
+    recovering host deletes the containers that the cluster no longer has.
     """
     row = live_container(txn, command.id)
     if row.desired == "removed" and command.desired != "removed":
@@ -395,6 +407,7 @@ def restart_container(txn: Txn, command: RestartContainer) -> Done:
 
 @handles(UpdateContainer)
 def update_container(txn: Txn, command: UpdateContainer) -> Done:
+    """Change a container's description."""
     row = live_container(txn, command.id)
     if command.description is not None:
         txn.put(msgspec.structs.replace(row, description=command.description))

@@ -1,6 +1,8 @@
 """Command handlers for the control plane of Kubernetes.
 
 node.capabilities.orchestrators.kubernetes.control_plan decides on the commands.
+
+A *control host* runs etcd and the control plane's components.
 """
 
 from msgspec.structs import replace
@@ -15,11 +17,12 @@ from node.state.tables.system_stacks import remove_system_services
 from node.state.txn import Txn
 
 MAX_CONTROL_HOSTS = 32
-"""Limit on the list of control hosts. In a full list, most would be dead hosts that have yet to drop their data."""
+"""Maximum length of the list of control hosts, which also holds dead hosts that have yet to delete their data."""
 
 
 @handles(AddControlPlane)
 def add_control_plane(txn: Txn, command: AddControlPlane) -> Done:
+    """Create an environment's control plane record with its encrypted Kubernetes CAs; refused if it exists."""
     environment = live_environment(txn, command.environment_id)
     if environment.orchestration != "kubernetes" or control_plane_of(txn.view(), environment.id) is not None:
         raise RefusedError("Conflict", f"{environment.name} has its authorities for Kubernetes, or needs none")
@@ -31,6 +34,7 @@ def add_control_plane(txn: Txn, command: AddControlPlane) -> Done:
 
 @handles(SetControlHosts)
 def set_control_hosts(txn: Txn, command: SetControlHosts) -> Done:
+    """Replace the list of control hosts; refused if the record has changed since `command.revision`."""
     row = txn.table(ControlPlane).get(command.id)
     if row is None or row.revision != command.revision:
         raise RefusedError("Conflict", "another host has just changed the control plane")
@@ -44,7 +48,8 @@ def set_control_hosts(txn: Txn, command: SetControlHosts) -> Done:
 def recover_etcd(txn: Txn, command: RecoverEtcd) -> Done:
     """Begin an etcd recovery with one host as the only member.
 
-    All system services are removed, so that a member that returns does not run its old etcd for long.
+    The services that run Kubernetes' components are removed on all hosts of the environment, so that a former member
+    that comes back does not run its old etcd for long.
     """
     host = live_host(txn, command.host_id)
     row = control_plane_of(txn.view(), host.environment_id)

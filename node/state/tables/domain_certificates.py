@@ -1,6 +1,7 @@
 """Command handlers for the TLS certificates of domains; node.capabilities.domains.plan decides on the commands.
 
-Certificates and the thumbprint end up in the files of balancers, so only their exact formats are accepted.
+Certificates and the ACME account's thumbprint end up in the files of load balancers, so only their exact formats are
+accepted.
 """
 
 import re
@@ -16,14 +17,19 @@ from node.state.traffic.certificates import certificate_of, certificates_of, dom
 from node.state.txn import Txn
 
 MAX_CHAIN = 16 * 1024
+"""Maximum length of a PEM certificate chain, in characters."""
 MAX_SEALED_KEY_BYTES = 2048
+"""Maximum size of a sealed (encrypted) private key."""
 MAX_TEXT = 500
-"""Characters of a problem, and of a directory's URL."""
+"""Maximum length of an error message or of an ACME directory URL, in characters."""
 MAX_UNUSED = 100
 """Maximum number of certificates kept per environment for names that no service has any more."""
 MAX_WAIT_MS = 8 * 86_400_000
+"""Longest back-off before the next attempt to order a certificate."""
 MAX_TIME_MS = 10**13
+"""Latest accepted expiry of a certificate, in epoch ms."""
 KEPT_ORDERS = 12
+"""For how many of a domain's latest ACME orders the start time is remembered."""
 
 _CHAIN = re.compile(r"(?:-----BEGIN CERTIFICATE-----\n(?:[A-Za-z0-9+/=]{1,76}\n)++-----END CERTIFICATE-----\n)++")
 _PROBLEM = re.compile(rf"[ -~]{{0,{MAX_TEXT}}}")
@@ -32,6 +38,7 @@ _THUMBPRINT = re.compile(r"[A-Za-z0-9_-]{43}")
 
 @handles(c.AddDomainIssuer)
 def add_domain_issuer(txn: Txn, command: c.AddDomainIssuer) -> Done:
+    """Store an environment's own CA and its ACME account; refused if it already has them with their keys."""
     _check_pair(txn, command, command.cert)
     if not _THUMBPRINT.fullmatch(command.thumbprint):
         raise RefusedError("InvalidFormat", "a thumbprint is a SHA-256 digest in base64url", "thumbprint")
@@ -45,10 +52,10 @@ def add_domain_issuer(txn: Txn, command: c.AddDomainIssuer) -> Done:
 
 @handles(c.StoreDomainCertificate)
 def store_domain_certificate(txn: Txn, command: c.StoreDomainCertificate) -> Done:
-    """Store a domain's certificate and its sealed key.
+    """Store a domain's certificate and its encrypted private key.
 
-    A certificate from the environment's own authority is a stopgap until an ACME order succeeds, so it does not reset
-    the back-off.
+    A certificate from an ACME server resets the back-off between orders. A certificate from the environment's own CA
+    does not, since it is only a stopgap until an order succeeds.
     """
     _check_pair(txn, command, command.chain)
     if not 0 <= command.begins < command.ends <= MAX_TIME_MS or len(command.directory) > MAX_TEXT:
@@ -69,6 +76,10 @@ def store_domain_certificate(txn: Txn, command: c.StoreDomainCertificate) -> Don
 
 @handles(c.ClaimDomainOrder)
 def claim_domain_order(txn: Txn, command: c.ClaimDomainOrder) -> Done:
+    """Record that a host begins an ACME order, and defer other orders for the domain by `command.wait_ms`.
+
+    If two hosts race, the second is refused.
+    """
     row = _row_at_revision(txn, command)
     if command.is_checked:
         row = replace(row, failed_checks=0, problem="")
@@ -80,6 +91,7 @@ def claim_domain_order(txn: Txn, command: c.ClaimDomainOrder) -> Done:
 
 @handles(c.ReportDomainProblem)
 def report_domain_problem(txn: Txn, command: c.ReportDomainProblem) -> Done:
+    """Record why an ACME order, or the check of the domain before it, failed, and when to try again."""
     row = _row_at_revision(txn, command)
     if not _PROBLEM.fullmatch(command.problem):
         raise RefusedError("InvalidFormat", f"a problem is ASCII text of at most {MAX_TEXT} characters", "problem")
@@ -94,6 +106,7 @@ def report_domain_problem(txn: Txn, command: c.ReportDomainProblem) -> Done:
 
 @handles(c.DropDomainCertificate)
 def drop_domain_certificate(txn: Txn, command: c.DropDomainCertificate) -> Done:
+    """Delete a certificate; refused if a service still uses its domain name."""
     row = _row_at_revision(txn, command)
     if row.name in domain_names(txn.view(), row.environment_id):
         raise RefusedError("Conflict", f"{row.name} is in use again")
@@ -104,6 +117,7 @@ def drop_domain_certificate(txn: Txn, command: c.DropDomainCertificate) -> Done:
 
 @handles(c.RenewDomainCertificate)
 def renew_domain_certificate(txn: Txn, command: c.RenewDomainCertificate) -> Done:
+    """Request an early renewal and reset the back-off. Does nothing while an order is running."""
     row = certificate_of(txn.view(), command.environment_id, command.name)
     if row is None:
         raise RefusedError("Conflict", f"{command.name} has no certificate yet: it gets one when a host is up")

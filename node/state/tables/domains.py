@@ -1,7 +1,7 @@
-"""Ownership of domain names, and the command handler that creates the built-in balancer.
+"""Ownership of domain names, and the command handler that creates the built-in balancer, which serves them.
 
-A name belongs to one stack, and only the leader creates the balancer. `settle_domains` validates the rows that any
-command has written, so a domain may move from one service to another within one upgrade of their stack.
+A name belongs to one stack, and only the leader creates the balancer. Ownership is validated at the end of each
+command, so a domain may move from one service to another within one upgrade of their stack.
 """
 
 from collections.abc import Iterable
@@ -23,7 +23,7 @@ from node.state.txn import Txn
 MAX_ENVIRONMENT_DOMAINS = 500
 """Maximum number of domains per environment; every host renders a rule and decrypts a key for each."""
 MAX_WAITERS_PER_COMMAND = 64
-"""Maximum number of waiting services that one command considers when names become free."""
+"""Maximum number of services, among those waiting for a taken name, that are retried when a command frees names."""
 
 
 @handles(AddBuiltInBalancer)
@@ -48,7 +48,12 @@ def add_built_in_balancer(txn: Txn, command: AddBuiltInBalancer) -> Done:
 
 
 def settle_domains(txn: Txn, command: SingleCommand, written: Iterable[tuple[Any, Any]]) -> None:
-    """Refuse domains that a command may not claim; then give services those that their labels ask for."""
+    """Validate and assign the domains of the services that `command` wrote. `written` holds (old, new) rows.
+
+    Raises RefusedError if an entry of a service's `domains` is invalid or taken, or if the command tampers with the
+    built-in balancer. Domains that Traefik labels request are granted if they are free; otherwise the service waits for
+    them. Names that the command has freed go to waiting services.
+    """
     changed: list[tuple[Service | None, Service]] = []
     for old, new in written:
         if type(new) is not Service and type(new) is not Stack:

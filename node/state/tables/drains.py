@@ -18,21 +18,24 @@ MAX_DEADLINE_MS = 30 * 24 * 3600 * 1000
 
 
 def is_leaving(hosts: Mapping[int, Host], row: Container) -> bool:
-    """Whether a container is to leave its host, if it can."""
+    """Return whether a container should move: its host is being drained, or its move was requested.
+
+    Corral's own system containers never move.
+    """
     host = None if row.host_id is None else hosts.get(row.host_id)
     return host is not None and not row.launch.is_system and (host.drain is not None or row.moves_to is not None)
 
 
 def is_past_drain_deadline(host: Host) -> bool:
-    """Whether a host has stopped its containers, since the deadline of its drain has passed."""
+    """Return whether the deadline of the host's drain is marked as passed, so that its containers must stop."""
     return host.drain is not None and host.drain.is_over
 
 
 def with_effective_desired(host: Host, row: Container) -> Container:
     """Return the container with the desired state that its host enforces.
 
-    That is `stopped` instead of `running` after a drain's deadline, or under a hold for a volume move. Containers of
-    the system stack are exempt.
+    That is `stopped` instead of `running` after a drain's deadline, or while the container's volumes are being moved or
+    are outdated copies. Corral's own system containers are exempt.
     """
     if row.launch.is_system:
         return row
@@ -42,9 +45,10 @@ def with_effective_desired(host: Host, row: Container) -> Container:
 
 
 def may_share_slot(txn: Txn, command: AddContainer, holders: Iterable[Container]) -> bool:
-    """Whether a new container may share its slot with `holders`.
+    """Return whether the container that `command` adds may take a slot that `holders` still occupy.
 
-    It may if they all belong to the unit that it replaces, and that unit is leaving its host for another.
+    A slot is a container's position in its service. Sharing is allowed during a move to another host: `holders` must be
+    only the container that is being replaced and its sidekicks.
     """
     replaced = txn.table(Container).get(command.replaces or 0)
     return replaced is not None and all(
@@ -58,6 +62,7 @@ def may_share_slot(txn: Txn, command: AddContainer, holders: Iterable[Container]
 
 @handles(DrainHost)
 def drain_host(txn: Txn, command: DrainHost) -> Done:
+    """Deactivate a host and mark it as draining, with an optional deadline at which its containers stop."""
     row = live_host(txn, command.id)
     drain = row.drain or Drain()
     if command.deadline_ms is not None:
@@ -91,6 +96,10 @@ def stop_drained_host(txn: Txn, command: StopDrainedHost) -> Done:
 
 @handles(DelayMove)
 def delay_move(txn: Txn, command: DelayMove) -> Done:
+    """Record that no other host fits a container that should move, and cancel any requested move.
+
+    On a host that is being drained, the container keeps waiting and shows `command.why` as its message.
+    """
     row = txn.table(Container).get(command.id)
     if row is None or row.removed is not None or not is_leaving(txn.table(Host), row):
         raise RefusedError("Conflict", f"container 1i{command.id} is not to leave its host")

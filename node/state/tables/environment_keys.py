@@ -1,4 +1,7 @@
-"""Command handlers for environment keys, which encrypt secrets; node.plan.host.secret_keys decides who gets them."""
+"""Command handlers for environment keys, which encrypt secrets; node.plan.host.secret_keys decides who gets them.
+
+An environment key is a key pair. Its private half is stored as *copies*, each sealed (encrypted) for one host.
+"""
 
 from collections.abc import Mapping
 from typing import Any
@@ -20,6 +23,7 @@ from node.state.tables.environments import live_environment
 from node.state.txn import Txn
 
 KEY_BYTES = 32
+"""Size of the public half of an environment key."""
 MAX_COPY_BYTES = 256
 
 
@@ -51,6 +55,7 @@ def add_environment_key(txn: Txn, command: AddEnvironmentKey) -> Done:
 
 @handles(ShareEnvironmentKey)
 def share_environment_key(txn: Txn, command: ShareEnvironmentKey) -> Done:
+    """Store copies of an existing key for more hosts. Copies for removed hosts are ignored."""
     key = txn.table(EnvironmentKey).get(command.id)
     if key is None:
         raise RefusedError("Not Found", f"key {command.id} is not in use any more")
@@ -67,7 +72,10 @@ def _living_copies(txn: Txn, copies: Mapping[str, bytes]) -> dict[str, bytes]:
 
 @handles(ResealSecrets)
 def reseal_secrets(txn: Txn, command: ResealSecrets) -> Done:
-    """Replace the secrets that have not changed since they were read."""
+    """Store secrets that a host has re-encrypted with a newer key, and delete the old keys that are now unused.
+
+    A secret that has changed since the host read it is skipped. The result carries the number of replaced secrets.
+    """
     for each in command.secrets:
         most_bytes = MAX_SEALED_VALUE_BYTES if each.table == "secrets" else MAX_SECRET_BYTES
         check_secret(txn, command.environment_id, each.secret, most_bytes)

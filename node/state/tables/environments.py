@@ -1,4 +1,7 @@
-"""Command handlers for the cluster record, environments and join tokens."""
+"""Command handlers for the cluster record, environments and join tokens.
+
+An *environment* is an isolated set of hosts and stacks. A *join token* lets a host join one environment.
+"""
 
 import msgspec
 
@@ -47,13 +50,19 @@ from node.state.tables.system_stacks import remove_system_stack
 from node.state.txn import Txn
 
 FIRST_NEW_ENVIRONMENT_ID = 7
-"""6 is Rancher's account `service`; so the first environment that a client creates is 1a7."""
+"""The id of the first environment that a client creates (`1a7` in the API).
+
+Environments and accounts share their ids, and Rancher's built-in ones end with the account `service`, number 6.
+"""
 MAX_SUBNET_BITS = 29
 """Longest prefix of a host's subnet. It has room for five containers; a longer one leaves almost none."""
 
 
 def init_cluster(command: InitCluster, at: int) -> State:
-    """Make the first state of a cluster; RefusedError if its network cannot be cut into subnets."""
+    """Return the initial state of a cluster that is created at the time `at` (epoch ms).
+
+    Raises RefusedError if the overlay network cannot be divided into host subnets of the requested size.
+    """
     _check_network(command.overlay_network, command.overlay_subnet_bits)
     cluster = Cluster(
         id=command.cluster_id,
@@ -123,7 +132,7 @@ def create_environment(txn: Txn, command: CreateEnvironment) -> Done:
 def create_own_environment(txn: Txn, command: CreateOwnEnvironment) -> Done:
     """Create a personal environment at an account's first login.
 
-    Does nothing if the account is already a member of one, since two nodes may handle the same login.
+    Does nothing if the account is already a member of any environment, since two nodes may handle the same login.
     """
     if is_member(txn, command.account_id):
         return Done("account", command.account_id)
@@ -144,6 +153,11 @@ def set_environment_state(txn: Txn, command: SetEnvironmentState) -> Done:
 
 @handles(UpdateEnvironment)
 def update_environment(txn: Txn, command: UpdateEnvironment) -> Done:
+    """Change an environment's name, description, orchestrator, or Kubernetes version and image prefix.
+
+    A change of orchestrator discards the old one's records, and is refused while users have services or containers
+    there.
+    """
     row = existing_environment(txn, command.id)
     if command.name is not None:
         _check_unique_name(txn, command.name, besides=row.id)
@@ -179,7 +193,10 @@ def _check_empty(txn: Txn, row: Environment) -> None:
 
 @handles(RemoveEnvironment)
 def remove_environment(txn: Txn, command: RemoveEnvironment) -> Done:
-    """Remove an environment with everything in it: it has no hosts, so nothing in it is running."""
+    """Remove an environment with everything in it.
+
+    Refused for the default environment, and while the environment has hosts or cloud machines.
+    """
     row = existing_environment(txn, command.id)
     if row.id == DEFAULT_ENVIRONMENT_ID:
         raise RefusedError("Conflict", f"{row.name} is the default environment and stays; it can be renamed")

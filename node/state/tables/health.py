@@ -26,10 +26,12 @@ RELAPSE_MS = 30_000
 MAX_VERDICTS = 256
 """Maximum number of verdicts in one ReportHealth command."""
 MAX_REASON_CHARS = 120
+"""Length at which the reason given with an unhealthy verdict is cut."""
 RING_POINTS_PER_HOST = 16
 """Virtual nodes on the hash ring; more of them spread the load more evenly."""
 
 HealthState = Literal["initializing", "reinitializing", "healthy", "unhealthy"]
+"""`initializing`: not yet judged since the first start. `reinitializing`: not yet judged since a restart."""
 
 
 class ObserverRing:
@@ -38,16 +40,17 @@ class ObserverRing:
 
     def __init__(self, hosts: Iterable[int]) -> None:
         self.hosts = frozenset(hosts)
+        """The ids of the hosts that can be chosen."""
 
     @cached_property
     def _points(self) -> list[tuple[int, int]]:
         return sorted(point for host in self.hosts for point in _points_of(host))
 
     def observers_of(self, row: Container) -> tuple[int, ...]:
-        """Return the hosts that check a container.
+        """Return the ids of the hosts that check a container.
 
-        Hosts other than its own are chosen, so that they see what its clients see. With fewer than two others, its own
-        host votes too: a broken connection between two hosts is not the fault of the containers.
+        Hosts other than the container's are chosen, because they reach it the way clients do. If there are fewer than
+        two other hosts, the container's host is added, so that one broken link cannot make the container unhealthy.
         """
         wanted = min(OBSERVERS, len(self.hosts) - (row.host_id in self.hosts))
         found: dict[int, None] = {}
@@ -76,8 +79,11 @@ def observing_hosts(hosts: Mapping[int, Host], environment_id: int) -> list[int]
 
 
 def combine_verdicts(before: HealthState, verdicts: Mapping[str, bool], observers: Collection[int]) -> HealthState:
-    """Return the health of a container: unhealthy if more than half of its observers say so, healthy if at least half
-    do, else as before."""
+    """Return a container's health from `verdicts`, which maps host ids (as strings) to whether the check passed.
+
+    It is unhealthy if more than half of `observers` say so, and healthy if at least half say that it is healthy.
+    Otherwise the previous state `before` is returned.
+    """
     votes = [verdicts[str(each)] for each in observers if str(each) in verdicts]
     up = sum(votes)
     if 2 * (len(votes) - up) > len(observers):
@@ -96,9 +102,10 @@ def health_now(row: Container) -> Health:
 
 
 def container_health(row: Container) -> HealthState | None:
-    """Return the health of a container, None if it has no health check or is not to run.
+    """Return a container's overall health, or None if it has no health check or is not meant to run.
 
-    The hosts that check it and the HEALTHCHECK of its image must both find it healthy; a paused one is not.
+    To be healthy it must pass both the observers' check and Docker's HEALTHCHECK, where it has them. A paused container
+    is unhealthy.
     """
     if row.desired != "running" or row.removed is not None:
         return None
@@ -136,7 +143,11 @@ def unhealthy_reason(row: Container) -> str:
 
 
 def service_health(rows: Iterable[Container]) -> ServiceHealth:
-    """Derive a service's health from its containers; empty if they add nothing to the service's state."""
+    """Derive a service's health from its containers `rows`.
+
+    Returns `started-once` if all have exited for good, `unhealthy` if all replicas are unhealthy, `degraded` if some
+    are, `initializing` if some are not judged yet, and otherwise "".
+    """
     wanted = [row for row in rows if row.desired == "running"]
     if wanted and all(map(has_ended, wanted)):
         return "started-once"
@@ -149,7 +160,10 @@ def service_health(rows: Iterable[Container]) -> ServiceHealth:
 
 @handles(ReportHealth)
 def report_health(txn: Txn, command: ReportHealth) -> Done:
-    """Store a host's verdicts on containers that it observes; ignore all others, and those on an earlier start."""
+    """Store a host's verdicts, and recompute the health of their containers.
+
+    A verdict is ignored if the host does not observe the container, or if the container has restarted since the check.
+    """
     host = host_by_node(txn, command.node)
     if len(command.verdicts) > MAX_VERDICTS:
         raise RefusedError("MaxLimitExceeded", f"a report has {MAX_VERDICTS} verdicts at most", "verdicts")

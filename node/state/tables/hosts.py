@@ -1,4 +1,7 @@
-"""Command handlers for hosts: admission and subnet allocation, status reports, liveness and removal."""
+"""Command handlers for hosts: admission and subnet allocation, status reports, liveness and removal.
+
+A *node* is the Corral daemon on a host, identified by its certificate.
+"""
 
 from ipaddress import ip_address
 
@@ -43,13 +46,15 @@ REMEMBER_REMOVED_MS = 92 * 24 * 3600 * 1000
 MAX_HOSTS = 1024
 """Maximum cluster size; more hosts would not fit into the Raft group as learners."""
 KEY_BYTES = 32
+"""Size of each of a host's two public keys: for the overlay network, and for receiving secrets."""
 MAX_START = 64
-"""Maximum length of the `start` and `place` identifiers of ClaimHost, in characters."""
+"""Maximum length of the ids of a daemon's run (`ClaimHost.start`) and data folder (`place`), in characters."""
 MAX_FACTS_BYTES = 16 * 1024
 """Maximum encoded size of the facts that a host reports; every other host stores them."""
 
 
 def live_host(txn: Txn, host_id: int) -> Host:
+    """Return the host, whether up or down; raise RefusedError if it is missing or removed."""
     host = txn.table(Host).get(host_id)
     if host is None or host.removed is not None:
         raise RefusedError("Not Found", f"there is no host 1h{host_id}: see `node host ls`")
@@ -64,7 +69,10 @@ def host_by_node(txn: Txn, node: NodeId) -> Host:
 
 
 def check_ca_step(txn: Txn, step: int) -> None:
-    """Refuse a command that was made in another phase of the CA's rotation: it may be for another CA."""
+    """Raise RefusedError unless `step` is the current value of the counter of CA rotation phases.
+
+    A command that was made in another phase may refer to another CA.
+    """
     if step != txn.cluster.ca_step:
         raise RefusedError("Conflict", "the rotation of the cluster's CA has gone on meanwhile: try again")
 
@@ -83,7 +91,11 @@ def _check_unique_name(txn: Txn, name: str, besides: int = 0) -> None:
 
 @handles(RaiseFeatureLevel)
 def raise_feature_level(txn: Txn, command: RaiseFeatureLevel) -> Done:
-    """Raise the feature level for all hosts; refused if a host that joined meanwhile knows less."""
+    """Raise the cluster's feature level, which enables behaviour that all hosts must support.
+
+    Refused if the set of hosts is no longer `command.hosts`, since a new host may run an older release, and while an
+    upgrade of the cluster is unfinished.
+    """
     if command.level <= txn.feature_level:
         raise RefusedError("Conflict", f"the cluster's feature level is {txn.feature_level} already")
     if {host.id for host in txn.table(Host).values() if host.removed is None} != set(command.hosts):
@@ -96,6 +108,10 @@ def raise_feature_level(txn: Txn, command: RaiseFeatureLevel) -> Done:
 
 @handles(AdmitHost)
 def admit_host(txn: Txn, command: AdmitHost) -> Done:
+    """Add a joining host, allocate its overlay subnet and count the use of its join token.
+
+    A node that is already a member keeps its host id and subnet.
+    """
     if command.feature_level < txn.feature_level:
         message = f"its release has feature level {command.feature_level}, the cluster uses {txn.feature_level}"
         raise RefusedError("Conflict", f"{message}: install the release of the other hosts on it")
@@ -187,6 +203,7 @@ def _check_reported_fields(command: AdmitHost | ReportHost) -> None:
 
 @handles(ReportHost)
 def report_host(txn: Txn, command: ReportHost) -> Done:
+    """Store what a host reports about itself: address, ports, facts, and trouble with Docker, disk or tunnel."""
     row = host_by_node(txn, command.node)
     _check_reported_fields(command)
     if command.address == "":
@@ -206,6 +223,7 @@ def report_host(txn: Txn, command: ReportHost) -> Done:
 
 @handles(ReportAlarms)
 def report_alarms(txn: Txn, command: ReportAlarms) -> Done:
+    """Replace a host's list of alarms, the problems that it has detected itself."""
     row = host_by_node(txn, command.node)
     if len(command.alarms) > MAX_HOST_ALARMS or any(len(each.text) > MAX_ALARM_TEXT for each in command.alarms):
         most = f"{MAX_HOST_ALARMS} alarms of {MAX_ALARM_TEXT} characters"
@@ -227,6 +245,7 @@ def note_onsets(txn: Txn, command: NoteOnsets) -> Done:
 
 @handles(ReportOrchestrator)
 def report_orchestrator(txn: Txn, command: ReportOrchestrator) -> Done:
+    """Store the status of Kubernetes or Docker Swarm that a host reports."""
     row = host_by_node(txn, command.node)
     if command.status is not None and len(command.status.message) > MAX_STATUS_MESSAGE:
         raise RefusedError("MaxLengthExceeded", f"a status has at most {MAX_STATUS_MESSAGE} characters", "message")
@@ -238,16 +257,18 @@ def report_orchestrator(txn: Txn, command: ReportOrchestrator) -> Done:
 
 
 def may_claim_host(row: Host, command: ClaimHost) -> bool:
-    """Whether a starting daemon is the host's rightful successor, and does not run from a stale copy of its data.
+    """Return whether a starting daemon may act as the host `row`; False if it runs from a stale copy of the data.
 
-    It is if its data folder is at the same place, or knows the last recorded start. A copy is elsewhere, and knows no
-    start after the one at which it was made.
+    Each run of a daemon has an id (`start`), which the cluster and the data folder both record. The daemon is accepted
+    if its folder knows the last run that the cluster recorded, or is at the same location (`place`) as in that run. A
+    stale copy is elsewhere, and knows no run after it was copied.
     """
     return row.start in ("", command.start, *command.known) or row.place == command.place
 
 
 @handles(ClaimHost)
 def claim_host(txn: Txn, command: ClaimHost) -> Done:
+    """Record a new run of a host's daemon; refused unless `may_claim_host` allows it."""
     row = host_by_node(txn, command.node)
     if max(map(len, (command.start, command.place))) > MAX_START:
         raise RefusedError("MaxLengthExceeded", f"a start and its place have at most {MAX_START} characters each")
@@ -275,6 +296,7 @@ def update_host(txn: Txn, command: UpdateHost) -> Done:
 
 @handles(SetHostState)
 def set_host_state(txn: Txn, command: SetHostState) -> Done:
+    """Activate or deactivate a host. Activating it also ends its drain."""
     row = live_host(txn, command.id)
     if command.state == "inactive" or row.drain is None:
         txn.put(msgspec.structs.replace(row, state=command.state))
@@ -288,7 +310,11 @@ def set_host_state(txn: Txn, command: SetHostState) -> Done:
 
 @handles(RemoveHost)
 def remove_host(txn: Txn, command: RemoveHost) -> Done:
-    """Remove the host; its containers count as gone at once, since no one is left to report them."""
+    """Remove the host; its containers count as gone at once, since no one is left to report them.
+
+    Also requests a rotation of the cluster's keys, and with `command.machine` removes the host's cloud machine. Refused
+    if data would be lost, unless `command.lose_data` is set.
+    """
     row = live_host(txn, command.id)
     if not command.lose_data:
         check_safe_to_remove(txn.view(), row)
@@ -316,6 +342,7 @@ def remove_host(txn: Txn, command: RemoveHost) -> Done:
 
 @handles(ForgetVolume)
 def forget_volume(txn: Txn, command: ForgetVolume) -> Done:
+    """Delete the record that a host has a left-behind or outdated volume. No data is deleted."""
     row = live_host(txn, command.host_id)
     outdated = tuple(each for each in row.outdated_volumes if each != command.name)
     txn.put(msgspec.structs.replace(without_volumes(row, [command.name]), outdated_volumes=outdated))

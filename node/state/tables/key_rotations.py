@@ -1,4 +1,8 @@
-"""Command handlers for rotating the gossip and session keys. One rotation runs at a time, and one more may be due."""
+"""Command handlers for rotating the gossip and session keys.
+
+A rotation has three steps: `install` (hosts accept the new gossip key), `use` (they send with it) and `done` (they drop
+the old key). One rotation runs at a time, and one more may be *due*: requested, but not begun.
+"""
 
 from typing import get_args
 
@@ -12,21 +16,23 @@ from protocol.ids import NodeId
 
 
 def request_key_rotation(txn: Txn, cause: KeyCause) -> Done:
-    """Have the leader rotate the keys; all requests made before it begins share one rotation."""
+    """Mark a rotation as due, for the leader to begin. Pending requests merge, and the strongest `cause` wins."""
     rotation = txn.cluster.key_rotation or KeyRotation()
     return _store(txn, replace(rotation, due=max(rotation.due, cause, key=get_args(KeyCause).index)))
 
 
 @handles(RotateKeys)
 def rotate_keys(txn: Txn, command: RotateKeys) -> Done:
+    """Request a rotation; see `request_key_rotation`."""
     return request_key_rotation(txn, command.cause)
 
 
 @handles(InstallKeys)
 def install_keys(txn: Txn, command: InstallKeys) -> Done:
-    """Begin the rotation that is due.
+    """Begin the rotation that is due, storing the new key encrypted for each host.
 
-    A removed host may still vote, or even lead: it must neither receive the new key nor have generated it.
+    Refused unless the key comes from a current host and goes to exactly the current hosts. A removed host may still
+    vote in Raft, or even lead, and must not know the new key.
     """
     before, nodes = _at_step(txn, command.number - 1, "done"), _nodes(txn)
     if not before.due or before.due != command.cause:
@@ -46,6 +52,7 @@ def install_keys(txn: Txn, command: InstallKeys) -> Done:
 
 @handles(ConfirmKeyStep)
 def confirm_key_step(txn: Txn, command: ConfirmKeyStep) -> Done:
+    """Record that a host has completed the current step."""
     rotation = _at_step(txn, command.number, command.step)
     if command.node not in rotation.copies or command.node in rotation.confirmed:
         raise RefusedError("Conflict", "the rotation does not wait for this host")
@@ -54,6 +61,7 @@ def confirm_key_step(txn: Txn, command: ConfirmKeyStep) -> Done:
 
 @handles(EndKeyStep)
 def end_key_step(txn: Txn, command: EndKeyStep) -> Done:
+    """Advance the rotation to its next step. Does not check that all hosts have confirmed the current step."""
     rotation = _at_step(txn, command.number, command.step)
     return _store(txn, replace(rotation, step="use" if command.step == "install" else "done", confirmed=()))
 

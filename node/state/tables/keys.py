@@ -49,7 +49,10 @@ def update_api_key(txn: Txn, command: UpdateApiKey) -> Done:
 
 @handles(SealCaKey)
 def seal_ca_key(txn: Txn, command: SealCaKey) -> Done:
-    """Store or drop a node's sealed copy of the CA key. Only members get one, and the last copy cannot be dropped."""
+    """Store a node's sealed copy of the CA key, or delete it if `command.sealed` is None.
+
+    Refuses to store a copy for a node outside the cluster, and to delete the last copy.
+    """
     check_ca_step(txn, command.ca_step)
     if command.sealed is not None and not any(
         host.node == command.node and host.removed is None for host in txn.table(Host).values()
@@ -64,7 +67,10 @@ def seal_ca_key(txn: Txn, command: SealCaKey) -> Done:
 
 
 def note_former_holder(txn: Txn, node: NodeId) -> None:
-    """Remember a node that has had the CA key; of those that are no hosts any more, one is enough."""
+    """Add `node` to `Cluster.former_ca_holders`, the nodes that once had the CA key.
+
+    Of the nodes that have left the cluster only one is kept, which suffices to show that an outsider may know the key.
+    """
     living = {host.node for host in txn.table(Host).values() if host.removed is None}
     known = {*txn.cluster.former_ca_holders, node}
     holders = (*sorted(known & living), *sorted(known - living)[:1])

@@ -1,4 +1,7 @@
-"""Command handlers for the external login provider and the accounts that come from it."""
+"""Command handlers for the external login provider and the accounts that come from it.
+
+A provider, such as GitHub or LDAP, is first saved as a *draft*. It becomes active by a successful login through it.
+"""
 
 from collections.abc import Sequence
 
@@ -30,6 +33,7 @@ from node.state.txn import Txn
 MAX_IDENTITIES = 1024
 """Maximum number of groups per user, and of a provider's allowed identities."""
 MAX_TEXT = 255
+"""Maximum length of an identity's type, id, login and name, in characters each."""
 MAX_SETTINGS = 128 * 1024
 """Maximum length of a provider's settings, in characters; they may contain CA certificates."""
 
@@ -67,6 +71,7 @@ def save_draft(txn: Txn, command: DraftProvider) -> Done:
 
 @handles(SetSiteAccess)
 def set_site_access(txn: Txn, command: SetSiteAccess) -> Done:
+    """Set who may log in through the active provider: its access mode and its allowed users and groups."""
     row = _provider(txn, command.id, "active")
     _check_identities(row.kind, command.allowed, "allowedIdentities")
     txn.put(replace(row, access_mode=command.access_mode, allowed=command.allowed))
@@ -75,6 +80,7 @@ def set_site_access(txn: Txn, command: SetSiteAccess) -> Done:
 
 @handles(DisableProvider)
 def disable_provider(txn: Txn, command: DisableProvider) -> Done:
+    """Turn the active provider back into the draft, leaving only logins with local passwords."""
     if (row := active_provider(txn)) is None:
         raise RefusedError("Conflict", "no provider is on: see `node access-control status`")
     retire_provider(txn)
@@ -84,7 +90,10 @@ def disable_provider(txn: Txn, command: DisableProvider) -> Done:
 
 @handles(AdmitPerson)
 def admit_person(txn: Txn, command: AdmitPerson) -> Done:
-    """Record a login through the provider, creating the account if needed; `sets_up` also activates the draft."""
+    """Record a login through the provider, creating the account if needed; refused if the user has no access.
+
+    With `command.sets_up`, the login is through the draft: it becomes active, and the user becomes an administrator.
+    """
     provider = _provider(txn, command.provider_id, "draft" if command.sets_up else "active")
     row = find_external_account(txn, provider.realm, identity_key(command.identity)) or _new_account(
         txn, provider, command
@@ -154,5 +163,6 @@ def confirm_person(txn: Txn, command: ConfirmPerson) -> Done:
 
 @handles(EndAllSessions)
 def end_all_sessions(txn: Txn, command: EndAllSessions) -> Done:
+    """Revoke all sessions of one account."""
     end_sessions(txn, live_account(txn, command.id).id)
     return Done("account", command.id)

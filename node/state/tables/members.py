@@ -27,8 +27,9 @@ from node.state.site_access import ACCOUNT_TYPE as ACCOUNT_TYPE, active_provider
 from node.state.txn import Txn
 
 MAX_MEMBERS = 1000
-"""Members of one environment."""
+"""Maximum number of members per environment."""
 MAX_EXTERNAL_ID = 255
+"""Maximum length of the id, and of the type, of a login provider's user or group, in characters."""
 _EXTERNAL_ID = re.compile(r"1a(0|[1-9][0-9]{0,18})\Z")
 _MEMBER_FIELDS = ("external_id", "external_id_type", "role", "name")
 """The fields of a member's row, without its uuid."""
@@ -43,7 +44,7 @@ _FIXED: dict[int, tuple[AccountKind, str]] = {
 
 
 def fixed_accounts(created: int) -> dict[int, Account]:
-    """Rancher's accounts 1a1 to 1a6 as they are before any change."""
+    """Return the built-in accounts by id, with their default values and the creation time `created` (epoch ms)."""
     return {
         number: Account(id=number, uuid=kind, created=created, kind=kind, name=name)
         for number, (kind, name) in _FIXED.items()
@@ -66,7 +67,7 @@ def is_fixed_account(account_id: int) -> bool:
 
 
 def live_account(txn: Txn, account_id: int, field: str = "accountId") -> Account:
-    """Return the account that something new belongs to; refuse a removed one."""
+    """Return the account; raise RefusedError, naming the API field `field`, if it is missing or removed."""
     row = find_account(txn, account_id)
     if row is None or row.removed is not None:
         raise RefusedError("InvalidReference", f"there is no account 1a{account_id}: see `node account ls`", field)
@@ -74,6 +75,7 @@ def live_account(txn: Txn, account_id: int, field: str = "accountId") -> Account
 
 
 def account_member(account_id: int, uuid: str, role: MemberRole) -> Member:
+    """Build the Member that gives an account `role`. `uuid` identifies the new membership."""
     return Member(uuid=uuid, external_id=f"1a{account_id}", role=role)
 
 
@@ -92,7 +94,11 @@ def _is_of(row: ProjectMember, account_id: int) -> bool:
 
 
 def check_members(txn: Txn, members: Sequence[Member], environment_id: int = 0) -> None:
-    """Refuse members that are named twice or do not exist."""
+    """Raise RefusedError if `members` are too many, contain a duplicate, or name an unknown account.
+
+    External users and groups must come from the active login provider, unless they are already members of
+    `environment_id`. Pass 0 for an environment that does not exist yet.
+    """
     if len(members) > MAX_MEMBERS:
         raise RefusedError("MaxLimitExceeded", f"an environment has at most {MAX_MEMBERS} members", "members")
     seen: set[tuple[str, str, str]] = set()
@@ -141,7 +147,7 @@ def _key(row: Member | ProjectMember) -> tuple[str, str, str]:
 
 
 def put_members(txn: Txn, environment_id: int, members: Sequence[Member]) -> None:
-    """Make these the members of an environment; the caller has checked them."""
+    """Replace an environment's members with `members`, which must have passed `check_members`."""
     wanted = {_key(member): member for member in members}
     for row in _members_in(txn, environment_id):
         if wanted.pop(_key(row), None) is None:

@@ -17,15 +17,20 @@ from node.state.txn import Txn
 MAX_PULLS = 256
 """Maximum number of pull tasks per environment; clients request as many at once as a stack has images."""
 MAX_IMAGE = 512
+"""Maximum length of an image reference, in characters."""
 MAX_LABELS = 64 * 1024
-"""Characters of a task's labels together."""
+"""Maximum total length of the names and values of a task's labels, in characters."""
 MAX_ERROR = 1000
+"""Length at which a host's error or warning is cut, in characters."""
 _IMAGE = re.compile(r"[^\s\x00-\x1f\x7f]+\Z")
 
 
 @handles(CreatePullTask)
 def create_pull_task(txn: Txn, command: CreatePullTask) -> Done:
-    """Start a pull on all hosts that accept containers with these labels. A host that is down pulls on demand later."""
+    """Start a pull on the environment's active hosts that match the affinity rules in `command.labels`.
+
+    A host that is down is skipped, and pulls the image later if it needs it.
+    """
     live_environment(txn, command.environment_id)
     if len(command.image) > MAX_IMAGE or not _IMAGE.match(command.image):
         raise RefusedError("InvalidFormat", f"{command.image[:60]!a} is no image, such as nginx:1.8-alpine", "image")
@@ -61,6 +66,7 @@ def _make_room(txn: Txn, environment_id: int) -> None:
 
 @handles(ReportPull)
 def report_pull(txn: Txn, command: ReportPull) -> Done:
+    """Record the outcome of one host's pull. The task is finished when no host is pulling any more."""
     host = host_by_node(txn, command.node)
     build = command.build if command.build is not None and command.build.is_valid else None
     return _finish_host_pull(txn, command.id, host.id, command.error, command.warning, build=build)
@@ -68,6 +74,7 @@ def report_pull(txn: Txn, command: ReportPull) -> Done:
 
 @handles(GiveUpPull)
 def give_up_pull(txn: Txn, command: GiveUpPull) -> Done:
+    """Mark one host's pull as failed without waiting for its report."""
     return _finish_host_pull(txn, command.id, command.host_id, command.why)
 
 

@@ -14,7 +14,7 @@ from node.state.txn import Txn
 
 
 def ended_at(row: Row) -> int | None:
-    """When a row ended: a pull when it was finished, all others when they were removed."""
+    """Return when a row was removed or, for a PullTask, finished (epoch ms); None if that has not happened."""
     return row.finished if isinstance(row, PullTask) else row.removed
 
 

@@ -1,4 +1,8 @@
-"""Command handlers for webhooks and redeploys; node.capabilities.redeploys.plan decides the steps."""
+"""Command handlers for webhooks and redeploys; node.capabilities.redeploys.plan decides the steps.
+
+A *redeploy* resolves a stack's image tags again and upgrades the services whose image has changed. A *webhook* is a
+secret URL that requests a redeploy.
+"""
 
 from msgspec.structs import asdict, replace
 
@@ -10,7 +14,9 @@ from node.state.txn import Txn
 
 MAX_WEBHOOKS = 10
 MAX_TEXT = 100
+"""Maximum length of a webhook's key, name and secret hash, and of a requester's name, in characters."""
 MAX_STEP_MESSAGE = 300
+"""Length at which the message about one service's progress is cut, in characters."""
 
 
 def _active_stack(txn: Txn, stack_id: int) -> Stack:
@@ -43,12 +49,17 @@ def remove_webhook(txn: Txn, command: RemoveWebhook) -> Done:
 
 
 def is_requested(stack: Stack, *, is_restricted: bool) -> bool:
-    """Whether a redeploy is already pending with at least this caller's privileges."""
+    """Return whether a pending redeploy request makes a caller's new request redundant.
+
+    `is_restricted` says that the caller may not change privileged services. A pending request from such a caller does
+    not cover that of an unrestricted caller.
+    """
     return stack.redeploy_request is not None and (is_restricted or not stack.redeploy_request.is_confined)
 
 
 @handles(RedeployStack)
 def redeploy_stack(txn: Txn, command: RedeployStack) -> Done:
+    """Request a redeploy, which the leader begins later; refused while an upgrade of the stack is unfinished."""
     stack = _active_stack(txn, command.id)
     if stack.previous is not None:
         way = f"`node stack finish {stack.name}` or `node stack rollback {stack.name}`"
@@ -66,6 +77,7 @@ def next_number(stack: Stack) -> int:
 
 @handles(AdvanceRedeploy)
 def advance_redeploy(txn: Txn, command: AdvanceRedeploy) -> Done:
+    """Begin the requested redeploy or, if it is running, record a service's progress or the redeploy's end."""
     stack = live_stack(txn, command.id)
     redeploy, request = stack.redeploy, stack.redeploy_request
     if redeploy is not None and redeploy.ended is None and command.number == redeploy.number:

@@ -27,12 +27,18 @@ from node.state.txn import Txn
 MAX_REGISTRIES = 200
 MAX_CREDENTIALS = 1000
 MAX_CERTIFICATES = 200
-"""Limit per environment, as for credentials: each change of its key reseals all its secrets."""
+"""Maximum number of certificates per environment.
+
+Certificates and credentials are limited because a rotation of the environment's key re-encrypts them all.
+"""
 MAX_LOGIN = 4096
+"""Maximum length of a credential's user name or email address, in characters."""
 MAX_PEM = 65_535
+"""Maximum length of a certificate or of its chain, in characters."""
 
 
 def live_registry(txn: Txn, registry_id: int) -> Registry:
+    """Return the registry; raise RefusedError if it is missing or removed."""
     row = txn.table(Registry).get(registry_id)
     if row is None or row.removed is not None:
         raise RefusedError(
@@ -81,6 +87,7 @@ def _check_unused(txn: Txn, address: str, environment_id: int) -> None:
 
 @handles(UpdateRegistry)
 def update_registry(txn: Txn, command: UpdateRegistry) -> Done:
+    """Change or remove a registry. Removing it also removes its credentials."""
     row = txn.table(Registry).get(command.id)
     if row is None or row.removed is not None:
         raise RefusedError("Not Found", f"there is no registry 1sp{command.id}: see `node registry ls`")
@@ -109,6 +116,7 @@ def create_credential(txn: Txn, command: CreateRegistryCredential) -> Done:
 
 @handles(UpdateRegistryCredential)
 def update_credential(txn: Txn, command: UpdateRegistryCredential) -> Done:
+    """Change or remove a registry credential."""
     row = txn.table(RegistryCredential).get(command.id)
     if row is None or row.removed is not None:
         raise RefusedError("Not Found", f"there is no login 1c{command.id} at a registry: see `node registry ls`")
@@ -140,6 +148,7 @@ def create_certificate(txn: Txn, command: CreateCertificate) -> Done:
 
 @handles(UpdateCertificate)
 def update_certificate(txn: Txn, command: UpdateCertificate) -> Done:
+    """Change or remove a certificate. Removal is refused while a load balancer serves it."""
     row = txn.table(Certificate).get(command.id)
     if row is None or row.removed is not None:
         raise RefusedError("Not Found", f"there is no certificate 1c{command.id}: see `node certificate ls`")

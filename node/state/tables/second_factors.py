@@ -1,4 +1,7 @@
-"""Command handlers for two-factor authentication and login approvals. Each code and each approval works once."""
+"""Command handlers for two-factor authentication and login approvals. Each code and each approval works once.
+
+With a *login approval*, a logged-in user lets another client, which holds a certain secret, log in to the account.
+"""
 
 from msgspec.structs import replace
 
@@ -24,6 +27,7 @@ def drop_factor(txn: Txn, account_id: int) -> None:
 
 @handles(AddSecondFactor)
 def add_factor(txn: Txn, command: AddSecondFactor) -> Done:
+    """Enable TOTP for an account, and end all of its sessions except `command.spared_session`."""
     account = live_account(txn, command.account_id)
     if factor_of(txn, account.id) is not None:
         raise RefusedError("Conflict", "the account has a second factor already: disable that first")
@@ -41,7 +45,11 @@ def remove_factor(txn: Txn, command: RemoveSecondFactor) -> Done:
 
 @handles(TrySecondFactor)
 def try_factor(txn: Txn, command: TrySecondFactor) -> Done:
-    """Record an attempt: consume a recovery code or a TOTP time step, or count a failure."""
+    """Record an attempt: consume a recovery code or a TOTP time step, or count a failure.
+
+    The sender has already verified the code. A wrong code is counted and also returns Done. RefusedError means that the
+    code was used before, or that another attempt came between.
+    """
     row = txn.table(SecondFactor).get(command.id)
     if row is None or row.failures != command.failures:
         raise RefusedError("Conflict", "another code was tried at the same moment: try again")
@@ -59,12 +67,14 @@ def try_factor(txn: Txn, command: TrySecondFactor) -> Done:
 
 @handles(ApproveLogin)
 def approve_login(txn: Txn, command: ApproveLogin) -> Done:
+    """Store an account's approval of a login request, replacing any earlier approval."""
     txn.put(replace(live_account(txn, command.account_id), approval=command.approval))
     return Done("account", command.account_id)
 
 
 @handles(UseLoginApproval)
 def use_approval(txn: Txn, command: UseLoginApproval) -> Done:
+    """Consume the account's approval of `command.request`; refused if there is no such approval."""
     account = live_account(txn, command.account_id)
     if account.approval is None or account.approval.request != command.request:
         raise RefusedError("Conflict", "this approval has been used: log in again")

@@ -1,6 +1,6 @@
 """Command handlers and validation for the secrets that are mounted into containers as files.
 
-Invariant: every secret exists that is named by a service, or by a container that is not being removed.
+Invariant: a secret exists for as long as a service, or a container that is not being removed, refers to it.
 """
 
 import posixpath
@@ -24,8 +24,11 @@ MAX_NAME = 128
 MAX_MOUNTS = 100
 """Maximum number of secret mounts per container."""
 MAX_TARGET = 1024
+"""Maximum length of the path at which a secret is mounted, in characters."""
 MAX_MODE = 0o777
+"""Highest file permission bits of a mounted secret."""
 MAX_NAMED_USERS = 5
+"""How many of the services and containers that use a secret an error message lists."""
 
 _NAME = re.compile(rf"[{NAME_CHARS}]{{1,{MAX_NAME}}}\Z")
 
@@ -144,7 +147,7 @@ def check_secrets(txn: Txn, launch: LaunchConfig, environment_id: int) -> None:
 
 
 def check_mounts(launch: LaunchConfig) -> None:
-    """Refuse files that no engine can mount."""
+    """Raise RefusedError if the secret mounts are too many, collide with other mounts, or have invalid fields."""
     if len(launch.secrets) > MAX_MOUNTS:
         raise RefusedError("MaxLimitExceeded", f"a container has at most {MAX_MOUNTS} secrets", "secrets")
     mounted = [mount for mount in launch.secrets if mount.kind != "seed"]

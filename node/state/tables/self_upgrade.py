@@ -22,16 +22,18 @@ from node.state.txn import Txn
 
 MAX_WHEEL_BYTES = 32 * 1024 * 1024
 MAX_MESSAGE = 500
+"""Length at which a status or error message is cut, in characters."""
 DIGEST = re.compile(r"[0-9a-f]{64}")
+"""Matches a SHA-256 digest in hex."""
 _NAME = re.compile(r"[0-9][0-9A-Za-z.+-]{0,99}")
 """A version, or the folder of a release: hosts make paths of both."""
 
 
 @handles(UpgradeCluster)
 def upgrade_cluster(txn: Txn, command: UpgradeCluster) -> Done:
-    """Begin an upgrade.
+    """Begin to upgrade all hosts to the release in `command.wheel`.
 
-    If it supersedes an unfinished one, a rollback still returns to the releases before that one.
+    If an earlier upgrade was never finished, a rollback returns to the releases from before that earlier upgrade.
     """
     _check_wheel(command.wheel, txn.feature_level)
     last = txn.cluster.upgrade
@@ -74,6 +76,7 @@ def roll_back_cluster_upgrade(txn: Txn, command: RollBackClusterUpgrade) -> Done
 
 @handles(FinishClusterUpgrade)
 def finish_cluster_upgrade(txn: Txn, command: FinishClusterUpgrade) -> Done:
+    """Confirm an upgrade that is in the state `upgraded`. Afterwards it can no longer be rolled back."""
     upgrade = _latest(txn)
     if upgrade.state != "upgraded":
         raise RefusedError("Conflict", f"an upgrade is finished when it is upgraded; this one is {upgrade.state}")
@@ -97,6 +100,7 @@ def report_host_upgrade(txn: Txn, command: ReportHostUpgrade) -> Done:
 
 @handles(GiveUpgradeTurn)
 def give_upgrade_turn(txn: Txn, command: GiveUpgradeTurn) -> Done:
+    """Allow one host to restart into the release that it has prepared; refused during another host's turn."""
     upgrade = _latest(txn, command.number)
     own = upgrade.of_host(command.host_id)
     if not upgrade.is_moving or upgrade.turn is not None or own.status != "ready":
@@ -107,6 +111,10 @@ def give_upgrade_turn(txn: Txn, command: GiveUpgradeTurn) -> Done:
 
 @handles(EndClusterUpgrade)
 def end_cluster_upgrade(txn: Txn, command: EndClusterUpgrade) -> Done:
+    """End the rollout: set the state `upgraded` or `rolled-back`, or `failed` if the command has an error.
+
+    Unlike `finish_cluster_upgrade`, this leaves a rollback possible.
+    """
     upgrade = _latest(txn, command.number)
     if not upgrade.is_moving:
         raise RefusedError("Conflict", f"the upgrade is {upgrade.state} already")

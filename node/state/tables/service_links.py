@@ -20,20 +20,21 @@ MAX_LINKS = 256
 MAX_ENVIRONMENT_LINKS = 1 << 18
 """Maximum number of links per environment. The API enforces it; name resolution ignores links beyond it."""
 MAX_ALIAS = 128
+"""Maximum length of a link's name, in characters."""
 _ALIAS = re.compile(r"[a-zA-Z0-9_](?:[a-zA-Z0-9_-]{0,61}[a-zA-Z0-9_])?\Z")
 
 
 def lookup_name(name: str) -> str:
-    """Return how containers look up a link's name: `shop/stock`, as Rancher writes a service, is `stock.shop`."""
+    """Return the DNS name for a link's name: Rancher's `STACK/SERVICE` becomes `SERVICE.STACK`; others stay."""
     stack, slash, service = name.partition("/")
     return f"{service}.{stack}" if slash else name
 
 
 @handles(SetServiceLinks)
 def set_service_links(txn: Txn, command: SetServiceLinks) -> Done:
-    """Replace all links; those that stay keep their ids.
+    """Replace all links of a service. Links that it already has keep their ids.
 
-    They may lead to a service that is being removed: clients send back what they have read.
+    An existing link is accepted even if its target is being removed, since clients send back the list that they read.
     """
     row = changeable_service(txn, command.id)
     existing = {(link.service_id, link.name): link for link in row.links}
@@ -51,7 +52,7 @@ def set_service_links(txn: Txn, command: SetServiceLinks) -> Done:
 
 @handles(AddServiceLink)
 def add_service_link(txn: Txn, command: AddServiceLink) -> Done:
-    """Add one link; if it exists already, it gets the new rules."""
+    """Add one link. If the link exists, only its load balancer rules (`ports`) are replaced."""
     row = changeable_service(txn, command.id)
     _check_link(txn, row, command.link)
     wanted, links = command.link, row.links
@@ -62,7 +63,10 @@ def add_service_link(txn: Txn, command: AddServiceLink) -> Done:
 
 @handles(RemoveServiceLink)
 def remove_service_link(txn: Txn, command: RemoveServiceLink) -> Done:
-    """Remove the links to a service, or the one with an alias; it is no error if there is none."""
+    """Remove a service's links to one target; if `command.link` has a name, only the link with that name.
+
+    It is not an error if no link matches.
+    """
     row = changeable_service(txn, command.id)
     wanted = command.link
     left = [link for link in row.links if link.service_id != wanted.service_id or wanted.name not in ("", link.name)]
@@ -70,7 +74,10 @@ def remove_service_link(txn: Txn, command: RemoveServiceLink) -> Done:
 
 
 def copy_links_to_successor(txn: Txn, old: Service, new: Service) -> None:
-    """Have services with a link to `old` find `new` under the same alias."""
+    """Give every service that links to `old` an additional link to `new` under the same alias.
+
+    Load balancers get copies of their rules for `old` that point to `new`.
+    """
     for row in list(txn.table(Service).values()):
         if row.removed is not None or row.environment_id != old.environment_id:
             continue

@@ -1,4 +1,7 @@
-"""Command handlers for services: creation, updates and state transitions (docs/processes.md)."""
+"""Command handlers for services: creation, updates and state transitions (docs/processes.md).
+
+Handlers only record what is wanted. The *planner*, the leader's reconciler, then adds and removes containers.
+"""
 
 from collections.abc import Iterable
 
@@ -53,9 +56,11 @@ from node.state.txn import Txn
 from node.state.units import check_unit, join_ports, launches_of, split_ports
 
 MAX_NAMED_HOSTS, MAX_NAMED_ADDRESSES = 5, 4
+"""How many hosts, and how many addresses of each host, the error message of `check_published` lists."""
 
 
 def live_service(txn: Txn, service_id: int) -> Service:
+    """Return the service, running or not; raise RefusedError if it is missing or removed."""
     service = txn.table(Service).get(service_id)
     if service is None or service.removed is not None:
         raise RefusedError("Not Found", f"there is no service 1s{service_id}: see `node service ls`")
@@ -96,7 +101,10 @@ def check_requested_host(txn: Txn, launch: LaunchConfig, environment_id: int) ->
 
 
 def refuse_without_containers(name: str, kind: ServiceKind, field: str | None = None) -> None:
-    """Raise RefusedError if this kind of service has no containers."""
+    """Raise RefusedError if this kind of service has no containers.
+
+    `name` is the service's name and `field` is the API field, both for the error.
+    """
     if not KINDS[kind].has_containers:
         message = f"{name} is an {KINDS[kind].label} and has no containers of its own"
         raise RefusedError("InvalidOption", message, field)
@@ -184,7 +192,10 @@ def _addresses_of(host: Host) -> str:
 
 
 def check_published(txn: Txn, launch: LaunchConfig, environment_id: int) -> None:
-    """Refuse to publish ports that no host of the environment can publish now or later."""
+    """Raise RefusedError if a published port collides with Corral's DNS server or binds an unknown address.
+
+    An address is unknown if the environment has hosts and none of them has that address.
+    """
     check_dns_port(launch)
     binds = {spec.bind for spec in wanted_ports(launch) if spec.bind}
     if not binds:
@@ -262,7 +273,10 @@ def update_service(txn: Txn, command: UpdateService) -> Done:
 
 
 def with_skipped_dependencies(row: Service, names: tuple[str, ...]) -> Service:
-    """Return the service set not to wait for these dependencies. Applies only while it is activating or upgrading."""
+    """Return `row` with `skip_dependencies` set, so that it does not wait for the dependencies in `names`.
+
+    Unless the service is activating or upgrading, the field is cleared instead.
+    """
     skipped = set(names) & row.depends_on.keys() if row.state in ("activating", "upgrading") else ()
     return msgspec.structs.replace(row, skip_dependencies=tuple(sorted(skipped)))
 
@@ -320,7 +334,10 @@ def _with_failure_times(txn: Txn, row: Service, command: SetServiceState) -> Ser
 
 @handles(SetServiceState)
 def set_service_state(txn: Txn, command: SetServiceState) -> Done:
-    """Apply the planner's decision; refused if the service has changed its state since the planner looked."""
+    """Store the state, message and health that the planner has determined for a service.
+
+    Refused if the current state does not lead to the new one, as when a user has acted in the meantime.
+    """
     row = live_service(txn, command.id)
     if command.state not in STATE_TRAITS[row.state].settles:
         raise RefusedError("Conflict", f"service {row.name} is {row.state} and cannot become {command.state}")

@@ -1,8 +1,8 @@
 """Lifecycle of the secrets that a stack owns: the passwords and configs from its compose files.
 
-They are immutable: a change creates a new secret, so containers get it by an upgrade and a rollback finds the old one.
-They are removed when nothing refers to them. Passwords outlive the stack, since any image may have left data in a
-volume.
+These secrets are immutable. A change creates a new secret, which containers get by an upgrade, while the old secret
+stays for a rollback. Secrets are removed when nothing refers to them. Passwords outlive their stack, since data left in
+a volume may still need them.
 """
 
 from collections.abc import Iterable, Mapping
@@ -26,9 +26,9 @@ def add_secrets(txn: Txn, stack: Stack, secrets: Iterable[StackSecret]) -> None:
 
 
 def drop_unused_stack_secrets(txn: Txn, stack_id: int) -> None:
-    """Remove the stack's own secrets that neither its variables nor any launch config name.
+    """Remove the stack's own secrets to which neither its variables nor any launch config refer.
 
-    What stays of a stack that is removed belongs to no one.
+    If the stack has been removed, its remaining secrets are kept without an owner.
     """
     own = [row for row in txn.table(Secret).values() if row.owner == stack_id and row.removed is None]
     if not own:
@@ -49,7 +49,10 @@ def drop_unused_stack_secrets(txn: Txn, stack_id: int) -> None:
 
 
 def restore_references(txn: Txn, services: Iterable[Service], now: Mapping[str, str], old: Mapping[str, str]) -> None:
-    """Make metadata refer to the passwords of the `old` variables: a rollback leaves all else in it as it is."""
+    """Point the secret references in the metadata of `services` back to the old secrets, for a rollback.
+
+    `now` and `old` are the stack's variables after and before the upgrade. The rest of the metadata is not rolled back.
+    """
     changed = {
         text: old[name] for name, text in now.items() if parse_reference(text) and parse_reference(old.get(name, ""))
     }

@@ -1,4 +1,4 @@
-"""Command handlers for stacks.
+"""Command handlers for stacks, the named groups of services.
 
 Names are unique in an environment, ignoring case. Removing a stack removes its services.
 """
@@ -32,6 +32,7 @@ from node.state.txn import Txn
 
 
 def live_stack(txn: Txn, stack_id: int) -> Stack:
+    """Return the stack; raise RefusedError if it is missing or removed."""
     stack = txn.table(Stack).get(stack_id)
     if stack is None or stack.removed is not None:
         raise RefusedError("Not Found", f"there is no stack 1e{stack_id}: see `node stack ls`")
@@ -49,6 +50,7 @@ def _check_unique_name(txn: Txn, environment_id: int, name: str, besides: int = 
 
 @handles(CreateStack)
 def create_stack(txn: Txn, command: CreateStack) -> Done:
+    """Create a stack together with its secrets, services and links."""
     live_environment(txn, command.environment_id)
     _check_unique_name(txn, command.environment_id, command.name)
     row = txn.new_row(Stack, command)
@@ -61,7 +63,11 @@ def create_stack(txn: Txn, command: CreateStack) -> Done:
 def add_services(
     txn: Txn, stack: Stack, services: Sequence[StackService], links: StackLinks, routes: Mapping[str, StackRoutes]
 ) -> None:
-    """Create services in a stack, then set links and rules; one error refuses the whole command."""
+    """Create `services` in a stack, then set links and load balancer rules. Any error raises RefusedError.
+
+    `links` holds (alias, target) pairs and `routes` holds load balancer rules. Both are keyed by the name of a new or
+    existing service of the stack.
+    """
     for each in services:
         with prefix_refusals(each.name):
             fields = {name: getattr(each, name) for name in ServiceConfig.__struct_fields__}
@@ -145,6 +151,7 @@ def remove_stack(txn: Txn, command: RemoveStack) -> Done:
 
 @handles(FinishStackRemoval)
 def finish_stack_removal(txn: Txn, command: FinishStackRemoval) -> Done:
+    """Mark a stack that is being removed as removed; refused while it still has services."""
     row = live_stack(txn, command.id)
     if row.state != "removing":
         raise RefusedError("Conflict", f"stack {row.name} is {row.state}: only one being removed can be finished")

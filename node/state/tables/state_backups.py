@@ -9,8 +9,9 @@ from node.state.tables.hosts import host_by_node
 from node.state.txn import Txn
 
 MAX_LISTED = 20
-"""Maximum number of scheduled backups in the list, and likewise of downloads."""
+"""Maximum number of list entries of each kind: scheduled backups, and backups that users have downloaded."""
 MAX_TEXT = 500
+"""Length at which a backup's location and error message are cut, in characters."""
 
 
 @handles(RecordBackup)
@@ -37,6 +38,7 @@ def record_backup(txn: Txn, command: RecordBackup) -> Done:
 
 @handles(ResumeCluster)
 def resume_cluster(txn: Txn, command: ResumeCluster) -> Done:
+    """End the pause that follows a restore, during which the cluster touches no container."""
     if txn.cluster.restore is None or not txn.cluster.is_paused:
         raise RefusedError("Conflict", "the cluster is not paused")
     txn.set_cluster(replace(txn.cluster, restore=replace(txn.cluster.restore, is_paused=False)))

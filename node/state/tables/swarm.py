@@ -1,4 +1,8 @@
-"""Command handlers for the record of an environment's Docker swarm. Only a user can abandon a recorded swarm."""
+"""Command handlers for the record of an environment's Docker swarm. Only a user can abandon a recorded swarm.
+
+The *founder* is the host that creates or recovers the swarm. The record's *epoch* rises whenever a founder is chosen,
+and a command that carries another epoch is refused as stale.
+"""
 
 from msgspec.structs import replace
 
@@ -10,6 +14,7 @@ from node.state.tables.hosts import host_by_node, live_host
 from node.state.txn import Txn
 
 MAX_SWARM_ID = 64
+"""Maximum length of Docker's id of a swarm, in characters."""
 
 
 @handles(ClaimSwarm)
@@ -23,6 +28,7 @@ def claim_swarm(txn: Txn, command: ClaimSwarm) -> Done:
 
 @handles(RecordSwarm)
 def record_swarm(txn: Txn, command: RecordSwarm) -> Done:
+    """Record that the founder has formed the swarm. Managers from earlier epochs no longer count as managers."""
     row = _environment_at_epoch(txn, host_by_node(txn, command.node), command)
     if not 0 < len(command.swarm_id) <= MAX_SWARM_ID:
         raise RefusedError("InvalidFormat", f"the id of a swarm has 1 to {MAX_SWARM_ID} characters", "swarmId")
@@ -37,6 +43,10 @@ def record_swarm(txn: Txn, command: RecordSwarm) -> Done:
 
 @handles(RecoverSwarm)
 def recover_swarm(txn: Txn, command: RecoverSwarm) -> Done:
+    """Make one host the founder and only manager of the swarm, in a new epoch.
+
+    With `command.is_empty`, the host will create a new swarm without the old swarm's services.
+    """
     host = live_host(txn, command.host_id)
     row = _environment_at_epoch(txn, host, command)
     swarm_id = "" if command.is_empty or row.swarm is None else row.swarm.id

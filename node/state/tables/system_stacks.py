@@ -74,7 +74,7 @@ def remove_system_services(txn: Txn, host_id: int) -> None:
 
 
 def remove_system_stack(txn: Txn, environment_id: int) -> None:
-    """Begin to remove the stack with its services."""
+    """Begin to remove an environment's system stack and its services, if it has that stack."""
     stack = txn.table(Stack).get(txn.named.stacks.get((environment_id, SYSTEM_STACK), 0))
     if stack is not None:
         for row in [each for each in txn.table(Service).values() if each.stack_id == stack.id and not each.removed]:
@@ -83,7 +83,10 @@ def remove_system_stack(txn: Txn, environment_id: int) -> None:
 
 
 def check_system_stack(txn: Txn, command: c.SingleCommand, written: Iterable[tuple[Any, Any]]) -> None:
-    """Refuse a user's command that wrote to the system stack. Users may restart its containers, which come back."""
+    """Raise RefusedError if a user's command has changed the system stack. `written` holds (old, new) rows.
+
+    Restarting the stack's containers is allowed.
+    """
     if command.BY == "people" and not isinstance(command, _EXEMPT_COMMANDS):
         for old, new in written:
             if _is_system_write(txn, old, new) or _is_system_write(txn, new, old):

@@ -78,6 +78,7 @@ from node.state.txn import Txn
 from node.state.units import check_unit, launches_of
 
 MAX_INTERVAL_MS = 24 * 60 * 60 * 1000
+"""Upper limit on the pause between batches, the timeout for an automatic rollback, and the monitoring time."""
 MIN_ROLLBACK_AFTER_MS = 1000
 """Shortest timeout for an automatic rollback; no container starts faster on a busy host."""
 
@@ -106,7 +107,7 @@ def _check_times(command: UpgradeService) -> None:
 
 @handles(UpgradeService)
 def upgrade_service(txn: Txn, command: UpgradeService) -> Done:
-    """Change the launch config. A running service keeps its old containers for a rollback; a stopped one does not."""
+    """Begin an upgrade to a new launch config. Old containers are kept for a rollback only if the service runs."""
     row = changeable_service(txn, command.id)
     command = _for_kind(row, command)
     check_pace(row, command)
@@ -316,6 +317,7 @@ def upgrade_to_service(txn: Txn, command: UpgradeToService) -> Done:
 
 @handles(RestartService)
 def restart_service(txn: Txn, command: RestartService) -> Done:
+    """Begin a rolling restart of a service's containers."""
     row = changeable_service(txn, command.id)
     refuse_without_containers(row.name, row.kind)
     check_pace(row, command)
@@ -357,7 +359,10 @@ def _may_auto_roll_back(service: Service, upgrade: Upgrade) -> bool:
 
 
 def can_be_withdrawn(service: Service, upgrade: Upgrade) -> bool:
-    """Whether an upgrade has made no container, and the version that the service had before it is still known."""
+    """Return whether an upgrade can be undone without touching a container.
+
+    It can if it has not created a container yet, and the service's preceding version is still recorded.
+    """
     earlier = upgrade.superseded if upgrade.interim else None
     is_known = earlier is None or version_numbered(service, earlier.launch_number) is not None
     return upgrade.after == service.create_index and is_known
@@ -382,6 +387,10 @@ def _restore_superseded(txn: Txn, service: Service, upgrade: Upgrade) -> bool:
 
 @handles(FinishUpgrade)
 def finish_upgrade(txn: Txn, command: FinishUpgrade) -> Done:
+    """Confirm an upgrade, so that the old containers are removed and no rollback is possible.
+
+    After `upgrade_to_service`, this also moves the service's domains to its successor.
+    """
     row = changeable_service(txn, command.id)
     done = transition_service(txn, row, "finishupgrade")
     if row.state == "upgraded" and row.upgrade is not None:
@@ -401,11 +410,13 @@ def _hand_domains_over(txn: Txn, old: Service, new: Service | None) -> None:
 
 @handles(CancelUpgrade)
 def cancel_upgrade(txn: Txn, command: CancelUpgrade) -> Done:
+    """Pause an upgrade: no more containers are replaced, and nothing is rolled back."""
     return transition_service(txn, changeable_service(txn, command.id), "cancelupgrade")
 
 
 @handles(ContinueUpgrade)
 def continue_upgrade(txn: Txn, command: ContinueUpgrade) -> Done:
+    """Resume an upgrade that `cancel_upgrade` has paused."""
     return transition_service(txn, changeable_service(txn, command.id), "continueupgrade")
 
 
@@ -441,9 +452,9 @@ _SERVICE_HANDLERS: Mapping[UpgradeMove, tuple[Any, Callable[[Txn, Any], Done]]] 
 
 @handles(ChangeStackUpgrade)
 def change_stack_upgrade(txn: Txn, command: ChangeStackUpgrade) -> Done:
-    """Finish, roll back, cancel or continue the upgrades of a stack's services.
+    """Finish, roll back, cancel or continue the upgrades of a stack's services, as `command.move` says.
 
-    A stack is finished as a whole: while one service is still upgrading, all of them can be rolled back.
+    Finishing is refused while any service is still upgrading, so that the stack can be rolled back as a whole.
     """
     stack, words = live_stack(txn, command.id), ACTION_PHRASES[command.move]
     services = [row for row in txn.table(Service).values() if row.stack_id == stack.id and row.removed is None]

@@ -1,7 +1,7 @@
 """Command handlers for volume tasks: backups and restores of volumes.
 
-A volume rescued from a dead host is assigned to its new host by the command that removes the dead one, so it never
-belongs to two hosts.
+A *rescue* restores the volumes of a dead host on another host. A single command assigns them to the new host and
+removes the dead host, so a volume never belongs to two hosts.
 """
 
 import re
@@ -35,13 +35,14 @@ MAX_OPEN = 16
 """Maximum number of unfinished tasks per host."""
 MAX_TASK_VOLUMES = 256
 MAX_MESSAGE_CHARS = 2000
-"""Characters of a task's message."""
+"""Length at which a task's progress or error message is cut."""
 _CONFIG_FIELDS = VolumeTaskConfig.__struct_fields__
 _VOLUME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]+")
 _CONTROL = re.compile(r"[\x00-\x1f\x7f]")
 _SNAPSHOT = re.compile(r"[0-9a-f]{8,64}")
 
 BackupKey = tuple[int, tuple[str, ...]]
+"""(Host id, sorted names of the volumes as they appear in snapshots)."""
 
 
 def backup_key(host_id: int, volumes: Iterable[TaskVolume]) -> BackupKey:
@@ -51,6 +52,7 @@ def backup_key(host_id: int, volumes: Iterable[TaskVolume]) -> BackupKey:
 
 @handles(CreateVolumeTask)
 def create_volume_task(txn: Txn, command: CreateVolumeTask) -> Done:
+    """Queue a backup or restore for a host. If an identical task is unfinished, return that task instead."""
     live_environment(txn, command.environment_id)
     host = _host_in(txn, command.environment_id, command.host_id)
     if repository_of(txn, command.environment_id) is None:
@@ -156,6 +158,7 @@ def _open_task(txn: Txn, task_id: int) -> VolumeTask:
 
 @handles(CancelVolumeTask)
 def cancel_volume_task(txn: Txn, command: CancelVolumeTask) -> Done:
+    """Mark an unfinished task as failed; refused once a restore has begun to replace the data."""
     row = _open_task(txn, command.id)
     if row.is_replacing:
         raise RefusedError("Conflict", "its host is replacing the data already; what it replaces is kept")
@@ -165,6 +168,11 @@ def cancel_volume_task(txn: Txn, command: CancelVolumeTask) -> Done:
 
 @handles(ReportVolumeTask)
 def report_volume_task(txn: Txn, command: ReportVolumeTask) -> Done:
+    """Record the progress or the outcome that a task's host reports.
+
+    A completed restore assigns the volumes to that host. A completed rescue also removes the dead host, but fails if
+    the dead host has come back or was removed in the meantime.
+    """
     row, host = _open_task(txn, command.id), host_by_node(txn, command.node)
     if row.host_id != host.id:
         raise RefusedError("Conflict", f"task 1vt{row.id} is for another host than {host.name}")

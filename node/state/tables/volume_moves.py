@@ -1,8 +1,9 @@
 """Command handlers for moving volumes between hosts: waiting → copying → stopping → done, or failed at any step.
 
-Until `done` the volumes belong to the source, and a hold keeps all containers off the target's copy. That one command
-removes the old containers, assigns the volumes to the target and marks the source's copy as outdated. The leader's
-planner then fills the free slots as usual. node.capabilities.volumes.mover does the work between the steps.
+Until `done` the volumes belong to the source host, and a *hold* (a lock in the host's row) keeps containers from using
+the target's copy. The report of `done` atomically removes the old containers, assigns the volumes to the target and
+marks the source's copy as outdated. The leader then schedules replacements as usual. node.capabilities.volumes.mover
+does the work between the steps.
 """
 
 from collections.abc import Mapping
@@ -27,11 +28,12 @@ from node.state.txn import Txn
 MAX_MOVES = 32
 """Maximum number of moves stored per source host, including finished ones, and of moves to one target."""
 MAX_ERROR = 500
+"""Length at which the error message of a failed move is cut, in characters."""
 _PREVIOUS_STEP = {"copying": "waiting", "stopping": "copying", "done": "stopping"}
 
 
 def open_moves(hosts: Mapping[int, Host]) -> dict[str, tuple[Host, VolumeMove]]:
-    """Return the moves that are not over, each with its source, by their uuid."""
+    """Return the unfinished moves, as uuid → (source host, move)."""
     live = (host for host in hosts.values() if host.removed is None)
     return {move.uuid: (host, move) for host in live for move in host.volume_moves if move.is_open}
 
@@ -53,6 +55,7 @@ def _checked_group(txn: Txn, source: Host, target: Host, volumes: tuple[str, ...
 
 @handles(MoveVolume)
 def move_volume(txn: Txn, command: MoveVolume) -> Done:
+    """Validate and queue a move of one or more volumes, and put a hold on them at the target."""
     source, target = live_host(txn, command.host_id), live_host(txn, command.target_id)
     names = set(_checked_group(txn, source, target, command.volumes).volumes)
     waiting = [each for each in source.volume_moves if each.is_open]
@@ -98,6 +101,10 @@ def cancel_volume_move(txn: Txn, command: CancelVolumeMove) -> Done:
 
 @handles(ReportVolumeMove)
 def report_volume_move(txn: Txn, command: ReportVolumeMove) -> Done:
+    """Record the progress, failure or next step that the source host reports.
+
+    The step `stopping` stops the containers that use the volumes, and `done` hands the volumes to the target.
+    """
     source = host_by_node(txn, command.node)
     move = _open_move(source, command.uuid)
     move = replace(move, sent_bytes=max(move.sent_bytes, command.sent_bytes))
@@ -148,6 +155,7 @@ def _moved(row: Container, target: Host, at: int) -> Container:
 
 @handles(ReleaseVolumes)
 def release_volumes(txn: Txn, command: ReleaseVolumes) -> Done:
+    """Lift the hold of a failed move from its target host, which has deleted the data that it received."""
     host = host_by_node(txn, command.node)
     if command.uuid in open_moves(txn.table(Host)):
         raise RefusedError("Conflict", "that move is not over")

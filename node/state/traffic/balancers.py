@@ -1,6 +1,9 @@
 """Launch config and validation of load balancer services.
 
 Each check raises RefusedError. Strings are restricted to safe characters, since they go into HAProxy's configuration.
+
+A *listener* is a port on which a balancer accepts connections. A *rule* routes a listener's traffic to a service. Rules
+stand in the balancer's config (port rules), or as text in its *links* to the target services.
 """
 
 import re
@@ -28,6 +31,7 @@ from node.state.traffic.port_rules import MAX_PORT_RULES, each_rule, own_rules
 from node.state.traffic.selectors import check_selector
 
 IMAGE_SETTING = "lb.image"
+"""The cluster setting that overrides DEFAULT_BALANCER_IMAGE."""
 DEFAULT_BALANCER_IMAGE = "haproxy:3.2"
 HEALTH_PORT = 42
 """Where HAProxy answers the health check of its own container, as in Rancher."""
@@ -50,12 +54,16 @@ _CONTROL = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f]")
 
 
 def balancer_image(state: State) -> str:
-    """Return the image for new balancers.  Not for handlers: commands carry it."""
+    """Return the image for new balancers. Command handlers must use the image in their command instead."""
     return state.settings.get(IMAGE_SETTING) or DEFAULT_BALANCER_IMAGE
 
 
 def balancer_launch(image: str, launch: LaunchConfig) -> LaunchConfig:
-    """Return `launch` as the launch config of a balancer that runs `image`; its host adds the command."""
+    """Return `launch` adapted to run a balancer from `image`.
+
+    Command and entry point are cleared, since the host supplies the command. The health check is replaced by the
+    default one, unless it already uses HEALTH_PORT.
+    """
     is_tuned = launch.health_check is not None and launch.health_check.port == HEALTH_PORT
     return msgspec.structs.replace(
         launch,
@@ -112,7 +120,7 @@ def _check_source_port(port: int, field: str) -> None:
 
 
 def check_link_rules(rules: tuple[str, ...]) -> None:
-    """Refuse the `ports` of a link unless all are rules."""
+    """Refuse a link's rules if they are too many or malformed; the form is `[host][:source][/path][=target]`."""
     _check_count(len(rules), MAX_LINK_RULES, "rules in a link", "ports")
     with _refusing("InvalidPort", "ports"):
         for text in rules:
@@ -120,7 +128,10 @@ def check_link_rules(rules: tuple[str, ...]) -> None:
 
 
 def check_balancer(services: Mapping[int, Service], row: Service) -> None:
-    """Refuse a service that is a balancer only in part, and a balancer with too many rules."""
+    """Refuse a service whose `kind`, `launch` and `balancer` disagree on whether it is a load balancer.
+
+    Also refuse a balancer that has sidekicks or too many rules.
+    """
     is_balancer = row.kind == "loadBalancerService"
     if row.launch.is_balancer != is_balancer or (row.balancer is not None) != is_balancer:
         kind = "is a load balancer and needs" if is_balancer else "is no load balancer and cannot have"
@@ -135,7 +146,7 @@ def check_balancer(services: Mapping[int, Service], row: Service) -> None:
 def check_balancer_config(
     services: Mapping[int, Service], certificates: Mapping[int, Certificate], row: Service
 ) -> None:
-    """Refuse rules, certificates and texts that a balancer cannot have."""
+    """Validate `row.balancer`, if set: port rules and their targets, certificates, and custom HAProxy text."""
     if (config := row.balancer) is None:
         return
     check_port_rules(config)
@@ -154,7 +165,7 @@ def check_balancer_config(
 
 
 def check_port_rules(config: BalancerConfig) -> None:
-    """Refuse rules that no balancer can have, whatever their services are."""
+    """Validate the number, format and protocols of the port rules, without looking up their target services."""
     rules = config.port_rules
     if rules and config.is_built_in:
         message = "the built-in balancer takes its rules from domains: make another with `node lb create`"
@@ -187,7 +198,7 @@ def _check_rule(rule: PortRule) -> None:
 
 
 def check_balancer_texts(config: BalancerConfig) -> None:
-    """Refuse stickiness and custom lines that HAProxy's configuration cannot hold."""
+    """Refuse sticky-cookie settings and custom HAProxy sections that are too long or have unsafe characters."""
     sticky = config.stickiness or Stickiness()
     for field, pattern in _STICKINESS.items():
         text = getattr(sticky, field) or ""

@@ -7,8 +7,10 @@ from node.model.secret_purposes import domain_purpose
 from node.state.traffic.domains import domains_of
 
 DIRECTORY_SETTING, EMAIL_SETTING, CA_SETTING = "acme.directory", "acme.email", "acme.ca"
+"""Cluster settings for the ACME server: its URL, a contact address, and the CAs to trust if it is private."""
 LETS_ENCRYPT = "https://acme-v02.api.letsencrypt.org/directory"
 OFF = "off"
+"""The value of DIRECTORY_SETTING that disables ACME."""
 _PRIVATE_TLDS = frozenset({
     "alt", "arpa", "corp", "example", "home", "internal", "intranet", "invalid", "lan", "local", "localdomain",
     "localhost", "onion", "private", "test",
@@ -21,21 +23,22 @@ class ServedCertificate(msgspec.Struct, frozen=True):
 
     uuid: str
     chain: str
-    """PEM: the certificate, then those between it and a root."""
+    """The certificate followed by its intermediates, in PEM."""
     secret: SealedSecret
+    """The encrypted private key."""
     purpose: str
-    """The purpose that the private key in `secret` was sealed for."""
+    """The context string with which `secret` was encrypted, and which is needed to decrypt it."""
     is_default: bool = False
     """Whether it is served when no certificate matches the requested name.
 
     Without a default, such clients are refused.
     """
     name: str = ""
-    """The only name for which it is served; empty: all that are in it."""
+    """The only host name for which the certificate is served. If empty, it is served for all names that it covers."""
 
 
 def served_certificates(state: State, service: Service) -> tuple[ServedCertificate, ...]:
-    """Return the certificates of a balancer that still have a key, the default one first."""
+    """Return the certificates of the balancer `service`, the default first. Any whose key is lost are skipped."""
     if service.balancer is None:
         return ()
     if service.balancer.is_built_in:
@@ -60,7 +63,7 @@ def domain_names(state: State, environment_id: int) -> set[str]:
 
 
 def issuer_of(state: State, environment_id: int) -> DomainIssuer | None:
-    """Return an environment's authority and ACME account; a host makes them for the first domain."""
+    """Return an environment's own CA and ACME account, or None until a host creates them for its first domain."""
     return next((row for row in state.domain_issuers.values() if row.environment_id == environment_id), None)
 
 
@@ -71,7 +74,7 @@ def challenge_thumbprint(state: State, environment_id: int) -> str:
 
 
 def certificates_of(state: State, environment_id: int) -> dict[str, DomainCertificate]:
-    """Return the certificates of an environment by their names, also of names that are no domains any more."""
+    """Return an environment's domain certificates by host name, including names that are no longer published."""
     return {row.name: row for row in state.domain_certificates.values() if row.environment_id == environment_id}
 
 
@@ -82,7 +85,7 @@ def certificate_of(state: State, environment_id: int, name: str) -> DomainCertif
 
 
 def acme_directory(state: State) -> str:
-    """Return the URL of the ACME server; empty if hosts order nothing."""
+    """Return the directory URL of the ACME server, or "" if ACME is disabled."""
     directory = state.settings.get(DIRECTORY_SETTING) or LETS_ENCRYPT
     return "" if directory == OFF else directory
 

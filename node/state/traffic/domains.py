@@ -11,16 +11,21 @@ from node.state.rules.domains import MAX_NAME, find_domain_fault, route_of, sing
 from node.state.traffic.traefik import is_traefik
 
 DomainSource = Literal["field", "label"]
+"""Where a service requests a domain: in its `domains` field, or in Traefik labels."""
 
 HTTP_PORT, HTTPS_PORT = 80, 443
 BUILT_IN_STACK, BUILT_IN_SERVICE = "corral-domains", "balancer"
+"""The stack and service names of the built-in balancer, which serves all domains of an environment."""
 _TEXT = re.compile(r"(?P<name>[^:/]+)(?::(?P<port>[0-9]{1,5}))?(?P<path>/.*)?")
 _AMBIGUOUS = frozenset("\u00df\u1e9e\u03c2\u200c\u200d")
 """Characters that Python's IDNA of 2003 encodes otherwise than today's browsers."""
 
 
 def parse_domain(text: str, launch: LaunchConfig | None = None) -> Domain:
-    """Read `name[:port][/path]`; raises ValueError.  Without a port it is the only one of `launch`, or else 80."""
+    """Parse `name[:port][/path]`, where the port is the container's; raise ValueError if it is invalid.
+
+    The port defaults to the TCP port of `launch` if that exposes or publishes exactly one, and otherwise to 80.
+    """
     found = _TEXT.fullmatch(text)
     if found is None:
         raise ValueError(f"expected NAME[:PORT][/PATH] as a domain, such as shop.example.com:8000, got {text[:80]!a}")
@@ -42,7 +47,7 @@ def _to_ascii(name: str) -> str:
 
 
 def format_domain(domain: Domain) -> str:
-    """Return what `parse_domain` reads; it always has the port, so that it means the same for any launch config."""
+    """Format a domain as `name:port[/path]`. The port is always included, so parsing needs no launch config."""
     return f"{domain.name}:{domain.port}{domain.path}"
 
 
@@ -53,8 +58,8 @@ def is_built_in_balancer(row: Service) -> bool:
 def environments_with_traefik(state: State) -> set[int]:
     """Return the ids of the environments that have their own Traefik, which reads the Traefik labels itself.
 
-    A stopped one counts, since it may be back soon. That of a restricted member does not: it would turn off the domains
-    of protected stacks.
+    A stopped Traefik counts, since it may be back soon. A Traefik created by a user with the role `restricted` does not
+    count, or that user could turn off the domains of stacks that they may not change.
     """
     alone = (row for row in state.containers.values() if row.service_id is None and row.desired != "removed")
     services = (row for row in state.services.values() if not is_leaving(row))
@@ -63,7 +68,11 @@ def environments_with_traefik(state: State) -> set[int]:
 
 
 def published_domains(state: State) -> list[tuple[Domain, Service, DomainSource]]:
-    """Return the domains of all environments.  One from a label gives way to an equal one from a field."""
+    """Return (domain, service, source) for the domains of all environments.
+
+    A domain from labels is left out if a `domains` field in its environment has the same name and path, or if the
+    environment has its own Traefik.
+    """
     rows = [row for row in state.services.values() if (row.domains or row.label_domains) and not is_leaving(row)]
     found: list[tuple[Domain, Service, DomainSource]] = [(each, row, "field") for row in rows for each in row.domains]
     if labelled := [row for row in rows if row.label_domains]:
@@ -80,7 +89,7 @@ def published_domains(state: State) -> list[tuple[Domain, Service, DomainSource]
 
 
 def domains_of(state: State, environment_id: int) -> Iterator[tuple[Domain, Service]]:
-    """Yield each published domain with its service.  Several services of a stack may have the same one by labels."""
+    """Yield (domain, service) for an environment. By labels, several services of a stack may share a domain."""
     return ((domain, row) for domain, row, _ in published_domains(state) if row.environment_id == environment_id)
 
 

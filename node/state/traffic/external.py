@@ -1,4 +1,7 @@
-"""Validation of the targets of external services. Targets that are local to the client, like loopback, are refused."""
+"""Validation of the targets of external services. Targets that are local to the client, like loopback, are refused.
+
+An *external service* is a name in the cluster's DNS for a target outside it: IP addresses, or a host name.
+"""
 
 import re
 from ipaddress import IPv4Address
@@ -19,7 +22,7 @@ def dns_name(target: ExternalTarget) -> str:
 
 
 def check_external(target: ExternalTarget) -> None:
-    """Raise RefusedError unless an external service may stand for `target`; it may be empty."""
+    """Raise RefusedError if `target` is invalid. A target with neither addresses nor a host name is valid."""
     if target.addresses and target.hostname:
         message = "an external service has addresses or a host name, not both: leave one out, or set it to null"
         raise RefusedError("InvalidOption", message, "hostname")

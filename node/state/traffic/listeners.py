@@ -1,6 +1,9 @@
 """Rancher's notation for load balancers: the listeners of a launch config, and the rules of a link.
 
 Only parses and checks text.  Errors are ValueError.
+
+A *listener* is a port on which a balancer accepts connections. A *link* connects the balancer to a target service, and
+its *rules* say which requests go there.
 """
 
 import re
@@ -15,8 +18,9 @@ from node.state.rules.published import parse_port
 
 SSL_PORTS_LABEL = "io.rancher.loadbalancer.ssl.ports"
 MAX_HOST_NAME, MAX_PATH = 253, 255
+"""Maximum lengths of a rule's host name and URL path, in characters."""
 MAX_LINK_RULE = 600
-"""Characters; a host name, a path and two ports have fewer."""
+"""Maximum length of a rule's text, in characters: enough for a host name, a path and two ports."""
 
 _LABELS = r"[a-z0-9_-]{1,63}(?:\.[a-z0-9_-]{1,63})*"
 _HOST_NAME = re.compile(rf"(?:\*\.?)?{_LABELS}|{_LABELS}\.?\*")
@@ -47,7 +51,7 @@ class BalancerListener(msgspec.Struct, frozen=True):
 
 
 class LinkRule(msgspec.Struct, frozen=True, kw_only=True):
-    """An entry of a link's `ports`."""
+    """A routing rule, parsed from an entry of a link's `ports`. An empty `hostname` or `path` matches any."""
 
     hostname: str = ""
     source_port: int | None = None

@@ -1,4 +1,8 @@
-"""All port rules of a load balancer: its own, and those that its links or its environment's domains stand for."""
+"""Collects a load balancer's port rules, each of which routes a port, host name and path to a target.
+
+Rules are either explicit in the balancer's config, or derived from its links to services. The rules of the built-in
+balancer are derived from the domains that its environment publishes.
+"""
 
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import islice
@@ -10,11 +14,17 @@ from node.state.traffic.domains import domain_rules
 from node.state.traffic.listeners import BalancerListener, LinkRule, listeners_of, parse_link_rule
 
 MAX_PORT_RULES = 1024
-"""Maximum number of rules per balancer, including its links'. Commands on it enforce this; hosts ignore any more."""
+"""Maximum number of rules per balancer, including rules derived from links.
+
+Commands that change a balancer are refused beyond this, and `port_rules` drops any excess.
+"""
 
 
 def port_rules(state: State, service: Service) -> tuple[PortRule, ...]:
-    """Return the rules of a balancer, in no particular order; several may differ only in their targets."""
+    """Return the effective rules of the balancer `service`, unordered, without duplicates, up to MAX_PORT_RULES.
+
+    Several rules may differ only in their targets.
+    """
     if service.balancer is None:
         return ()
     if service.balancer.is_built_in:
@@ -29,7 +39,10 @@ def own_rules(services: Mapping[int, Service], service: Service) -> tuple[PortRu
 
 
 def each_rule(services: Mapping[int, Service], service: Service) -> Iterator[PortRule]:
-    """Yield a balancer's own rules, then those of its links.  Its own ones decide the protocol of their ports."""
+    """Yield a balancer's explicit rules, then the rules derived from its links, with duplicates and no limit.
+
+    If an explicit rule uses a port, derived rules on that port take its protocol.
+    """
     own = own_rules(services, service)
     yield from own
     protocols = {each.source_port: each.protocol for each in own}

@@ -1,7 +1,8 @@
-"""Materializes each service's `selector_link` as stored links, after every command that may change the matches.
+"""Keeps each service linked to the services that match its label selector, `selector_link`.
 
-They are stored like other links, so DNS, balancers and clients need not know about selectors. A command costs one pass
-over the services that it wrote, or over all services if it changed a selector or the links of a service that has one.
+These *selected links* are stored like links made by hand, so DNS, balancers and clients need not know about selectors.
+The update after a command scans only the services that the command wrote. It scans all services if a selector changed,
+or the links of a service with a selector.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -16,7 +17,10 @@ from node.state.txn import Txn
 
 
 def sync_selected_links(txn: Txn, changed: Iterable[tuple[Any, Any]]) -> None:
-    """Add and drop selected links; `changed` are the rows of a command, before and after."""
+    """Update the selected links after a command. `changed` holds an (old, new) pair for each written row.
+
+    Raises RefusedError if too many services of an environment would have selectors.
+    """
     relabelled: dict[int, dict[int, Service]] = {}
     reselecting: dict[int, dict[int, Sequence[ServiceLink]]] = {}
     for old, new in changed:

@@ -1,6 +1,6 @@
 """Label selectors, as in Rancher 1.0: `k`, `k=v`, `k!=v`, `k in (a,b)` and `k notin (a,b)`, joined by commas.
 
-All terms must hold, and each needs its key to be there.  Case is ignored.
+All terms must match. Every term, even `!=` and `notin`, requires that the label `k` exists. Case is ignored.
 """
 
 import re
@@ -13,6 +13,7 @@ import msgspec
 from node.model import Container, RefusedError, Service
 
 MAX_SELECTOR = 1024
+"""Maximum length of a selector, in characters."""
 MAX_TERMS = 16
 MAX_SELECTING = 32
 """Maximum number of services with a selector per environment; each new service or container is matched against all."""
@@ -70,6 +71,8 @@ def select(selectors: Iterable[str], labelled: Iterable[tuple[int, Mapping[str, 
     """Map each validated selector to the ids whose labels satisfy it, in one pass.
 
     An empty selector matches nothing.
+
+    `labelled` holds the (id, labels) of each candidate.
     """
     parsed = {each: parse_selector(each) for each in selectors}
     having = {term.key: defaultdict[str | None, set[int]](set) for terms in parsed.values() for term in terms}
@@ -92,7 +95,10 @@ def matches(selector: str, labels: Mapping[str, str]) -> bool:
 
 
 def adopts(service: Service, row: Container) -> bool:
-    """Whether a container of another service, or of none, is found by the service's `selector_container`."""
+    """Return whether the service's `selector_container` matches `row`, a container that is not its own.
+
+    Always False if either is removed, or if they are in different environments.
+    """
     if row.environment_id != service.environment_id or row.service_id == service.id:
         return False
     return row.removed is None and service.removed is None and matches(service.selector_container, row.launch.labels)
@@ -104,7 +110,10 @@ def label_keys(labels: Mapping[str, str]) -> set[str]:
 
 
 def selector_keys(selector: str) -> list[str]:
-    """Return the index keys of a selector's narrowest term; matching labels have one of them in their `label_keys`."""
+    """Return the keys to look up in an index of `label_keys` to find the candidates for `selector`.
+
+    Every match has at least one of the keys. They come from a single term, so check the candidates with `matches`.
+    """
     terms = parse_selector(selector)
     for term in terms:
         if not term.is_negated:
@@ -125,6 +134,7 @@ class SelectorIndex:
         """Maps service id to environment id."""
 
     def replace(self, old: Service | None, new: Service | None) -> None:
+        """Update the index for a service that changed from `old` to `new`; None means that there is no row."""
         if old is not None:
             self.environments.pop(old.id, None)
         if new is not None and has_selector(new):

@@ -1,8 +1,10 @@
-"""Translates the common labels of Traefik 2 and 3 into domains.
+"""Translates the common labels of Traefik 2 and 3 into domains (host names that Corral publishes with HTTPS).
 
-A router with an unknown option may require authentication, so it is not published; nor is any other router of the
-service with the same host name, which would let the requests through. Handlers store the result: a change here needs a
-feature level.
+A router with an unknown option may require authentication, so it is not published. Neither are the service's other
+routers for the same host name, since they would let its requests through.
+
+All hosts must compute and store the same result. A change here therefore needs a new feature level, the version that
+the cluster enables once every host is upgraded.
 """
 
 import re
@@ -15,6 +17,7 @@ from node.model import Domain, LaunchConfig
 from node.state.rules.domains import MAX_DOMAINS, find_domain_fault, single_port
 
 MAX_RULE, MAX_BRACKETS = 2048, 64
+"""Limits on a router's rule: its length in characters, and its number of opening parentheses."""
 _TOKEN = re.compile(r"""[A-Za-z]++\((?:\s*+(?:`[^`]*+`|"[^"]*+")\s*+,?)++\)|&&|\|\||\S""", re.ASCII)
 _TEXT = re.compile(r"""[`"]([^`"]*+)[`"]""")
 _HARMLESS = re.compile(r"rule|service|entrypoints|priority|tls|tls\.certresolver|tls\.domains.*|observability\..*")
@@ -22,8 +25,9 @@ _PUBLIC = frozenset({"web", "websecure", "web-secure", "http", "https"})
 """The usual names of the entry points on 80 and 443.  Others may be for a private network."""
 
 Options = Mapping[str, str]
+"""The options of one Traefik router, service or middleware, as name → value."""
 Matches = list[tuple[str, str]]
-"""Alternatives, each a host name and a path; empty: any."""
+"""The (host name, path prefix) pairs that a rule accepts. An empty string matches any host or path."""
 
 
 class LabelDomains(msgspec.Struct, frozen=True):
@@ -31,7 +35,7 @@ class LabelDomains(msgspec.Struct, frozen=True):
 
     domains: tuple[Domain, ...] = ()
     warnings: tuple[str, ...] = ()
-    """For each router that is not published, why."""
+    """Messages for the user that say which routers are not published, and why."""
 
 
 def is_traefik(launch: LaunchConfig) -> bool:

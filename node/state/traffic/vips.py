@@ -18,11 +18,11 @@ from node.state.units import resolve_sidekick_name
 
 VIP_NETWORK = "169.254.64.0/18"
 MAX_VIPS = 4096
-"""Maximum number of addresses per environment; each is a chain in the kernel of all its hosts."""
+"""Maximum number of virtual IPs per environment. Each costs a netfilter chain on every host of the environment."""
 
 
 def is_on_overlay(config: ServiceConfig) -> bool:
-    """Whether the containers behind the name of a service have addresses of the overlay."""
+    """Return whether a service has containers on the overlay network, directly or through a sidekick's network."""
     launch, sidekicks = config.launch, {each.name: each.launch for each in config.sidekicks}
     if launch.network_launch_config is not None:
         launch = sidekicks.get(resolve_sidekick_name(launch.network_launch_config, sidekicks), launch)
@@ -30,7 +30,10 @@ def is_on_overlay(config: ServiceConfig) -> bool:
 
 
 def settle_vips(txn: Txn, written: Iterable[tuple[Any, Any]]) -> None:
-    """Allocate or release the addresses of the services that a command wrote; raise RefusedError if none is left."""
+    """Allocate or release the addresses of the services that a command wrote; raise RefusedError if none is left.
+
+    `written` holds an (old, new) pair for each row that the command wrote.
+    """
     for _, row in written:
         if isinstance(row, Service) and (row.has_vip or row.vip):
             is_due = row.has_vip and row.removed is None and is_on_overlay(row)

@@ -3,6 +3,8 @@
 User input enters a line only through `_escape`, and a map only if it matches `_PLAIN`. The exception is the custom
 sections, which require a privilege. Files are named by content hash, so a new configuration never changes what the old
 one reads. Pure.
+
+The *targets* are the containers that get traffic; the *layout* is everything else, such as ports and routes.
 """
 
 import re
@@ -27,7 +29,7 @@ from node.state.rules.health_checks import read_request_line
 from node.state.traffic.certificates import ServedCertificate
 
 CONNECT_TIMEOUT = 2
-"""Seconds; then another target is tried."""
+"""Seconds that HAProxy waits for a connection to a target before it tries another."""
 _GLOBAL = """\
 global
     default-path config
@@ -76,14 +78,17 @@ _CHALLENGE = (
 _PLAIN = re.compile(r"[A-Za-z0-9_./:~@+=-]*")
 _TOKEN = re.compile(r"[A-Za-z0-9_.-]+")
 DEFAULT_COOKIE = "corral_target"
+"""The name of the cookie for sticky sessions, unless the user sets one."""
 
 
 class HaproxyConfig(msgspec.Struct, frozen=True):
-    """The files of a configuration; `text` names the others."""
+    """A rendered configuration: `text` is the content of `haproxy.cfg`, which refers to the other files."""
 
     text: str
     maps: dict[str, str]
+    """The contents of the map files and certificate lists, by file name."""
     certificates: dict[str, ServedCertificate]
+    """The certificates to write, by the name of their PEM file."""
     digest: str
     """Hash of everything but the container targets; a running worker reports it as its `description`."""
 
@@ -114,7 +119,7 @@ def render_config(layout: BalancerLayout, targets: BalancerTargets) -> HaproxyCo
 
 
 def server_arguments(server: ContainerServer) -> str:
-    """Return what follows the name of a server, in the file and at run time."""
+    """Return a target's address and options, for both a `server` line and the runtime command `add server`."""
     return f"{server.name} send-proxy" if server.send_proxy else server.name
 
 

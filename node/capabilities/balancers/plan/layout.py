@@ -26,20 +26,22 @@ from node.state.traffic.domains import HTTP_PORT, HTTPS_PORT
 from node.state.traffic.port_rules import port_rules
 
 HEALTH_PORT = 42
+"""The port on which HAProxy answers health checks of itself; no rule may listen on it."""
 TO_HTTPS, UNKNOWN_NAME = "to_https", "unknown_name"
-"""The backends with which the built-in balancer answers by itself."""
+"""The names of two backends without servers: one redirects to HTTPS, the other answers unknown hosts with 404."""
 _HOSTNAME = re.compile(r"(\*?[a-z0-9_.-]+|[a-z0-9_.-]+\*)?")
 _SEPARATORS = re.compile(r"([/\\]|;[^/]*)+")
 
 
 class HostRoute(msgspec.Struct, frozen=True):
-    """Which backend gets the requests for a host name and a path; empty means any."""
+    """Routes requests for a host name and a path prefix to a backend; an empty name or path matches any."""
 
     hostname: str
     path: str
-    """As `comparable_path` returns it."""
+    """The path prefix, normalized by `comparable_path`."""
     backend: str
     priority: int = 0
+    """Routes with a positive priority are tried first, lowest number first; 0 orders a route by specificity."""
 
 
 class Frontend(msgspec.Struct, frozen=True):
@@ -50,7 +52,7 @@ class Frontend(msgspec.Struct, frozen=True):
     ends_tls: bool
     """Whether the balancer terminates TLS on this port."""
     routes: tuple[HostRoute, ...]
-    """The first that matches counts."""
+    """The routes in the order in which they are tried; the first match wins."""
 
 
 class Backend(msgspec.Struct, frozen=True):
@@ -59,7 +61,9 @@ class Backend(msgspec.Struct, frozen=True):
     name: str
     is_http: bool
     sources: tuple[TargetSource, ...]
+    """The services or label selectors, each with a port, whose containers get the requests."""
     external: tuple[ExternalServer, ...] = ()
+    """The targets outside the cluster."""
 
 
 class BalancerLayout(msgspec.Struct, frozen=True, kw_only=True):
@@ -70,10 +74,12 @@ class BalancerLayout(msgspec.Struct, frozen=True, kw_only=True):
     certificates: tuple[ServedCertificate, ...] = ()
     stickiness: Stickiness | None = None
     cookie_key: str = ""
-    """The same on all hosts, so that a cookie means one target everywhere."""
+    """HAProxy's `dynamic-cookie-key`. It is equal on all hosts, so a sticky cookie selects the same target on each."""
     custom_global: str = ""
+    """The user's own lines for HAProxy's `global` section; `custom_defaults` has those for `defaults`."""
     custom_defaults: str = ""
     is_built_in: bool = False
+    """Whether this is the balancer that Corral itself runs on every host, to serve domains over HTTPS."""
     thumbprint: str = ""
     """The ACME account thumbprint with which the built-in balancer answers HTTP challenges."""
     health_port: int = HEALTH_PORT
@@ -105,7 +111,7 @@ def plan_layout(state: State, service: Service, finder: TargetFinder) -> Balance
 
 
 def plan_targets(layout: BalancerLayout, finder: TargetFinder) -> BalancerTargets:
-    """Return the present targets of a layout, which may be of an earlier state."""
+    """Return the containers that each backend should forward to now; `layout` may be older than `finder`'s state."""
     servers = share_servers([finder.container_servers(each.sources) for each in layout.backends])
     return BalancerTargets(
         {each.name: found for each, found in zip(layout.backends, servers, strict=True)},
@@ -120,8 +126,11 @@ def digest_of(value: object) -> str:
 
 
 def comparable_path(path: str) -> str:
-    """Return a path as HAProxy compares those of requests: decoded, in lower case, with single slashes and without
-    parameters.  Each character stands for a byte; `/` becomes empty, since all paths begin with it."""
+    """Normalize a rule's path in the same way as our HAProxy configuration normalizes request paths.
+
+    The result is percent-decoded and in lower case, with single slashes and without `;parameters`. Each character
+    stands for one byte. `/` becomes the empty string, since it matches every path.
+    """
     plain = _SEPARATORS.sub("/", unquote_to_bytes(f"/{path}").lower().decode("latin-1"))
     return "" if plain == "/" else plain
 

@@ -1,6 +1,8 @@
 """HAProxy's runtime API: parses its statistics, and plans the commands that update servers without a reload.
 
 Responses come from a container, so they are untrusted. Pure.
+
+Throughout, `shown` is the parsed output of `show stat`, and `wanted` has the servers that each backend should have.
 """
 
 import re
@@ -33,7 +35,7 @@ class ProxyStats(msgspec.Struct, frozen=True):
 
 
 StatsByProxy = Mapping[str, Mapping[str, ProxyStats]]
-"""By proxy, then by server; the proxy's own line is FRONTEND or BACKEND."""
+"""Statistics by frontend or backend name, then by server name. Totals are under `FRONTEND` or `BACKEND`."""
 
 
 def parse_description(response: str) -> str | None:
@@ -66,9 +68,10 @@ def _stats_of(row: Mapping[str, str]) -> ProxyStats:
 
 
 def plan_commands(wanted: BalancerTargets, shown: StatsByProxy) -> list[str]:
-    """Return the commands that bring new servers in, and then drain the others; those on lost hosts are cut off.
+    """Return the commands that add the missing servers, and then drain and delete the unwanted ones.
 
-    HAProxy deletes a server only when its connections have ended, so there are commands until then.
+    Connections to servers on unreachable hosts are closed by force. HAProxy deletes a server only after its last
+    connection has ended, so call this with fresh statistics until it returns no commands.
     """
     adding, removing = list[str](), list[str]()
     for backend, servers in wanted.servers.items():
@@ -95,13 +98,18 @@ def _removal(server: str, stats: ProxyStats, *, is_lost: bool) -> Iterator[str]:
 
 
 def lacks_servers(wanted: BalancerTargets, shown: StatsByProxy) -> bool:
+    """Whether any wanted server is missing from the running HAProxy."""
     return any(
         each.name not in shown.get(backend, {}) for backend, servers in wanted.servers.items() for each in servers
     )
 
 
 def read_status(shown: StatsByProxy, layout: BalancerLayout | None, targets: BalancerTargets) -> BalancerStatus:
-    """Return the status of one container; a target of several backends is there several times."""
+    """Summarize one HAProxy's statistics; the result is empty without statistics or a layout.
+
+    `layout` and `targets` are its configuration, which maps server names to services and containers. A server that is
+    in several backends is listed once for each.
+    """
     if not shown or layout is None:
         return BalancerStatus()
     rows = []

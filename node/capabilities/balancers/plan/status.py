@@ -8,7 +8,7 @@ import msgspec
 MAX_TARGETS = 1000
 """Maximum number of targets listed in a status."""
 TargetState = Literal["down", "draining", "up"]
-"""`down` fails its health check, or has had nothing but errors; `draining` gets no new requests."""
+"""A target is `down` if it fails its health check or has had only errors, and `draining` while it is removed."""
 
 
 class Counts(msgspec.Struct, frozen=True, kw_only=True):
@@ -16,6 +16,7 @@ class Counts(msgspec.Struct, frozen=True, kw_only=True):
 
     requests: int = 0
     errors: int = 0
+    """Responses with status 5xx; for a target, also failed connections."""
     connections: int = 0
     """Currently open connections."""
 
@@ -24,21 +25,26 @@ class TargetStatus(Counts, frozen=True, kw_only=True):
     """The state and counters of one target, an address and port to which a balancer forwards."""
 
     target: str
+    """`ADDRESS:PORT`."""
     state: TargetState
     service_id: int | None = None
     container_id: int | None = None
-    """None while the target is draining, as is `service_id`."""
+    """None for a target outside the cluster. For a draining target, both this and `service_id` are None."""
 
 
 class BalancerStatus(Counts, frozen=True, kw_only=True):
     """Counters and targets, summed over one or more containers of a balancer."""
 
     containers: int = 0
+    """The number of HAProxy containers whose counters are included."""
     targets: tuple[TargetStatus, ...] = ()
 
 
 def combine_statuses(statuses: Iterable[BalancerStatus]) -> BalancerStatus:
-    """Return the sums; a target has the worst state that any container sees, and the worst ones come first."""
+    """Merge the statuses of several HAProxy containers by adding up their counters.
+
+    Each target gets the worst state that any container reports. Targets are sorted worst first: down, draining, up.
+    """
     found = list(statuses)
     same: dict[str, list[TargetStatus]] = {}
     for status in found:
@@ -68,5 +74,5 @@ def _rank(row: TargetStatus) -> tuple[str, str]:
 
 
 def sums_of(rows: Sequence[object]) -> dict[str, Any]:
-    """Return the fields of Counts, added up."""
+    """Return the totals of the attributes `requests`, `errors` and `connections` of `rows`, by name."""
     return {name: sum(getattr(row, name) for row in rows) for name in Counts.__struct_fields__}

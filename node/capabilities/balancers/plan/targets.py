@@ -1,6 +1,7 @@
-"""Resolves a load balancer's port rules to targets: the containers that DNS would return, and external addresses.
+"""Resolves a load balancer's forwarding rules to targets: containers, and addresses outside the cluster. Pure.
 
-Only running services of the balancer's environment count. An alias resolves to the services that it links to. Pure.
+A service resolves to the containers that the cluster's DNS would return for it, and an alias service to the services
+that it links to. Only running services of the balancer's environment count.
 """
 
 from collections import deque
@@ -24,12 +25,16 @@ MAX_ALIAS_LINKS = 1024
 
 
 class TargetSource(msgspec.Struct, frozen=True, order=True):
-    """The service or selector, and the port, to which a port rule forwards."""
+    """Where a rule forwards to: a port of one service, or of all services that match a label selector.
+
+    `service_id` is 0, or `selector` is empty, if the rule does not use it.
+    """
 
     service_id: int
     selector: str
     port: int
     send_proxy: bool = False
+    """Whether connections start with a PROXY protocol header."""
 
 
 class ContainerServer(msgspec.Struct, frozen=True):
@@ -43,7 +48,7 @@ class ContainerServer(msgspec.Struct, frozen=True):
 
     @property
     def name(self) -> str:
-        """What HAProxy calls it, and where it connects to."""
+        """`ADDRESS:PORT`, which is both the server's name in HAProxy and its address."""
         return f"{self.address}:{self.port}"
 
 
@@ -65,7 +70,10 @@ Server = TypeVar("Server", ContainerServer, ExternalServer)
 
 
 def share_servers(backends: Sequence[Iterator[Server]]) -> list[tuple[Server, ...]]:
-    """Return each backend's servers, sorted by name; taken round-robin, so MAX_SERVERS truncates only the largest."""
+    """Divide the budget of MAX_SERVERS among backends; return the servers that each keeps, sorted by name.
+
+    Servers are taken from the backends in turn, so only the largest backends are truncated.
+    """
     found: list[dict[str, Server]] = [{} for _ in backends]
     waiting, room = deque(zip(found, backends, strict=True)), MAX_SERVERS
     while waiting and room:
@@ -81,15 +89,15 @@ class BalancerTargets(msgspec.Struct, frozen=True):
     """The part of a balancer's configuration that changes without a reload."""
 
     servers: dict[str, tuple[ContainerServer, ...]] = {}
-    """By the name of their backend."""
+    """The target containers by backend name."""
     sticky: frozenset[str] = frozenset()
-    """The backends with cookies."""
+    """The names of the backends that use cookies for sticky sessions."""
     lost: frozenset[str | None] = frozenset()
-    """The addresses of containers on lost hosts."""
+    """The addresses of containers on unreachable or removed hosts."""
 
 
 class TargetFinder:
-    """Finds targets in one state; `lost` are the nodes whose containers answer no more."""
+    """Looks up targets in one snapshot of the cluster state; `lost` are the nodes that are unreachable."""
 
     def __init__(self, state: State, environment_id: int, lost: frozenset[NodeId] = frozenset()) -> None:
         self.state, self._environment_id, self.lost = state, environment_id, lost
@@ -116,7 +124,7 @@ class TargetFinder:
 
     @cached_property
     def lost_addresses(self) -> frozenset[str | None]:
-        """The addresses of containers on lost hosts."""
+        """The addresses of containers on unreachable or removed hosts."""
         rows = self.state.containers.values() if self._lost_hosts else ()
         return frozenset(address_of(row, self.state) for row in rows if row.host_id in self._lost_hosts)
 

@@ -1,1 +1,4 @@
-"""Reads the templates of a catalog, of any format, into one: compose files with questions.  Pure."""
+"""Converts application templates in Rancher's or Dokploy's format to compose files with questions. Pure.
+
+A *question* is a variable whose value the user supplies when launching the template.
+"""

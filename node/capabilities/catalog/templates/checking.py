@@ -1,4 +1,7 @@
-"""Validates catalog templates without a cluster, by reading each version and planning it as a new stack."""
+"""Validates catalog templates without a cluster, by reading each version and planning it as a new stack.
+
+A *revision* is the id of one version of a template. *Questions* are the variables that a user fills in at launch.
+"""
 
 import posixpath
 import re
@@ -41,7 +44,11 @@ class VersionCheck:
 
 
 def check_version(files: Files, template: Template, revision: str, now: float, rng: Random) -> VersionCheck:
-    """Read and plan a version; the places in its messages are paths in the catalog."""
+    """Dry-run the launch of one template version with sample answers, and return its error or warnings.
+
+    `files` are the catalog's files, and messages name them by their paths there. `now` (seconds since the epoch) and
+    `rng` are used for generated answers, such as passwords.
+    """
     folder = posixpath.join(template.path, revision)
     paths = {
         name: find_file(files, folder, names) or find_file(files, template.path, names) or f"{template.path}/{name}"
@@ -84,7 +91,7 @@ def _plan(template: Template, version: Version, now: float, rng: Random) -> tupl
 
 
 def sample_answers(questions: Iterable[Question]) -> dict[str, str]:
-    """Return plausible answers to the required questions that have no default."""
+    """Return plausible answers, by variable name, to the required questions that have no default."""
     unanswered = (each for each in questions if each.required and not each.default)
     return {each.variable: _sample_answer(each, 8000 + number) for number, each in enumerate(unanswered)}
 

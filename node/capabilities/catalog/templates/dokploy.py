@@ -1,6 +1,7 @@
-"""Reads the templates of Dokploy into Rancher's format (docs/catalog.md).  Pure.
+"""Converts the application templates of Dokploy, another PaaS, to Rancher's catalog format (docs/catalog.md).
 
-A template is `blueprints/NAME/` with a compose file, and a `template.toml` that has variables, domains and files.
+A template is `blueprints/NAME/` with a compose file, and a `template.toml` that has variables, domains and files. The
+parameter `files` has the whole repository's contents by path. Pure.
 """
 
 import hashlib
@@ -24,6 +25,7 @@ from node.state.traffic.domains import parse_domain
 ROOT = "blueprints"
 TOML_FILE, META_FILE = "template.toml", "meta.json"
 MAX_VALUES = 20_000
+"""Maximum number of YAML values in a template's compose file."""
 MAX_TOML_BYTES = 256 << 10
 MAX_MOUNTS = 200
 
@@ -55,7 +57,7 @@ class _Meta(msgspec.Struct):
 
 
 def is_wanted(name: str) -> bool:
-    """Whether a file in the folder of a template matters."""
+    """Whether a file in a template's folder is needed: the compose file, TOML_FILE, META_FILE or a logo."""
     return name in (DOCKER_FILE, TOML_FILE, META_FILE) or _LOGO.fullmatch(name) is not None
 
 
@@ -72,7 +74,7 @@ def _listed(content: bytes) -> dict[str, _Meta]:
 
 
 def read_template(files: Files, path: str, names: Collection[str]) -> Template:
-    """Return a template without converting it.  Raises TemplateError."""
+    """Read the metadata of the template in the folder `path`, which has the files `names`. Raises TemplateError."""
     folder = posixpath.basename(path)
     if missing := {DOCKER_FILE, TOML_FILE} - {*names}:
         raise TemplateError(f"{min(missing)} is missing")
@@ -101,7 +103,10 @@ def read_template(files: Files, path: str, names: Collection[str]) -> Template:
 
 
 def read_version(files: Files, template: Template, revision: str) -> Version:
-    """Return the one version of a template.  Raises TemplateError."""
+    """Convert a template to compose files that can be launched. Raises TemplateError.
+
+    A Dokploy template has a single version, so `revision` must be `template.default_revision`.
+    """
     name = dict(template.versions)[revision]
     try:
         toml = _read_toml(files[f"{template.path}/{TOML_FILE}"])

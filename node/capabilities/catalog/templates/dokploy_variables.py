@@ -1,8 +1,9 @@
-"""Converts the variables of a Dokploy template to catalog questions. Pure.
+"""Converts the variables of a Dokploy template to *questions*: variables that the user answers at launch. Pure.
 
-Dokploy substitutes `[variables]` and its helpers into `config.env` and writes that to `.env`, which Compose substitutes
-into the compose file. Here all three steps happen before there are answers, so texts contain *marks*: placeholders for
-the answer to a question.
+Dokploy substitutes `[variables]` and *helpers* (generators such as `${password:32}`) into `config.env` of
+template.toml. It writes the result to `.env`, which Compose substitutes into the compose file. Here these steps run
+before there are answers, so intermediate texts are *marked*: they contain *marks*, placeholders for the answer to a
+question.
 """
 
 import json
@@ -15,8 +16,9 @@ from node.capabilities.catalog.templates.template import TemplateError
 from node.compose.variables import VariableError, expand, parse_env_file
 
 MAX_CHARACTERS = 2 << 20
-"""Expansion budget of one template: counts each text every time it is read, and everything substituted into it."""
+"""Maximum number of characters processed while expanding one template, against exponential expansion."""
 MAX_DEPTH = 16
+"""Maximum nesting of variables that refer to other variables."""
 
 _MARK = re.compile("\0(\\w+)\1")
 _REFERENCE = re.compile(r"\$\{([^{}]++)\}")
@@ -36,7 +38,10 @@ _TYPES = {"domain": "domain", "port": "int", **dict.fromkeys(("password", "base6
 
 
 def as_text(value: object) -> str:
-    """Return a value of TOML as JavaScript writes it."""
+    """Convert a TOML value to a string, with booleans in lower case as in Dokploy's JavaScript.
+
+    Raises TemplateError if it contains the control characters that delimit marks.
+    """
     text = str(value).lower() if isinstance(value, bool) else str(value)
     if "\0" in text or "\1" in text:
         raise TemplateError("template.toml: expected text without control characters")
@@ -44,19 +49,23 @@ def as_text(value: object) -> str:
 
 
 def names_in(converted: str) -> set[str]:
-    """Return the variables that a converted text uses."""
+    """Return the names of the `${NAME}` references in a text of the converted compose file."""
     return set(re.findall(r"\$\$|\$\{(\w+)", converted))
 
 
 class Variables:
-    """Collects the questions of one template."""
+    """Expands the texts of one template, and collects the questions that they need.
+
+    `declared` is the `[variables]` table of template.toml.
+    """
 
     def __init__(self, declared: Mapping[str, Any]) -> None:
         self.questions: dict[str, dict[str, Any]] = {}
+        """The questions so far, in Rancher's catalog format, by variable name."""
         self.env: dict[str, str] = {}
-        """What Dokploy writes to `.env`, with marks."""
+        """The variables of Dokploy's `.env` file, with marked values."""
         self.written: list[str] = []
-        """The names that `config.env` has; the compose file may add others."""
+        """The keys of `env` that come from `config.env`; `rewrite` may add others to `env`."""
         self._declared = {name: as_text(value) for name, value in declared.items()}
         self._filled: dict[str, str] = {}
         self._expanding: list[str] = []
@@ -64,7 +73,10 @@ class Variables:
         self._spent = 0
 
     def read_env(self, entries: object) -> None:
-        """Take `config.env`.  A constant becomes a question too, since Dokploy's users can edit it."""
+        """Load the entries of `config.env` into `env`.
+
+        A constant value becomes a question with that default, since Dokploy's users can edit it.
+        """
         for line in _lines(entries):
             name, _, text = line.partition("=")
             if re.fullmatch(r"[\w.-]+", name := name.strip()):
@@ -73,7 +85,7 @@ class Variables:
         self.written = list(self.env)
 
     def read_file(self, marked: str) -> dict[str, str]:
-        """Return the variables of an env file as values of a compose file."""
+        """Parse the marked content of an env file; return its variables, with values as from `for_compose`."""
         found = parse_env_file(self._spend(marked), self.env, lambda _: None)
         return {name: self.for_compose(value) for name, value in found.items()}
 
@@ -86,7 +98,10 @@ class Variables:
             return text
 
     def fill(self, text: str, owner: str) -> str:
-        """Return a text of template.toml with marks.  The questions for its helpers are named after the owner."""
+        """Replace the variables and helpers in a text of template.toml by marks, adding questions as needed.
+
+        `owner` is the name of the setting that has this text; the questions for helpers are named after it.
+        """
 
         def replace(match: re.Match[str]) -> str:
             if match[1] in self._declared and match[1] not in self._expanding:
@@ -136,7 +151,11 @@ class Variables:
         return self._add_question(name, generate=f"jwt:{key[1] if key else ''}:{claims}", description=note)
 
     def domain(self, host: str) -> str:
-        """Return the host of a domain with marks; a constant one would be the same for all who launch the template."""
+        """Return the marked text for the `host` of a domain entry.
+
+        A constant host name is replaced by a question with a generated name, or everyone who launches the template
+        would share it.
+        """
         if (whole := _REFERENCE.fullmatch(host)) and "${" not in self._declared.get(whole[1], "${"):
             self._declared[whole[1]] = "${domain}"
         marked = self.fill(host, "domain")
@@ -159,11 +178,14 @@ class Variables:
         return f"\0{name}\1"
 
     def for_compose(self, marked: str) -> str:
-        """Return a text with marks as a value of a compose file."""
+        """Convert a marked text to compose syntax: marks become `${QUESTION}`, and a literal `$` becomes `$$`."""
         return self._spend(_MARK.sub(r"${\1}", marked.replace("$", "$$")))
 
     def rewrite(self, text: str) -> str:
-        """Return a value of the compose file with the variables of questions in place of those of `.env`."""
+        """Rewrite a value of the original compose file to refer to questions instead of `.env` variables.
+
+        Variables that `.env` lacks become new questions.
+        """
         return _COMPOSE_VARIABLE.sub(self._rewritten, text)
 
     def _rewritten(self, match: re.Match[str]) -> str:
@@ -190,13 +212,16 @@ class Variables:
         return self.for_compose(self._filled[key])
 
     def proposed(self, value: str) -> str:
-        """Return what a value of the converted compose file is if no answer is changed."""
+        """Expand a value of the converted compose file with each question's default, or a sample if one is required."""
         asked = (self.questions[name] for name in names_in(value) if name in self.questions)
         defaults = {each["variable"]: _example(each) for each in asked}
         return self._spend(expand(value, defaults, lambda _: None))
 
     def with_defaults(self, marked: str) -> str:
-        """Return a text with the defaults in place of its marks, for what cannot wait for answers."""
+        """Replace each mark by its question's default, or "0".
+
+        This is for texts that are needed before launch, such as paths.
+        """
         return _MARK.sub(lambda mark: self._spend(self.questions[mark[1]].get("default", "0")), marked)
 
     def _spend(self, text: str) -> str:

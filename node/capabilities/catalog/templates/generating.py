@@ -1,4 +1,7 @@
-"""Generates answers, such as passwords, to questions with `generate: KIND[:ARGUMENT]` (docs/catalog.md). Pure."""
+"""Generates answers, such as passwords, to questions with `generate: KIND[:ARGUMENT]` (docs/catalog.md). Pure.
+
+A *question* is a variable of an application template, which the user fills in at launch.
+"""
 
 import base64
 import hmac
@@ -13,9 +16,11 @@ from node.capabilities.catalog.templates.template import TemplateError
 from node.compose.project import stack_name
 
 MAX_LENGTH = 2048
+"""The largest length that a question may request, as in `password:64`."""
 TOKEN_LIFETIME = 10 * 365 * 86_400
+"""Seconds for which a generated JWT is valid."""
 LENGTHS = {"password": 32, "hex": 32, "base64": 32}
-"""The kinds whose argument is a length, with its default."""
+"""The default length for each KIND whose ARGUMENT is a length."""
 
 
 class GeneratedQuestion(Protocol):
@@ -26,13 +31,15 @@ class GeneratedQuestion(Protocol):
     @property
     def default(self) -> str | None: ...
     @property
-    def generate(self) -> str: ...
+    def generate(self) -> str:
+        """`KIND[:ARGUMENT]`, such as `password:32`; empty if the answer is not generated."""
 
 
 def generated_defaults(questions: Iterable[GeneratedQuestion], stack: str, now: float, rng: Random) -> dict[str, str]:
-    """Return a new answer for each question with `generate`.  Raises TemplateError.
+    """Return a new answer, by variable name, for each question with `generate`. Raises TemplateError.
 
-    `now` is in seconds since 1970.  Outside of tests `rng` must be a SystemRandom.
+    `stack` is the new stack's name, with which generated domains begin. `now` is in seconds since 1970. Outside of
+    tests `rng` must be a SystemRandom.
     """
     # Tokens come last: they are signed with other answers.
     ordered = sorted(questions, key=lambda each: each.generate.startswith("jwt"))
@@ -50,7 +57,7 @@ def generated_defaults(questions: Iterable[GeneratedQuestion], stack: str, now: 
 
 
 def signing_variable(question: GeneratedQuestion) -> str:
-    """Return the variable whose default signs the token that a question generates; empty for other questions."""
+    """For a question with `generate: jwt:VARIABLE`, return VARIABLE, whose value is the signing key; else ""."""
     return question.generate.split(":")[1] if question.generate.startswith("jwt:") else ""
 
 

@@ -1,4 +1,7 @@
-"""Rancher's layout of a catalog: `templates/NAME/config.yml`, and beside it a folder for each version."""
+"""Reads application templates in Rancher's layout: `templates/NAME/config.yml`, and a subfolder per version.
+
+The subfolder's name is the version's *revision*. The parameter `files` has the whole catalog's contents by path.
+"""
 
 import posixpath
 import re
@@ -11,8 +14,12 @@ from node.compose.project import ComposeFiles
 from node.compose.questions import find_catalog, read_mapping, text_of
 
 ROOT = "templates"
-"""`swarm-templates` has the same layout; others, such as `kubernetes-templates`, have other files in their versions."""
+"""The top-level folder of the templates.
+
+`swarm-templates` has the same layout. Other folders, such as `kubernetes-templates`, hold other kinds of files.
+"""
 CONFIGS = ("config.yml", "template.yml")
+"""The accepted names of a template's metadata file, in order of preference."""
 DOCKER_FILES = ("docker-compose.yml.tpl", "docker-compose.yml", "compose.yml.tpl", "compose.yml")
 RANCHER_FILES = ("rancher-compose.yml.tpl", "rancher-compose.yml")
 MAX_VERSIONS = 200
@@ -25,7 +32,7 @@ _READMES = tuple(f"{each}.md" for each in ("README", "readme", "Readme"))
 
 
 def is_wanted(name: str) -> bool:
-    """Whether a path below a template's folder matters."""
+    """Whether this module needs the file `name`, a path relative to a template's folder."""
     folder, file = posixpath.split(name)
     if not folder:
         return file in (*CONFIGS, *_READMES) or bool(_ICON.fullmatch(file))
@@ -33,12 +40,15 @@ def is_wanted(name: str) -> bool:
 
 
 def find_file(files: Files, folder: str, names: Iterable[str]) -> str:
-    """Return the path of the first of these files that a folder has, or nothing."""
+    """Return the path of the first of `names` that exists in `folder`, or "" if none does."""
     return next((path for name in names if (path := f"{folder}/{name}") in files), "")
 
 
 def read_template(files: Files, path: str, names: Collection[str]) -> Template:
-    """Return the template in a folder, which has these paths below it.  Raises TemplateError and ComposeError."""
+    """Read the metadata and the list of versions of the template in the folder `path`.
+
+    `names` are the paths of its files, relative to that folder. Raises TemplateError and ComposeError.
+    """
     config = find_file(files, path, CONFIGS)
     if not config:
         raise TemplateError(f"{path}/{CONFIGS[0]} is missing: it has the name and the description")
@@ -88,7 +98,10 @@ def _compose_files(files: Files, folder: str) -> ComposeFiles:
 
 
 def read_version(files: Files, template: Template, revision: str) -> Version:
-    """Return a version; its files always have a `.catalog`.  Raises TemplateError."""
+    """Read the compose files and the README of one version. Raises TemplateError.
+
+    If the files lack a `.catalog` section (the version's metadata and questions), an empty one is added.
+    """
     folder = f"{template.path}/{revision}"
     try:
         texts = _compose_files(files, folder)

@@ -1,4 +1,7 @@
-"""Reads the templates of a catalog, choosing each one's format by its top-level folder."""
+"""Reads the templates of a catalog, choosing each one's format by its top-level folder.
+
+A catalog is a repository of application templates; `files` has its contents by path.
+"""
 
 import re
 from collections.abc import Callable, Collection, Mapping
@@ -26,8 +29,12 @@ class TemplateFormat(NamedTuple):
     is_wanted: Callable[[str], bool]
     """Returns whether a file is needed, given its path relative to the template's folder."""
     read_template: Callable[[Files, str, Collection[str]], Template]
-    """Takes the path of that folder, and the wanted paths below it.  Raises TemplateError and ComposeError."""
+    """Reads a template's metadata, given the catalog's files, its folder, and the needed paths in that folder.
+
+    Raises TemplateError and ComposeError.
+    """
     read_version: Callable[[Files, Template, str], Version]
+    """Reads one version of a template, given its revision (version id) as the last argument."""
 
 
 FORMATS: Mapping[str, TemplateFormat] = {
@@ -39,7 +46,7 @@ FORMATS: Mapping[str, TemplateFormat] = {
 
 
 def is_wanted(path: str) -> bool:
-    """Whether a file of a repository matters."""
+    """Whether any template format needs the file at this path of the repository."""
     match = _PATH.fullmatch(path)
     if match is None:
         return path == dokploy.META_FILE
@@ -47,7 +54,7 @@ def is_wanted(path: str) -> bool:
 
 
 def read_catalog(files: Files) -> list[Template]:
-    """Return the templates by their folders; one that cannot be read has a `problem`."""
+    """Return all templates, sorted by folder name. An unreadable template is included, with the error in `problem`."""
     folders: dict[tuple[str, str], list[str]] = {}
     for path in (each for each in files if "/" in each and is_wanted(each)):
         root, folder, name = path.split("/", 2)
@@ -63,7 +70,7 @@ def read_catalog(files: Files) -> list[Template]:
 
 
 def read_version(files: Files, template: Template, revision: str) -> Version:
-    """Return one version of a template.  Raises TemplateError."""
+    """Return the version of a template whose id is `revision`. Raises TemplateError."""
     if revision not in dict(template.versions):
         raise TemplateError(template.problem or f"{template.folder} has no version {revision[:60]}")
     return FORMATS[template.path.partition("/")[0]].read_version(files, template, revision)

@@ -1,7 +1,8 @@
-"""What a catalog offers: templates, their versions, and the questions of a version (docs/catalog.md).
+"""The data types of a catalog: application templates and their versions (docs/catalog.md).
 
-Every format is read into Rancher's: a version is a `docker-compose.yml` and a `rancher-compose.yml` whose `.catalog`
-has the questions.  So a launch is an ordinary new stack with these files, and the answers as its variables.
+Every template format is converted to Rancher's: a version is a `docker-compose.yml` and a `rancher-compose.yml`, whose
+`.catalog` section lists the questions to ask the user. Launching it creates an ordinary stack from these files, with
+the answers as its variables.
 """
 
 from collections.abc import Mapping
@@ -10,10 +11,11 @@ from dataclasses import dataclass
 from node.compose.project import ComposeFiles
 
 Files = Mapping[str, bytes]
-"""The files of a catalog or of one template, by their relative paths with `/`.  A value may be read only when asked."""
+"""File contents of a catalog or template, by relative POSIX path. A lookup may read from disk lazily."""
 SWARM_ROOT = "swarm-templates"
+"""The catalog's top-level folder for Docker Swarm templates."""
 SWARM_PREFIX = "swarm*"
-"""Prefix of Swarm templates in ids, as in Rancher: a Cattle template may have the same folder name."""
+"""Prefix of a Swarm template's id, as in Rancher, since a native template may have the same folder name."""
 
 
 class TemplateError(Exception):
@@ -25,24 +27,24 @@ class Version:
     """One launchable version of a template, with its compose files."""
 
     revision: str
-    """Its name in ids: the folder's name in Rancher's format."""
+    """The version's id within its template; in Rancher's format, the name of its folder."""
     name: str
     """The display name, such as `1.4.2`."""
     files: ComposeFiles
     readme: str = ""
     """Untrusted Markdown."""
     upgrade_from: str = ""
-    """A range of the names of versions that may be upgraded to this one; empty: all earlier ones."""
+    """The versions that may be upgraded to this one, as a range such as `>=1.2 <2`; empty for all earlier ones."""
     warnings: tuple[str, ...] = ()
     """Warnings from the conversion, such as features of the original that the compose files lack."""
 
 
 @dataclass(frozen=True, slots=True)
 class Template:
-    """An application of a catalog, with what a list shows of it."""
+    """The metadata of one application in a catalog, without its compose files."""
 
     folder: str
-    """Its name in ids."""
+    """The template's id within its catalog: its folder's name, after SWARM_PREFIX for a Swarm template."""
     path: str
     """The path of the template's folder in the catalog."""
     name: str
@@ -52,22 +54,22 @@ class Template:
     license: str = ""
     project_url: str = ""
     icon: str = ""
-    """The path of that file in the catalog, if there is one."""
+    """The path of the icon file in the catalog; empty if there is none."""
     versions: tuple[tuple[str, str], ...] = ()
-    """Revision and name of each, the oldest first."""
+    """The (revision, display name) of each version, oldest first."""
     default_revision: str = ""
     problem: str = ""
-    """Why it cannot be read; then it has no versions."""
+    """Why the template cannot be read, in which case it has no versions; otherwise empty."""
 
     @property
     def base(self) -> str:
-        """The template's orchestration: `swarm`, or empty for Cattle."""
+        """The orchestrator that the template is for: `swarm`, or empty for Corral's own (Rancher's "Cattle")."""
         return "swarm" if self.folder.startswith(SWARM_PREFIX) else ""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
 class OpenCatalog:
-    """One commit of a source, as a host serves it."""
+    """A catalog that is open for reading: the files and templates at one commit of its git repository."""
 
     commit: str
     files: Files

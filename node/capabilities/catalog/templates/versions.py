@@ -1,4 +1,4 @@
-"""The order of the names of versions, and the ranges of `upgrade_from`."""
+"""Compares the version strings of catalog templates, and matches them against ranges such as `>=1.2 <2`."""
 
 import operator
 import re
@@ -11,7 +11,7 @@ _OPERATORS |= {"!": operator.ne, "!=": operator.ne}
 
 
 def version_key(name: str) -> tuple[tuple[int, int, str], ...]:
-    """Return what sorts `1.9` < `v1.10-rc1` < `1.10` < `1.10-rancher1` < `1.10.1`."""
+    """Return a sort key for a version string: `1.9` < `v1.10-rc1` < `1.10` < `1.10-rancher1` < `1.10.1`."""
     pieces = _PIECE.findall(name[:200].lower().removeprefix("v"))
     keys = (
         (3, int(each), "") if each.isdigit() else (0 if each in _PRERELEASE_TAGS else 2, 0, each) for each in pieces
@@ -20,12 +20,12 @@ def version_key(name: str) -> tuple[tuple[int, int, str], ...]:
 
 
 def has_same_major(name: str, other: str) -> bool:
-    """Whether the names of two versions have the same first number, or both have none."""
+    """Whether two version strings have the same first number, or both contain no number."""
     return re.findall("[0-9]+", name)[:1] == re.findall("[0-9]+", other)[:1]
 
 
 def is_in_range(name: str, wanted: str) -> bool:
-    """Whether a version is in a range such as `>=1.2 <2 || 0.9`; an empty range has all."""
+    """Whether the version `name` is in the range `wanted`, such as `>=1.2 <2 || 0.9`. An empty range matches all."""
     return any(
         all(
             _OPERATORS.get(sign, operator.eq)(version_key(name), version_key(other))

@@ -1,7 +1,7 @@
 """ACME client, run as a child process: reads an AcmeOrder from stdin and writes an AcmeOutcome to stdout.
 
-It does not serve the http-01 challenge: the built-in balancer on every host answers any token with the account's
-thumbprint. It never sees the certificate's private key.
+This process does not serve the http-01 challenge: Corral's load balancer on every host answers any token with the
+account's thumbprint. Nor does this process ever see the certificate's private key.
 """
 
 import os
@@ -23,7 +23,10 @@ REQUEST_TIMEOUT = 30
 
 
 class OrderRun:
-    """Executes one ACME order, tracking its progress and the server's Retry-After header."""
+    """Executes one ACME order, tracking its progress and the server's Retry-After header.
+
+    `ca_file` is the path of the CA bundle that verifies the ACME server; None uses the default CAs.
+    """
 
     def __init__(self, order: AcmeOrder, ca_file: str | None) -> None:
         self._order = order
@@ -37,6 +40,7 @@ class OrderRun:
         self._may_be_issued = False
 
     def run(self) -> AcmeOutcome:
+        """Order the certificate, blocking until it is issued. A failure is returned in the outcome, not raised."""
         try:
             return AcmeOutcome(chain=self._fetch_chain())
         except Exception as error:  # The library lets errors of several others through.

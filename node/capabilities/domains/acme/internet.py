@@ -21,19 +21,24 @@ from node.model import ORDER_MS
 from node.runtime.processes import ProgramLimitError, run_program
 
 CHECK_TIMEOUT = 10.0
+"""Seconds allowed for resolving a domain, and again for probing its addresses."""
 MAX_ADDRESSES = 32
+"""Maximum number of a domain's IP addresses that are probed."""
 MAX_RESPONSE_BYTES = 16 * 1024
 ORDER_TIMEOUT = ORDER_MS / 1000 - 30
+"""Seconds that the child process gets for one order."""
 
 
 class AcmeOrder(msgspec.Struct, frozen=True, kw_only=True):
     """Parameters of a certificate order, which the child process reads from stdin."""
 
     directory: str
+    """The ACME server's directory URL."""
     ca: str = ""
-    """PEM of the authorities to trust for the directory; empty: the usual ones."""
+    """The CA certificates (PEM) that verify the ACME server's TLS; empty for the default CAs."""
     email: str = ""
     account_key: str
+    """The ACME account's private key, in PEM."""
     request: str
     """The certificate signing request, in PEM."""
 
@@ -44,12 +49,13 @@ class AcmeOutcome(msgspec.Struct, frozen=True, kw_only=True):
     chain: str = ""
     problem: str = ""
     retry_after_ms: int = 0
+    """The server's Retry-After on a failure; 0 if it sent none."""
     may_be_issued: bool = False
     """Whether the server may have issued a certificate despite the problem."""
 
 
 async def resolve(name: str) -> Sequence[str]:
-    """Return the addresses of a name, by the host's resolver."""
+    """Return a domain's IP addresses from the host's resolver; empty on failure or timeout."""
     with trio.move_on_after(CHECK_TIMEOUT), suppress(OSError, UnicodeError):
         # With the last dot, the host's search domains are not tried.
         found = await trio.socket.getaddrinfo(f"{name}.", None, type=socket.SOCK_STREAM)
@@ -58,7 +64,7 @@ async def resolve(name: str) -> Sequence[str]:
 
 
 async def order_in_child(order: AcmeOrder) -> AcmeOutcome:
-    """Order a certificate and wait for it."""
+    """Run an order in a child process and wait for it. A failure is returned in the outcome, not raised."""
     argv = [sys.executable, "-P", "-m", "node.capabilities.domains.acme.client"]
     try:
         done = await run_program(argv, stdin=msgspec.json.encode(order), timeout=ORDER_TIMEOUT)
@@ -81,7 +87,11 @@ class AcmeNetwork:
     port: int = 80
 
     async def check(self, name: str, token: str, thumbprint: str) -> Mapping[str, bool]:
-        """Return for each address of a name whether it answers a made-up challenge as the environment's hosts do."""
+        """Rehearse an http-01 challenge for the domain `name`; return for each of its IP addresses whether it passes.
+
+        An address passes if it answers the made-up `token` with the ACME account's `thumbprint`, as our load balancers
+        do. An IPv6 address also passes if this host has no IPv6 to test it with.
+        """
         answers = dict.fromkeys((await self.resolve(name))[:MAX_ADDRESSES], False)
 
         async def probe(address: str) -> None:

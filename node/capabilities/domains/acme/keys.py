@@ -1,6 +1,8 @@
 """Generates keys and X.509 objects for domains: an environment's own CA, its ACME account, and signing requests.
 
 Pure: randomness and time are arguments. All keys are P-256, which every browser and ACME server accepts.
+
+Keys and certificates are passed as PEM strings, and `name` is a domain name.
 """
 
 import base64
@@ -18,6 +20,7 @@ from node.capabilities.domains.certificates import BadCertificate, check_pair, d
 
 AUTHORITY_LIFETIME = timedelta(days=20 * 365)
 LIFETIME = timedelta(days=90)
+"""Validity of the domain certificates that an environment's own CA signs."""
 BACKDATED = timedelta(hours=1)
 """How far certificates are backdated, for clients whose clock is behind."""
 _PEM = serialization.Encoding.PEM
@@ -28,14 +31,14 @@ _USAGES = (
 
 
 class IssuerKeys(msgspec.Struct, frozen=True):
-    """The private keys (PEM) of an environment's CA and ACME account; a DomainIssuer stores them as sealed JSON."""
+    """The private keys of an environment's CA and ACME account; the cluster state stores them as encrypted JSON."""
 
     authority: str
     account: str
 
 
 def new_key(rng: Random) -> str:
-    """Return a private key in PEM; `rng` must be the system's."""
+    """Generate a private key; outside of tests, `rng` must be a SystemRandom."""
     curve = ec.SECP256R1()
     key = ec.derive_private_key(rng.randrange(1, curve.group_order), curve)
     return key.private_bytes(_PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()).decode()
@@ -50,21 +53,27 @@ def load_key(pem: str) -> ec.EllipticCurvePrivateKey:
 
 
 def thumbprint_of(account: str) -> str:
-    """Return the thumbprint of an account's key (RFC 7638)."""
+    """Return the JWK thumbprint (RFC 7638) for `account`, the private key of an ACME account."""
     point = load_key(account).public_key().public_numbers()
     x, y = (_base64url(number.to_bytes(32)) for number in (point.x, point.y))
     return _base64url(hashlib.sha256(msgspec.json.encode({"crv": "P-256", "kty": "EC", "x": x, "y": y})).digest())
 
 
 def make_authority(key: str, uuid: str, now_ms: int, rng: Random) -> str:
-    """Return the certificate of an authority that can sign for servers and nothing else."""
+    """Return a self-signed CA certificate for the private `key`, limited to issuing TLS server certificates.
+
+    The start of `uuid` goes into the CA's common name.
+    """
     private, name = load_key(key), _name(f"Corral domains {uuid[:8]}")
     builder = _builder(private, name, "key_cert_sign", now_ms, AUTHORITY_LIFETIME)
     return _sign(builder.add_extension(x509.BasicConstraints(True, 0), critical=True), name, private, rng)
 
 
 def sign_domain(name: str, key: str, authority: tuple[str, str], now_ms: int, rng: Random) -> str:
-    """Return a certificate for a name and its key; `authority` is a certificate and its key."""
+    """Issue a server certificate for the domain `name`, whose private key is `key`.
+
+    `authority` is the signing CA's (certificate, private key).
+    """
     issuer = x509.load_pem_x509_certificate(authority[0].encode()).subject
     # A common name has at most 64 characters; clients go by the alternative name.
     builder = _builder(load_key(key), _name(name[-64:]), "digital_signature", now_ms, LIFETIME)

@@ -1,4 +1,7 @@
-"""Planner for `node doctor`: picks the pairs of hosts to probe, and merges all findings into a short report. Pure."""
+"""Planner for `node doctor`: picks the pairs of hosts to probe, and merges all findings into a short report. Pure.
+
+A *finding* is the result of one check. An *edge* is the network path from one host to another.
+"""
 
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
@@ -9,17 +12,23 @@ import msgspec
 from protocol.join import Finding
 
 MAX_PAIRS = 300
-"""Budget of pairs: enough for all pairs of 25 hosts. In a larger cluster each host still examines at least one."""
+"""Target limit on the pairs of hosts probed in one run; enough for all pairs of 25 hosts.
+
+However large the cluster, each host still probes at least one other.
+"""
 MAX_NAMED = 3
+"""Number of host names that a report row lists before "and N more"."""
 TUNNEL = "tunnel to "
+"""The prefix of the name of an overlay tunnel's check; the other host's name follows it."""
 _LEVELS = ("fail", "warn", "ok")
 
 T = TypeVar("T")
 Row = dict[str, Any]
+"""One line of the report, as JSON for the API."""
 
 
 class LocatedFinding(NamedTuple):
-    """A finding about a host, or about the edge from it to another."""
+    """A finding about the host named `host` or, if `to` is set, about the edge from `host` to `to`."""
 
     finding: Finding
     host: str
@@ -27,7 +36,10 @@ class LocatedFinding(NamedTuple):
 
 
 def plan_pairs(hosts: Sequence[T]) -> dict[T, list[T]]:
-    """Return whom each host examines: the next ones in a ring, so that no pair occurs twice and all share the work."""
+    """Map each host to the hosts that it should probe.
+
+    These are its successors in a ring, so that no pair is probed twice and the work is spread evenly.
+    """
     count = len(hosts)
     steps = range(1, min(count // 2, max(1, MAX_PAIRS // max(1, count))) + 1)
     return {
@@ -39,7 +51,11 @@ def plan_pairs(hosts: Sequence[T]) -> dict[T, list[T]]:
 def locate(
     host: str, findings: Iterable[Finding], names: Collection[str], silent: Collection[str]
 ) -> list[LocatedFinding]:
-    """Attribute each of a host's findings to the host or link that it concerns; drop tunnels to `silent` hosts."""
+    """Attribute each finding that `host` has reported to the host or edge that it is about.
+
+    `names` has the names of all hosts. `silent` has those that did not respond; findings about tunnels to them are
+    dropped.
+    """
     located = []
     for each in findings:
         other, _, part = each.check.partition(": ")
@@ -66,7 +82,10 @@ def fold(found: Iterable[LocatedFinding]) -> list[Row]:
 
 
 def row_of(finding: Finding, where: str, hosts: Sequence[str] = (), edges: Sequence[Mapping[str, Any]] = ()) -> Row:
-    """Return a finding as the API shows it."""
+    """Convert a finding to a report row.
+
+    `where` is the location as display text. `hosts` and `edges` (with the keys `from` and `to`) list it in full.
+    """
     return {**msgspec.to_builtins(finding), "where": where, "hosts": list(hosts), "edges": list(edges)}
 
 

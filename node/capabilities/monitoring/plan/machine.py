@@ -1,6 +1,7 @@
-"""The hardware and current load of a machine, read from the texts of /proc (proc(5)).
+"""Parses a machine's hardware facts and current load from the contents of files in /proc (proc(5)).
 
-Pure.  The hardware rarely changes and is stored in the state; the load is only sent to hosts that ask for it.
+Pure: the caller reads the files. The hardware rarely changes and is stored in the cluster state; the load is only sent
+to hosts that ask for it.
 """
 
 import re
@@ -12,14 +13,14 @@ from node.plan.host.stats import busy_time, parse_cpu_times, parse_meminfo
 
 MAX_FILE_SYSTEMS = 64
 MAX_NAME = 128
-"""Characters of a device's or a processor's name."""
+"""Maximum length of a device's or a processor's name."""
 MAX_CORES = 4096
 MAX_ADDRESSES = 64
 MEMORY = (
     "MemTotal", "MemFree", "MemAvailable", "Buffers", "Cached", "SwapCached", "Active", "Inactive", "SwapTotal",
     "SwapFree",
 )  # fmt: skip
-"""The fields of /proc/meminfo that API clients know."""
+"""The fields of /proc/meminfo that the API reports."""
 
 _LOCAL_FILE_SYSTEMS = frozenset({"ext2", "ext3", "ext4", "xfs", "btrfs", "f2fs", "jfs", "reiserfs", "bcachefs"})
 """File systems on disks of this machine.  A query to a network file system could wait for a server that is down."""
@@ -44,7 +45,7 @@ class Usage(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=
     memory: Annotated[dict[str, int], msgspec.Meta(max_length=len(MEMORY))]
     """Bytes, by the names in MEMORY."""
     disks: Annotated[dict[str, Space], msgspec.Meta(max_length=MAX_FILE_SYSTEMS)]
-    """By device."""
+    """The space of each local file system, by device path."""
 
 
 class SeenUsage(msgspec.Struct, frozen=True):
@@ -56,9 +57,9 @@ class SeenUsage(msgspec.Struct, frozen=True):
 
 
 def read_processor(cpuinfo: str) -> tuple[str, int]:
-    """Return the name and the megahertz of the first processor in /proc/cpuinfo.
+    """Return the model name and the MHz of the first processor in /proc/cpuinfo; 0 MHz if unknown.
 
-    The number in the name is preferred: the other one is the current frequency.
+    A frequency in the model name is preferred to the field `cpu MHz`, which varies with the load.
     """
     lines = (line.partition(":") for line in cpuinfo.partition("\n\n")[0].splitlines())
     fields = {name.strip(): value.strip() for name, _, value in lines}
@@ -110,12 +111,15 @@ def read_load(loadavg: str) -> tuple[float, float, float]:
 
 
 def busy_times(stat: str) -> tuple[int, ...]:
-    """Return how many nanoseconds each processor has been busy since the start."""
+    """Return for each CPU core in /proc/stat how many nanoseconds it has been busy since boot."""
     return tuple(busy_time(times) for name, times in parse_cpu_times(stat).items() if name != "cpu")
 
 
 def core_shares(before: tuple[int, ...], after: tuple[int, ...], seconds: float) -> tuple[float, ...]:
-    """Return each processor's load between two samples, in per cent."""
+    """Return each core's utilization in per cent, from two results of `busy_times` taken `seconds` apart.
+
+    The result is empty if the number of cores has changed.
+    """
     if len(before) != len(after) or seconds <= 0:
         return ()  # Virtual machines can gain and lose processors.
     spent = (now - then for then, now in zip(before, after, strict=True))
@@ -123,6 +127,6 @@ def core_shares(before: tuple[int, ...], after: tuple[int, ...], seconds: float)
 
 
 def known_memory(meminfo: str) -> dict[str, int]:
-    """Return the amounts in /proc/meminfo that clients know, in bytes."""
+    """Return the MEMORY fields of /proc/meminfo, in bytes."""
     memory = parse_meminfo(meminfo)
     return {name: memory[name] for name in MEMORY if name in memory}

@@ -1,4 +1,7 @@
-"""Computes the samples for resource usage charts from the cumulative counters of a host and its containers. Pure."""
+"""Computes the samples for resource usage charts from the cumulative counters of a host and its containers. Pure.
+
+A subject is the string that names what was measured: `host`, `container/<id>` or `service/<id>`.
+"""
 
 import struct
 from collections.abc import Iterable, Mapping, Sequence
@@ -11,6 +14,7 @@ from node.plan.host.stats import Row
 from node.ports import UsageCounters
 
 Period = Literal["hour", "day"]
+"""The time span that a chart covers."""
 STEPS: Mapping[Period, int] = {"hour": 60, "day": 300}
 """Seconds between two samples."""
 LENGTHS: Mapping[Period, int] = {"hour": 60, "day": 288}
@@ -18,13 +22,17 @@ LENGTHS: Mapping[Period, int] = {"hour": 60, "day": 288}
 MAX_MEASURED = 2000
 """Most containers that are measured on one host."""
 HOST = "host"
-"""The subject that is the host itself; the others are such as `container/7` and `service/3`."""
+"""The subject for the host as a whole."""
 
 _PACKED = struct.Struct("<6f")
 
 
 class UsageSample(msgspec.Struct, frozen=True, gc=False):
-    """Resource usage in the step that ends at `time` (Unix seconds). All values but memory are per-second means."""
+    """Resource usage in the sampling interval that ends at `time` (Unix seconds).
+
+    `processors` is the mean number of busy CPU cores, and `memory` the bytes in use at the end. `received` and `sent`
+    (network) and `read` and `written` (disk) are mean bytes per second.
+    """
 
     time: int
     processors: float
@@ -39,7 +47,7 @@ UsageSamples = Annotated[list[UsageSample], msgspec.Meta(max_length=max(LENGTHS.
 
 
 class UsageReading(msgspec.Struct, frozen=True):
-    """The counters of a host and of its running containers at one time, in milliseconds since the epoch."""
+    """The cumulative counters of a host and of its running containers, read at `at` (Unix milliseconds)."""
 
     at: int
     host: UsageCounters
@@ -47,7 +55,7 @@ class UsageReading(msgspec.Struct, frozen=True):
 
 
 def counters_of_host(row: Row) -> UsageCounters:
-    """Return the counters in what `host_sample` has made."""
+    """Extract the CPU, memory, network and disk counters from a host's statistics as `host_sample` returns them."""
     network, disks = row["network"], [each["stats"] for each in row["diskio"]["io_service_bytes"]]
     read, written = (sum(each[name] for each in disks) for name in ("Read", "Write"))
     seconds = row["cpu"]["usage"]["total"] / 1e9
@@ -55,7 +63,10 @@ def counters_of_host(row: Row) -> UsageCounters:
 
 
 def used_between(before: UsageReading, now: UsageReading) -> dict[str, bytes]:
-    """Return the packed sample of each subject.  A service has its own, which outlasts its containers."""
+    """Return the usage between two readings, by subject, packed for `unpack_sample`.
+
+    Each service gets the sum of its containers as a sample of its own, so that its history outlasts them.
+    """
     seconds, known = (now.at - before.at) / 1000, {row.id: counters for row, counters in before.containers}
     found = {HOST: [_rates(before.host, now.host, seconds)]}
     for row, counters in now.containers:
@@ -85,7 +96,7 @@ def unpack_sample(time: int, packed: bytes) -> UsageSample:
 
 
 def add_up(histories: Iterable[Sequence[UsageSample]]) -> list[UsageSample]:
-    """Return the sums of what several hosts have for the same times, the oldest first."""
+    """Merge the histories of several hosts by summing the samples with equal times; the oldest comes first."""
     same: dict[int, list[Sequence[float]]] = {}
     for history in histories:
         for each in history:

@@ -1,19 +1,24 @@
 """Manifests of the add-ons that Corral applies to every Kubernetes: CoreDNS, and RBAC for Corral's roles. Pure.
 
 The apiserver accepts YAML, so the manifests stay strings.
+
+Restricted members are the users with Corral's role `restricted`, who may edit only designated namespaces.
 """
 
 from node.capabilities.orchestrators.kubernetes import layout
 
 OWN_LABEL = "app.kubernetes.io/managed-by"
-"""Has the value `corral` on all that Corral makes."""
+"""The label that marks the objects that Corral creates, with the value `corral`."""
 OPEN_LABEL = "corral.restricted"
-"""Has the value `edit` on namespaces in which restricted members may work."""
+"""The label that, with the value `edit`, opens a namespace to restricted members."""
 ENFORCE_LABEL = "pod-security.kubernetes.io/enforce"
 BINDING = "corral:restricted"
+"""Name of the RoleBinding that lets restricted members edit a namespace."""
 DNS_PODS = "k8s-app=kube-dns"
+"""Label selector for the CoreDNS pods."""
 DNS_IMAGE = "coredns/coredns:v1.12.1"
 RBAC = "rbac.authorization.k8s.io/v1"
+"""The `apiVersion` of RBAC objects."""
 
 _POLICIES = "admissionregistration.k8s.io/v1"
 _DNS_RULES = """
@@ -94,7 +99,10 @@ spec:
 
 
 def render_addons(image_prefix: str) -> dict[str, str]:
-    """Return the manifests by API path, in the order in which they are applied."""
+    """Return the manifests by API path, in the order in which they are applied.
+
+    `image_prefix` is the registry, with an optional path, from which DNS_IMAGE is pulled.
+    """
     dns_account = "{kind: ServiceAccount, name: coredns, namespace: kube-system}"
     servers = _DNS_SERVERS.replace("IMAGE", f"{image_prefix}/{DNS_IMAGE}")
     objects = (

@@ -10,10 +10,16 @@ from node.ports import OrchestratorError
 from node.state.secrets import keys_of
 
 START_ANEW = "choose cattle for the environment and then kubernetes, which starts an empty one"
+"""Advice for the operator when the CAs are lost. `cattle` is Corral's built-in orchestration."""
 
 
 async def open_authorities(outside: KeeperDependencies, state: State, host: Host) -> KubeAuthorities | None:
-    """Return the decrypted CAs, or None if they are not available yet; raises OrchestratorError if they are lost."""
+    """Return the decrypted Kubernetes CAs of `host`'s environment, or None if the caller must try again later.
+
+    If no CAs exist, this tries to create them and store them in the cluster state, and returns None. It also returns
+    None until `host` has been given the key that decrypts them. `outside` provides this host's private key and its
+    access to the state. Raises OrchestratorError if the CAs are lost.
+    """
     plane = control_plane_of(state, host.environment_id)
     if plane is None:
         await _make(outside, state, host)

@@ -1,8 +1,8 @@
 """Reconciler for the Kubernetes API objects that Corral manages: Nodes, add-ons, role bindings and evictions.
 
-Each host waits for its own Node, and evicts its own pods in a drain. One control host applies the add-ons, opens
-namespaces to restricted members, and syncs all Nodes with their hosts. Nothing changes while the state is stale or
-paused.
+Each host waits for its own Node, and evicts its own pods in a drain. One host of the control plane applies the add-ons,
+gives users with the role `restricted` access to labelled namespaces, and syncs all Nodes with their hosts. Nothing
+changes while this host's copy of Corral's state is outdated, or the cluster is paused after a restore.
 """
 
 import logging
@@ -29,7 +29,10 @@ from node.ports import Connection, EngineError, OrchestratorError
 APPLY_EVERY = 300.0
 """Seconds after which the add-ons are applied again, which reverts manual changes."""
 FORCE_DELETE_WINDOW = 120.0
-"""Seconds of a kubelet's silence during which Corral force-deletes its pods; later Kubernetes is just as fast."""
+"""For how many seconds after a dead kubelet fell silent Corral force-deletes its terminating pods.
+
+After that, Kubernetes cleans them up just as fast by itself.
+"""
 MAX_NAMED = 5
 """Most objects of each kind that `contents` lists."""
 
@@ -51,13 +54,17 @@ log = logging.getLogger("corral.kubernetes")
 
 
 class KubeObjectReconciler:
-    """Reconciles Kubernetes objects with Corral's state. `connect` connects to any apiserver as its front proxy."""
+    """Reconciles Kubernetes objects with Corral's state.
+
+    `outside` holds the services of the Corral daemon. `connect` opens a connection to any apiserver, authenticated as
+    its front proxy.
+    """
 
     def __init__(
         self, outside: KeeperDependencies, connect: Callable[[], AbstractAsyncContextManager[Connection]]
     ) -> None:
         self.left_pods: tuple[LeftPod, ...] | None = None
-        """The pods that remain on this host during a drain, for its status."""
+        """The pods that remain on this host during a drain; None without a drain, or while they are unknown."""
         self._outside = outside
         self._api = JsonClient("the apiserver", connect, AS_CORRAL)
         self._has_started = False

@@ -12,6 +12,7 @@ from node.model import NAME_LABEL, Host, LeftPod, State
 from node.plan.leader.move_delay import move_delay
 
 OUT_OF_SERVICE = {"key": "node.kubernetes.io/out-of-service", "value": "corral", "effect": "NoExecute"}
+"""The taint that Corral puts on the Node of a dead host, so that its pods move."""
 ZONE_LABEL = "topology.kubernetes.io/zone"
 MIRRORED = "corral.labels"
 """The annotation with the names of the labels that Corral has set."""
@@ -20,7 +21,10 @@ CORDONED = "corral.cordoned"
 MIN_SILENCE = 25.0
 """Least time without a lease renewal before a kubelet counts as dead, in seconds; it renews every ten."""
 NOTICED_AFTER = 5.0
-"""Seconds of `move_delay` that have already passed when Corral begins to watch a lease."""
+"""Assumed seconds from when a host is declared down until Corral begins to watch its kubelet's Lease.
+
+They are subtracted from the configured delay after which the workloads of a dead host move.
+"""
 
 _WORD = re.compile(r"[A-Za-z0-9](?:[A-Za-z0-9._-]{0,61}[A-Za-z0-9])?")
 _DNS_WORD = re.compile(r"[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?")
@@ -33,8 +37,11 @@ class LeaseWatch:
     """Uninterrupted observation of a kubelet's Lease since its host went down. Uses only the local clock."""
 
     renewed: str | None
+    """The Lease's `renewTime` as last seen; None if there was none."""
     since: float
+    """When that value of `renewed` was first seen, in seconds on trio's clock."""
     has_changed: bool = False
+    """Whether the kubelet has renewed the Lease during this observation."""
 
 
 def hosts_in_same_environment(state: State, host: Host) -> list[Host]:
@@ -43,7 +50,10 @@ def hosts_in_same_environment(state: State, host: Host) -> list[Host]:
 
 
 def is_node_reconciler(state: State, host: Host) -> bool:
-    """Tell whether this is the control host that looks after all Nodes; for a moment two may, which does no harm."""
+    """Return whether `host` is the one host of the control plane that reconciles all Nodes.
+
+    Two hosts may briefly both get True, which does no harm.
+    """
     able = [
         (status.phase == "problem", row.id)
         for row in hosts_in_same_environment(state, host)
@@ -53,20 +63,26 @@ def is_node_reconciler(state: State, host: Host) -> bool:
 
 
 def follow_lease(before: LeaseWatch | None, renewed: str | None, now: float) -> LeaseWatch:
-    """Return the watch, updated with the Lease's current renewal time."""
+    """Return the watch `before`, updated with the Lease's current `renewTime`; None starts a new watch."""
     if before is None:
         return LeaseWatch(renewed, now)
     return before if before.renewed == renewed else LeaseWatch(renewed, now, has_changed=True)
 
 
 def is_dead(state: State, node: KubeObject, watch: LeaseWatch, now: float) -> bool:
-    """Tell whether the kubelet of a host that is down is silent too.  A verdict stands until the lease is renewed."""
+    """Return whether the kubelet of a down host has left its Lease unrenewed for long enough to count as dead.
+
+    A Node that already has the OUT_OF_SERVICE taint stays dead until the Lease is renewed.
+    """
     stands = not watch.has_changed and any(map(_is_ours, node.spec.taints))
     return stands or now - watch.since >= max(MIN_SILENCE, move_delay(state) - NOTICED_AFTER)
 
 
 def is_orphan(state: State, node: KubeObject) -> bool:
-    """Tell whether a Node without a host is that of a removed one; people may have added others."""
+    """Return whether `node`, which matches no current host, is left over from a removed host.
+
+    Nodes that users have added under names of their own are never orphans.
+    """
     if (name := _NODE_NAME.fullmatch(node.metadata.name)) is None:
         return False
     # This replica may have yet to hear of a host whose kubelet runs.
@@ -74,7 +90,11 @@ def is_orphan(state: State, node: KubeObject) -> bool:
 
 
 def plan_node(host: Host, node: KubeObject, *, is_out: bool) -> dict[str, Any] | None:
-    """Return the merge patch that makes a Node follow its host; it fails if the Node has changed since."""
+    """Return the merge patch that syncs a Node's labels, cordon and taints with `host`; None if they match.
+
+    `is_out` says that the host is dead and needs the OUT_OF_SERVICE taint. The apiserver rejects the patch if the Node
+    has changed since it was read.
+    """
     has, wanted = node.metadata, _labels_of(host)
     gone = [name for name in has.annotations.get(MIRRORED, "").split() if name not in wanted]
     labels = _changes(has.labels, {**dict.fromkeys(gone), **wanted})
@@ -99,7 +119,11 @@ def plan_node(host: Host, node: KubeObject, *, is_out: bool) -> dict[str, Any] |
 
 
 def plan_pod(state: State, host: Host, pod: KubeObject) -> LeftPod | None:
-    """Return what becomes of a pod on a drained host; None if it belongs there.  One without `why` is to be evicted."""
+    """Decide whether a pod on a draining host moves, waits or stays.
+
+    Returns None for DaemonSet pods and static pods, which a drain ignores. If the result's `why` is empty, the caller
+    must evict the pod.
+    """
     owner = next((each.kind for each in pod.metadata.owner_references if each.controller), None)
     if owner in ("DaemonSet", "Node"):
         return None

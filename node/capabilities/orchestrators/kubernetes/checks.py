@@ -1,4 +1,7 @@
-"""Checks a host's prerequisites for Kubernetes, with advice; used by joins, `node doctor` and the keeper. Blocking."""
+"""Checks a host's prerequisites for Kubernetes, and gives advice for each that is unmet. Blocking.
+
+The checks run when a host joins, in `node doctor`, and periodically on the hosts that run Kubernetes.
+"""
 
 import re
 import shutil
@@ -16,7 +19,9 @@ from node.runtime.processes import run_program_blocking
 from protocol.join import Finding
 
 PACKAGES = {"containerd": "containerd", "runc": "runc", "iptables": "iptables", "nft": "nftables"}
+"""Maps each required program to the Debian package that provides it."""
 PLUGINS = ("bridge", "host-local", "loopback", "portmap")
+"""The required CNI plugins."""
 OLDEST_KUBELET = 30
 """Oldest supported minor version: the first that reads drop-in files without an opt-in."""
 MAX_SKEW = 3
@@ -28,7 +33,11 @@ _MINOR = re.compile(r"1\.([0-9]{1,3})")
 
 
 def check_kubernetes(version: str, overlay_network: str, *, is_set_up: bool = False) -> tuple[Finding, ...]:
-    """Check this host for a version such as `v1.34.3`; one that is set up uses the ports itself."""
+    """Check whether this host can run Kubernetes `version`, such as `v1.34.3`.
+
+    `overlay_network` is the CIDR of Corral's container network, which must not overlap the network of Services. With
+    `is_set_up`, skip the checks for free ports, since Kubernetes already holds them.
+    """
     if IS_IMAGE:
         detail = "a node that runs from the container image cannot run a kubelet"
         return (Finding("Kubernetes", "fail", detail, "install Corral on the host itself, with the join script"),)
@@ -47,12 +56,12 @@ def check_kubernetes(version: str, overlay_network: str, *, is_set_up: bool = Fa
 
 
 def find_plugins() -> Path | None:
-    """Return the folder of the CNI plugins."""
+    """Return the first of the usual CNI folders that has all PLUGINS, or None."""
     return next((each for each in layout.CNI_FOLDERS if all((each / name).exists() for name in PLUGINS)), None)
 
 
 def check_kubelet(version: str) -> Finding:
-    """Fail without a kubelet that fits the control plane's version."""
+    """Check that a kubelet is installed and is compatible with a control plane of `version`."""
     wanted = _minor_of(version)
     advice = (
         f'add the package repository of Kubernetes 1.{wanted} (its guide "Installing kubeadm" has the lines), then '

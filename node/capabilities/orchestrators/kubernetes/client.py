@@ -68,7 +68,10 @@ class JsonClient:
     async def attempt(
         self, method: str, path: str, body: object, *, unless: Collection[int], kind: str = "application/json"
     ) -> bool:
-        """Send a write request and return whether it succeeded; a status in `unless` gives False, not an error."""
+        """Send a write request with the Content-Type `kind`, and return True if it succeeds.
+
+        An HTTP error status that is listed in `unless` returns False. Any other raises StatusError.
+        """
         try:
             await self.call(method, path, body, into=msgspec.Raw, headers={"Content-Type": kind})
         except StatusError as error:

@@ -16,8 +16,9 @@ from node.model import Host, KubernetesRelease, LaunchConfig
 from node.model.kubernetes_release import image_of
 
 API_COMPONENTS: tuple[Component, ...] = ("kube-apiserver", "kube-controller-manager", "kube-scheduler")
+"""The components of the control plane other than etcd."""
 ETCD_FOLDER, ETCD_CONFIG, ETCD_DATA = "etcd", "config.json", "data"
-"""etcd's directory in the keeper's folder, and the configuration file and data directory inside it."""
+"""Names of etcd's directory in the host's Kubernetes folder, and of the config file and data directory inside it."""
 ENCRYPTION = "encryption.json"
 """Name of the EncryptionConfiguration file in the apiserver's folder."""
 _ETCD_MOUNT = "/var/lib/etcd"
@@ -73,12 +74,16 @@ _FLAGS: Mapping[Component, Mapping[str, object]] = {
 
 
 def service_name(component: Component, host: Host) -> str:
-    """Return the name of a component's service for a host."""
+    """Return the name of the Corral service that runs `component` on `host`, such as `etcd-1h3`."""
     return f"{component}-1h{host.id}"
 
 
 def launch_of(component: Component, release: KubernetesRelease, host: Host, folder: Path, pods: str) -> LaunchConfig:
-    """Return how a host runs a component; `folder` is its keeper's, and `pods` the overlay's network."""
+    """Return the container configuration (image, flags, mounts) with which `host` runs `component`.
+
+    `folder` is the host's Kubernetes folder, with certificates and etcd's data. `pods` is the CIDR of all pod
+    addresses.
+    """
     flags, volumes = dict(_FLAGS[component]), [f"{layout.component_folder(folder, component)}:{layout.MOUNT}:ro"]
     if component == "etcd":
         volumes.append(f"{folder / ETCD_FOLDER}:{_ETCD_MOUNT}")
@@ -107,9 +112,10 @@ def peer_url(address: str) -> str:
 
 
 def etcd_config(name: str, address: str, cluster: str, peers: Mapping[str, str], *, is_new: bool) -> bytes:
-    """Return etcd's settings; `peers` are the others' addresses by name.
+    """Return the configuration file for the etcd member `name` at the IP `address`.
 
-    Without peers and `is_new`, etcd starts only if it has data.
+    `cluster` is the `initial-cluster-token`, and `peers` maps the names of the other members to their addresses.
+    `is_new` bootstraps a new etcd cluster. If it is false and `peers` is empty, etcd starts only if it has data.
     """
     tls = {
         "cert-file": _OWN,
@@ -136,7 +142,11 @@ def etcd_config(name: str, address: str, cluster: str, peers: Mapping[str, str],
 
 
 def encryption_config(accounts_key: bytes) -> bytes:
-    """Return how the apiserver encrypts Secrets in etcd; the key is derived from one that all control hosts have."""
+    """Return the EncryptionConfiguration with which the apiserver encrypts Secrets in etcd.
+
+    The encryption key is derived from `accounts_key`, the signing key for service account tokens, which all hosts of
+    the control plane share.
+    """
     key = base64.b64encode(hashlib.sha256(b"secrets in etcd\n" + accounts_key).digest()).decode()
     secrets = {"resources": ["secrets"], "providers": [{"secretbox": {"keys": [{"name": "1", "secret": key}]}}]}
     kind = {"apiVersion": "apiserver.config.k8s.io/v1", "kind": "EncryptionConfiguration"}

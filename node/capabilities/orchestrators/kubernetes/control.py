@@ -1,7 +1,7 @@
 """Reconciler for the Kubernetes control plane on this host; on etcd's leader it also manages etcd's membership.
 
-`control_plan` makes the decisions. "The record" is the ControlPlane row in Corral's state. While that state is stale or
-paused, only local files are changed.
+The module `control_plan` makes the decisions. "The record" is the ControlPlane row in Corral's state. While that state
+is outdated, or the cluster is paused after a restore, only local files are changed.
 """
 
 import logging
@@ -34,8 +34,9 @@ from node.state.tables.system_stacks import system_services
 from node.store.files import write_private
 
 MEMBER_FILE = "member.json"
+"""Name of the file that records which etcd membership this host was last set up for."""
 LEADERLESS_TIMEOUT_MS = 60_000
-"""After that long an etcd without a leader is a problem."""
+"""How long etcd may be without a leader before `step` raises an error."""
 SNAPSHOT_RETRY_MS = 600_000
 RECOVERY_ADVICE = (
     "if that is for good, run `node kubernetes recover` (after `node recover`, if `node status` has no leader)"
@@ -50,6 +51,8 @@ class ControlPlaneReconciler:
     """Runs this host's etcd member and control plane components, and takes etcd's snapshots.
 
     Call `step` after the host has written the certificate files that `layout` describes.
+
+    `outside` holds the services of the Corral daemon, and `finder` tells whether an apiserver is ready.
     """
 
     def __init__(self, outside: KeeperDependencies, finder: ApiFinder) -> None:
@@ -68,7 +71,10 @@ class ControlPlaneReconciler:
         """When the daily snapshot is tried again, and why it has failed."""
 
     def is_control(self, state: State, host: Host) -> bool:
-        """Whether this host has data of etcd that count: a learner's may be incomplete."""
+        """Return whether this host is a voting etcd member with data, or holds the data that a recovery has restored.
+
+        An etcd learner does not count, since its data may be incomplete.
+        """
         plane = control_plane_of(state, host.environment_id)
         if plane and plane.recovery and [each.step for each in plane.hosts] == ["started"]:
             return self._has_data()
@@ -97,7 +103,10 @@ class ControlPlaneReconciler:
         return self._check_health(picture, file, has_data=has_data, has_leader=role is not None)
 
     async def take_daily_snapshot(self, state: State, host: Host) -> str:
-        """Take the snapshot of the day, on a host that serves; raises OrchestratorError."""
+        """Take today's etcd snapshot if it is due and this host is a working member; raises OrchestratorError.
+
+        Always returns "" (waiting for nothing), so that it can be called like `step`.
+        """
         picture, now = self._seen, self._outside.now_ms()
         if picture is None or not picture.serves(host.id) or self._leaderless_since or not self._has_data():
             return ""
@@ -113,7 +122,10 @@ class ControlPlaneReconciler:
         raise OrchestratorError(self._snapshot_failure[1])
 
     async def answer(self, payload: bytes) -> bytes:
-        """Handle an AskEtcd or TakeSnapshot request of `recovery_plan`."""
+        """Handle a JSON request of another host; the types are in `recovery_plan`.
+
+        AskEtcd returns an EtcdReport as JSON. TakeSnapshot takes a snapshot of etcd and returns its name.
+        """
         try:
             request = msgspec.json.decode(payload, type=recovery_plan.AskEtcd | recovery_plan.TakeSnapshot)
         except (msgspec.DecodeError, ValueError):

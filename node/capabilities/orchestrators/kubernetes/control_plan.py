@@ -1,8 +1,10 @@
-"""Planner for etcd's membership: each host plans its own member, and the host of etcd's leader plans the member list.
+"""Planner for etcd's membership: each host plans its own member, and etcd's leader plans the member list.
 
-Pure and level-triggered; each plan is one step. etcd's member list is the truth, and "the record" (the ControlPlane row
-in Corral's state) follows it. So a record from a backup does no harm: a host with data adds itself again, and drops its
-data only after etcd has removed it.
+Pure and level-triggered; each plan is one action, or None for nothing to do. A control host runs etcd and the
+Kubernetes control plane. "The record" (the ControlPlane row in Corral's state) has an entry for each control host,
+whose `step` goes from `founding` or `learning` through `started`, `voting` and `member` to `gone`. `has_data` says
+whether this host has etcd data on disk. etcd's member list is the truth, and the record follows it. So a record from a
+backup does no harm: a host with data adds itself again, and drops its data only after etcd has removed it.
 """
 
 from collections.abc import Mapping, Sequence
@@ -20,6 +22,7 @@ GRACE_MS = 120_000
 JOIN_MS = 300_000
 """How long a new member may take to join, including its image pulls."""
 VOTING: tuple[ControlStep, ...] = ("member", "voting")
+"""The steps in which a host votes in etcd: `voting` while its apiserver starts, and `member` afterwards."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -31,14 +34,18 @@ class ControlPlaneView:
     """The environment's hosts that are not removed, by id."""
     me: int
     wanted: KubernetesRelease
+    """The Kubernetes release that the control plane should run."""
     now: int
+    """The current time in Unix milliseconds."""
     token: str
     """A random token that identifies the new membership, if the plan creates one."""
 
     def entry(self, host_id: int) -> ControlHost | None:
+        """Return a host's entry in the record, or None if it is no control host."""
         return next((each for each in self.plane.hosts if each.host_id == host_id), None)
 
     def serves(self, host_id: int) -> bool:
+        """Return whether a host is up and has reached the step `member`."""
         host, entry = self.hosts.get(host_id), self.entry(host_id)
         return host is not None and host.up and entry is not None and entry.step == "member"
 
@@ -50,10 +57,12 @@ class ControlPlaneView:
 
 
 class MemberFile(msgspec.Struct, frozen=True):
-    """The last membership that a host was set up for; it outlives the data."""
+    """A host's on-disk note of the last etcd membership that it was set up for. It outlives etcd's data."""
 
     plane: str = ""
+    """The uuid of the control plane; empty if the host was never set up."""
     token: str = ""
+    """The random token that tells this membership from the host's earlier and later ones."""
     has_run: bool = False
     """Whether the member has ever had data; if so, its etcd must not start empty."""
 
@@ -63,7 +72,7 @@ class EtcdMember(msgspec.Struct, frozen=True, kw_only=True):
 
     id: str
     name: str
-    """Empty until it has started."""
+    """The member's name in etcd; empty until the member has started."""
     address: str
     is_learner: bool = False
     silent_ms: int | None = None
@@ -99,7 +108,11 @@ class AddLearner:
 
 @dataclass(frozen=True, slots=True)
 class ChangeEtcd:
-    """Ask etcd for a change; it refuses those that would endanger its quorum."""
+    """Ask etcd for a change; it refuses those that would endanger its quorum.
+
+    `promote` makes the learner `member` a voter, `remove` removes it, `update` sets its peer address, and `lead`
+    transfers the leadership to it. `why` is the reason, for the log.
+    """
 
     verb: Literal["promote", "remove", "update", "lead"]
     member: EtcdMember
@@ -107,7 +120,7 @@ class ChangeEtcd:
 
 
 def member_name(host_id: int, token: str) -> str:
-    """Return what etcd calls a membership."""
+    """Return the etcd member name for a host and the token of its membership."""
     return f"1h{host_id}-{token}"
 
 
@@ -138,7 +151,10 @@ def may_start_empty(plane: ControlPlane, entry: ControlHost, file: MemberFile) -
 def plan_own(
     picture: ControlPlaneView, file: MemberFile, *, has_data: bool
 ) -> RecordHosts | PrepareEtcd | DropData | None:
-    """Return what this host does about its own membership; its data, if any, belongs to this control plane."""
+    """Return this host's next action on its own etcd membership.
+
+    The caller must have checked that any etcd data on disk belongs to this control plane.
+    """
     entry = picture.entry(picture.me)
     if has_data:
         if entry is None or entry.token != file.token:
@@ -166,7 +182,10 @@ def _plan_first_member(picture: ControlPlaneView) -> RecordHosts | None:
 
 
 def plan_upgrade(picture: ControlPlaneView, *, is_ready: bool) -> RecordHosts | None:
-    """Return this host's next step towards the wanted release; `is_ready`: it serves with the one that it has."""
+    """Return the change of the record that moves this host towards the wanted release, one host at a time.
+
+    `is_ready` says that the host's components run, and its apiserver is ready, with the release in its entry.
+    """
     entry = picture.entry(picture.me)
     if entry is None or entry.step not in VOTING:
         return None
@@ -194,7 +213,7 @@ def find_problem(picture: ControlPlaneView, file: MemberFile, *, has_data: bool)
 
 
 def waits_for(picture: ControlPlaneView) -> str:
-    """Return what this host waits for, or ""."""
+    """Return a status message that says what this host is waiting for or busy with; "" if it is settled."""
     entry = picture.entry(picture.me)
     if entry is None:
         return "" if any(each.step in VOTING for each in picture.plane.hosts) else "waits for the first control host"

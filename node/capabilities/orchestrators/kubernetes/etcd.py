@@ -43,7 +43,10 @@ class _List(msgspec.Struct):
 
 
 class Etcd:
-    """Client for the local etcd member. `members`, `add_learner` and `change` may raise one of FAILURES."""
+    """Client for the local etcd member. `members`, `add_learner` and `change` may raise one of FAILURES.
+
+    `folder` is the host's Kubernetes folder, which holds the client certificate.
+    """
 
     def __init__(self, folder: Path) -> None:
         self._dialer = TlsDialer(folder, layout.ETCD_CA, layout.ETCD_CLIENT, "localhost", title="etcd")
@@ -62,7 +65,10 @@ class Etcd:
         return None if status.leader == "0" else "leader" if status.leader == status.header.member_id else "follower"
 
     async def answers_at(self, address: str) -> bool:
-        """Whether another member answers its peers.  The head is enough: the connection may end seconds later."""
+        """Return whether the etcd member at `address` responds on its peer port.
+
+        Only the response headers are awaited, since the connection may end seconds later.
+        """
         with trio.move_on_after(TIMEOUT), suppress(*FAILURES):
             async with self._client(address, layout.ETCD_PEER_PORT).open("GET", "/version"):
                 return True
@@ -84,6 +90,7 @@ class Etcd:
         await self.client.call("POST", "/v3/cluster/member/add", body, into=msgspec.Raw)
 
     async def change(self, change: ChangeEtcd) -> None:
+        """Promote or remove a member, update its address, or make it the leader, as `change.verb` says."""
         body: dict[str, object] = {"ID": change.member.id}
         path = f"/v3/cluster/member/{change.verb}"
         if change.verb == "lead":

@@ -16,18 +16,24 @@ class HostSetup:
     """The host-specific inputs of the configuration files."""
 
     folder: Path
+    """The host's Kubernetes folder, with certificates, CNI configuration and containerd's data."""
     subnet: str
+    """This host's part of Corral's overlay network, as a CIDR; pods get their addresses from it."""
     bridge: str
     mtu: int
     pause_image: str
     plugins: Path
+    """The directory of the CNI plugin binaries."""
     resolver_file: str
     has_systemd_cgroups: bool
     may_lower_oom_scores: bool
 
 
 def render_containerd(setup: HostSetup) -> str:
-    """Return settings of version 2, which containerd 1.6 to 2 read; nothing is shared with Docker's containerd."""
+    """Return containerd's TOML configuration, in format version 2, which containerd 1.6 to 2 read.
+
+    Nothing is shared with Docker's containerd.
+    """
     cri, text = 'plugins."io.containerd.grpc.v1.cri"', _literal
     return f"""version = 2
 root = {text(setup.folder / "containerd")}
@@ -78,7 +84,10 @@ def render_kubelet(setup: HostSetup) -> str:
 
 
 def render_network(setup: HostSetup) -> str:
-    """Return the CNI network: pods are on the overlay's bridge, whose routes and masquerading are theirs too."""
+    """Return the CNI configuration list.
+
+    It attaches pods to the bridge of Corral's overlay network, so they use the overlay's routes and masquerading.
+    """
     subnet = parse_subnet(setup.subnet)
     first, last = (subnet.address(subnet.pod_offsets[end]) for end in (0, -1))
     addresses = {
@@ -93,7 +102,7 @@ def render_network(setup: HostSetup) -> str:
 
 
 def render_kubeconfig(server: str) -> str:
-    """Return a component's kubeconfig; it names the files beside it."""
+    """Return a kubeconfig for the apiserver URL `server`. It expects the certificates in its own directory."""
     user = {"client-certificate": layout.OWN, "client-key": layout.OWN}
     settings = {
         "apiVersion": "v1",

@@ -34,7 +34,7 @@ class TlsConnection:
             raise EngineError("failed", "the connection to Kubernetes has broken") from None
 
     async def end_input(self) -> None:
-        """Do nothing: Go's servers take the end of the input for the end of the client."""
+        """Do nothing instead of half-closing the connection, which Go's servers would treat as a disconnect."""
 
     async def receive(self) -> bytes:
         try:
@@ -44,7 +44,11 @@ class TlsConnection:
 
 
 class TlsDialer:
-    """Connects with one of the daemon's certificates to servers that have `server_name` in theirs."""
+    """Opens mutual-TLS connections to servers whose certificate is valid for `server_name`.
+
+    `ca` and `own` are the file names of the trusted CA and of the daemon's client certificate, which are stored below
+    the host's Kubernetes `folder`. `title` names the server in error messages.
+    """
 
     def __init__(self, folder: Path, ca: str, own: str, server_name: str, *, title: str) -> None:
         self._ca, self._own = (layout.component_folder(folder, "corral") / name for name in (ca, own))
@@ -78,12 +82,16 @@ class TlsDialer:
 
 
 class ApiFinder:
-    """Selects an apiserver, and fails over only when it is not ready and another one is."""
+    """Selects an apiserver, and fails over only when it is not ready and another one is.
+
+    `folder` is the host's Kubernetes folder, which holds the client certificate.
+    """
 
     def __init__(self, folder: Path) -> None:
         self.target = ""
         """The address of the selected apiserver; empty if there is none yet."""
         self.is_ready = False
+        """Whether the last `refresh` found a ready apiserver."""
         dialer = TlsDialer(folder, layout.CA, layout.FRONT_PROXY_CLIENT, layout.API_ADDRESS, title="the apiserver")
         self._connect = partial(dialer.connect, port=layout.API_PORT)
 

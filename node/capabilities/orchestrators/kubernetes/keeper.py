@@ -34,6 +34,7 @@ class KubernetesKeeper:
         )
 
     async def step(self, state: State, host: Host) -> OrchestratorStatus:
+        """Reconcile certificates, kubelet, control plane and API objects once, and return this host's status."""
         if not self._worker.is_set_up and (await self._outside.engine.version()).version == "memory":
             raise OrchestratorError("a node with `--engine memory` runs no Kubernetes: start it with Docker")
         version, overlay = release_of(state, host.environment_id).version, state.cluster.overlay_network
@@ -62,6 +63,7 @@ class KubernetesKeeper:
         )
 
     async def remove(self) -> None:
+        """Remove Kubernetes from this host, with all its pods; does nothing if it was never set up."""
         if self._worker.is_set_up:
             # Before the agent gets to it: kube-proxy would put its rules back, and etcd writes to the folder.
             for container in await self._outside.engine.list_containers():
@@ -70,12 +72,15 @@ class KubernetesKeeper:
             await self._run_blocking(remove_worker)
 
     async def answer(self, asker: Host, payload: bytes) -> bytes:
+        """Handle another host's JSON request to report on the local etcd member, or to take a snapshot of it."""
         return await self._control.answer(payload)
 
     async def contents(self) -> list[str]:
+        """Return the names of some user-created objects, which would be lost if Kubernetes were removed."""
         return await self._care.contents()
 
     def connect(self) -> AbstractAsyncContextManager[Connection]:
+        """Connect to an apiserver, authenticated as its front proxy."""
         return self._finder.connect()
 
     async def _write_certificates(self, state: State, host: Host) -> str:
@@ -104,5 +109,5 @@ class KubernetesKeeper:
 
 
 def make_keeper(outside: KeeperDependencies) -> Keeper:
-    """Return the keeper of Kubernetes."""
+    """Create this host's Kubernetes reconciler from `outside`, the services that the Corral daemon provides."""
     return KubernetesKeeper(outside)

@@ -1,7 +1,8 @@
-"""Where things of Kubernetes are: ports, addresses, and the files in the keeper's folder.  Pure.
+"""The ports, addresses and file locations of Kubernetes on a host. Pure.
 
-Each component has a folder of its own, `component_folder`, which its container mounts read-only at MOUNT.  A `.pem`
-file has a certificate and its key, so that both are replaced at once; the programs read it again by themselves.
+The files are in the private folder of the keeper, the reconciler that runs Kubernetes on the host. Each component has a
+subfolder, `component_folder`, which its container mounts read-only at MOUNT. A `.pem` file has a certificate and its
+key, so that both are replaced at once; the programs reload it by themselves.
 """
 
 from dataclasses import dataclass
@@ -18,7 +19,7 @@ KUBELET_PORT = 10250
 
 SERVICE_NETWORK = "10.43.0.0/16"
 API_ADDRESS = "10.43.0.1"
-"""Leads to a living apiserver on port 443, also on a host where kube-proxy does not run yet."""
+"""Virtual IP whose port 443 is forwarded to a working apiserver, even before kube-proxy runs on the host."""
 DNS_ADDRESS = "10.43.0.10"
 DOMAIN = "cluster.local"
 
@@ -26,20 +27,24 @@ RUNTIME = Path("/run/corral-containerd")
 """Runtime directory of Kubernetes' own containerd; must not survive a reboot."""
 CONTAINERD_SOCKET = RUNTIME / "containerd.sock"
 KUBELET_ROOT = Path("/var/lib/kubelet")
-"""Where storage drivers expect it; and users' volumes are mounted in it, so it must not be in the data folder."""
+"""The kubelet's root directory, at the path that storage drivers expect.
+
+It must not be in Corral's data folder, since users' volumes are mounted below it.
+"""
 CNI_FOLDERS = (Path("/opt/cni/bin"), Path("/usr/lib/cni"), Path("/usr/libexec/cni"))
-"""The first that has the plugins is used."""
+"""The directories that are searched for the CNI plugins, in order."""
 KUBELET_DROP_INS = Path("/etc/corral/kubelet.conf.d")
-"""An operator's `*.conf`, each a part of a KubeletConfiguration that overrides Corral's."""
+"""Directory for the operator's `*.conf` files: partial KubeletConfigurations that override Corral's."""
 
 Component = Literal[
     "etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler", "kube-proxy", "kubelet", "corral"
 ]
-"""`corral` is the daemon itself."""
+"""A program that has its own folder of certificates; `corral` is the Corral daemon itself."""
 Signer = Literal["cluster", "etcd", "front-proxy"]
+"""The name of one of the three CAs."""
 
 EPOCH = "epoch"
-"""File in the keeper's folder with the epoch of the last etcd recovery that this host has followed."""
+"""Name of the file with the time (Unix ms) of the last etcd disaster recovery that this host has applied."""
 
 MOUNT = "/etc/kubernetes"
 CA = "ca.crt"
@@ -57,6 +62,7 @@ KUBELET_CLIENT = "kubelet-client.pem"
 FRONT_PROXY_CLIENT = "front-proxy-client.pem"
 """Front-proxy client certificate of the daemon, and of the apiserver for extension API servers."""
 FRONT_PROXY_NAME = "front-proxy-client"
+"""The common name in the FRONT_PROXY_CLIENT certificate."""
 ACCOUNTS_KEY = "service-accounts.key"
 """Key that signs service account tokens; the apiserver and the controller-manager have it."""
 ACCOUNTS_PUBLIC_KEY = "service-accounts.pub"
@@ -74,7 +80,10 @@ SERVERS: dict[Component, str] = {
 
 @dataclass(frozen=True, slots=True)
 class Leaf:
-    """A certificate that a host signs for itself."""
+    """Describes a leaf certificate that a host issues for one of its components, using the CA `signer`.
+
+    `user` is the subject's common name, and `group` its organization.
+    """
 
     component: Component
     file: str
@@ -96,7 +105,10 @@ def container_path(file: str) -> str:
 
 
 def leaves_of(name: str, address: str) -> tuple[Leaf, ...]:
-    """Return a host's certificates; any host may be asked to run the control plane."""
+    """Describe all certificates of the host with the Node name `name` and the IP `address`.
+
+    The control plane's certificates are always included, since any host may be asked to run it.
+    """
     here = (address, "127.0.0.1", "localhost")
     service = ("kubernetes", "kubernetes.default", "kubernetes.default.svc", f"kubernetes.default.svc.{DOMAIN}")
     return (

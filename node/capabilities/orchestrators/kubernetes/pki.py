@@ -1,6 +1,7 @@
-"""The three authorities of an environment's Kubernetes, and the certificates that each host signs for itself.
+"""Creates the three CAs of a Kubernetes cluster, and the leaf certificates that each host issues for itself.
 
-Does no I/O and reads no clock.  Every host of the environment can open the authorities, so no key of a leaf travels.
+Does no I/O and reads no clock. Every host of that cluster can decrypt the CAs' keys, so the private key of a leaf
+certificate never leaves its host.
 """
 
 from datetime import datetime, timedelta
@@ -22,13 +23,15 @@ class KubeAuthorities(msgspec.Struct, frozen=True):
     """The CAs and the service account key of one Kubernetes cluster, all in PEM."""
 
     certificates: dict[str, str]
+    """The CAs' certificates, by CA name: `cluster`, `etcd` and `front-proxy`."""
     keys: dict[str, str]
-    """The CAs' private keys, by signer like `certificates`."""
+    """The CAs' private keys, by CA name."""
     accounts_key: str
+    """The private key that signs service account tokens."""
 
 
 def make_authorities(now_ms: int) -> str:
-    """Return new authorities and a key for service accounts, as one secret text of about 3.5 kB."""
+    """Generate new KubeAuthorities, and return them as about 3.5 kB of JSON, with unencrypted private keys."""
     certificates, keys = dict[str, str](), dict[str, str]()
     for signer in layout.CA_FILES:
         key = pki.new_key()
@@ -44,7 +47,10 @@ def read_authorities(text: str | bytes) -> KubeAuthorities:
 
 
 def public_half(key_pem: str) -> bytes:
-    """Return a key's public half: the apiserver takes no private key of this kind to check tokens with."""
+    """Return the public key of the private key `key_pem`, in PEM.
+
+    The apiserver needs it to verify tokens, since it accepts no private key of this kind for that.
+    """
     form = serialization.Encoding.PEM, serialization.PublicFormat.SubjectPublicKeyInfo
     return pki.key_from_pem(key_pem.encode()).public_key().public_bytes(*form)
 

@@ -1,7 +1,7 @@
-"""Starts, finds and stops containerd and the kubelet, which outlive the daemon.  Blocks.
+"""Starts, finds and stops containerd and the kubelet, which outlive the Corral daemon. All calls block.
 
-Where systemd runs they are transient units: a child would inherit the sandbox of Corral's own unit, and its mounts
-would stay in there.  A program is found again by a word of its command line.
+Under systemd they run as transient units: a child process would inherit the sandbox of Corral's own unit, and its
+mounts would be invisible outside it. A running program is recognized by its `--config` argument.
 """
 
 import hashlib
@@ -23,7 +23,9 @@ from node.runtime.processes import ProgramLimitError, run_program_blocking
 from node.store.files import write_private
 
 MAX_LOG_BYTES = 8 * 2**20
+"""Size above which a program's log file is rotated."""
 TAIL_BYTES = 4096
+"""Most bytes that are read from the end of a log for its last line, and from a process's command line."""
 STOP_TIMEOUT = 10.0
 CALL_TIMEOUT = 120.0
 STEADY_AFTER = 20.0
@@ -35,7 +37,10 @@ _UNIT = ("Delegate=yes", "KillMode=process", "LimitNOFILE=1048576", "TasksMax=in
 
 @dataclass(slots=True, eq=False)
 class HostProgram:
-    """Supervises one detached process on the host: containerd or the kubelet."""
+    """Supervises one detached process on the host: containerd or the kubelet.
+
+    `name` is the executable, and `folder` holds its configuration file and its log.
+    """
 
     name: str
     folder: Path
@@ -46,6 +51,7 @@ class HostProgram:
 
     @property
     def settings(self) -> Path:
+        """The path of the configuration file, which the caller must write."""
         return self.folder / f"{self.name}.conf"
 
     @property
@@ -60,7 +66,11 @@ class HostProgram:
         return self._pid
 
     def keep(self, options: Sequence[str], inputs: Sequence[bytes]) -> None:
-        """Ensure that the program runs; restart it if its executable, options or `inputs` have changed."""
+        """Ensure that the program runs; restart it if its executable, options or `inputs` have changed.
+
+        `options` are command-line arguments. `inputs` are any other data whose change needs a restart, such as the
+        contents of configuration files; they are not passed to the program.
+        """
         program, stamp_file = shutil.which(self.name) or self.name, self.folder / f"{self.name}.started"
         argv = [program, f"--config={self.settings}", *options]
         stamp = hashlib.sha256(repr((argv, inputs, os.stat(program).st_mtime_ns)).encode()).digest()
@@ -142,7 +152,10 @@ def call(argv: Sequence[str], text: str = "") -> str:
 
 
 def call_unconfined(argv: Sequence[str]) -> None:
-    """Run a command outside the sandbox of Corral's unit; `--wait` and `--pipe` would need D-Bus."""
+    """Run a command outside the sandbox of Corral's systemd unit and wait for it; raises OrchestratorError.
+
+    This avoids `systemd-run --wait` and `--pipe`, which would need D-Bus.
+    """
     if not SYSTEMD.exists():
         call(argv)
         return
@@ -158,7 +171,7 @@ def _systemd_run() -> list[str]:
 
 
 def command_line_of(pid: int) -> list[str]:
-    """Return a process's command line; none if it has ended."""
+    """Return a process's argv, or an empty list if the process has ended."""
     try:
         with Path(f"/proc/{pid}/cmdline").open("rb") as file:
             return file.read(TAIL_BYTES).decode(errors="replace").split("\0")[:-1]
@@ -171,7 +184,10 @@ def all_processes() -> list[int]:
 
 
 def find_processes(word: str) -> Iterator[int]:
-    """Yield root's processes with a word in their command line; those of containers could pretend."""
+    """Yield the pids of the processes that have `word` as one of their arguments.
+
+    Only processes of this user (root) and this PID namespace count, since a container could imitate the arguments.
+    """
     here = os.stat("/proc/self/ns/pid").st_ino
     for pid in all_processes():
         with suppress(OSError):

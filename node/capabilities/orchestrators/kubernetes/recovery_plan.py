@@ -1,4 +1,7 @@
-"""Planner for etcd's disaster recovery and snapshot retention, with the requests that hosts exchange for them. Pure."""
+"""Planner for etcd's disaster recovery and snapshot retention, with the requests that hosts exchange for them. Pure.
+
+Times are in Unix milliseconds. An epoch identifies a recovery by its time; 0 means that there has been none.
+"""
 
 import re
 from collections.abc import Mapping, Sequence
@@ -11,6 +14,7 @@ from node.model import ControlPlane, Host
 
 DAY_MS = 86_400_000
 KEPT_DAYS = 5
+"""Number of recent days of which the first snapshot is kept."""
 KEPT_NEWEST = 2
 """Number of newest snapshots that are always kept: a backup reads its snapshot a moment after requesting it."""
 _NAME = re.compile(r"20[0-9]{6}T[0-9]{6}Z-1h[0-9]{1,18}")
@@ -31,7 +35,7 @@ class EtcdReport(msgspec.Struct, frozen=True, kw_only=True):
     written: int | None = None
     """When the database was last written, in Unix milliseconds; None if the host has no complete data."""
     epoch: int = 0
-    """The epoch of the last recovery that the host has followed."""
+    """The epoch of the last recovery that the host has applied to its etcd data."""
     index: int = 0
     """The member's Raft index; 0 if it is not running."""
     has_leader: bool = False
@@ -48,7 +52,9 @@ class EtcdRecoveryPlan:
     snapshot: str = ""
     """The snapshot to restore; empty for the founder's own data."""
     written: int | None = None
+    """When the data to restore was last written, or the snapshot taken; None if the recovery is refused."""
     silent: tuple[Host, ...] = ()
+    """The hosts that are etcd members and have sent no report."""
 
 
 def snapshot_name(now: int, host_id: int) -> str:
@@ -66,14 +72,18 @@ def taken_at(name: str) -> int | None:
 
 
 def is_snapshot_due(names: Sequence[str], now: int, epoch: int) -> bool:
-    """Return whether to take a snapshot: daily, and after a recovery, so the newest is not of abandoned history."""
+    """Return whether none of the snapshots `names` is both from today (UTC) and from after the recovery `epoch`.
+
+    A recovery makes a snapshot due so that the newest snapshot never holds abandoned history.
+    """
     return not any(max(now - now % DAY_MS, epoch) <= (taken_at(name) or 0) <= now for name in names)
 
 
 def surplus_snapshots(names: Sequence[str], new: str) -> set[str]:
-    """Return the snapshots to delete.
+    """Return which of the snapshots `names` to delete. `new`, the snapshot just taken, is always kept.
 
-    The first of each recent day is kept, so that many backups after a mistake do not push out the state before it.
+    The first snapshot of each recent day is kept too, so that many backups after a mistake do not push out the state
+    before it.
     """
     ordered = sorted(names, reverse=True)
     first_of_day = {name[:8]: name for name in ordered}

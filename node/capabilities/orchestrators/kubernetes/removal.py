@@ -1,7 +1,8 @@
-"""Takes pods and all that they leave off a host: `python -m node.capabilities.orchestrators.kubernetes.removal`.
+"""Removes all Kubernetes pods and their leftovers from a host.
 
-A program of its own, since it must run outside the sandbox of Corral's unit.  It works without containerd and the
-kubelet, and may be repeated.  It deletes nothing while anything is mounted below: that could be a user's data.
+It is a separate program, started with `python -m`, since it must run outside the sandbox of Corral's systemd unit. It
+works without containerd and the kubelet, and may be repeated. It deletes no directory while anything is mounted below
+it: that could be a user's data.
 """
 
 import hashlib
@@ -34,9 +35,10 @@ _LOGS = ("/var/log/pods", "/var/log/containers")
 
 
 def remove_pods(folder: Path) -> None:
-    """Stop all pods and remove their mounts, data, cgroups and iptables rules; raises OrchestratorError or OSError.
+    """Stop the kubelet, containerd and all pods, and remove their mounts, data, cgroups and iptables rules.
 
-    Only the small files in `folder` remain.
+    `folder` is Corral's Kubernetes folder on this host; only containerd's data is deleted from it. Raises
+    OrchestratorError or OSError.
     """
     kubelet = HostProgram("kubelet", folder)
     kubelet_settings = [
@@ -84,7 +86,7 @@ def _children_of(parents: Sequence[int]) -> list[int]:
 
 
 def delete_trees(tops: Sequence[Path]) -> None:
-    """Unmount all that is in some folders, and then delete them."""
+    """Unmount everything below the paths `tops`, and then delete them recursively. Symlinks in `tops` are skipped."""
     tops = [top.resolve() for top in tops if not top.is_symlink()]
     for mount_point in sorted(_mounts_in(tops), key=lambda path: len(path.parts)):
         # Private first: or what is mounted inside a user's folder would be unmounted there too.

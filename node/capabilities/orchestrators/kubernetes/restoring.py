@@ -22,8 +22,9 @@ from node.model.kubernetes_release import image_of
 from node.ports import ContainerSpec, EngineError, OrchestratorError
 
 DATABASE = Path(ETCD_FOLDER, ETCD_DATA, "member", "snap", "db")
-"""Path of etcd's database, relative to the keeper's folder."""
+"""Path of etcd's database, relative to Corral's Kubernetes folder on the host."""
 CONTAINER = "corral-etcd-restore"
+"""Name of the temporary container that runs `snapshot restore`."""
 RESTORE_TIMEOUT = 300.0
 _BUMP = ("--bump-revision=1000000000", "--mark-compacted")
 """Flags that prevent reuse of revisions and make old watchers list again. etcd 3.4 has neither them nor `etcdutl`."""
@@ -34,7 +35,12 @@ class _Exit(msgspec.Struct, rename="pascal"):
 
 
 async def restore_etcd(outside: KeeperDependencies, state: State, host: Host, plane: ControlPlane, to: Path) -> None:
-    """Atomically create the etcd folder `to` from the source in `plane.recovery`; no other data is changed."""
+    """Atomically create the etcd folder `to` from the source in `plane.recovery`; no other data is changed.
+
+    The source is a snapshot, which is downloaded from the host that has it, or else the local database. `host` is this
+    host, which becomes the only member. `outside` provides Docker and the connection to other hosts. Raises
+    OrchestratorError.
+    """
     assert plane.recovery is not None
     work, name, entry = outside.folder / "restoring", plane.recovery.snapshot, plane.hosts[0]
     await outside.offload(partial(shutil.rmtree, work, ignore_errors=True))

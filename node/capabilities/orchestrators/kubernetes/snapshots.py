@@ -1,6 +1,7 @@
-"""Snapshots of etcd on a host's disk, as gzip files, and how other hosts list and read them.
+"""Stores snapshots of etcd on a host's disk as gzip files, and lets other hosts list and download them.
 
-Any host answers, since the one on which a backup was restored may be in another environment.
+Every host serves these requests, even without Kubernetes, since a backup may have been restored on any host. `uuid`
+identifies a Kubernetes control plane. The keeper is the reconciler that runs Kubernetes on a host.
 """
 
 import gzip
@@ -21,18 +22,26 @@ from node.ports import Offload, OrchestratorError
 from node.store.files import PRIVATE_MODE, sync_directory, sync_file, write_private
 
 OWN, RESTORED = "snapshots", "restored-snapshots"
-"""Snapshot directories: OWN in the keeper's folder, RESTORED beside it. Each has a subfolder per control plane."""
+"""Directory names for the snapshots that this host has taken (OWN) and those from a backup (RESTORED).
+
+OWN is in the keeper's folder, and RESTORED beside that folder. Each has a subfolder per control plane.
+"""
 ENDING = ".db.gz"
 PIECE_BYTES = 512 * 1024
+"""Size of the chunks in which a snapshot is sent to another host."""
 HASH_BYTES = 32
+"""Length of the SHA-256 hash at the end of a snapshot."""
 MAX_LINE_BYTES = 4 * 2**20
+"""Size limit of one JSON line in etcd's snapshot stream."""
 MAX_FILE_BYTES = 4 * 2**30
+"""Size limit of a compressed snapshot that is downloaded to restore etcd."""
 MAX_BACKUP_BYTES = 128 * 2**20
 """Size limit of all snapshots in one backup, which is built in memory."""
 TAKE_TIMEOUT = 55.0
 BACKUP_TIMEOUT = 240.0
 
 Ask = Callable[[Host, bytes], Awaitable[bytes]]
+"""Sends a request to a host and returns its response; raises OrchestratorError."""
 
 
 class _SnapshotRequest(msgspec.Struct, frozen=True):
@@ -88,7 +97,10 @@ def folder_of(parent: Path, uuid: str) -> Path:
 
 
 async def take_snapshot(etcd: JsonClient, folder: Path, name: str, offload: Offload) -> None:
-    """Add a snapshot to a folder, and then delete those that are too many; raises as `etcd` does, or OSError."""
+    """Save a snapshot of etcd as `name` in `folder`, and then prune old snapshots.
+
+    Raises OSError, or any error of the client `etcd`.
+    """
     folder.mkdir(mode=0o700, parents=True, exist_ok=True)
     (new := folder / "new").touch(PRIVATE_MODE)
     try:
@@ -116,7 +128,10 @@ def _commit_and_prune(new: Path, name: str) -> None:
 
 
 def write_restored(data: Path, snapshots: Mapping[str, tuple[str, bytes]]) -> None:
-    """Put the snapshots of a backup into a data folder; blocks."""
+    """Write the snapshots of a backup below the node's data folder `data`. Blocking.
+
+    `snapshots` maps a control plane's uuid to the name and the content of its snapshot.
+    """
     for uuid, (name, content) in snapshots.items():
         folder = folder_of(data / RESTORED, uuid)
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -157,7 +172,10 @@ async def read_snapshot(ask: Ask, holder: Host, uuid: str, name: str, max_bytes:
 
 
 async def gather_snapshots(state: State, ask: Ask) -> tuple[dict[str, tuple[str, bytes]], tuple[str, ...]]:
-    """Take a snapshot of each control plane for a backup; return them by uuid, and a message for each missing one."""
+    """Take and download a snapshot of each control plane, for a backup.
+
+    Returns (name, content) by uuid, and a message for each control plane whose snapshot could not be obtained.
+    """
     found, missing = dict[str, tuple[str, bytes]](), []
     deadline = trio.current_time() + BACKUP_TIMEOUT
     for plane in state.control_planes.values():

@@ -20,6 +20,7 @@ from protocol.pki import utc
 CHECK_EVERY = 60.0
 """Seconds between checks of prerequisites and certificates, while nothing fails."""
 CHECK_AGAIN = 5.0
+"""Seconds between checks of the prerequisites while one is unmet."""
 CAP_SYS_RESOURCE = 24
 _RESOLVED = Path("/run/systemd/resolve/resolv.conf")
 """The real servers, where /etc/resolv.conf has only one on loopback."""
@@ -30,6 +31,9 @@ class KubeWorker:
     """Sets this host up as a Kubernetes node and keeps it running.
 
     Calls must not overlap; each may raise OrchestratorError or one of the overlay's FAILURES.
+
+    `folder` is where certificates, configuration and containerd's data are stored. In the methods, `overlay` is the
+    CIDR of Corral's overlay network, which pods use too.
     """
 
     def __init__(self, folder: Path) -> None:
@@ -41,10 +45,14 @@ class KubeWorker:
 
     @property
     def is_set_up(self) -> bool:
+        """Whether `check_prerequisites` has ever passed, so that Kubernetes may have been started here."""
         return self._checked.exists()
 
     def check_prerequisites(self, version: str, overlay: str) -> str:
-        """Return the unmet prerequisites with advice, or "". The first success marks the host as set up."""
+        """Check this host for Kubernetes `version`; return the unmet prerequisites with advice, or "".
+
+        The first success removes the leftovers of any earlier setup by Corral, and marks the host as set up.
+        """
         if self._is_due("checks", version, CHECK_AGAIN if self._unmet else CHECK_EVERY):
             found = checks.check_kubernetes(version, overlay, is_set_up=self.is_set_up)
             self._unmet = "; ".join(f"{each.check}: {each.detail}: {each.try_}" for each in found if not each.ok)
@@ -56,7 +64,10 @@ class KubeWorker:
         return self._unmet
 
     def write_certificates(self, opened: pki.KubeAuthorities, host: Host, now_ms: int) -> None:
-        """Write each component's folder, and renew what is due or names another address."""
+        """Write the certificates, keys and kubeconfigs of all Kubernetes components, using the decrypted CAs `opened`.
+
+        A certificate is reissued when it is due for renewal, or when the host's address has changed.
+        """
         if not self._is_due("certificates", (opened, host.address)):
             return
         for leaf in layout.leaves_of(layout.node_name(host), host.address):

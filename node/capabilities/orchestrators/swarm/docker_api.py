@@ -28,11 +28,11 @@ from node.http.rendering import render_request
 from node.ports import Connection, EngineError
 
 READ_TIMEOUT = 30.0
-"""While a leader loses its majority, Docker takes 20 s for `info`."""
+"""Seconds allowed for a GET. Docker takes 20 s for `info` while a leader is losing its majority."""
 WRITE_TIMEOUT = 60.0
 MAX_RESPONSE_BYTES = 256 * 2**20
 BRIDGE = "/networks/docker_gwbridge"
-"""Docker makes it for a swarm, and leaves it behind."""
+"""API path of the bridge network that Docker creates for a swarm, and does not delete on leaving it."""
 TASK_LABEL = "com.docker.swarm.task.id"
 NO_DOCKER = "Swarm needs Docker, and this host's engine is another (`--engine memory`)"
 
@@ -44,6 +44,7 @@ class DockerSwarm:
         self._connect = connect
 
     async def local(self) -> LocalSwarm:
+        """Return this Docker daemon's own view of its swarm membership, from `docker info`."""
         try:
             found = await self._call("GET", "/info")
         except EngineError as error:
@@ -63,16 +64,21 @@ class DockerSwarm:
         )
 
     async def found(self, address: str, mark: str, pool: str, data_port: int) -> None:
-        """Create a new swarm, as `docker swarm init` does."""
+        """Create a new swarm, as `docker swarm init` does.
+
+        `address` is this host's advertised IP. `mark` is stored as a label by which Corral recognizes the swarm later.
+        `pool` is the CIDR for the swarm's networks, and `data_port` their UDP port.
+        """
         networks = {"DefaultAddrPool": [pool], "SubnetSize": 24, "DataPathPort": data_port}
         spec = {"Labels": {MARK_LABEL: mark}}
         await self._call("POST", "/swarm/init", {**_addresses(address), **networks, "Spec": spec})
 
     async def force_new(self, address: str) -> None:
-        """Make this manager the only one, with the data that it has."""
+        """Make this manager the only one and keep its data, as `docker swarm init --force-new-cluster` does."""
         await self._call("POST", "/swarm/init", {**_addresses(address), "ForceNewCluster": True})
 
     async def join(self, address: str, manager: str, token: str, availability: Availability) -> None:
+        """Join the swarm through `manager` (`IP:port`), advertising this host's IP `address`."""
         how = {"RemoteAddrs": [manager], "JoinToken": token, "Availability": availability}
         await self._call("POST", "/swarm/join", {**_addresses(address), **how})
 
@@ -93,7 +99,7 @@ class DockerSwarm:
         return [_node(each) for each in await self._call("GET", f"/nodes{query}")]
 
     async def update_node(self, node: SwarmNode) -> None:
-        """Change a node, unless it has changed since it was listed."""
+        """Write a node's name, role, availability and labels; fails if it has changed since it was listed."""
         spec = {"Name": node.name, "Role": node.role, "Availability": node.availability, "Labels": node.labels}
         await self._call("POST", f"/nodes/{node.id}/update?version={node.version}", spec)
 
@@ -101,7 +107,7 @@ class DockerSwarm:
         await self._call("DELETE", f"/nodes/{node_id}?force=true")
 
     async def contents(self) -> list[str]:
-        """Name the services, secrets and configs."""
+        """List the swarm's services, secrets and configs, each as kind and name: `service web`."""
         kinds = ("service", "secret", "config")
         return [f"{kind} {each['Spec']['Name']}" for kind in kinds for each in await self._call("GET", f"/{kind}s")]
 

@@ -34,14 +34,18 @@ from node.ports import Connection, EngineError, OrchestratorError
 from node.store.files import write_private
 
 ASK_TIMEOUT = 10.0
+"""Seconds to wait for a manager's response."""
 ASK_EVERY_MS = 10_000
+"""How often a worker asks a manager whether it is still listed as ready."""
 PROMOTION_COOLDOWN_MS = 3600_000
+"""How long a host whose promotion to manager has not taken effect is not promoted again."""
 LEADER_TIMEOUT_MS = 30_000
 """How long it may take to elect a leader, or to reach one, before that is a problem."""
 
 FOREIGN = (
     "Docker is in a swarm that is not this environment's: if nobody needs it, run `docker swarm leave --force` there"
 )
+"""Status message for a host in an unknown swarm. The constants below are status messages too."""
 LIVE_RESTORE = "Swarm does not work with live-restore: turn that off in /etc/docker/daemon.json, and reload Docker"
 LOCKED = "the swarm is locked (autolock): run `docker swarm unlock` on this host"
 NO_MAJORITY = (
@@ -61,7 +65,10 @@ def make_keeper(outside: KeeperDependencies) -> Keeper:
 
 
 class SwarmKeeper:
-    """Runs Docker Swarm on this host; implements node.capabilities.orchestrators.keeper.Keeper."""
+    """Runs Docker Swarm on this host; implements node.capabilities.orchestrators.keeper.Keeper.
+
+    `outside` holds the services that the Corral daemon provides.
+    """
 
     def __init__(self, outside: KeeperDependencies, docker: DockerSwarm) -> None:
         self._outside = outside
@@ -82,6 +89,7 @@ class SwarmKeeper:
         self._majority_at = 0
 
     async def step(self, state: State, host: Host) -> OrchestratorStatus:
+        """Reconcile once: create, join, leave or manage the swarm as needed, and return this host's status."""
         environment = state.environments[host.environment_id]
         try:
             local, note = await self._inspect(state, host)
@@ -106,12 +114,14 @@ class SwarmKeeper:
             return self._status("problem", str(error))
 
     async def remove(self) -> None:
+        """Leave the swarm if it is Corral's, and delete `docker_gwbridge` if it was created for that swarm."""
         if self._note is not None and membership.recognise(await self._docker.local(), self._note, "", None, ()):
             await self._leave()
         if self._made_bridge.exists() and (await self._docker.local()).state == "inactive":
             await self._docker.remove_bridge()
 
     async def answer(self, asker: Host, payload: bytes) -> bytes:
+        """Handle a JSON request for a join token, a node's status, a recovery report, or an operation on stacks."""
         try:
             request = msgspec.json.decode(payload, type=AskStanding | AskSurvival | StackRequest)
         except (ValueError, RecursionError):
@@ -132,9 +142,11 @@ class SwarmKeeper:
         return msgspec.json.encode(StandingResponse(node=next(iter(await self._docker.nodes(request.node_id)), None)))
 
     async def contents(self) -> list[str]:
+        """List the swarm's services, secrets and configs, each as kind and name: `service web`."""
         return await self._docker.contents()
 
     def connect(self) -> AbstractAsyncContextManager[Connection]:
+        """Connect to the local Docker API; raises OrchestratorError unless this host is a manager."""
         if self._note is None or not self._note.is_manager:
             raise OrchestratorError("this host is no manager of the swarm")
         return self._outside.engine.connect()

@@ -1,4 +1,8 @@
-"""Decides what one host does to be in its environment's swarm: found it, join it, or leave what is left of another.
+"""Decides whether a host must create, join or leave a Docker swarm in order to be in that of its environment.
+
+The inputs are `local` (what the host's Docker reports), `note` (the host's on-disk note of which swarm it is in) and
+`record` (the swarm according to the cluster state). The founder is the host that creates or recovers the swarm; the
+epoch rises each time a founder is named.
 
 Never touches a swarm that Corral has not made, and never gives up a manager's data before a recovery has succeeded.
 """
@@ -14,12 +18,19 @@ from node.capabilities.orchestrators.swarm.model import LocalSwarm, MembershipNo
 from node.model import Host, OrchestratorStatus, State, SwarmRecord
 
 FIRST_DATA_PORT = 4790
-"""Swarm's own default, 4789, is that of Corral's VXLAN."""
+"""The first UDP port to try for Swarm's overlay networks. Swarm's default, 4789, is taken by Corral's VXLAN."""
 POOLS = tuple(f"10.{second}.0.0/16" for second in range(200, 250))
+"""Candidate address pools for Swarm's networks, in order of preference."""
 LAST_POOL = "172.30.0.0/16"
 """Fallback address pool, for an overlay that takes all of 10.0.0.0/8."""
 
 SwarmAction = Literal["claim", "found", "force", "record", "join", "follow", "leave", "wait", "stay", "foreign"]
+"""A host's next action.
+
+`claim`: ask to become the founder. `found`: create the swarm. `force`: recover it with `--force-new-cluster`. `record`:
+write the new swarm's id to the state. `follow`: stay, and note the record's epoch. `wait`: wait for the founding to
+finish. `stay`: the membership is right. `foreign`: Docker is in an unknown swarm, which is left alone.
+"""
 
 
 def hosts_of(state: State, environment_id: int) -> list[Host]:
@@ -29,13 +40,18 @@ def hosts_of(state: State, environment_id: int) -> list[Host]:
 
 
 def status_of(host: Host) -> OrchestratorStatus:
+    """Return the Swarm status that a host last reported; `starting` if it has reported none."""
     return host.orchestrator or OrchestratorStatus(phase="starting")
 
 
 def recognise(
     local: LocalSwarm, note: MembershipNote | None, choice: str, record: SwarmRecord | None, hosts: Sequence[Host]
 ) -> MembershipNote | None:
-    """Return the updated membership note for Docker's swarm; None if it is in none, or in one that is not Corral's."""
+    """Return `note`, updated from what Docker reports; None if Docker is in no swarm, or in a foreign swarm.
+
+    A missing note is rebuilt if Docker is in the recorded swarm. It then gets `choice`: the environment's uuid and the
+    time at which it chose Swarm.
+    """
     if local.state == "inactive":
         return None
     if note is None or not _is_noted(local, note):
@@ -94,7 +110,7 @@ def choose_data_port(hosts: Sequence[Host]) -> int:
 
 
 def choose_pool(overlay_network: str, hosts: Sequence[Host]) -> str:
-    """Return the addresses for Swarm's networks: apart from Corral's overlay, and from all that hosts have."""
+    """Return a CIDR for Swarm's networks that avoids Corral's overlay and the hosts' addresses, or else LAST_POOL."""
     used = {ip_address(address) for each in hosts for address in (each.address, *each.facts.addresses) if address}
     pools = (pool for pool in map(ip_network, POOLS) if not pool.overlaps(ip_network(overlay_network)))
     return str(next((pool for pool in pools if not any(address in pool for address in used)), LAST_POOL))

@@ -1,8 +1,8 @@
 """Planner for a swarm's nodes: promotions, demotions, labels, availability and removals.
 
-Roles change one at a time, and only if the managers that are reachable now remain a majority; so a dead manager is
-demoted before another is promoted. So is the manager of a removed host, which may leave the swarm at any moment.
-Nodes unknown to Corral are counted, but never changed.
+Roles change one at a time, and only if the managers that are reachable now remain a majority. A dead manager is
+therefore demoted before another node is promoted. The manager of a removed host is demoted first too, since it may
+leave the swarm at any moment. Nodes unknown to Corral are counted, but never changed.
 """
 
 import json
@@ -31,6 +31,7 @@ class Roster:
     gone: frozenset[str]
     """Ids of the nodes that Corral has added, and that no longer belong to a host."""
     epoch: int
+    """A counter that rises with each recovery of the swarm. Only hosts that report this value are promoted."""
     spared: Collection[int] = ()
     """Ids of hosts not to promote, as a recent promotion failed: another try would restart their tasks again."""
 
@@ -41,7 +42,10 @@ class Roster:
 
 
 def make_roster(nodes: Sequence[SwarmNode], hosts: Sequence[Host], epoch: int, spared: Collection[int]) -> Roster:
-    """Match nodes and hosts: by what a host reports, or by the node's label while its host reports none."""
+    """Build a Roster by matching each swarm node with its host.
+
+    A host is matched by the node id that it reports or, while it reports none, by the host uuid in the node's label.
+    """
     reported = {status_of(each).swarm_node: each for each in hosts}
     silent = {each.uuid: each for each in hosts if not status_of(each).swarm_node}
     found = {each.id: reported.get(each.id) or silent.get(each.labels.get(HOST_LABEL, "")) for each in nodes}
@@ -50,7 +54,10 @@ def make_roster(nodes: Sequence[SwarmNode], hosts: Sequence[Host], epoch: int, s
 
 
 def is_in_charge(roster: Roster, node_id: str) -> bool:
-    """Whether this node's keeper makes the changes: the leader's, or another manager's if that has no daemon."""
+    """Return whether the Corral daemon on the swarm node `node_id` is the one that applies the planned changes.
+
+    That is the daemon on Swarm's leader or, if Corral is down there, on the reachable manager with the lowest id.
+    """
     able = [each for each in roster.nodes if each.is_reachable and each.id in roster.hosts and roster.hosts[each.id].up]
     return bool(able) and min(able, key=lambda each: (not each.is_leader, each.id)).id == node_id
 
@@ -60,7 +67,7 @@ def availability_of(host: Host) -> Availability:
 
 
 def plan_node_updates(roster: Roster) -> list[SwarmNode]:
-    """Return the nodes whose labels or availability must change, as they should be."""
+    """Return an updated copy of each node whose labels or availability must change."""
     wanted = []
     for node in roster.nodes:
         if (host := roster.hosts.get(node.id)) is not None:
@@ -86,7 +93,10 @@ def to_remove(roster: Roster, overdue: Collection[str]) -> list[SwarmNode]:
 
 
 def next_role(roster: Roster, overdue: Collection[str]) -> SwarmNode | None:
-    """Return the one node whose role changes next, as it should be."""
+    """Return the next node to promote or demote, with its new role set; None if no change is needed or safe.
+
+    `overdue` holds the ids of the nodes that have been unhealthy for GRACE_MS.
+    """
     ours = (each for each in roster.nodes if each.id in roster.hosts or each.id in roster.gone)
     if any((each.role == "manager") != each.is_voter for each in ours):
         return None

@@ -16,13 +16,17 @@ class SwarmRecovery:
     is_empty: bool
     """Whether no manager survives, so that all services, secrets and configs are lost."""
     silent: tuple[Host, ...]
-    """Managers that do not answer: what only they know is lost."""
+    """The managers that have not responded. Changes that only they have stored are lost in the recovery."""
 
 
 def plan_recovery(
     record: SwarmRecord | None, hosts: Sequence[Host], reports: Mapping[int, SurvivalReport]
 ) -> SwarmRecovery:
-    """Choose the founder among the hosts that have responded; `reports` is keyed by host id. Raises RefusedError."""
+    """Choose the host that becomes the only manager, preferring the surviving manager with the newest data.
+
+    `record` is the swarm according to the cluster state, and `reports` holds the hosts' responses by host id. Raises
+    RefusedError if there is no swarm, it still has a quorum, a manager is locked, or no host is suitable.
+    """
     if record is None or not record.id:
         raise RefusedError("Conflict", "there is no swarm to recover yet: see `node swarm status`")
     responding = [each for each in hosts if each.id in reports]

@@ -20,7 +20,9 @@ DEPLOY_TIMEOUT = 40.0
 REMOVE_TIMEOUT = 15.0
 """Seconds; together with DEPLOY_TIMEOUT less than the caller's timeout."""
 MAX_BUSY = 4
+"""Most stacks that may be changed at the same time."""
 MAX_DETAIL = 2000
+"""Most characters of Docker's output that an error message quotes."""
 
 _PROGRESS = ("Creating ", "Updating ", "Removing ", "Since --detach", "In a future release, --detach")
 
@@ -30,10 +32,14 @@ class SwarmStacks:
     """The stacks of the swarm that this host manages."""
 
     outside: KeeperDependencies
+    """The services of the Corral daemon, such as Docker and the cluster state."""
     _busy: set[str] = field(default_factory=set)
 
     async def answer(self, request: StackRequest) -> StackResponse:
-        """Carry out a request; raises EngineError and OrchestratorError."""
+        """List the stacks, or create, update or remove one, as `request` says.
+
+        A refusal is returned as a response with an error `code`. Other failures raise EngineError or OrchestratorError.
+        """
         if request.verb == "list" or request.name is None:
             return StackResponse(tuple((await self._find()).values()))
         if self.outside.replica.state.cluster.is_paused:

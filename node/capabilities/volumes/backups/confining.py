@@ -19,7 +19,11 @@ _CLONE_FS, _CLONE_NEWNS = 0x200, 0x20000
 
 
 def open_without_links(folder: Path, root: Path = HOST_ROOT) -> int:
-    """Return a descriptor of the view, for a folder that `on_host` has found; raises OSError."""
+    """Mount `folder` read-only with `nosymfollow`, and return the mount's file descriptor; raises OSError.
+
+    `root` is where this process sees the host's file system: `/`, or a path in /proc if Corral runs in a container.
+    `folder` must include that prefix. The caller closes the descriptor.
+    """
     if root == Path("/"):
         return _open_view(folder)
     with ThreadPoolExecutor(1) as thread:  # It ends here, since it is in the host's namespace afterwards.

@@ -29,10 +29,14 @@ STEP_TIMEOUT = 3600.0
 INCOMPLETE = 3
 """Restic's exit status if it has saved a snapshot without some files."""
 SCHEDULED, PARTIAL = "scheduled", "incomplete"
-"""The tags of two series of scheduled snapshots.  Each is thinned by itself, so that snapshots which lack files never
-push out complete ones."""
+"""The restic tags of scheduled snapshots that are complete (SCHEDULED) or lack files (PARTIAL).
+
+Retention applies to each tag separately, so that partial snapshots never push out complete ones.
+"""
 MAX_OUTPUT_TAIL_BYTES = 300
+"""How much of the end of the pre-backup command's output is kept for an error message."""
 NOT_LIVE = "use the mode paused or stopped; live needs Linux 5.14, root, and the unit that `node install` writes now"
+"""Advice for when this host cannot safely back up a volume while its containers run."""
 
 
 class _ResticLine(msgspec.Struct):
@@ -60,10 +64,15 @@ class VolumeTaskRun:
     engine: StreamingEngine
     files: VolumeFiles
     quiescer: Quiescer
+    """Pauses or stops the containers that use the volumes."""
     offload: Offload
     report_progress: Callable[[str], Awaitable[None]]
-    """Returns once the cluster has accepted the message, which proves that the task is not canceled."""
+    """Publishes a progress message.
+
+    It returns once the cluster has accepted it, which proves the task is not canceled.
+    """
     progress: str = ""
+    """A description of the current step, for the caller to poll."""
     _results: list[str] = field(default_factory=list)
 
     async def run(self) -> str:
@@ -206,5 +215,5 @@ class VolumeTaskRun:
 
 
 def kept_suffix(task: VolumeTask) -> str:
-    """Return what is added to the name of the data that a restore replaces."""
+    """Return the name suffix under which a restore keeps the previous data of a volume or folder."""
     return f"{PRE_RESTORE_INFIX}{task.uuid[:8]}"

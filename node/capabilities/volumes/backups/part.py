@@ -1,7 +1,7 @@
-"""Runs this host's volume backups and restores one at a time, and creates the tasks for scheduled backups.
+"""Runs this host's volume tasks (backups and restores) one at a time, and creates the scheduled backup tasks.
 
-A task is started only once: one that an earlier daemon started fails, since containers may have written to the data
-since.
+A task that a restart of the daemon has interrupted is marked as failed and is never resumed, because containers may
+have written to the data in the meantime.
 """
 
 import logging
@@ -33,10 +33,12 @@ from protocol.ids import NodeId
 SCHEDULE_POLL_INTERVAL = 60.0
 """Seconds between two checks of the schedules, in an environment with a repository."""
 IDLE = 3600.0
+"""Seconds that the loop sleeps when there is neither a task nor a backup repository."""
 RETRY = 2.0
+"""Seconds until the next attempt after a temporary failure."""
 PROGRESS_INTERVAL = 3.0
 STALE_MS = 3_600_000
-"""A restore that could not begin for so long is not wanted any more."""
+"""A restore that has not begun this long after it was requested is marked as failed."""
 
 log = logging.getLogger("corral.backups")
 
@@ -49,10 +51,13 @@ class VolumeBackups:
     replica: Replica
     engine: StreamingEngine
     quiescer: Quiescer | None
-    """None if the host runs no Docker, so that its volumes have no files."""
+    """Pauses or stops containers during a task. None if the host runs no Docker; all tasks then fail."""
     seal_private: bytes = field(repr=False)
+    """This host's private key, needed to decrypt the repository's credentials."""
     cache: Path
+    """Restic's cache directory."""
     is_current: Callable[[], bool]
+    """Returns whether `replica`, the local copy of the cluster state, has caught up since the daemon started."""
     now_ms: Callable[[], int]
     rng: Random
     offload: Offload

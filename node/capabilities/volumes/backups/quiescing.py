@@ -1,6 +1,8 @@
 """Quiesces volumes for a backup or restore, by pausing or stopping the containers that use them.
 
 Each container is recorded in a file first, so that a daemon that was killed resumes it at its next start.
+
+The agent is the reconciler that starts and stops this host's containers; it must not undo the quiescing.
 """
 
 import logging
@@ -34,14 +36,17 @@ class _Quiesced(msgspec.Struct):
 
 @dataclass(slots=True, eq=False)
 class Quiescer:
-    """Holds the containers of one task at a time; the agent leaves them alone meanwhile."""
+    """Pauses or stops the containers of one backup or restore at a time, and resumes them afterwards."""
 
     state: Callable[[], State]
     engine: Engine
     files: VolumeFiles
+    """Finds the containers that mount a volume, and pauses and unpauses them."""
     file: Path
+    """The file in which the quiesced containers are recorded."""
     offload: Offload
     on_release: Callable[[], None] = lambda: None
+    """Called when a `holding` block ends, except in the mode `live`."""
     _names: Collection[str] = ()
     _noted: _Quiesced = field(default_factory=_Quiesced)
 
@@ -51,11 +56,14 @@ class Quiescer:
 
     @property
     def has_quiesced(self) -> bool:
-        """Whether containers wait for `release`."""
+        """Whether any containers are recorded as paused or stopped, and still need `release`."""
         return bool(self._noted.paused or self._noted.stopped)
 
     def held(self) -> Collection[str]:
-        """Return the uuids of the containers that the agent must not touch now, also of new ones."""
+        """Return the uuids of the containers that the agent must leave alone during the current `holding` block.
+
+        These are the quiesced containers, and all others that use the volumes, even if they are new.
+        """
         rows = self.state().containers.values() if self._names else ()
         return {row.uuid for row in rows if row.seen.external_id in self._ids() or uses_any(row, self._names)}
 
@@ -64,7 +72,10 @@ class Quiescer:
 
     @asynccontextmanager
     async def holding(self, names: Collection[str], mode: BackupMode, *, readers: bool = False) -> AsyncIterator[None]:
-        """Quiesce the containers that write to these volumes during the block; with `readers`, all that mount them."""
+        """Pause or stop, as `mode` says, the containers that write to the volumes `names`, until the block ends.
+
+        With `readers`, containers that mount them read-only are included. The mode `live` does nothing.
+        """
         if mode == "live":
             yield
             return
@@ -82,7 +93,9 @@ class Quiescer:
                 self.on_release()
 
     async def quiesce(self, mode: BackupMode, *, readers: bool) -> None:
-        """Pause or stop the containers that run with the held volumes; raises EngineError."""
+        """Pause or stop the containers that now run with the volumes of the current `holding` block; raises
+        EngineError.
+        """
         found = [each for each in await self.offload(self.files.containers_with, self._names) if readers or each.writes]
         ours = {each.external_id: each for each in await self.engine.list_containers()}
         if others := [each.name for each in found if each.external_id not in ours]:

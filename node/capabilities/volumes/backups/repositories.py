@@ -20,6 +20,7 @@ from protocol.ids import NodeId
 from protocol.messages import Kind
 
 MAX_ASKED = 3
+"""Most other hosts that are tried for one query."""
 MAX_CONCURRENT_QUERIES = 2
 """Each query runs restic, which takes a core and 100 MB for a moment."""
 TIMEOUT = 2 * CHECK_TIMEOUT
@@ -33,9 +34,10 @@ class RepositoryRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True)
 
     location: str
     secret: SealedSecret | None
+    """The repository's encrypted credentials; None if they are lost, which makes the query fail."""
     may_create: bool = False
     volume: str = ""
-    """Empty: the snapshots of all volumes."""
+    """The volume whose snapshots are listed; empty for all volumes."""
 
 
 class RepositoryResponse(msgspec.Struct, frozen=True):
@@ -69,9 +71,11 @@ class Repositories:
 
     me: NodeId
     seal_private: bytes = field(repr=False)
+    """This host's private key, needed to decrypt the credentials."""
     state: Callable[[], State]
     link: PeerClient
     cache: Path
+    """Restic's cache directory."""
     offload: Offload
     _limit: trio.CapacityLimiter = field(default_factory=lambda: trio.CapacityLimiter(MAX_CONCURRENT_QUERIES))
 
@@ -82,7 +86,11 @@ class Repositories:
     async def list_snapshots(
         self, location: str, secret: SealedSecret | None, *, may_create: bool = False, volume: str = ""
     ) -> Sequence[VolumeSnapshot]:
-        """Return the snapshots; RefusedError if restic fails, Unavailable if no host can be asked."""
+        """List the snapshots of `volume`, or of all volumes if it is empty, in the repository at `location`.
+
+        With `may_create`, only check the repository, initialize it if it is missing, and return no snapshots. Raises
+        RefusedError if restic fails, and Unavailable if no host that can decrypt `secret` answers.
+        """
         request, state = RepositoryRequest(location, secret, may_create, volume), self.state()
         key, host = state.environment_keys.get(secret.key_id if secret else 0), host_of_node(state, self.me)
         is_here = key is None or (host is not None and host.seal_name in key.copies)

@@ -24,11 +24,14 @@ from node.state.tables.backup_repositories import NO_REPOSITORY, SFTP, repositor
 from protocol.errors import AuthenticityError
 
 MAX_OUTPUT = 16 * 1024 * 1024
+"""Default limit for restic's standard output, in bytes."""
 MAX_ERRORS = 4096
-"""Bytes at the end of its standard error in which the reason of a failure is sought."""
+"""Number of bytes at the end of restic's standard error that are searched for the reason of a failure."""
 MAX_REASON = 300
+"""Most characters of that reason in an error message."""
 CHECK_TIMEOUT = 20.0
 LOCK_RETRY = 5.0
+"""Seconds between attempts while the repository is locked."""
 MISSING = "restic is not installed on this host: `apt-get install restic`"
 _NO_REPOSITORY_YET = ("unable to open config file", "bucket does not exist")
 """restic 0.18 tries a missing bucket again and again, so only its last words before the time limit say so."""
@@ -45,7 +48,10 @@ class ResticError(Exception):
 
 
 class RepositoryKeys(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The credentials of a repository; a BackupRepository stores them as sealed JSON."""
+    """The credentials of a repository, which the cluster state stores as encrypted JSON.
+
+    `access_key`, `secret_key` and `region` are for S3. `ssh_key` and `known_hosts` are file contents, for SFTP.
+    """
 
     password: str
     access_key: str = ""
@@ -92,7 +98,11 @@ class Restic:
         on_line: Callable[[bytes], None] | None = None,
         most_bytes: int = MAX_OUTPUT,
     ) -> bytes:
-        """Run a command and return its output, or stream it to `on_line`. Waits for locks; raises ResticError."""
+        """Run restic with the arguments `words`, and return its output or stream it to `on_line`.
+
+        A locked repository is retried within `timeout` seconds. Raises ResticError on failure, on timeout, or if the
+        output exceeds `most_bytes`.
+        """
         with trio.move_on_after(timeout):
             while True:
                 output = ProgramOutput(on_line, most_bytes)
@@ -179,7 +189,11 @@ def _reason(errors: bytes) -> str:
 def open_sealed_repository(
     state: State, location: str, secret: SealedSecret | None, seal_private: bytes, cache: Path | None = None
 ) -> Restic:
-    """Return a repository with its keys; ResticError if this host cannot read them."""
+    """Decrypt the credentials `secret`, and return a Restic for the repository at `location`.
+
+    `seal_private` is this host's private key, and `cache` restic's cache directory. Raises ResticError if `secret` is
+    None or this host cannot decrypt it.
+    """
     if secret is None:
         raise ResticError("the password of the repository is lost: give it again with `node volume repository set`")
     if (key := state.environment_keys.get(secret.key_id)) is not None:
@@ -190,7 +204,7 @@ def open_sealed_repository(
 
 
 def open_repository(state: State, environment_id: int, seal_private: bytes, cache: Path | None = None) -> Restic:
-    """Return the repository of an environment; ResticError if there is none, or if this host cannot open it."""
+    """Like `open_sealed_repository`, for an environment's backup repository; ResticError also if it has none."""
     row = repository_of(state, environment_id)
     if row is None:
         raise ResticError(NO_REPOSITORY)

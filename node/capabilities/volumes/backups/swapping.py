@@ -14,13 +14,18 @@ from node.installation.container import HOST_ROOT, IS_IMAGE
 from node.store.files import sync_directory
 
 STAGING = ".corral-restore-"
+"""Name prefix of staging folders."""
 RESERVE_BYTES = 256 * 1024 * 1024
 """Disk space that must stay free for running containers."""
 _AT_FDCWD, _RENAME_EXCHANGE = -100, 2
 
 
 def make_staging(live: Path, mark: str, size: int) -> Path:
-    """Return an empty folder beside the data, and delete those of interrupted restores; raises OSError."""
+    """Create and return an empty staging folder beside `live`, the data to be replaced.
+
+    `mark` has the form `<task>.<number>` and ends the folder's name. Staging folders that other tasks have left there
+    are deleted. Raises OSError if `live` is or contains a mount point, or the disk has no room for `size` more bytes.
+    """
     if _has_mounts(live):
         raise OSError(f"{live.name} is or has a mount point, so it cannot be replaced: restore into another folder")
     live.parent.mkdir(parents=True, exist_ok=True)

@@ -1,4 +1,7 @@
-"""Planner for volume backups: how volumes are named in backups, when one is due, and which schedules fail. Pure."""
+"""Planner for volume backups: how volumes are named in backups, when one is due, and which schedules fail. Pure.
+
+A container's backup schedule is set by its labels. Times are in Unix milliseconds.
+"""
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 
@@ -15,11 +18,14 @@ from node.state.tables.backup_repositories import NO_REPOSITORY, repository_of
 from node.state.tables.volume_backups import BackupKey, backup_key
 
 FIRST_MS = 3_600_000
-"""A new container is backed up after at most this long.  Not at once: its empty volume may still get a restore, and
-must not become the latest snapshot before that."""
+"""Longest delay from a container's creation to its first backup.
+
+The backup is not made at once: the empty volume may be about to be restored, and must not become the latest snapshot
+before that.
+"""
 RETRY_MS = 900_000
 LATE_MS = 3_600_000
-"""A backup is overdue once a whole one was left out, and this much more has passed."""
+"""A backup is overdue when the last successful backup is older than two intervals plus this time."""
 
 
 class HostVolume(msgspec.Struct, frozen=True):
@@ -31,7 +37,7 @@ class HostVolume(msgspec.Struct, frozen=True):
 
 
 def volumes_of_container(state: State, row: Container) -> tuple[TaskVolume, ...]:
-    """Return the data that a container writes to on its host."""
+    """Return the volumes and host folders that the container `row` writes to."""
     service = state.services.get(row.service_id or 0)
     found = [TaskVolume(title=name, name=name, service_id=row.service_id or 0) for name in local_data(row.launch)]
     for path, name in anonymous_data(row).items():
@@ -51,7 +57,10 @@ def _of_slot(state: State, service_id: int, number: int, sidekick: str, path: st
 
 
 def volumes_in(state: State, environment_id: int) -> Steps[list[HostVolume]]:
-    """Return all volumes of an environment that can be backed up, including those that containers have left behind."""
+    """Return all volumes of an environment that can be backed up, including those that containers have left behind.
+
+    This is a generator that yields only to let other tasks run; the list is its return value.
+    """
     hosts = {key: row for key, row in state.hosts.items() if row.environment_id == environment_id and not row.removed}
     found: dict[tuple[int, str], HostVolume] = {}
     for host in hosts.values():
@@ -74,7 +83,7 @@ def volumes_in(state: State, environment_id: int) -> Steps[list[HostVolume]]:
 
 
 def uses_any(row: Container, names: Iterable[str]) -> bool:
-    """Whether a container mounts one of these volumes or folders, or a folder above or below one."""
+    """Return whether a container mounts any of the volumes or folders `names`, or a parent or subfolder of them."""
     sources = (*sources_of(row.launch), *row.anonymous_volumes.values())
     return any(overlap(source, name) for name in names for source in sources)
 
@@ -118,7 +127,10 @@ def _schedule_of(labels: Mapping[str, str]) -> BackupSchedule | str:
 
 
 def next_backup(state: State, host: Host, now: int) -> tuple[int, CreateVolumeTask] | None:
-    """Return the scheduled backup of a host that is due first, without a uuid, and when it is due."""
+    """Return (due time, command) for a host's next scheduled backup, or None if there is none.
+
+    The caller must fill in the command's `uuid`.
+    """
     found = []
     for each in () if state.cluster.is_paused else _scheduled(state, lambda row: row.host_id == host.id):
         if isinstance(schedule := each.schedule, str) or not each.volumes:
@@ -147,7 +159,10 @@ def next_backup(state: State, host: Host, now: int) -> tuple[int, CreateVolumeTa
 
 
 def failing_backups(state: State, now: int) -> Iterator[tuple[Container, str, int] | None]:
-    """Yield for each schedule None, or its container, what is wrong, and since when a backup is missing."""
+    """Yield (container, problem, since when a backup is missing) for each failing backup schedule.
+
+    Each healthy schedule yields None, so that the caller can let other tasks run.
+    """
     for each in _scheduled(state, lambda row: True):
         due = each.row.created
         if each.last_good is not None and not isinstance(each.schedule, str):

@@ -1,4 +1,7 @@
-"""Restic snapshots of volumes, and the tags that identify them without the state, so also in another cluster."""
+"""Restic snapshots of volumes, and their tags.
+
+The tags alone say what a snapshot contains, so even another cluster can identify it.
+"""
 
 from collections.abc import Iterable
 from urllib.parse import quote, unquote
@@ -18,11 +21,14 @@ class VolumeSnapshot(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     time: int
     """Milliseconds since the epoch."""
     volume: str
-    """Its title: a name, a folder, or `STACK/SERVICE/SLOT:/PATH`."""
+    """A volume name, a host folder, or `STACK/SERVICE/NUMBER:/PATH` for an anonymous volume of a service's container.
+    """
     host: str
+    """The name of the host that made the backup."""
     environment: str
-    """Its uuid."""
+    """The uuid of the volume's environment."""
     mode: str
+    """What the containers did during the backup: `live` (kept running), `paused` or `stopped`."""
 
 
 def tag_of(name: str, value: str) -> str:
@@ -36,7 +42,10 @@ def read_tags(tags: Iterable[str]) -> dict[str, str]:
 
 
 def newest_first(snapshots: Iterable[VolumeSnapshot]) -> list[VolumeSnapshot]:
-    """Return at most MAX_SNAPSHOTS snapshots, newest first; the latest of each volume has priority."""
+    """Return at most MAX_SNAPSHOTS snapshots, newest first.
+
+    If there are too many, the latest snapshot of each volume on each host is the last to be dropped.
+    """
     ordered = sorted(snapshots, key=lambda each: -each.time)
     latest = {(each.volume, each.host): each.id for each in reversed(ordered)}
     kept = sorted(ordered, key=lambda each: latest[each.volume, each.host] != each.id)[:MAX_SNAPSHOTS]

@@ -23,13 +23,16 @@ from node.state.resources.migration_groups import (
 
 
 def find_migration_groups(state: State, source: Host) -> list[MigrationGroup]:
-    """Return the volumes of a host, in the groups in which they move."""
+    """Return the volumes and containers of `source`, split into groups that must migrate together."""
     rows = (row for row in state.containers.values() if row.host_id == source.id and row.removed is None)
     return migration_groups_on(source, rows, state.services)
 
 
 def check_arrival(state: State, source: Host, target: Host, group: MigrationGroup) -> Steps[None]:
-    """Raise RefusedError unless the move can be made now, and each container would start on the target."""
+    """Raise RefusedError unless `group` can migrate from `source` now, and all its containers would start on `target`.
+
+    This is a generator that yields to let other tasks run; the caller must exhaust it.
+    """
     check_movable(group, state.services, state.settings)
     units = replaced_units(group)
     allocations, moving = Allocations((), with_neighbours=True), {row.id for row in group.rows}

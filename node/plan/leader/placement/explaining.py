@@ -29,6 +29,7 @@ class Candidate:
 
     host: Host
     load: HostScore
+    """The scores by which the scheduler ranks the host; lower is better."""
     against: tuple[str, ...]
     """The reasons that exclude the host; empty if it fits."""
 
@@ -55,7 +56,7 @@ class Explanation(msgspec.Struct, frozen=True):
 
 
 def allocations_of(state: State, environment_id: int) -> Steps[Allocations]:
-    """Return what the containers of an environment hold."""
+    """Build the index of the addresses, ports and other resources that an environment's containers occupy."""
     allocations, since_pause = Allocations((), with_neighbours=True), 0
     for row in state.containers.values():
         since_pause += 1
@@ -142,7 +143,11 @@ def without_containers(allocations: Allocations, rows: Sequence[Container]) -> I
 
 
 def compare(search: PlacementSearch, better: Host, other: Host | None, which: str = "") -> str:
-    """Name the first score in which two hosts differ."""
+    """Return a phrase that says why `better` ranks above `other`, naming the first score in which they differ.
+
+    `other` is None if no other host fits. `which` is inserted before the word "containers": pass "other " if the counts
+    leave out the container being explained.
+    """
     if other is None:
         return "no other host fits"
     mine, its = search.score_of(better), search.score_of(other)

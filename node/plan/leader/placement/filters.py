@@ -2,6 +2,9 @@
 
 A filter is a value: containers with equal filters fit on the same hosts and get the same refusal. An excluded host
 stays excluded while more containers are placed.
+
+Each filter's docstring states what a host must satisfy. A *unit* is a container with its sidekicks (sidecars), and
+`launches` are their configurations. `allocations` is the index of the resources in use on each host.
 """
 
 from collections import Counter
@@ -52,7 +55,7 @@ class Filter:
     remedy: ClassVar[str]
     """Advice to the user if this filter leaves no host."""
     remedy_is_safe: ClassVar[bool] = True
-    """False if the remedy leaves data behind; such remedies are listed last."""
+    """False if following the remedy could separate a container from its data. Such remedies are listed last."""
 
     def excludes(self, allocations: Allocations, host: Host) -> str | None:
         """Return why `host` cannot have the container, None if it can."""
@@ -65,7 +68,7 @@ class Filter:
 
 @dataclass(frozen=True)
 class RequestedHost(Filter):
-    """The launch config names the host."""
+    """The host is `host_id`, which was explicitly requested for the container."""
 
     remedy = "request another host"
     host_id: int
@@ -76,7 +79,7 @@ class RequestedHost(Filter):
 
 @dataclass(frozen=True)
 class OtherHost(Filter):
-    """A preference: the container that the new one replaces was unhealthy on this host, which may be the cause."""
+    """The host is not `host_id`, where the container's predecessor was unhealthy. Used only as a preference."""
 
     remedy = "add a host"
     host_id: int
@@ -111,6 +114,7 @@ class WorkingEngine(Filter):
 
     remedy = "repair Docker there: see `node host ls`"
     publishes: bool
+    """Whether the container publishes ports."""
 
     def excludes(self, allocations: Allocations, host: Host) -> str | None:
         if not is_engine_responsive(host):
@@ -159,7 +163,7 @@ class EnoughResources(Filter):
     remedy = "reserve less, remove containers or add a host"
     amounts: ResourceAmounts
     replaced: str | None = None
-    """The unit whose place the new one takes: it does not count."""
+    """The id of the unit being replaced, whose reservations count as free."""
 
     def excludes(self, allocations: Allocations, host: Host) -> str | None:
         lacks = self._lacks(allocations, host)
@@ -209,7 +213,10 @@ class HasGpus(Filter):
 
 
 def gpu_filters(launches: Sequence[LaunchConfig]) -> Iterator[HasGpus]:
-    """Yield the filters for the GPU requests; hosts report nothing about the devices of other drivers."""
+    """Yield a filter for each GPU request.
+
+    Drivers outside GPU_DRIVERS get none, as hosts do not report their devices.
+    """
     for each in (request for launch in launches for request in launch.device_requests):
         if each.driver == "cdi":
             yield from (HasGpus(name, 1) for name in GPU_DRIVERS if f"{name}.com/gpu=" in " ".join(each.device_ids))
@@ -219,7 +226,7 @@ def gpu_filters(launches: Sequence[LaunchConfig]) -> Iterator[HasGpus]:
 
 @dataclass(frozen=True)
 class HasAddress(Filter):
-    """A port is published on one address, which the host has."""
+    """The host has the IP address `bind`, on which the container publishes a port."""
 
     remedy = "publish the port on an address of a host, or on all"
     bind: str
@@ -230,13 +237,14 @@ class HasAddress(Filter):
 
 @dataclass(frozen=True)
 class FreePorts(Filter):
-    """Each requested public port is free, and enough ports are free where the scheduler chooses."""
+    """The requested host ports are free, and enough others are free for ports whose host side is chosen automatically."""
 
     remedy = "free the port or add a host"
     texts: tuple[str, ...]
+    """The port mappings as text, by which filters are compared. `specs` is their parsed form."""
     specs: tuple[PortSpec, ...] = field(compare=False)
     named: HostPorts = field(compare=False)
-    """Ports that may be published if requested, but are never chosen: services will need them."""
+    """Host ports that the environment's services ask for explicitly. They are never chosen automatically."""
 
     @cached_property
     def _given(self) -> HostPorts:
@@ -274,7 +282,7 @@ class FreePorts(Filter):
         return None
 
     def detail(self, allocations: Allocations, host: Host) -> str:
-        """Name the container that has the port."""
+        """Return the host's name, with the container that occupies the conflicting port, if any."""
         held = allocations.ports.get(host.id, _NO_PORTS)
         spec = self._conflict(held, own_ports(host))
         holder = None if spec is None else held.holder(spec.protocol, spec.public or 0, spec.bind)
@@ -282,8 +290,10 @@ class FreePorts(Filter):
         return shorten_name(host.name) if row is None else f"{shorten_name(row.title)} on {shorten_name(host.name)}"
 
     def bind(self, allocations: Allocations, host: Host) -> tuple[PortBinding, ...] | None:
-        """Return the public side of each port, chosen from FIRST_CHOSEN_PORT up; None if there are not enough free
-        ones."""
+        """Return the port bindings on `host`, or None if too few ports are free. Nothing is reserved.
+
+        A mapping without a host port gets the lowest free one from FIRST_CHOSEN_PORT up.
+        """
         held, chosen = allocations.ports.get(host.id, _NO_PORTS), HostPorts()
         used: dict[tuple[str, str], int] = {}
         bound: list[PortBinding] = []
@@ -318,8 +328,10 @@ class FreeAddress(Filter):
     remedy = "remove stopped containers or add a host"
     count: int = 1
     has_pods: bool = False
+    """Whether the environment runs Kubernetes, whose pods take part of each host's subnet."""
 
     def subnet_of(self, host: Host) -> Subnet:
+        """Return the part of the host's subnet that is available to Corral's containers."""
         return container_subnet(host.subnet, has_pods=self.has_pods)
 
     def excludes(self, allocations: Allocations, host: Host) -> str | None:
@@ -336,9 +348,9 @@ class FreeAddress(Filter):
 def filters_of(
     launches: Sequence[LaunchConfig], named_ports: Callable[[], HostPorts], *, has_pods: bool = False
 ) -> tuple[Filter, ...]:
-    """Return what a container and its sidekicks need, in the order in which a refusal names it.
+    """Return the filters for a unit, in the order in which their reasons are reported.
 
-    `named_ports` returns the public ports of the environment's services, which are not chosen for anything else.
+    `named_ports` supplies `FreePorts.named` on demand, and `has_pods` is passed to `FreeAddress`.
     """
     joined = join_ports(launches)
     specs = wanted_ports(joined)

@@ -26,7 +26,7 @@ class HostScore(NamedTuple):
     containers: int
     """All containers on the host."""
     to_pull: int
-    """Images that no container on the host has: it may have to pull them."""
+    """Number of required images that no container on the host uses, and that the host may therefore have to pull."""
     host_id: int
 
     @property
@@ -60,7 +60,11 @@ class Ranking:
         images: Collection[str],
         replaced: Mapping[int | None, int],
     ) -> None:
-        """`replaced` says for each host how many containers of the service do not count, since they will go."""
+        """Rank `hosts` for a container of `service_id` (None if standalone) that needs `images`.
+
+        `allocations` tells what is on each host, and `preferences` are the soft rules. `replaced` maps a host id to the
+        number of the service's containers there that an upgrade will replace; these are not counted.
+        """
         self._replaced = replaced
         self.hosts = {host.id: host for host in hosts}
         self._allocations = allocations
@@ -99,7 +103,7 @@ class Ranking:
         heappop(self._zones[self._queue[0][1]].queue)
 
     def recount_zone(self, host: Host) -> None:
-        """Count the containers in the zone of a host on which one was placed."""
+        """Refresh the `in_zone` score of the host's zone. Call this after placing a container on `host`."""
         zone = self._zones[host.zone]
         zone.in_zone = sum(map(self._of_service, zone.hosts))
 

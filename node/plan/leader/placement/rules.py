@@ -20,7 +20,7 @@ Kind = Literal["host_label", "container_label", "container"]
 
 @dataclass(frozen=True)
 class HostLabels(Filter):
-    """The host has all of these labels, or none of them."""
+    """Requires that a host has all the labels in `pairs` if `are_wanted`, and otherwise none of them."""
 
     remedy: ClassVar[str] = "change a host's labels with `node host label`"
     pairs: tuple[str, ...]
@@ -40,23 +40,27 @@ class HostLabels(Filter):
 
 
 class HostName(HostLabels):
-    """The host has this name, or none of these."""
+    """A `HostLabels` filter on the pseudo-label that holds the host's name. Only its advice to the user differs."""
 
     remedy = "name another host, as in `node host ls`"
 
 
 @dataclass(frozen=True)
 class ContainerAffinity(Filter):
-    """Containers with each of these labels or names run on the host, or none does."""
+    """Requires that each of `texts` matches a container on the host if `are_wanted`, and otherwise that none does."""
 
     remedy: ClassVar[str] = "change the service's rules or add a host"
     kind: Kind
     texts: tuple[str, ...]
+    """Container names if `kind` is `container`, otherwise labels as `name=value`; in lower case."""
     are_wanted: bool
     state: State = field(compare=False, repr=False)
-    """For the names of services and stacks."""
+    """The cluster's state, used to match labels that name a service or stack."""
     replaced: str | None = None
-    """The unit whose place the new one takes: it does not count.  Nor do those that an upgrade has stopped."""
+    """The deployment unit (a container with its sidecars) that is being replaced, and is ignored when matching.
+
+    Containers that an upgrade has stopped are ignored too.
+    """
 
     @cached_property
     def _keys(self) -> dict[int, str]:
@@ -80,7 +84,10 @@ class ContainerAffinity(Filter):
 
 @dataclass(frozen=True)
 class OnePerHost(Filter):
-    """A global service has one container on each host."""
+    """Excludes hosts that already have a container of this service.
+
+    Used for global services, which run one per host.
+    """
 
     remedy: ClassVar[str] = "add a host"
     service_id: int
@@ -93,7 +100,7 @@ class OnePerHost(Filter):
 def affinity_rules(
     state: State, labels: Mapping[str, str], service_id: int | None
 ) -> tuple[tuple[Filter, ...], tuple[Filter, ...]]:
-    """Return the hard and the soft filters for a container's labels."""
+    """Return the (mandatory, preferred) filters for a container's labels. `service_id` is None if it is standalone."""
     hard: list[Filter] = []
     soft: list[Filter] = []
     if service_id is not None and is_global(labels):
@@ -107,7 +114,10 @@ def affinity_rules(
 
 
 def needs_neighbours(launches: Iterable[LaunchConfig]) -> bool:
-    """Whether a container or a sidekick may only run beside others, so that a new container can give it a place."""
+    """Whether any of these launch configs has a mandatory affinity to other containers.
+
+    If so, a container that fits no host may become schedulable when another container is placed.
+    """
     return any(f"{RULE_PREFIX}{kind}" in each.labels for each in launches for kind in ("container", "container_label"))
 
 

@@ -1,6 +1,9 @@
 """The container scheduler: picks the best-ranked host that passes all filters, then an address and ports on it.
 
 Pure and deterministic. `node.state.Allocations` tracks what is in use; the caller adds its own placements to it.
+
+A *unit* is a container with its sidekicks (sidecars), which share a host. A *slot* is a unit's number within its
+service; a replacement inherits it. A *refusal* is an `Unschedulable` result.
 """
 
 from collections import Counter
@@ -47,7 +50,7 @@ class Unschedulable(msgspec.Struct, frozen=True):
 
 
 class Scheduler:
-    """Places the containers of one plan.  Hosts only become fuller meanwhile, so a refusal stays valid."""
+    """Places containers during one planning round. Hosts only become fuller meanwhile, so refusals are cached."""
 
     def __init__(self, state: State, allocations: Allocations) -> None:
         self._state = state
@@ -66,7 +69,10 @@ class Scheduler:
         sidekicks: Sequence[Sidekick] = (),
         only_host: int | None = None,
     ) -> "PlacementSearch":
-        """Start to search for places for equal containers, each with its sidekicks."""
+        """Return a search that places units with this configuration.
+
+        `only_host` restricts it to the host with that id.
+        """
         # Every account may have an environment without hosts: nothing in it is worth reading.
         launches = launches_of(launch, sidekicks) if self.members(environment_id) else (NO_LAUNCH,)
         rules = [affinity_rules(self._state, each.labels, service_id) for each in launches]
@@ -85,7 +91,7 @@ class Scheduler:
         return self.search(service.environment_id, service.launch, service.id, service.sidekicks)
 
     def free_slots(self, service: Service) -> Iterator[int]:
-        """Return the slots for the next containers of a service: those with data, then the lowest."""
+        """Yield a service's unused slot numbers without end: first those that left volume data behind, then from 1 up."""
         held = self._allocations.numbers(service.id)
         with_data = self.volumes(service.environment_id).slots_with_data(service)
         numbers = chain(with_data, (number for number in count(1) if number not in with_data))
@@ -115,7 +121,10 @@ class Scheduler:
         return self._members[environment_id]
 
     def count_replaced(self, service_id: int | None) -> Counter[int | None]:
-        """Count by host the containers that a service's upgrade or rollback replaces: the others are to be spread."""
+        """Count, by host id, the containers that the service's current upgrade or rollback will replace.
+
+        The ranking ignores them, so that the containers that remain end up evenly spread.
+        """
         service = self._state.services.get(service_id or 0)
         if service is None or (upgrade := service.upgrade) is None:
             return Counter()
@@ -125,7 +134,7 @@ class Scheduler:
         return Counter(row.host_id for row in there if upgrade.made(row.create_index) != next_is_new)
 
     def refusal(self, environment_id: int, filters: tuple[Filter, ...]) -> Unschedulable | None:
-        """Return the earlier refusal of an equal container, if any."""
+        """Return the result that `refuse` has cached for these filters, or None."""
         return self._refusals.get((environment_id, filters))
 
     def refuse(self, environment_id: int, filters: tuple[Filter, ...]) -> Unschedulable:
@@ -178,14 +187,17 @@ class PlacementSearch:
             self._filters, self._ranking, self._last = filters, None, None
 
     def place_in(self, service: Service, number: int) -> Placement | Unschedulable:
-        """Choose the place of the next container in a free slot, with the slot's data and address."""
+        """Place a unit in the free slot `number`, on the host with the slot's data and, if possible, at its old
+        address.
+        """
         home = self._volumes.slots_with_data(service).get(number)
         return self.place(service.retained.get(str(number)), () if home is None else (home,))
 
     def place(self, retained: str | None = None, of_slot: tuple[Filter, ...] = ()) -> Placement | Unschedulable:
-        """Choose the host that suits best, and an address and ports there.
+        """Choose the best host for the next unit, and an address and ports there.
 
-        With an address to retain, take that and its host if both are free: an address cannot move to another host.
+        `retained` is an IP address to reuse. If it is free and the host that owns its subnet fits, that host is chosen.
+        `of_slot` holds extra filters that tie the unit to the data of its slot.
         """
         self._refresh_volume_filters(of_slot)
         refusal = self._scheduler.refusal(self._environment_id, self._filters)
@@ -197,7 +209,10 @@ class PlacementSearch:
         return self._scheduler.refuse(self._environment_id, self._filters) if host is None else self._placement(host)
 
     def fitting(self) -> Iterator[Host]:
-        """Yield the hosts that no filter excludes, the best first."""
+        """Yield the hosts that no filter excludes, the best first.
+
+        Advancing past a host removes it from the ranking, so later calls may not yield it again.
+        """
         ranking = self._rank()
         while (host := ranking.best()) is not None:
             if not any(each.excludes(self._allocations, host) for each in self._filters):
@@ -209,7 +224,7 @@ class PlacementSearch:
         return self._rank().score_of(host)
 
     def against(self, host: Host) -> tuple[str, ...]:
-        """Return everything that excludes a host, with details."""
+        """Return the reasons why the filters exclude `host`, with details; empty if the host fits."""
         found = ((each.excludes(self._allocations, host), each) for each in self._filters)
         details = ((reason, each.detail(self._allocations, host)) for reason, each in found if reason is not None)
         return tuple(
@@ -227,9 +242,9 @@ class PlacementSearch:
         return self._ranking
 
     def place_replacement(self, old: Container, retained: str | None = None) -> Placement | Unschedulable:
-        """Return a place on the host of the container that the new one replaces, or why it cannot be there.
+        """Place the replacement of `old` on the same host, or return why it does not fit there.
 
-        With an address to retain, take that if it is free.
+        `retained` is an IP address to reuse if it is free.
         """
         host = next(each for each in self._scheduler.members(self._environment_id) if each.id == old.host_id)
         filters = [

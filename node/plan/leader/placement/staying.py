@@ -1,4 +1,7 @@
-"""Decides which containers are pinned to their host, and so are not rescheduled when it is down or drained."""
+"""Decides which containers are pinned to their host, and so are not rescheduled when it is down or drained.
+
+A *job* is a container that runs to completion. A *unit* is a container with its sidekicks (sidecars).
+"""
 
 from collections.abc import Collection, Mapping
 from functools import cached_property
@@ -33,9 +36,9 @@ def why_pinned(state: State, row: Container) -> str | None:
 
 
 def why_job_waits(row: Container) -> str | None:
-    """Return why a job is not rerun on another host, or None.
+    """Return why a job on a dead host must not be rerun elsewhere; None if it may be, or if `row` is not a job.
 
-    A job that was not seen to start may still be running.
+    This also applies to a job whose start was never reported, since it may be running anyway.
     """
     if is_finished_job(row):
         return "it is a job that has ended"
@@ -61,14 +64,15 @@ class AwaitedJobs:
         }
 
     def waiter_of(self, service: Service) -> Service | None:
-        """Return a service that waits for this one to complete."""
+        """Return a service that waits for `service` to complete, or None if there is none."""
         return self._waiting.get((service.stack_id, service.name.lower()))
 
 
 def why_unit_pinned(jobs: AwaitedJobs, service: Service | None, unit: Collection[Container]) -> str | None:
-    """Return why a container and its sidekicks stay on a host that is drained, None if they can be replaced elsewhere.
+    """Return why a unit must stay on a host that is being drained, or None if it can be replaced elsewhere.
 
-    Besides what keeps them on a host that is down: no other host would go on with what they have begun.
+    Besides the reasons of `why_pinned`, a unit stays if it is standalone (`service` is None), is a job that would start
+    over, awaits an upgrade, or would write to shared storage at the same time as its replacement.
     """
     if service is None:
         return "it belongs to no service, which would start another one"

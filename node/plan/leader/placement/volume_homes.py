@@ -1,9 +1,10 @@
 """Volume affinity: schedules containers onto the hosts with their data, where Docker would otherwise start empty.
 
-A volume's *homes* are the hosts where a container (even one of this plan) uses it or has left it. A volume without a
-home joins the volumes that some service needs together with it, or that service would fit nowhere. A bind-mounted
-folder that some container writes to counts as a volume, also for containers that only read it or mount a folder above
-or below it. Anonymous volumes belong to one slot of a service.
+A volume's *homes* are the hosts where an existing or planned container uses it, or has left it. A new volume goes to
+the home of the volumes that some service mounts along with it, or that service would fit nowhere. A bind-mounted folder
+that any container writes to counts as a volume, also for containers that only read it or mount a parent or subfolder.
+Anonymous volumes belong to a *slot*, a container's number within its service. A *unit* is a container with its
+sidecars, and `launches` are their configurations.
 """
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -32,7 +33,7 @@ from node.state.rules.affinity import is_global
 from node.state.units import launches_of
 
 VOLUMES_LABEL = "corral.volumes"
-"""`per-host`: the containers of a service may spread, and each host has its own volumes."""
+"""A label that, when set to `per-host`, lets a service's containers spread, each host having its own volumes."""
 MAX_LINKED = 64
 """Maximum number of services visited when following shared volumes transitively."""
 
@@ -44,8 +45,10 @@ class HasVolume(Filter):
     remedy = f"see Volumes in docs/services.md, for NFS and the label {VOLUMES_LABEL}=per-host"
     remedy_is_safe = False
     what: ClassVar[str] = "the volume"
+    """The words that precede `name` in the reason for excluding a host."""
     name: str
     hosts: frozenset[int]
+    """The ids of the hosts that pass the filter."""
 
     def excludes(self, allocations: Allocations, host: Host) -> str | None:
         return None if host.id in self.hosts else f"without {self.what} {shorten_name(self.name)}"
@@ -59,7 +62,7 @@ class HasFolder(HasVolume):
 
 
 class HasSlotData(HasVolume):
-    """The host has the anonymous volumes of the container's slot; `name` is the path of one."""
+    """The host has the anonymous volumes of the container's slot. `name` is the mount path of one such volume."""
 
     remedy = "see Volumes in docs/services.md, for how to give that data up"
     what = "its data in"
@@ -67,7 +70,7 @@ class HasSlotData(HasVolume):
 
 @dataclass(frozen=True)
 class NoOldCopy(Filter):
-    """The host has no copy of a volume that a move has left there, or has not completed."""
+    """Excludes hosts on which a migration has left an outdated or incomplete copy of the volume `name`."""
 
     remedy = "see `node volume ls`, and delete that copy with `node volume rm HOST:NAME`"
     remedy_is_safe = False
@@ -88,7 +91,10 @@ class VolumeHomes:
         self._slots: dict[int, dict[int, Filter]] = {}
 
     def slots_with_data(self, service: Service) -> Mapping[int, Filter]:
-        """Return the slots whose anonymous volumes wait for a container, and where; those left last come first."""
+        """Map each slot that has left anonymous volumes behind to a filter for the host with those volumes.
+
+        The most recently vacated slot comes first.
+        """
         if service.id not in self._slots:
             found = self._slots[service.id] = {}
             parts = {"": service.launch, **{each.name: each.launch for each in service.sidekicks}}
@@ -101,7 +107,11 @@ class VolumeHomes:
     def filters(
         self, launches: Sequence[LaunchConfig], service_id: int | None, *, in_place: bool = False
     ) -> tuple[Filter, ...]:
-        """Return the filters that tie the next unit to its volumes; `in_place`: it replaces another on its host."""
+        """Return the filters that restrict a new unit to the homes of its volumes.
+
+        Normally the unit must go to a home that lacks a container of its service, if there is one. `in_place` lifts
+        that rule, for a unit that replaces another on the same host.
+        """
         names = self._names(launches)
         if not names or any(each.requested_host_id is not None for each in launches):
             return ()
@@ -123,7 +133,10 @@ class VolumeHomes:
         return tuple(NoOldCopy(name) for each in launches for name in each.named_volumes if name in self._held)
 
     def preferences(self, launches: Sequence[LaunchConfig]) -> tuple[Filter, ...]:
-        """Return soft filters for new volumes: the host constraints of the services that will have to follow them."""
+        """Return soft filters that steer a unit with new volumes to a host that also suits their other users.
+
+        These are the host constraints of the services that share the volumes. Empty if any volume already has a home.
+        """
         names = self._names(launches)
         if any(map(self._homes, names)):
             return ()

@@ -31,7 +31,9 @@ from node.state.units import launches_of
 ROW_BYTES = 512
 """Overhead of a row: its field names, and values that the command omits."""
 MEMBER_BYTES = 256
+"""Overhead of the row that makes a user a member of an environment."""
 LINK_BYTES = 64 + INDEXED_BYTES
+"""Bytes charged for each link from one service to another, including its index entry."""
 VERSION_BYTES = 64
 """Overhead of an entry in a service's launch history, besides the launch config."""
 REST_BYTES = 64
@@ -42,11 +44,16 @@ PULL_BYTES = 96
 """Size of one host's entry in a pull task, besides the host's name."""
 
 Estimate = Callable[[State, Any], Growth]
+"""A function that takes the state and a command, and returns the most that the command may add."""
 NOTHING = Growth()
 
 
 def growths_of(state: State, command: SingleCommand) -> Sequence[Growth]:
-    """Return the most that a command may add, table by table."""
+    """Return upper bounds for everything that a command adds.
+
+    Creating or upgrading a stack gives separate entries for the stack, its services and its secrets. Any other command
+    gives the single result of `growth_of`.
+    """
     if isinstance(command, c.UpgradeStack) and (stack := state.stacks.get(command.id)) is not None:
         added = (_service_of(stack.environment_id, each) for each in command.services)
         changes = (growth_of(state, each) for each in command.changes)
@@ -69,7 +76,10 @@ def _link_bytes(links: c.StackLinks) -> int:
 
 
 def growth_of(state: State, command: SingleCommand) -> Growth:
-    """Return the most that a command may add to one table, NOTHING if it cannot be applied to this state."""
+    """Return the most that a command may add to its main table, or NOTHING if the row that it changes is missing.
+
+    Use `growths_of` for commands that may create or upgrade a stack, since these add to several tables.
+    """
     kind = type(command)
     return (ESTIMATES.get(kind) or _default_estimate(kind))(state, command)
 
@@ -432,7 +442,11 @@ ESTIMATES: dict[type[Any], Estimate] = {
     # These rows have a limit of their own.
     **dict.fromkeys((c.InitCluster, c.PurgeRows, c.RecordAudit, c.ReleaseVolumes, c.RemoveHost), _nothing),
 }
-"""Estimators by command type, where the default from the command's `MAKES` or `CHANGES` does not fit."""
+"""Estimators by command type.
+
+An unlisted command is estimated from its class attributes: as one new row in the table `MAKES`, or as an update of a
+row in the table `CHANGES`.
+"""
 
 
 @cache

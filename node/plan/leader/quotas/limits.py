@@ -79,7 +79,7 @@ class Quotas(msgspec.Struct, frozen=True, kw_only=True):
     environment_bytes: int = DEFAULT_MIB * MIB
     """The limit of one environment, unless a setting says otherwise."""
     hostless_bytes: int = 32 * MIB
-    """The limit of all environments without hosts together: every user may create some."""
+    """The combined limit of all environments that have no hosts. It is low because any user may create environments."""
     hostless_account_bytes: int = 4 * MIB
     """The part of `hostless_bytes` available to the environments that one account has created."""
     account_bytes: int = 2 * MIB
@@ -91,6 +91,7 @@ class Quotas(msgspec.Struct, frozen=True, kw_only=True):
     cluster_rows: dict[Table, int] = msgspec.field(default_factory=lambda: CLUSTER_ROWS)
     """Maximum rows per table for the whole cluster."""
     alarm_percent: int = 70
+    """The percentage of a limit at which `alarms` starts to warn."""
 
 
 DEFAULT_QUOTAS = Quotas()
@@ -112,10 +113,11 @@ def largest_state(quotas: Quotas = DEFAULT_QUOTAS) -> int:
 def reserve_quota(
     usage: QuotaUsage, state: State, command: AnyCommand, proposal: str = "", quotas: Quotas = DEFAULT_QUOTAS
 ) -> Refused | None:
-    """Reserve quota for a command and return None, or return the refusal if it does not fit.
+    """Reserve quota in `usage` for a command and return None, or return the refusal if the command does not fit.
 
-    `proposal` is the command's proposal id: `usage` releases the reservation when it sees the result. A repeated
-    proposal keeps its reservation whatever has happened since, as its first copy may be in the log.
+    `proposal` is the id under which the command is proposed to Raft. The reservation is released once its result is in
+    the state, or after a timeout if the id is empty. A retry with the same id keeps its reservation without a new
+    check, since the first attempt may already be in the log.
     """
     if not (needed := _needed_for(state, command)):
         usage.release(proposal)
@@ -314,10 +316,10 @@ def _advice(share: UsageTotals) -> str:
 
 
 class QuotaAlarm(NamedTuple):
-    """An environment, or the cluster, that has little room left."""
+    """A warning that an environment, an account or the cluster is close to a quota."""
 
     share: int
-    """The environment's or account's number; 0: the cluster's, for administrators."""
+    """The id of the environment or account; 0 for the whole cluster, whose alarm is meant for administrators."""
     detail: str
     advice: str
 

@@ -15,10 +15,14 @@ MIB = 1024 * 1024
 ENTRY_BYTES = 256
 """Bytes of an entry besides its command."""
 MAX_LOG_BYTES = 512 * MIB
-"""Eight times the size at which a snapshot is made: a slow disk may still finish one under the heaviest load."""
+"""Size of the log since the last snapshot at which the leader refuses changes from API clients.
+
+It is eight times the size that triggers a snapshot, so that a slow disk can finish one under the heaviest load.
+"""
 SLOW_BYTES = MAX_LOG_BYTES // 2
-"""A log of this size is an alarm even if no snapshot has failed."""
+"""Log size at which an alarm reports that snapshots are too slow, even if none has failed."""
 FIRST_RETRY, LAST_RETRY = 5.0, 60.0
+"""Initial and maximum delay before a failed snapshot is retried, in seconds."""
 
 EXEMPT_COMMANDS = frozenset(
     {
@@ -54,8 +58,8 @@ EXEMPT_COMMANDS = frozenset(
 )
 """User commands that are accepted even when the log is full.
 
-They shrink the state, revoke access or take a host out. Or planners use them too (to stop and restart containers, to
-scale, for backups), and a plan is refused as a whole.
+Some shrink the state, revoke access or take a host out of service. The others are also issued by the leader's planners
+(to stop, restart, scale or back up), whose whole batch would fail if one command were refused.
 """
 
 
@@ -66,13 +70,20 @@ class LogLimit:
     why: str = ""
     """Why the latest snapshot failed; empty if it did not."""
     advice: str = ""
+    """What the administrator should do about the failure in `why`."""
     retry_in: float = FIRST_RETRY
+    """Seconds to wait before the next snapshot attempt."""
     is_short_of_room: bool = False
+    """Whether the latest snapshot failed for lack of disk space."""
     _failed_attempts: int = 0
     _max_bytes: int = MAX_LOG_BYTES
 
     def note_no_room(self, needed: int, free: int) -> None:
-        """Record that the disk is too full for a snapshot: the log may use about half of the remaining space."""
+        """Record that a snapshot of `needed` bytes did not fit into the `free` bytes on the disk.
+
+        This lengthens `retry_in` and caps the log at `free` bytes. Since `free` shrinks as the log grows, the log ends
+        up with about half of the remaining space.
+        """
         self._failed_attempts = self._failed_attempts + 1 if self.is_short_of_room else 1
         self.retry_in = backoff(self._failed_attempts, FIRST_RETRY, LAST_RETRY)
         self.why = f"it takes {_mib(needed)} MiB on the disk, and {_mib(free)} MiB are free"
@@ -80,7 +91,10 @@ class LogLimit:
         self.is_short_of_room, self._max_bytes = True, min(MAX_LOG_BYTES, free)
 
     def note_failed(self, error: str) -> None:
-        """Record any other failure, likely on every host; `error` is a type name, as the text may contain a secret."""
+        """Record that a snapshot failed for a reason other than disk space, which probably affects every host.
+
+        `error` is the exception's type name, since its message may contain a secret.
+        """
         self.note_made()
         self.why, self.advice = f"it fails with {error}", "report it with this host's log, and upgrade the hosts"
 

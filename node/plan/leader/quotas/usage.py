@@ -2,6 +2,9 @@
 
 A row's cost depends on that row alone. So changes may be counted late, in any order and in batches, and the totals
 still equal those of a full count.
+
+A *share* is the environment or account that is charged, given by its id; 0 is the cluster itself. A *proposal* is a
+command submitted to Raft, given by its id. A *reservation* charges its expected growth until its rows are counted.
 """
 
 from collections.abc import Iterable, Iterator, Sequence
@@ -32,10 +35,11 @@ from node.state import count_results
 from node.state.units import launches_of
 
 ROWS_PER_STEP = 1024
+"""Maximum number of rows that one call of `QuotaUsage.catch_up` counts."""
 BYTES_PER_STEP = 2 * 1024 * 1024
-"""Rows, and their bytes, that are counted in one step of the event loop."""
+"""Total size of rows after which one call of `QuotaUsage.catch_up` stops counting."""
 FREE_TEXT = 192
-"""Bytes of a message that hosts and planners may write into a row without reserving room."""
+"""Bytes of a row's status message that are not charged separately, because the row's headroom covers them."""
 HEADROOM_BYTES = 640
 """Room reserved with a row for the statuses, timestamps and messages that it gains later."""
 STAGED: tuple[Table, ...] = ("containers", "services", "stacks", "hosts")
@@ -51,11 +55,11 @@ RESERVATION_MS = 30_000
 _encode = msgspec.msgpack.Encoder().encode
 
 Pair = tuple[Table, Any, Any]
-"""A row before and after; None where there is none."""
+"""A changed row as (table, old row, new row). The old row is None after a creation, the new one after a deletion."""
 
 
 def size_of(value: object) -> int:
-    """Return a value's size in a snapshot plus its `weight_of`: the most that it can add to a row."""
+    """Return the bytes charged for a value: its encoded size, plus a surcharge for entries of lists and maps."""
     return len(_encode(value)) + weight_of(value)
 
 
@@ -81,13 +85,14 @@ class Growth(msgspec.Struct, frozen=True):
     stored: int = 0
     """Bytes, written when the command is applied."""
     planned: int = 0
-    """Bytes that planners will write because of it."""
+    """Bytes of the containers that the leader will create later as a result of the command."""
     table: Table | None = None
     rows: int = 0
+    """Number of rows added to `table`."""
     containers: int = 0
-    """Containers that planners will make because of it."""
+    """Number of containers that the leader will create later as a result of the command."""
     is_reserved: bool = False
-    """Whether the growth may use the reserve, as writes of hosts and planners may."""
+    """Whether the growth may use the extra room beyond the quota, which is kept for writes by hosts and the leader."""
 
     @property
     def used(self) -> int:
@@ -104,11 +109,14 @@ class UsageTotals:
     """The usage of one environment or account, or of all together."""
 
     stored: int = 0
+    """Bytes charged for existing and reserved rows."""
     planned: int = 0
+    """Bytes of the containers that services want but do not have yet."""
     containers: int = 0
     """Containers that are wanted and not there yet; negative while there are more than wanted."""
     rows: dict[Table, int] = field(default_factory=dict)
     bytes: dict[Table, int] = field(default_factory=dict)
+    """`stored`, broken down by table."""
 
     @property
     def used(self) -> int:
@@ -123,6 +131,7 @@ class UsageTotals:
         return self.rows.get(table, 0) + (max(0, self.containers) if table == "containers" else 0)
 
     def add(self, growth: Growth, times: int = 1) -> None:
+        """Add `growth` to the totals, or subtract it with `times=-1`."""
         self.stored += times * growth.stored
         self.planned += times * growth.planned
         self.containers += times * growth.containers
@@ -133,7 +142,10 @@ class UsageTotals:
 
 @dataclass(slots=True, eq=False)
 class QuotaUsage:
-    """Tracks quota usage incrementally, with reservations for pending proposals; `follow` listens to a StateMachine."""
+    """Tracks quota usage incrementally, including reservations.
+
+    Pass each new state to `follow`, then call `catch_up`.
+    """
 
     state: State | None = None
     total: UsageTotals = field(default_factory=UsageTotals)
@@ -161,11 +173,14 @@ class QuotaUsage:
 
     @property
     def is_far_behind(self) -> bool:
-        """Whether about one step's work is waiting."""
+        """Whether a count is unfinished, or at least half of ROWS_PER_STEP changed rows wait to be counted."""
         return self._rows is not None or len(self._changed) >= ROWS_PER_STEP // 2
 
     def follow(self, state: State, changes: Sequence[Change]) -> None:
-        """Take in the next state; `catch_up` counts it."""
+        """Queue the `changes` that led to `state`, for `catch_up` to count.
+
+        The first state, or one loaded from a snapshot, resets all totals and reservations and queues a full recount.
+        """
         before, self.state = self.state, state
         if before is None or (not changes and _has_other_rows(before, state)):
             self.total, self.shares, self.owned, self._reserved, self._expiring = UsageTotals(), {}, {}, {}, {}
@@ -175,7 +190,7 @@ class QuotaUsage:
             self._changed.update(dict.fromkeys(changes))
 
     def catch_up(self) -> bool:
-        """Count part of what is waiting; return whether there is more."""
+        """Count one batch of the queued changes, and return True if another call is needed."""
         rows, size = 0, 0
         while self.is_behind:
             for table, old, new in self._rows or self._next_rows():
@@ -200,6 +215,7 @@ class QuotaUsage:
         return self._rows
 
     def share(self, number: int) -> UsageTotals:
+        """Return the usage of the environment or account with the id `number`."""
         return self.shares.get(number) or UsageTotals()
 
     def renew_reservation(self, proposal: str, needed: Sequence[Growth]) -> bool:
@@ -212,19 +228,22 @@ class QuotaUsage:
         return True
 
     def begin_reservation(self, proposal: str) -> str:
-        """Return the name for a proposal's reservation, and release that of an earlier attempt."""
+        """Release any earlier reservation of `proposal`, and return the name to pass to `keep` and `release`.
+
+        The name is the proposal's id, or a generated name if the id is empty.
+        """
         self._unnamed += not proposal
         name = proposal or f"unnamed {self._unnamed}"
         self.release(name)
         return name
 
     def keep(self, name: str, growth: Growth) -> None:
-        """Reserve room for what a command will add."""
+        """Add `growth` to the reservation `name`, and charge it to the totals."""
         self._reserved.setdefault(name, []).append(growth)
         self._add(growth, 1)
 
     def release(self, proposal: str) -> None:
-        """Release the room of a proposal: its rows are counted now, or will never come."""
+        """Cancel a reservation, because the proposal's rows are now counted or will never be written."""
         for growth in self._reserved.pop(proposal, ()) or self._expiring.pop(proposal, ()):
             self._add(growth, -1)
 

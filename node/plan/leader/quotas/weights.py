@@ -1,7 +1,8 @@
 """Quota weights: extra bytes charged for each entry of a list or map, to reflect its cost in memory and indexes.
 
-An entry may take one byte in a snapshot and seventy in memory. Some also go into indexes, which every daemon builds in
-one step. So quotas on encoded bytes alone would admit gigabytes, and steps of a minute.
+An entry of the replicated state may take one byte in a snapshot and seventy in memory. Some entries also go into
+indexes, which every daemon builds without yielding. Quotas on encoded size alone would therefore allow gigabytes of
+memory use, and block the event loop for a minute.
 """
 
 from collections.abc import Iterable
@@ -32,7 +33,7 @@ _lists = attrgetter(
 
 
 def weight_of(value: Any) -> int:
-    """Return the bytes that the entries of a row, a command or one of their fields count for."""
+    """Return the extra bytes to charge for the list and map entries in `value`: a row, a command or a field of either."""
     if isinstance(value, LaunchConfig):
         values = sum(map(len, filter(None, _lists(value))))
         values += sum(len(each.options) for each in value.volume_options.values())

@@ -19,9 +19,9 @@ from node.state import Allocations
 from node.state.service_states import STEADY_STATES
 
 BALANCE_LABEL = "corral.rebalance"
-"""A service's label: `yes` has its containers move by themselves after a host has joined or returned."""
+"""A service label. With `yes` or `true`, its containers are rebalanced automatically after a host joins or returns."""
 STEADY_MS = 60_000
-"""A host that returns must stay that long before containers move there by themselves."""
+"""How long a host must be up after joining or returning before it becomes a target of automatic moves."""
 RECENT_MS = 3_600_000
 """How long after joining or returning a host remains a target of automatic moves."""
 MAX_MOVES = 100
@@ -49,9 +49,10 @@ def find_moves(
     limit: int = MAX_MOVES,
     to: Collection[int] | None = None,
 ) -> Steps[list[Move]]:
-    """Return a sequence of moves that evens out these services; no container moves twice.
+    """Return up to `limit` moves that spread these services more evenly. No container moves twice.
 
-    `to` restricts the target hosts. `allocations` is restored before returning.
+    `to` holds the ids of the allowed target hosts; None allows all. `allocations`, the index of the resources in use,
+    is modified during the search and restored before returning.
     """
     scheduler, moves = Scheduler(state, allocations), list[Move]()
     jobs, moved = AwaitedJobs(state), list[tuple[Container, Container]]()
@@ -129,7 +130,7 @@ def _is_ready(host: Host) -> bool:
 
 
 def plan_balance(plan: PlanBuilder) -> Steps[None]:
-    """Begin moves to hosts that have joined or returned a while ago, for services with the label."""
+    """Add commands to `plan` that move containers of services with BALANCE_LABEL onto new or returned hosts."""
     hosts = [host for host in plan.state.hosts.values() if _is_fresh(host, plan.now)]
     if not hosts:
         return

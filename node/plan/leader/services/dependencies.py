@@ -1,8 +1,8 @@
-"""Implements `depends_on`: decides whether a service must wait for others of its stack.
+"""Implements `depends_on`: decides whether a service must wait for other services of its stack.
 
-A service waits before its first container starts, and before the first container of an upgrade. An upgrade waits only
-for jobs and for services that are starting or upgrading, so that it can repair a service whose database is down. Later
-changes of the dependencies are ignored.
+Dependencies are checked only before the service's first container starts, and before the first container of an upgrade.
+An upgrade waits only for run-once jobs and for services that are starting or upgrading, so that it can repair a service
+whose database is down.
 """
 
 from collections.abc import Sequence
@@ -35,7 +35,12 @@ class _Unmet(NamedTuple):
 
 
 def wait_for_dependencies(plan: PlanBuilder, service: Service, rows: Sequence[Container]) -> Steps[bool]:
-    """Return whether a service must still wait; if so, set its message, naming a failing dependency first."""
+    """Return whether `service`, whose containers are `rows`, must still wait for a dependency. This does not block.
+
+    If so, add a command to `plan` that names the dependency in the service's status message, preferring a failing one.
+    A waiting upgrade may also be rolled back, if the dependency has failed for good or the wait keeps a lost container
+    from being replaced.
+    """
     upgrade = service.upgrade if service.state == "upgrading" and service.scale else None
     begins_upgrade = upgrade is not None and upgrade.after == service.create_index
     if not service.depends_on or not (begins_upgrade or service.state == "activating"):

@@ -19,10 +19,10 @@ STUCK_MS = 60_000
 def roll_back_if_late(
     plan: PlanBuilder, service: Service, upgrade: Upgrade, new: Sequence[Container], *, lacks_room: bool = False
 ) -> bool:
-    """Roll an upgrade back if it has timed out or a monitored container crashed; return whether it was.
+    """Add a rollback to `plan` if the upgrade has timed out or a monitored container crashed; return True if so.
 
-    `new` are the containers that it has created so far. `lacks_room` means that the next ones could not be placed, and
-    the service's message says why.
+    `new` are the containers that the upgrade has created so far. `lacks_room` means that no host fits the next
+    containers; the service's status message then gives the reason.
     """
     rollback_after = upgrade.roll_back_after_ms
     if rollback_after is None:
@@ -63,7 +63,7 @@ def _has_restarted(row: Container) -> bool:
 
 
 def monitoring_message(plan: PlanBuilder, upgrade: Upgrade, new: Sequence[Container]) -> str | None:
-    """Say which of the `new` containers has yet to run for `monitor_ms` without a break."""
+    """Return a status message naming a `new` container that has not yet run for `upgrade.monitor_ms`, or None."""
     for row in new if upgrade.monitor_ms else ():
         for part in plan.allocations.unit_of(row):
             # A quick restart shows only in the host's own time.  A clock that is far ahead must not stall it.
@@ -90,9 +90,10 @@ def _last_start(begun_at: int, new: Sequence[Container]) -> int:
 
 
 def stuck_rollback_advice(plan: PlanBuilder, service: Service, old: Sequence[Container] | None = None) -> str | None:
-    """Return advice for the user if a rollback may wait forever for one of the `old` containers.
+    """Return advice on how to get out of a stuck rollback, or None if the service is not stuck in one.
 
-    `old` is None if the next container cannot be placed.
+    `old` are the containers of the restored version that the rollback waits for. Pass None if the rollback is stuck
+    because no host fits its next container.
     """
     if service.state != "rolling-back":
         return None

@@ -1,7 +1,7 @@
-"""Moves containers that their host cannot create or start: another one may have the space, the port or the image.
+"""Moves containers that their host cannot create or start, since another host may have the space, port or image.
 
-The old container goes on trying until the new one runs.  If that fails too, the old one stays, and another host gets
-its turn, after a time that doubles with each attempt.
+The original container keeps retrying until its replacement runs. If the replacement fails too, the move is canceled and
+another host is tried, after a delay that doubles with each attempt.
 """
 
 from collections.abc import Sequence
@@ -17,7 +17,11 @@ GIVE_UP_AFTER_MS = 30_000
 
 
 def move_failing(plan: PlanBuilder, service: Service, rows: Sequence[Container]) -> Steps[bool]:
-    """Start moves of failing containers and cancel moves that fail; return whether to plan again later."""
+    """Add commands to `plan` that move failing containers, and that cancel moves whose replacement fails too.
+
+    `rows` are the service's containers. Return True if the service must be planned again even if the state does not
+    change, because the attempts are timed.
+    """
     failing = [row for row in rows if row.desired == "running" and _fails(plan, row)]
     if not failing or service.state not in STEADY_STATES:
         return False

@@ -11,11 +11,14 @@ from node.state.units import launches_of
 
 
 def keep_on_each_host(plan: PlanBuilder, service: Service, rows: list[Container]) -> tuple[int, list[Container]]:
-    """Return a global service's effective scale, and the containers that count towards it.
+    """Remove a global service's misplaced containers, and return (effective scale, the `rows` that count toward it).
 
-    Containers on hosts that are down, or drained and past the deadline, do not count: they return with their host.
-    Those on hosts that the rules now exclude, after a label change, are removed. A deactivated host keeps its container
-    and gets no new one. So does a host that fails a container affinity rule, since containers come and go.
+    This adds removals to `plan` for duplicates, and for containers on hosts that the host rules now exclude. It creates
+    nothing: the caller scales the service to the result.
+
+    Containers on hosts that are down, or drained past their deadline, do not count, since they return with their host.
+    A deactivated host keeps its container but gets no new one. The same holds for a host that fails a container
+    affinity rule, since the other containers come and go.
     """
     host_rules, container_rules = _rules_of(plan, service)
 
@@ -46,7 +49,7 @@ def keep_on_each_host(plan: PlanBuilder, service: Service, rows: list[Container]
 
 
 def depends_on_neighbours(plan: PlanBuilder, service: Service) -> bool:
-    """Whether other containers decide on which hosts a global service runs."""
+    """Whether the service has a mandatory affinity or anti-affinity rule about other containers."""
     return bool(_rules_of(plan, service)[1])
 
 

@@ -1,7 +1,8 @@
-"""Reconciles services with their desired state: fills free slots, removes surplus containers, stops and removes.
+"""Reconciles services with their desired state: scales, upgrades, restarts, stops and removes their containers.
 
 Level-triggered: the plan depends on the state alone. Once it is applied, the next plan is empty until a host reports
-something new. Containers of unreachable hosts are left to `moving.py`.
+something new. Containers of unreachable hosts are left to `moving.py`. The `plan_` functions are generators (`Steps`)
+that add commands to `plan`, and yield to let other tasks run.
 """
 
 from collections.abc import Collection
@@ -43,10 +44,14 @@ from node.state.service_kinds import runs_containers
 from node.state.service_states import STATE_TRAITS
 
 CANNOT_PLAN = "cannot be planned: see the leader's log"
+"""The status message of a service or container whose planning raised an exception."""
 
 
 def plan_service(plan: PlanBuilder, service: Service) -> Steps[Requeue]:
-    """Plan for one service; an error is reported in the service's message and does not stop the others."""
+    """Plan the next commands for one service, and return the event after which to plan it again.
+
+    If planning raises, the service's commands are discarded and its message is set to CANNOT_PLAN.
+    """
     if service.removed is not None:
         return "change"
     error_report = SetServiceState(id=service.id, state=service.state, message=CANNOT_PLAN)
@@ -123,7 +128,10 @@ def plan_stacks(plan: PlanBuilder, besides: Collection[int] = ()) -> Steps[None]
 
 
 def plan_container(plan: PlanBuilder, row: Container) -> Steps[Requeue]:
-    """Give a stand-alone container a host, or the reason why there is none."""
+    """Assign a host to a standalone container that has none, or record in its message why no host fits.
+
+    Return the event after which to plan the container again.
+    """
     if row.host_id is not None or row.removed is not None:
         return "change"
     error_report = PlaceContainer(id=row.id, placement=None, why=CANNOT_PLAN)

@@ -1,7 +1,7 @@
 """Migrates containers to other hosts, for a drain or for rebalancing, by starting the replacement first.
 
-The replacement shares the old container's slot, and the old one is removed once the new one is ready. So a service
-never drops below its scale. If the move is canceled before that, the new one is removed instead.
+The old container is removed only once its replacement is ready, so a service never drops below its scale. If the move
+is canceled before that, the replacement is removed instead.
 """
 
 from collections.abc import Iterable
@@ -22,9 +22,10 @@ from node.state.tables.drains import is_leaving
 def migrate(
     plan: PlanBuilder, service: Service, rows: list[Container]
 ) -> Steps[tuple[list[Container], Requeue | None]]:
-    """Take the next step of each move and begin others, a tenth of the service at a time.
+    """Add commands to `plan` that advance the service's moves and begin new ones, a tenth of its scale at a time.
 
-    Return the containers that count for the scale, one for each slot, and when to look again if some have to wait.
+    `rows` are the service's containers. Return the rows that count toward the scale, which include only one container
+    of each old and new pair. Also return when to plan again, or None if no move has to wait.
     """
     counting = {row.id: row for row in rows}
     moving = set[int]()

@@ -1,8 +1,9 @@
 """Failover: removes containers from hosts that are down or have no Docker, so that they are recreated elsewhere.
 
 A host that returns removes its old containers without starting them. If only its Docker is unresponsive, running
-containers stay: moving them would run them twice. A service that has lost half or more of its containers fails over at
-once. Others wait for the move delay: DNS already omits the dead host, and it may only be restarting.
+containers stay, since moving them would run them twice. A service that has lost half or more of its containers fails
+over at once. Other services wait for the setting `host.move.delay.seconds`, because DNS already omits the dead host and
+the host may only be rebooting.
 """
 
 from node.model import Container, Host, Service
@@ -15,7 +16,11 @@ from node.state.jobs import is_finished_job
 
 
 def reschedule_lost(plan: PlanBuilder, service: Service, rows: list[Container]) -> Steps[Requeue | None]:
-    """Remove containers that their hosts cannot run; return when to plan again if some must wait, else None."""
+    """Add commands to `plan` that remove the service's containers (`rows`) from hosts that cannot run them.
+
+    Normal scaling then creates the replacements. A container stays if it is pinned to its host or no other host fits.
+    Return when to plan again if a removal had to be postponed, otherwise None.
+    """
     _give_up_hostless(plan, rows)
     lost = [row for row in rows if row.host_id is not None and _is_unavailable(plan, plan.state.hosts[row.host_id])]
     if not lost:

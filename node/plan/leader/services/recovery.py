@@ -14,14 +14,14 @@ from node.state.tables.health import container_health, health_now, unhealthy_rea
 BATCH_DIVISOR = 10
 """A service's scale divided by this is how many containers may be replaced at a time; at least one."""
 STARTING_MS = 60_000
-"""How long a new container that is not healthy yet delays the next replacement: it may never become healthy."""
+"""The longest time for which a starting container delays further replacements, in case it never becomes healthy."""
 
 
 def replace_unhealthy(plan: PlanBuilder, service: Service, rows: Sequence[Container]) -> Requeue | None:
-    """Remove unhealthy containers, so that their slots are filled again; `rows` are oldest first.
+    """Add commands to `plan` that remove unhealthy containers, which normal scaling then replaces.
 
-    A container with data on its host restarts there instead.  Return when to look again if some have to wait, else
-    None.
+    `rows` are the service's containers, oldest first. A container that is pinned to its host, for example by its data,
+    is restarted instead. Return "next plan" if a back-off has postponed a replacement, otherwise None.
     """
     if service.state not in STEADY_STATES:
         return None

@@ -1,4 +1,4 @@
-"""Restarts a service's containers batch by batch: the same containers, with a pause in between."""
+"""Rolling restart: restarts a service's existing containers in batches, with a pause between the batches."""
 
 from node.commands import RestartContainer
 from node.model import Container, RollingRestart, Service
@@ -8,7 +8,12 @@ from node.state.tables.drains import is_past_drain_deadline
 
 
 def plan_restart(plan: PlanBuilder, service: Service, restart: RollingRestart, rows: list[Container]) -> Steps[Requeue]:
-    """Restart the next batch when the last one runs; containers that are new or have started since count as done."""
+    """Add the next step of a rolling restart to `plan`, and return when to plan the service again.
+
+    `rows` are the service's containers. The next batch restarts once the previous batch is ready and the pause is over.
+    Containers that have started since the restart was requested count as done. This also maintains the service's scale
+    and status message, and sets it `active` at the end.
+    """
     status = yield from reconcile_scale(plan, service, rows)
     if status.problem is not None:
         set_status(plan, service, service.state, status.problem)

@@ -18,7 +18,10 @@ from node.state.tables.drains import is_past_drain_deadline
 from node.state.tables.secret_files import secrets_by_name, secrets_version
 
 PAUSE_MS = 2000
-"""How long a container must run before the next one stops: one that cannot use the new value usually exits sooner."""
+"""How long a restarted container must run before the next is restarted.
+
+A container that cannot use the new value usually exits within this time, which halts the rotation.
+"""
 WHY = "a secret has a new value"
 
 
@@ -27,12 +30,14 @@ class Rotation(msgspec.Struct, frozen=True):
 
     message: str
     requeue: Requeue | None = None
+    """None if the rotation only waits for the state to change."""
 
 
 def rotate_secrets(plan: PlanBuilder, service: Service, rows: list[Container]) -> Rotation | None:
-    """Restart the next outdated container, if the service can spare it; None if there is none.
+    """Add to `plan` the restart of the next container with outdated secrets, if the service can spare it now.
 
-    Those on hosts that are away hold up nothing, and follow when their hosts return.
+    `rows` are the service's containers. Return the rotation's status, or None if no container is outdated or the
+    service is busy with another operation. Containers on unreachable hosts are skipped until their hosts return.
     """
     parts = plan.allocations.by_service.get(service.id, {}).values()
     if service.state not in STEADY_STATES or not any(part.launch.secrets for part in parts):

@@ -1,6 +1,8 @@
 """Building blocks of the service planners: adding and removing containers, readiness, and status messages.
 
 A *unit* is a container with its sidekicks, each of them a *part*; a *slot* is a unit's number within its service.
+
+The functions change nothing directly: they add commands to `plan`. A `row` is a container that stands for its unit.
 """
 
 from collections.abc import Iterable
@@ -25,17 +27,17 @@ from node.state.tables.drains import is_past_drain_deadline
 from node.state.tables.health import container_health, service_health, unhealthy_reason
 
 Requeue = Literal["change", "room", "stack", "next plan"]
-"""When to plan a row again.
+"""The event after which a service or container must be planned again.
 
-- "change": when the service or its hosts change.
-- "room": when resources are freed in its environment.
-- "stack": when any service or container of its stack changes.
-- "next plan": in the next plan, for example because this one has commands for it or was full.
+- "change": the service or its hosts change.
+- "room": resources are freed in its environment.
+- "stack": any service or container of its stack changes.
+- "next plan": none is needed, for example because the current plan has commands for it or was full.
 """
 
 
 def fill_slots(plan: PlanBuilder, service: Service, count: int) -> Steps[str | None]:
-    """Add containers in free slots; return why some could not be added."""
+    """Add up to `count` units in free slots. Return the scheduler's reason if no host fits, otherwise None."""
     search = plan.scheduler.search_for(service)
     for number in islice(plan.scheduler.free_slots(service), count):
         yield
@@ -53,7 +55,10 @@ def fill_slots(plan: PlanBuilder, service: Service, count: int) -> Steps[str | N
 def add_unit(
     plan: PlanBuilder, service: Service, number: int, placement: Placement, why: str, *, replaces: int | None = None
 ) -> None:
-    """Add a container with its sidekicks."""
+    """Create a unit in the slot `number`, and reserve its resources at `placement`.
+
+    `why` is the reason for the event history. `replaces` is the id of the container that it takes over from in a move.
+    """
     uuid, others = plan.new_uuid(), tuple(plan.new_uuid() for _ in service.sidekicks)
     plan.emit(
         AddContainer(
@@ -86,9 +91,9 @@ def add_unit(
 
 
 def units_of(plan: PlanBuilder, service: Service) -> list[Container]:
-    """Return one container for each unit of a service, oldest first: its primary, or another if that is gone.
+    """Return one container to represent each unit of a service, oldest first.
 
-    Whatever is decided for it holds for the unit.
+    This is the primary container, or a sidekick if the primary is gone. Decisions about it apply to the whole unit.
     """
     rows = plan.allocations.by_service.get(service.id, {}).values()
     found = {row.deployment_unit or row.uuid: row for row in sorted(rows, key=lambda row: row.sidekick, reverse=True)}
@@ -107,6 +112,7 @@ class ScaleStatus(msgspec.Struct, frozen=True):
     has_started: bool
     """Whether all containers are running or have completed, healthy or not."""
     has_settled: bool
+    """Whether `is_lacking` is false and the function `has_settled` holds for every unit."""
 
 
 def reconcile_scale(plan: PlanBuilder, service: Service, rows: list[Container]) -> Steps[ScaleStatus]:
@@ -149,7 +155,11 @@ def set_status(
     *,
     is_stuck: bool = False,
 ) -> None:
-    """Set a service's state, message and health if they differ; `busy_service_advice` is for a stuck rollback."""
+    """Update a service's state, status message and computed health, unless nothing would change.
+
+    `is_stuck` marks the service as unable to progress by itself. `way_out` is advice for a stuck rollback: if there is
+    a message, the advice is appended to it and implies `is_stuck`.
+    """
     is_stuck |= message is not None and way_out is not None
     if message is not None and way_out is not None:
         message = f"{message[: MAX_MESSAGE - len(way_out) - 2]}; {way_out}"
@@ -230,12 +240,15 @@ def _describe_health(row: Container) -> str | None:
 
 
 def why_unit_stays(plan: PlanBuilder, row: Container) -> str | None:
-    """Return why a container or one of its sidekicks must wait for its host."""
+    """Return why a unit is pinned to its host, for example by its data, or None if it may move."""
     return next(filter(None, (why_pinned(plan.state, part) for part in plan.allocations.unit_of(row))), None)
 
 
 def why_unit_waits(plan: PlanBuilder, row: Container) -> str | None:
-    """Return why a unit is not made again elsewhere while its host is away."""
+    """Return why a unit is not recreated elsewhere while its host is down, or None if it may be.
+
+    Besides the reasons of `why_unit_stays`, this covers run-once jobs that must not be repeated.
+    """
     return why_unit_stays(plan, row) or why_job_waits(row)
 
 

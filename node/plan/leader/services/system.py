@@ -1,4 +1,4 @@
-"""Plans the services of the system stack (Kubernetes): each has one container, which never leaves its host."""
+"""Plans the services in which Corral runs Kubernetes' own components. Each has one container, on a fixed host."""
 
 from node.commands import Placement, SetContainerDesired
 from node.model import Container, Service
@@ -7,8 +7,10 @@ from node.plan.leader.services.steps import add_unit, find_problem, has_settled,
 
 
 def plan_system_service(plan: PlanBuilder, service: Service, rows: list[Container]) -> None:
-    """Keep the service's container running and current; an outdated one goes first, as both use the same ports and
-    files.
+    """Add commands to `plan` that keep the service's container running with the current configuration.
+
+    `rows` are its existing containers. An outdated container is removed before its replacement is created, since both
+    use the same ports and files.
     """
     host = plan.state.hosts[service.launch.requested_host_id or 0]
     for row in rows:

@@ -1,7 +1,8 @@
 """Service-to-service upgrades: scales a successor service up and the old one down in steps; a rollback reverses it.
 
-This is `rancher-compose upgrade OLD NEW`, section K of Rancher's features. From 2 to 5 containers in steps of 2, the
-scales are (2,0) (2,2) (2,4) (1,4) (1,5) (0,5). Their sum never falls below the smaller of both scales.
+This implements Rancher's `rancher-compose upgrade OLD NEW` (section K of its feature list). Going from 2 old to 5 new
+containers in batches of 2, the (old, new) scales are (2,0) (2,2) (2,4) (1,4) (1,5) (0,5). Their sum never falls below
+the smaller of the initial and the final scale.
 """
 
 from node.commands import UpdateService
@@ -22,7 +23,10 @@ from node.state.service_states import STATE_TRAITS
 
 
 def next_scales(old: int, new: int, final: int, batch: int) -> tuple[int, int]:
-    """Return the next scales of the outgoing and the incoming service; unchanged once the upgrade is complete."""
+    """Return the next scales of the outgoing and the incoming service; unchanged once the upgrade is complete.
+
+    `old` and `new` are their current scales, `final` is the target for `new`, and `batch` the size of one step.
+    """
     if new < final and old + new <= final:
         return old, min(new + batch, final)
     if old > 0:
@@ -33,7 +37,11 @@ def next_scales(old: int, new: int, final: int, batch: int) -> tuple[int, int]:
 def plan_to_service_upgrade(
     plan: PlanBuilder, service: Service, upgrade: ToServiceUpgrade, rows: list[Container]
 ) -> Steps[Requeue]:
-    """Maintain the service's current scale, and take the next step once the incoming service is ready."""
+    """Add the next step of the upgrade or its rollback to `plan`, and return when to plan the service again.
+
+    `service` is the old service, and `rows` its containers, which are kept at its current scale. The scales change only
+    once the growing service is ready.
+    """
     status = yield from reconcile_scale(plan, service, rows)
     problem = status.problem or find_problem(plan, status.staying)
     successor = plan.state.services.get(upgrade.service_id)

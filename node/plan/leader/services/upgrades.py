@@ -1,9 +1,10 @@
 """Rolling upgrades and rollbacks: replaces a service's containers batch by batch.
 
-Each slot (position in the service) has at most two containers: the *wanted* one, and the *other*, which is kept until
-the upgrade is finished. On the same host the agent creates the new container while the old one runs, so that a missing
-image costs nothing, and starts it once that has stopped. On another host, or with `start_first`, the old one stops once
-the new one runs. A plan first gives each slot its `Phase`, then acts on the phases.
+Each slot (position in the service) has at most two containers. The *wanted* container has the target version: the new
+one in an upgrade, the old one in a rollback. The *other* container is being replaced, and is kept until the upgrade is
+finished. On the same host, the replacement is created while its predecessor runs, so that a missing image causes no
+downtime, and starts once the predecessor has stopped. On another host, or with `start_first`, the predecessor stops
+once the replacement runs. A plan first gives each slot its `Phase`, then acts on the phases.
 """
 
 from collections.abc import Iterable
@@ -42,12 +43,12 @@ PREPARED = frozenset({"created", "exited", "running"})
 """Statuses which prove that a container was created, so that its image and settings are valid."""
 
 Phase = Literal["waiting", "swapping", "done", "lost"]
-"""How far a slot is.
+"""The progress of one slot.
 
-waiting   the other container is to run, and the turn of the wanted one has not come
-swapping  the wanted one is to run, and does not serve yet or the other one has yet to go
-done      the wanted one serves, and the other one has gone
-lost      neither is to run: the other one was stopped or removed before the wanted one had its turn
+- `waiting`: the other container is still meant to run, and the slot's turn has not come.
+- `swapping`: the wanted container is meant to run but is not ready, or the other has yet to stop.
+- `done`: the wanted container is ready, and the other is stopped or removed.
+- `lost`: neither is meant to run, because the other was stopped or removed before the slot's turn.
 """
 
 
@@ -57,12 +58,12 @@ class Slot(msgspec.Struct, frozen=True):
     number: int
     phase: Phase
     wanted: Container | None
-    """The one that is to run when the upgrade, or the rollback, is over."""
+    """The container of the target version; None if it has not been created yet."""
     other: Container | None
     is_blocked: bool
     """Whether the new container has to wait until one that is being removed from its slot is gone."""
     is_ending: bool
-    """Whether a container that is to stop still runs."""
+    """Whether a container in this slot was told to stop but is still running."""
 
     @property
     def has_begun(self) -> bool:
@@ -70,18 +71,22 @@ class Slot(msgspec.Struct, frozen=True):
 
     @property
     def runs_other(self) -> bool:
+        """Whether the other container exists and its desired state is `running`."""
         return self.other is not None and self.other.desired == "running"
 
     @property
     def is_down(self) -> bool:
-        """Whether replacing the other container takes nothing away: it does not run, or is not healthy."""
+        """Whether the other container is missing, not running or not healthy, so that replacing it costs no capacity."""
         if self.other is None or not self.runs_other or self.other.seen.status != "running":
             return True
         return container_health(self.other) not in (None, "healthy")
 
 
 def plan_upgrade(plan: PlanBuilder, service: Service, upgrade: Upgrade, rows: list[Container]) -> Steps[Requeue]:
-    """Plan for a service with containers of two launch configs; `rows` are all of them, oldest first."""
+    """Add the next step of an upgrade or rollback to `plan`, and return when to plan the service again.
+
+    `rows` are the service's containers of both versions, oldest first.
+    """
     slots = _slots_of(plan, service, upgrade, rows)
     # A slot whose containers are all being removed must not push out one that serves.
     empty = [slot for slot in reversed(slots) if slot.wanted is None and slot.other is None]

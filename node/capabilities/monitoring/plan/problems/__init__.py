@@ -2,6 +2,8 @@
 
 Most problems take their start time from a row of the state. The others are *undated*: the leader records their start
 times in `cluster.onsets`.
+
+`view` has this node's own observations, such as its Raft and gossip status. `now` is in milliseconds since the epoch.
 """
 
 from collections.abc import Generator, Iterator, Mapping
@@ -18,7 +20,10 @@ _RANK = {kind: rank for rank, kind in enumerate(get_args(ProblemKind))}
 
 
 def undated_problems(state: State, view: LocalView, now: int) -> Iterator[Problem]:
-    """Yield the problems whose onsets have to be noted; this looks at no service and no container."""
+    """Yield the undated problems, each with its recorded start time, or with `now` if it is new.
+
+    This is cheap, since it scans neither services nor containers.
+    """
     for each in chain(hosts.undated_of_hosts(state, view, now), cluster.undated_of_cluster(state, view, now)):
         yield replace(each, since=state.cluster.onsets.get(each.key) or view.onsets.get(each.key, now))
 

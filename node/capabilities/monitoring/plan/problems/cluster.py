@@ -1,4 +1,8 @@
-"""The problems of the cluster as a whole, and of certificates, backups, machines and quotas.  Pure."""
+"""Finds the problems of the cluster as a whole, and of certificates, backups, cloud machines and quotas. Pure.
+
+`view` has this node's own observations, such as its Raft and gossip status. `now` is in milliseconds since the epoch.
+Some generators also yield None, which is no problem but a signal to the caller to let other tasks run.
+"""
 
 from collections.abc import Iterator, Mapping
 
@@ -19,6 +23,7 @@ from node.plan.host.problems import read_only_nodes
 
 DAY_MS = 86_400_000
 EXPIRES_SOON_MS = 14 * DAY_MS
+"""How long before its expiry an uploaded certificate is reported."""
 CA_EXPIRES_SOON_MS = 180 * DAY_MS
 ROTATION_MS = 600_000
 """A step of a CA rotation that takes longer than this is reported as stuck."""
@@ -89,6 +94,8 @@ def lacking_voter(state: State, view: LocalView, failures: Mapping[str, Problem]
     """Yield a warning if one more voter failure would lose the quorum.
 
     Only lost fault tolerance counts: a cluster of one or two hosts has one voter by design.
+
+    `failures` has the problems found so far, by key; the failed Raft voters are looked up in it.
     """
     read_only = read_only_nodes(view.members)
     voters = (host for host in state.hosts.values() if host.node in view.voters and host.removed is None)
@@ -152,7 +159,10 @@ def problems_of_receivers(state: State) -> Iterator[Problem]:
 
 
 def undated_of_cluster(state: State, view: LocalView, now: int) -> Iterator[Problem]:
-    """Yield the problems of state backups, cloud machines and quotas, for which no row has a start time."""
+    """Yield the problems of state backups, cloud machines and quotas.
+
+    They are undated: their records do not say when they began, so `since` is `now` until the caller corrects it.
+    """
     if (explanation := explain_state_backups(state, now)) is not None:
         yield _warning("backup", "backup", *explanation, now)
     for row in state.machines.values():

@@ -1,4 +1,8 @@
-"""The problems of hosts: what the leader has found, what their rows and gossip say, and their alarms.  Pure."""
+"""Finds the problems of hosts, from the cluster state, gossip and the hosts' alarms. Pure.
+
+An *alarm* is a fault that a host has detected and reported itself. `view` has this node's own observations, such as its
+Raft and gossip status. `now` is in milliseconds since the epoch.
+"""
 
 from collections.abc import Iterator
 
@@ -65,7 +69,10 @@ def is_in_maintenance(state: State, problem: Problem) -> bool:
 
 
 def is_hidden(state: State, key: str) -> bool:
-    """Whether a problem may last without being listed, since a host that would tell of it does not answer."""
+    """Whether the problem with this `Problem.key` cannot be observed now, because a host that reports it is down.
+
+    Its absence from the problem list then does not mean that it is resolved.
+    """
     kind, *parts = key.split("-")
     number = int(parts[0]) if parts and parts[0].isdecimal() else 0
     if kind == "host":
@@ -83,7 +90,10 @@ def is_hidden(state: State, key: str) -> bool:
 
 
 def undated_of_hosts(state: State, view: LocalView, now: int) -> Iterator[Problem]:
-    """Yield the problems of running hosts for which no row has a start time, such as a full disk or a broken tunnel."""
+    """Yield the problems of running hosts, such as a full disk or a broken tunnel.
+
+    They are undated: a host's record does not say when they began, so `since` is `now` until the caller corrects it.
+    """
     for host in state.hosts.values():
         if host.removed is not None or not host.up:
             continue
@@ -117,7 +127,10 @@ def _of_orchestrators(state: State, now: int) -> Iterator[Problem]:
 
 
 def alarms_of_hosts(state: State, view: LocalView) -> Iterator[tuple[Host, HostAlarm]]:
-    """Yield the alarms of hosts that are up; this node knows its own also when it cannot report them."""
+    """Yield each alarm of the hosts that are up, with its host.
+
+    This node's own alarms come from `view`, so they appear even while it cannot write them to the state.
+    """
     for host in state.hosts.values():
         if host.node == view.node:
             yield from ((host, each) for each in view.alarms)
@@ -126,7 +139,10 @@ def alarms_of_hosts(state: State, view: LocalView) -> Iterator[tuple[Host, HostA
 
 
 def problems_of_alarms(state: State, view: LocalView) -> Iterator[Problem]:
-    """Yield problems for the hosts' alarms. Free-text ones are for administrators: they may name other environments."""
+    """Yield problems for the hosts' alarms.
+
+    Alarms with free text are shown only to administrators, since the text may name other environments.
+    """
     for host, alarm in alarms_of_hosts(state, view):
         other = state.hosts.get(alarm.about)
         if alarm.kind in ("alarm", "certificate"):

@@ -13,9 +13,10 @@ from node.ports import MemberView, Replica
 from protocol.ids import NodeId
 
 MAX_AFFECTED = 10
+"""Maximum number of names in `Problem.affects`."""
 
 Severity = Literal["critical", "warning"]
-"""`critical`: something does not serve, or takes no changes.  `warning`: it may come to that."""
+"""`critical` means that something is down or accepts no changes; `warning` means that this may happen."""
 ProblemKind = Literal[
     "no-leader", "paused", "host-down", "docker-down", "tunnel-down", "disk-full", "host-fault", "unreachable",
     "orchestrator", "service-down", "service-degraded", "upgrade-stuck", "job-failed", "targets-refuse",
@@ -30,8 +31,9 @@ class ProblemSubject(msgspec.Struct, frozen=True, gc=False):
     type: Literal["cluster", "project", "host", "service", "container", "certificate", "domain", "machine"]
     """The resource type, as the API names it."""
     id: int | None
+    """The resource's numeric id; None for the cluster and for a domain."""
     name: str
-    """For a service `stack/service`."""
+    """The display name; for a service, `stack/service`."""
 
 
 class Problem(msgspec.Struct, frozen=True, gc=False, kw_only=True):
@@ -42,10 +44,10 @@ class Problem(msgspec.Struct, frozen=True, gc=False, kw_only=True):
     kind: ProblemKind
     severity: Severity
     environment_id: int | None
-    """None: it is the cluster's, and for administrators unless it `is_public`."""
+    """The environment that the problem belongs to; None for a cluster-wide problem."""
     subject: ProblemSubject
     what: str
-    """A sentence that names the subject."""
+    """A sentence that says what is wrong, including the subject's name."""
     since: int
     """When the problem began, in milliseconds since the epoch."""
     advice: str
@@ -53,15 +55,19 @@ class Problem(msgspec.Struct, frozen=True, gc=False, kw_only=True):
     affects: tuple[str, ...] = ()
     """Names of services or domains; the last one may be `and 3 more`."""
     cause: str | None = None
-    """The key of the problem from which this one follows; that one has no cause itself."""
+    """The key of the problem that is the root cause of this one, if any. Causes are never chained."""
     is_public: bool = False
+    """Whether a cluster-wide problem is shown to all users, instead of only to administrators."""
 
     @property
     def text(self) -> str:
         return f"{self.what}: {self.advice}" if self.advice else self.what
 
     def concerns(self, environment_id: int | None, *, is_admin: bool) -> bool:
-        """Whether it is shown in an environment; None: outside of all, where administrators see everything."""
+        """Whether the problem is shown to a user who is looking at this environment.
+
+        Pass None for the view of the whole cluster, in which administrators see every problem.
+        """
         if self.environment_id is None:
             return is_admin or self.is_public
         return self.environment_id == environment_id or (is_admin and environment_id is None)
@@ -74,17 +80,18 @@ class LocalView(msgspec.Struct, frozen=True, kw_only=True):
     voters: tuple[NodeId, ...] = ()
     members: Mapping[NodeId, MemberView] = {}
     stale_since: int | None = None
-    """When this node lost contact with the leader."""
+    """When this node lost contact with the leader; None while it has a leader."""
     lost: frozenset[NodeId] = frozenset()
-    """The members of which not even the kernel answers."""
+    """The nodes whose whole machine is unreachable, not only their daemon."""
     alarms: tuple[HostAlarm, ...] = ()
-    """This node's own alarms."""
+    """The faults that this node has detected itself, whether or not they are in the state yet."""
     onsets: Mapping[str, int] = {}
-    """When this node first saw each problem for which no row has a start time, by problem key."""
+    """By problem key, when this node first saw each problem whose start time cannot be derived from the state."""
     quotas: tuple[QuotaAlarm, ...] = ()
     certificate_ends: Mapping[int, int] = {}
     """Expiry time of each uploaded certificate, by id."""
     ca_ends: int | None = None
+    """Expiry time of the cluster's CA, if known."""
 
     @classmethod
     def of(cls, replica: Replica) -> "LocalView":
@@ -94,14 +101,17 @@ class LocalView(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def silent(self) -> frozenset[NodeId]:
-        """The hosts that do not answer while there is no leader to mark them down."""
+        """The nodes that do not answer while there is no leader to mark them down; empty while there is a leader."""
         if self.stale_since is None:
             return frozenset()
         return self.lost | {node for node, member in self.members.items() if member.status in ("dead", "left")}
 
 
 def key_of_text(text: str) -> str:
-    """Return a key that stays when the figures in a text change, or what follows its first semicolon."""
+    """Return a short hash of a message, for use in a problem's key.
+
+    Only the letters before the first semicolon count, so the hash is stable when numbers or trailing advice change.
+    """
     letters = "".join(filter(str.isalpha, text.partition(";")[0].replace(" once", " times")))
     return f"{crc32(letters.encode()):08x}"
 

@@ -1,4 +1,8 @@
-"""Finds the problems of services and stand-alone containers, at most one each; planned changes do not count. Pure."""
+"""Finds the problems of services and stand-alone containers, at most one each; planned changes do not count. Pure.
+
+A problem is an entry of the list that operators see and that alerts are sent for. `view` is what this node has observed
+besides the replicated state, such as which hosts do not answer. `now` is in Unix milliseconds.
+"""
 
 from collections.abc import Generator, Iterator, Mapping
 from dataclasses import dataclass, field
@@ -34,7 +38,9 @@ class ServiceTally:
     """Health summary of one service's containers."""
 
     units: set[str] = field(default_factory=set)
+    """The ids of the deployment units that should run. A unit is one container with its sidecar containers."""
     unready: set[str] = field(default_factory=set)
+    """The ids in `units` with a container that is neither healthy nor successfully completed."""
     failing: Container | None = None
     """The first container that fails for a reason of its own."""
     unknown: Container | None = None
@@ -48,9 +54,11 @@ class ContainerCensus:
     """Health summary of all containers that should be running."""
 
     of_services: dict[int, ServiceTally] = field(default_factory=dict)
+    """The summary of each service, by service id."""
     stranded: dict[int, set[str]] = field(default_factory=dict)
-    """By host: the services and stand-alone containers there of which nothing is known."""
+    """By id of an unresponsive host: the names of the services and stand-alone containers that should run there."""
     stand_alone: list[Problem] = field(default_factory=list)
+    """The problems of containers that belong to no service."""
 
 
 def _name_of(state: State, service: Service) -> str:
@@ -110,7 +118,11 @@ def _of_stand_alone(row: Container, condition: Condition) -> Iterator[Problem]:
 def problems_of_services(
     state: State, view: LocalView, census: ContainerCensus, outages: Mapping[int, Problem], now: int
 ) -> Iterator[Problem | None]:
-    """Yield the problems of stand-alone containers and services; None lets other tasks run."""
+    """Yield the problems of stand-alone containers and services.
+
+    A yielded None is no problem: it marks a point where the caller should let other tasks run. `outages` maps a host id
+    to that host's own problem, which is named as the cause for services that have lost containers there.
+    """
     for found in census.stand_alone:
         yield from (found, None)
     refusing: dict[int, tuple[int, int]] = {}
