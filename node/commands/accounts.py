@@ -12,8 +12,8 @@ from node.model import PasswordConfig
 class CreateAccount(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Make an account; it cannot log in before it has a password."""
 
-    BY = "people"
-    MAKES = "accounts"
+    SUBMITTED_BY = "user"
+    INSERTS_INTO = "accounts"
 
     uuid: str
     kind: Literal["admin", "user"] = "user"
@@ -27,8 +27,8 @@ class CreateAccount(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tr
 class UpdateAccount(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Change an account; None leaves a field as it is."""
 
-    BY = "people"
-    CHANGES = "accounts"
+    SUBMITTED_BY = "user"
+    UPDATES_TABLE = "accounts"
 
     id: int
     kind: Literal["admin", "user"] | None = None
@@ -39,7 +39,7 @@ class UpdateAccount(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tr
 class SetAccountState(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Activate, deactivate, remove or purge an account. Every state except `active` ends its sessions."""
 
-    BY = "people"
+    SUBMITTED_BY = "user"
 
     id: int
     state: Literal["active", "inactive", "removed", "purged"]
@@ -48,8 +48,8 @@ class SetAccountState(Command, frozen=True, kw_only=True, forbid_unknown_fields=
 class CreatePassword(Command, PasswordConfig, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Add a user name and password to an account. The inherited `secret_hash` comes from node.auth.passwords."""
 
-    BY = "people"
-    MAKES = "passwords"
+    SUBMITTED_BY = "user"
+    INSERTS_INTO = "passwords"
 
     uuid: str
 
@@ -57,8 +57,8 @@ class CreatePassword(Command, PasswordConfig, frozen=True, kw_only=True, forbid_
 class UpdatePassword(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Change a login's name, description or state; None leaves a field as it is."""
 
-    BY = "people"
-    CHANGES = "passwords"
+    SUBMITTED_BY = "user"
+    UPDATES_TABLE = "passwords"
 
     id: int
     name: str | None = None
@@ -69,8 +69,8 @@ class UpdatePassword(Command, frozen=True, kw_only=True, forbid_unknown_fields=T
 class SetPassword(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Set the hash of the password row `id` to `secret_hash`, provided that it is still `old_hash`."""
 
-    BY = "people"
-    CHANGES = "passwords"
+    SUBMITTED_BY = "user"
+    UPDATES_TABLE = "passwords"
 
     id: int
     old_hash: str
@@ -86,7 +86,7 @@ class EnableLocalAuth(Command, frozen=True, kw_only=True, forbid_unknown_fields=
     `secret_hash`.
     """
 
-    BY = "people"
+    SUBMITTED_BY = "user"
 
     uuid: str
     """The uuid of the new password row."""
@@ -104,13 +104,13 @@ class EnableLocalAuth(Command, frozen=True, kw_only=True, forbid_unknown_fields=
 class DisableLocalAuth(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Turn access control off: every client is an administrator from now on, and logins are disabled."""
 
-    BY = "people"
+    SUBMITTED_BY = "user"
 
 
 class SetPreference(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Store a UI preference of an account, or remove it (None)."""
 
-    BY = "people"
+    SUBMITTED_BY = "user"
 
     account_id: int
     name: str
@@ -120,7 +120,7 @@ class SetPreference(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tr
 class EndSession(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Log out: the session is refused until it would have expired."""
 
-    BY = "people"
+    SUBMITTED_BY = "user"
 
     session_id: str
     account_id: int

@@ -11,8 +11,8 @@ from protocol.ids import NodeId
 class AddAlertReceiver(Command, ReceiverConfig, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Add an alert receiver: a webhook or an email address."""
 
-    BY = "people"
-    MAKES = "alert_receivers"
+    SUBMITTED_BY = "user"
+    INSERTS_INTO = "alert_receivers"
 
     uuid: str
 
@@ -20,7 +20,7 @@ class AddAlertReceiver(Command, ReceiverConfig, frozen=True, kw_only=True, forbi
 class RemoveAlertReceiver(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Remove an alert receiver and its undelivered messages."""
 
-    BY = "people"
+    SUBMITTED_BY = "user"
 
     id: int
 
@@ -28,8 +28,8 @@ class RemoveAlertReceiver(Command, frozen=True, kw_only=True, forbid_unknown_fie
 class AddAlertSilence(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Silence alerts for a time, replacing any silence for the same problems."""
 
-    BY = "people"
-    MAKES = "alert_silences"
+    SUBMITTED_BY = "user"
+    INSERTS_INTO = "alert_silences"
 
     uuid: str
     scope: int
@@ -45,7 +45,7 @@ class AddAlertSilence(Command, frozen=True, kw_only=True, forbid_unknown_fields=
 class RemoveAlertSilence(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """End a silence early."""
 
-    BY = "people"
+    SUBMITTED_BY = "user"
 
     id: int
 
@@ -53,7 +53,7 @@ class RemoveAlertSilence(Command, frozen=True, kw_only=True, forbid_unknown_fiel
 class QueueAlerts(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Add messages to a receiver's outbox, and record which problems it has been notified of (`told`)."""
 
-    BY = "leader"
+    SUBMITTED_BY = "leader"
 
     id: int
     revision: int
@@ -65,7 +65,7 @@ class QueueAlerts(Command, frozen=True, kw_only=True, forbid_unknown_fields=True
 class RecordAlertDelivery(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Record the outcome of an attempt to deliver an alert message."""
 
-    BY = "leader"
+    SUBMITTED_BY = "leader"
 
     id: int
     message: str
@@ -79,7 +79,7 @@ class RecordAlertDelivery(Command, frozen=True, kw_only=True, forbid_unknown_fie
 class ReportOutageAlert(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Record that a receiver got a "no leader" alert, which could not be recorded during the outage."""
 
-    BY = "host"
+    SUBMITTED_BY = "host"
 
     node: NodeId
     id: int

@@ -8,7 +8,7 @@ from protocol.ids import NodeId
 class RecordAudit(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Append a host's entries to the audit log, ignoring duplicates.  Without entries, only drop expired ones."""
 
-    BY = "host"
+    SUBMITTED_BY = "host"
 
     node: NodeId = NodeId("")
     """The node id of the host that recorded the entries; may be empty if there are none."""

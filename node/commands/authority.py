@@ -12,7 +12,7 @@ from protocol.ids import NodeId
 class RotateCa(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Request a CA rotation, which the leader then starts. During a rotation, only `without` takes effect."""
 
-    BY = "people"
+    SUBMITTED_BY = "user"
 
     without: tuple[int, ...] = ()
     """Ids of further hosts that the rotation must not wait for."""
@@ -24,7 +24,7 @@ class AnnounceCa(Command, frozen=True, kw_only=True, forbid_unknown_fields=True,
     This normally follows a RotateCa, but needs none if the key of the current CA is lost.
     """
 
-    BY = "leader"
+    SUBMITTED_BY = "leader"
 
     step: int
     next: NextCa
@@ -33,7 +33,7 @@ class AnnounceCa(Command, frozen=True, kw_only=True, forbid_unknown_fields=True,
 class ReportCaStep(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Report that the host `node` has completed the current phase and saved the result to disk."""
 
-    BY = "host"
+    SUBMITTED_BY = "host"
 
     node: NodeId
     step: int
@@ -44,7 +44,7 @@ class ReportCaStep(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tru
 class FinishCaStep(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Advance the CA rotation to its next phase; refused while it waits for a host."""
 
-    BY = "leader"
+    SUBMITTED_BY = "leader"
 
     step: int
 
@@ -52,6 +52,6 @@ class FinishCaStep(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tru
 class ReadmitHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Allow a host, for a limited time, to get a new certificate without presenting a valid one."""
 
-    BY = "people"
+    SUBMITTED_BY = "user"
 
     id: int

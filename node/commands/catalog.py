@@ -11,8 +11,8 @@ from node.model import CatalogCopy, GitRemote
 class AddCatalogSource(Command, GitRemote, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Add a repository with templates."""
 
-    BY = "people"
-    MAKES = "catalog_sources"
+    SUBMITTED_BY = "user"
+    INSERTS_INTO = "catalog_sources"
 
     uuid: str
     name: str
@@ -22,8 +22,8 @@ class AddCatalogSource(Command, GitRemote, frozen=True, kw_only=True, forbid_unk
 class UpdateCatalogSource(Command, GitRemote, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Replace the URL, the branch and the login of a source."""
 
-    BY = "people"
-    CHANGES = "catalog_sources"
+    SUBMITTED_BY = "user"
+    UPDATES_TABLE = "catalog_sources"
 
     id: int
     copy: CatalogCopy
@@ -32,7 +32,7 @@ class UpdateCatalogSource(Command, GitRemote, frozen=True, kw_only=True, forbid_
 class RemoveCatalogSource(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Forget a source and its login; the stacks that were launched from it stay."""
 
-    BY = "people"
+    SUBMITTED_BY = "user"
 
     id: int
 
@@ -40,8 +40,8 @@ class RemoveCatalogSource(Command, frozen=True, kw_only=True, forbid_unknown_fie
 class ReportCatalogRefresh(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Record the outcome of fetching a source again; the leader also sends it, for scheduled refreshes."""
 
-    BY = "people"
-    CHANGES = "catalog_sources"
+    SUBMITTED_BY = "user"
+    UPDATES_TABLE = "catalog_sources"
 
     id: int
     after: int

@@ -11,8 +11,8 @@ from node.model import MachineInstance, MachineSpec, MachineState, SealedSecret
 class CreateMachine(Command, MachineSpec, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Request a cloud machine; the leader then creates it at the provider."""
 
-    BY = "people"
-    MAKES = "machines"
+    SUBMITTED_BY = "user"
+    INSERTS_INTO = "machines"
 
     uuid: str
 
@@ -20,8 +20,8 @@ class CreateMachine(Command, MachineSpec, frozen=True, kw_only=True, forbid_unkn
 class SetMachineKeys(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Replace a machine's credentials for the provider's API with the encrypted `secret`."""
 
-    BY = "people"
-    CHANGES = "machines"
+    SUBMITTED_BY = "user"
+    UPDATES_TABLE = "machines"
 
     id: int
     secret: SealedSecret
@@ -30,7 +30,7 @@ class SetMachineKeys(Command, frozen=True, kw_only=True, forbid_unknown_fields=T
 class RemoveMachine(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Ask the leader to destroy a machine. Refused while the machine is still a host of the cluster."""
 
-    BY = "people"
+    SUBMITTED_BY = "user"
 
     id: int
     keeps_instance: bool = False
@@ -44,7 +44,7 @@ class ClaimMachine(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     token's public part), `secret_hash` and `expires` (epoch milliseconds).
     """
 
-    BY = "leader"
+    SUBMITTED_BY = "leader"
 
     id: int
     token_uuid: str
@@ -58,7 +58,7 @@ class ClaimMachine(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tru
 class ReportMachine(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Record the new state of a machine; refused if its state is no longer `before`."""
 
-    BY = "leader"
+    SUBMITTED_BY = "leader"
 
     id: int
     before: MachineState

@@ -12,7 +12,7 @@ from protocol.ids import NodeId
 class InitCluster(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Create the cluster record and the environment `Default` (id 5). This is every cluster's first command."""
 
-    BY = "leader"
+    SUBMITTED_BY = "leader"
 
     cluster_id: str
     ca: bytes
@@ -31,7 +31,7 @@ class InitCluster(Command, frozen=True, kw_only=True, forbid_unknown_fields=True
 class RaiseFeatureLevel(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Raise the cluster's feature level, once every host has reported that it supports the new one."""
 
-    BY = "leader"
+    SUBMITTED_BY = "leader"
 
     level: int
     hosts: tuple[int, ...]
@@ -41,7 +41,7 @@ class RaiseFeatureLevel(Command, frozen=True, kw_only=True, forbid_unknown_field
 class SetSetting(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Set a setting, or go back to its default (`value` None)."""
 
-    BY = "people"
+    SUBMITTED_BY = "user"
 
     name: str
     value: str | None
@@ -50,7 +50,7 @@ class SetSetting(Command, frozen=True, kw_only=True, forbid_unknown_fields=True,
 class PurgeRows(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Permanently delete rows that were marked `removed` long enough ago."""
 
-    BY = "leader"
+    SUBMITTED_BY = "leader"
 
     rows: tuple[tuple[str, int], ...]
     """(table, id) pairs."""
@@ -59,7 +59,7 @@ class PurgeRows(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, 
 class SealCaKey(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Store a copy of the CA key that only `node` can decrypt, or delete it (`sealed` None)."""
 
-    BY = "host"
+    SUBMITTED_BY = "host"
 
     node: NodeId
     sealed: bytes | None

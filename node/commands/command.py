@@ -43,23 +43,23 @@ class Command(
 ):
     """Base class of all commands except Batch. Defining a direct subclass registers it for decoding."""
 
-    BY: ClassVar[Literal["people", "host", "leader"]]
+    SUBMITTED_BY: ClassVar[Literal["user", "host", "leader"]]
     """Who may submit the command, as enforced by node.plan.authorization.
 
-    `people`: any node, on behalf of an API client. `host`: a host, about itself. `leader`: only the Raft leader, when
+    `user`: any node, on behalf of an API client. `host`: a host, about itself. `leader`: only the Raft leader, when
     it reconciles the state or admits a host.
     """
     SINCE: ClassVar[int] = 1
     """The feature level (the cluster-wide protocol version) that all hosts must support before the command is used."""
-    MAKES: ClassVar[Table | None] = None
+    INSERTS_INTO: ClassVar[Table | None] = None
     """For storage quotas: the table to which the command adds one row.
 
     Set only if that row holds just the command's fields and the leader adds nothing for it later.
     """
-    CHANGES: ClassVar[Table | None] = None
+    UPDATES_TABLE: ClassVar[Table | None] = None
     """For storage quotas: the table whose row `id` the command updates.
 
-    The space that a command needs is estimated from MAKES and CHANGES, unless node.plan.leader.quotas.growth has a rule
+    The space that a command needs is estimated from these two tables, unless node.plan.leader.quotas.growth has a rule
     for it.
     """
 

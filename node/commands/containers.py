@@ -17,7 +17,7 @@ from protocol.ids import NodeId
 class CreateContainer(Command, ContainerConfig, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Create a stand-alone container; the planner places it."""
 
-    BY = "people"
+    SUBMITTED_BY = "user"
 
     uuid: str
     start: bool = True
@@ -43,7 +43,7 @@ class Placement(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
 class AddContainer(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Create a container and its sidekicks in the slot `number` of a service, on the host in `placement`."""
 
-    BY = "leader"
+    SUBMITTED_BY = "leader"
 
     uuid: str
     sidekicks: tuple[str, ...] = ()
@@ -59,7 +59,7 @@ class AddContainer(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tru
 class MoveContainer(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Request that a service's container and its sidekicks be replaced by new ones on another host."""
 
-    BY = "people"
+    SUBMITTED_BY = "user"
 
     id: int
     host_id: int | None
@@ -72,7 +72,7 @@ class DelayMove(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, 
     If its host is being drained, the move waits until one does. Otherwise the move is given up.
     """
 
-    BY = "leader"
+    SUBMITTED_BY = "leader"
 
     id: int
     why: str
@@ -81,7 +81,7 @@ class DelayMove(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, 
 class PlaceContainer(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Assign a stand-alone container to a host, or with `placement` None record `why` no host fits."""
 
-    BY = "leader"
+    SUBMITTED_BY = "leader"
 
     id: int
     placement: Placement | None
@@ -91,7 +91,7 @@ class PlaceContainer(Command, frozen=True, kw_only=True, forbid_unknown_fields=T
 class SetContainerDesired(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Start, stop or remove a container; used by planners and clients."""
 
-    BY = "people"
+    SUBMITTED_BY = "user"
 
     id: int
     desired: Literal["running", "stopped", "removed"]
@@ -103,7 +103,7 @@ class SetContainerDesired(Command, frozen=True, kw_only=True, forbid_unknown_fie
 class RestartContainer(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Stop and start a running container once more."""
 
-    BY = "people"
+    SUBMITTED_BY = "user"
 
     id: int
     why: str = ""
@@ -112,8 +112,8 @@ class RestartContainer(Command, frozen=True, kw_only=True, forbid_unknown_fields
 class UpdateContainer(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Change a container's description; None leaves it as it is.  The name is also Docker's and cannot change."""
 
-    BY = "people"
-    CHANGES = "containers"
+    SUBMITTED_BY = "user"
+    UPDATES_TABLE = "containers"
 
     id: int
     description: str | None = None
@@ -129,7 +129,7 @@ class Observation(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
 class ReportContainers(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Report the container statuses that have changed on a host."""
 
-    BY = "host"
+    SUBMITTED_BY = "host"
 
     node: NodeId
     observations: tuple[Observation, ...]
@@ -149,7 +149,7 @@ class HealthVerdict(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
 class ReportHealth(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Report the changed results of the health checks that the host `node` runs for the cluster."""
 
-    BY = "host"
+    SUBMITTED_BY = "host"
 
     node: NodeId
     verdicts: tuple[HealthVerdict, ...]

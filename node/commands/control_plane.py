@@ -12,7 +12,7 @@ from protocol.ids import NodeId
 class AddControlPlane(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Store the CAs that a host generated for Kubernetes; if two hosts race, the second is refused."""
 
-    BY = "host"
+    SUBMITTED_BY = "host"
 
     uuid: str
     environment_id: int
@@ -23,7 +23,7 @@ class AddControlPlane(Command, frozen=True, kw_only=True, forbid_unknown_fields=
 class SetControlHosts(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Replace the list of hosts that run etcd and the control plane; refused if `revision` is outdated."""
 
-    BY = "host"
+    SUBMITTED_BY = "host"
 
     id: int
     revision: int
@@ -34,7 +34,7 @@ class SetControlHosts(Command, frozen=True, kw_only=True, forbid_unknown_fields=
 class RecoverEtcd(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Recover etcd, optionally from a snapshot, on one host, which becomes the only control host."""
 
-    BY = "people"
+    SUBMITTED_BY = "user"
 
     host_id: int
     epoch: int
@@ -54,7 +54,7 @@ class KeepSystemServices(Command, frozen=True, kw_only=True, forbid_unknown_fiel
     The host sends this once it has written the files that they need.
     """
 
-    BY = "host"
+    SUBMITTED_BY = "host"
 
     uuid: str
     """Uuid for the stack if it must be created; the uuids of new services are derived from it."""

@@ -14,7 +14,7 @@ from node.model import SealedSecret
 class AddDomainIssuer(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Store an environment's own CA and ACME account; if two hosts race, the second is refused."""
 
-    BY = "host"
+    SUBMITTED_BY = "host"
 
     uuid: str
     environment_id: int
@@ -28,7 +28,7 @@ class AddDomainIssuer(Command, frozen=True, kw_only=True, forbid_unknown_fields=
 class StoreDomainCertificate(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Store a new or renewed certificate for a domain name."""
 
-    BY = "host"
+    SUBMITTED_BY = "host"
 
     uuid: str
     """Used if a new row is needed."""
@@ -52,7 +52,7 @@ class ClaimDomainOrder(Command, frozen=True, kw_only=True, forbid_unknown_fields
     The order counts against the rate limits even if the host dies before reporting a result.
     """
 
-    BY = "host"
+    SUBMITTED_BY = "host"
 
     environment_id: int
     name: str
@@ -66,7 +66,7 @@ class ClaimDomainOrder(Command, frozen=True, kw_only=True, forbid_unknown_fields
 class ReportDomainProblem(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Record why the check or the ACME order for a domain failed."""
 
-    BY = "host"
+    SUBMITTED_BY = "host"
 
     environment_id: int
     name: str
@@ -81,7 +81,7 @@ class ReportDomainProblem(Command, frozen=True, kw_only=True, forbid_unknown_fie
 class DropDomainCertificate(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Delete the certificate of a domain that no service uses any more."""
 
-    BY = "host"
+    SUBMITTED_BY = "host"
 
     environment_id: int
     name: str
@@ -91,7 +91,7 @@ class DropDomainCertificate(Command, frozen=True, kw_only=True, forbid_unknown_f
 class RenewDomainCertificate(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Ask for a new certificate without waiting for the back-off or the renewal; the limits on orders still hold."""
 
-    BY = "people"
+    SUBMITTED_BY = "user"
 
     environment_id: int
     name: str

@@ -25,7 +25,7 @@ class Member(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
 class CreateEnvironment(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Create an environment; its name must be unique."""
 
-    BY = "people"
+    SUBMITTED_BY = "user"
 
     uuid: str
     name: str
@@ -43,7 +43,7 @@ class CreateOwnEnvironment(Command, frozen=True, kw_only=True, forbid_unknown_fi
     Has no effect for any other account. `member_uuid` is the uuid of the account's new membership row.
     """
 
-    BY = "people"
+    SUBMITTED_BY = "user"
 
     uuid: str
     account_id: int
@@ -54,8 +54,8 @@ class CreateOwnEnvironment(Command, frozen=True, kw_only=True, forbid_unknown_fi
 class UpdateEnvironment(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Rename or describe an environment, or choose its orchestration; None leaves a field as it is."""
 
-    BY = "people"
-    CHANGES = "environments"
+    SUBMITTED_BY = "user"
+    UPDATES_TABLE = "environments"
 
     id: int
     name: str | None = None
@@ -70,7 +70,7 @@ class SetEnvironmentState(Command, frozen=True, kw_only=True, forbid_unknown_fie
     """Activate or deactivate an environment; while it is inactive, nothing inside can change and members do not see
     it."""
 
-    BY = "people"
+    SUBMITTED_BY = "user"
 
     id: int
     state: Literal["active", "inactive"]
@@ -79,7 +79,7 @@ class SetEnvironmentState(Command, frozen=True, kw_only=True, forbid_unknown_fie
 class RemoveEnvironment(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Remove an environment; refused for the default one and while it has hosts."""
 
-    BY = "people"
+    SUBMITTED_BY = "user"
 
     id: int
 
@@ -87,7 +87,7 @@ class RemoveEnvironment(Command, frozen=True, kw_only=True, forbid_unknown_field
 class SetMembers(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Replace the members of an environment; unchanged members keep their rows."""
 
-    BY = "people"
+    SUBMITTED_BY = "user"
 
     environment_id: int
     members: tuple[Member, ...]
@@ -96,7 +96,7 @@ class SetMembers(Command, frozen=True, kw_only=True, forbid_unknown_fields=True,
 class ChangeMember(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Set the role of one member, or remove the member (None); all other members stay as they are."""
 
-    BY = "people"
+    SUBMITTED_BY = "user"
 
     environment_id: int
     uuid: str
@@ -109,8 +109,8 @@ class ChangeMember(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tru
 class CreateToken(Command, JoinTokenConfig, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Create a join token, with which new hosts can join an environment."""
 
-    BY = "people"
-    MAKES = "tokens"
+    SUBMITTED_BY = "user"
+    INSERTS_INTO = "tokens"
 
     uuid: str
 
@@ -118,7 +118,7 @@ class CreateToken(Command, JoinTokenConfig, frozen=True, kw_only=True, forbid_un
 class SetTokenState(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Deactivate, activate or remove a join token."""
 
-    BY = "people"
+    SUBMITTED_BY = "user"
 
     id: int
     state: Literal["active", "inactive", "removed"]
@@ -127,8 +127,8 @@ class SetTokenState(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tr
 class CreateApiKey(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Add an API key of an environment, of an account, or (without either) of an administrator."""
 
-    BY = "people"
-    MAKES = "api_keys"
+    SUBMITTED_BY = "user"
+    INSERTS_INTO = "api_keys"
 
     uuid: str
     environment_id: int | None
@@ -149,8 +149,8 @@ class CreateApiKey(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tru
 class UpdateApiKey(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Change a key's name, description or state; None leaves a field as it is."""
 
-    BY = "people"
-    CHANGES = "api_keys"
+    SUBMITTED_BY = "user"
+    UPDATES_TABLE = "api_keys"
 
     id: int
     name: str | None = None

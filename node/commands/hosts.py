@@ -15,7 +15,7 @@ from protocol.ids import NodeId
 class AdmitHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Add a host, and give it the lowest free overlay subnet. If `node` is already known, update its row."""
 
-    BY = "leader"
+    SUBMITTED_BY = "leader"
 
     uuid: str
     environment_id: int
@@ -42,7 +42,7 @@ class AdmitHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, 
 class ReportHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """A host reports changes of its address, ports, facts, Docker or tunnel; None leaves a field as it is."""
 
-    BY = "host"
+    SUBMITTED_BY = "host"
 
     node: NodeId
     address: str | None = None
@@ -59,7 +59,7 @@ class ReportHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True,
 class ReportOrchestrator(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Report the status of Kubernetes or Swarm on a host; None if it runs neither."""
 
-    BY = "host"
+    SUBMITTED_BY = "host"
 
     node: NodeId
     status: OrchestratorStatus | None = None
@@ -68,7 +68,7 @@ class ReportOrchestrator(Command, frozen=True, kw_only=True, forbid_unknown_fiel
 class ReportAlarms(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Replace a host's list of alarms, which are warnings for the operator."""
 
-    BY = "host"
+    SUBMITTED_BY = "host"
 
     node: NodeId
     alarms: tuple[HostAlarm, ...] = ()
@@ -77,7 +77,7 @@ class ReportAlarms(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tru
 class NoteOnsets(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Replace the start times of current problems (`Cluster.onsets`); a problem already listed keeps its time."""
 
-    BY = "leader"
+    SUBMITTED_BY = "leader"
 
     onsets: dict[str, int] = {}
     """When each current problem began, in epoch milliseconds, by the problem's key."""
@@ -89,7 +89,7 @@ class ClaimHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, 
     Refused if `place` has changed and the last recorded start is neither `start` nor in `known`.
     """
 
-    BY = "leader"
+    SUBMITTED_BY = "leader"
 
     node: NodeId
     start: str
@@ -103,8 +103,8 @@ class ClaimHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, 
 class UpdateHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Change a host's name, description or labels; None leaves a field as it is."""
 
-    BY = "people"
-    CHANGES = "hosts"
+    SUBMITTED_BY = "user"
+    UPDATES_TABLE = "hosts"
 
     id: int
     name: str | None = None
@@ -115,7 +115,7 @@ class UpdateHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True,
 class SetHostState(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Activate or deactivate a host; an inactive one gets no new containers."""
 
-    BY = "people"
+    SUBMITTED_BY = "user"
 
     id: int
     state: Literal["active", "inactive"]
@@ -124,7 +124,7 @@ class SetHostState(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tru
 class DrainHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Deactivate a host and move its containers to other hosts; on a drained host only the deadline changes."""
 
-    BY = "people"
+    SUBMITTED_BY = "user"
 
     id: int
     deadline_ms: int | None = None
@@ -134,7 +134,7 @@ class DrainHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, 
 class StopDrainedHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Stop the containers left on a host whose drain deadline has passed, until the host is activated again."""
 
-    BY = "leader"
+    SUBMITTED_BY = "leader"
 
     id: int
     why: str
@@ -143,7 +143,7 @@ class StopDrainedHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=
 class RemoveHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Remove a host and the rows of its containers; services place new ones elsewhere."""
 
-    BY = "people"
+    SUBMITTED_BY = "user"
 
     id: int
     lose_data: bool = False
@@ -155,7 +155,7 @@ class RemoveHost(Command, frozen=True, kw_only=True, forbid_unknown_fields=True,
 class ForgetVolume(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Record that a user removed a host's volume or abandoned a folder, so it no longer affects placement."""
 
-    BY = "people"
+    SUBMITTED_BY = "user"
 
     host_id: int
     name: str
@@ -164,7 +164,7 @@ class ForgetVolume(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tru
 class MarkHostDown(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Mark a host as down, after gossip has considered it dead for long enough."""
 
-    BY = "leader"
+    SUBMITTED_BY = "leader"
 
     id: int
     why: str
@@ -173,7 +173,7 @@ class MarkHostDown(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tru
 class MarkHostUp(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Mark a host as reachable again."""
 
-    BY = "leader"
+    SUBMITTED_BY = "leader"
 
     id: int
     why: str

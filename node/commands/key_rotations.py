@@ -14,7 +14,7 @@ from protocol.ids import NodeId
 class RotateKeys(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Request a key rotation. With the `cause` "sessions", it also ends all login sessions."""
 
-    BY = "people"
+    SUBMITTED_BY = "user"
 
     cause: Literal["gossip", "sessions"]
 
@@ -22,7 +22,7 @@ class RotateKeys(Command, frozen=True, kw_only=True, forbid_unknown_fields=True,
 class InstallKeys(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Begin a requested rotation by distributing the new key."""
 
-    BY = "leader"
+    SUBMITTED_BY = "leader"
 
     node: NodeId
     """The leader that generated the keys."""
@@ -37,7 +37,7 @@ class InstallKeys(Command, frozen=True, kw_only=True, forbid_unknown_fields=True
 class ConfirmKeyStep(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Report that a host has completed a step of a key rotation."""
 
-    BY = "host"
+    SUBMITTED_BY = "host"
 
     node: NodeId
     number: int
@@ -47,7 +47,7 @@ class ConfirmKeyStep(Command, frozen=True, kw_only=True, forbid_unknown_fields=T
 class EndKeyStep(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """End `step` and advance to the next, once the rotation waits for no more hosts."""
 
-    BY = "leader"
+    SUBMITTED_BY = "leader"
 
     number: int
     step: KeyStep

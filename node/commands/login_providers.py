@@ -10,8 +10,8 @@ from node.model import AccessMode, ExternalIdentity, ProviderConfig, SealedSecre
 class DraftProvider(Command, ProviderConfig, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Save a login provider's settings as the new draft.  They take effect when an administrator logs in with them."""
 
-    BY = "people"
-    MAKES = "login_providers"
+    SUBMITTED_BY = "user"
+    INSERTS_INTO = "login_providers"
 
     uuid: str
 
@@ -19,8 +19,8 @@ class DraftProvider(Command, ProviderConfig, frozen=True, kw_only=True, forbid_u
 class SetSiteAccess(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Set which of the provider's users may log in."""
 
-    BY = "people"
-    CHANGES = "login_providers"
+    SUBMITTED_BY = "user"
+    UPDATES_TABLE = "login_providers"
 
     id: int
     access_mode: AccessMode
@@ -34,13 +34,13 @@ class DisableProvider(Command, frozen=True, kw_only=True, forbid_unknown_fields=
     Its accounts lose their access. Access control stays on.
     """
 
-    BY = "people"
+    SUBMITTED_BY = "user"
 
 
 class AdmitPerson(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Record that a user has logged in through a provider, and create the account at the first login."""
 
-    BY = "people"
+    SUBMITTED_BY = "user"
 
     uuid: str
     provider_id: int
@@ -57,7 +57,7 @@ class AdmitPerson(Command, frozen=True, kw_only=True, forbid_unknown_fields=True
 class ConfirmPerson(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Record the result of asking the provider whether the account `id` is still valid."""
 
-    BY = "leader"
+    SUBMITTED_BY = "leader"
 
     id: int
     before: int
@@ -76,6 +76,6 @@ class ConfirmPerson(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tr
 class EndAllSessions(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Revoke all sessions of an account that has no password."""
 
-    BY = "people"
+    SUBMITTED_BY = "user"
 
     id: int

@@ -11,7 +11,7 @@ from protocol.ids import NodeId
 class CreatePullTask(Command, PullTaskConfig, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Create a pull task. Its hosts are selected when the command is applied."""
 
-    BY = "people"
+    SUBMITTED_BY = "user"
 
     uuid: str
 
@@ -19,7 +19,7 @@ class CreatePullTask(Command, PullTaskConfig, frozen=True, kw_only=True, forbid_
 class ReportPull(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Report that a host has the image, or could not pull it (`error`)."""
 
-    BY = "host"
+    SUBMITTED_BY = "host"
 
     node: NodeId
     id: int
@@ -33,7 +33,7 @@ class ReportPull(Command, frozen=True, kw_only=True, forbid_unknown_fields=True,
 class GiveUpPull(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Stop waiting for one host's pull, and record the reason `why`."""
 
-    BY = "leader"
+    SUBMITTED_BY = "leader"
 
     id: int
     host_id: int

@@ -11,7 +11,7 @@ from node.model import RedeployStep, Webhook
 class AddWebhook(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Give a stack one more webhook."""
 
-    BY = "people"
+    SUBMITTED_BY = "user"
 
     id: int
     webhook: Webhook
@@ -20,7 +20,7 @@ class AddWebhook(Command, frozen=True, kw_only=True, forbid_unknown_fields=True,
 class RemoveWebhook(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Revoke a webhook."""
 
-    BY = "people"
+    SUBMITTED_BY = "user"
 
     id: int
     key: str
@@ -30,7 +30,7 @@ class RemoveWebhook(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tr
 class RedeployStack(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Request a redeploy. All requests that arrive before it begins are served by that one redeploy."""
 
-    BY = "people"
+    SUBMITTED_BY = "user"
 
     id: int
 
@@ -38,7 +38,7 @@ class RedeployStack(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tr
 class AdvanceRedeploy(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Begin the requested redeploy, or record the progress of the running one."""
 
-    BY = "leader"
+    SUBMITTED_BY = "leader"
 
     id: int
     number: int

@@ -11,8 +11,8 @@ from node.model import LoginApproval, SealedSecret, SparedSession
 class AddSecondFactor(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Enable two-factor authentication for an account, and revoke all its sessions except `spared_session`."""
 
-    BY = "people"
-    MAKES = "second_factors"
+    SUBMITTED_BY = "user"
+    INSERTS_INTO = "second_factors"
 
     uuid: str
     account_id: int
@@ -28,7 +28,7 @@ class AddSecondFactor(Command, frozen=True, kw_only=True, forbid_unknown_fields=
 class RemoveSecondFactor(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Disable two-factor authentication for an account."""
 
-    BY = "people"
+    SUBMITTED_BY = "user"
 
     account_id: int
 
@@ -40,7 +40,7 @@ class TrySecondFactor(Command, frozen=True, kw_only=True, forbid_unknown_fields=
     None, the code was wrong and a failure is counted.
     """
 
-    BY = "people"
+    SUBMITTED_BY = "user"
 
     id: int
     failures: int
@@ -52,7 +52,7 @@ class TrySecondFactor(Command, frozen=True, kw_only=True, forbid_unknown_fields=
 class ApproveLogin(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Store an account's approval of a login request, replacing any earlier approval."""
 
-    BY = "people"
+    SUBMITTED_BY = "user"
 
     account_id: int
     approval: LoginApproval
@@ -61,7 +61,7 @@ class ApproveLogin(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tru
 class UseLoginApproval(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Consume an account's login approval; refused unless it is for this request."""
 
-    BY = "people"
+    SUBMITTED_BY = "user"
 
     account_id: int
     request: str

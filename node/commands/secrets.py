@@ -23,8 +23,8 @@ SecretTable = Literal[
 class CreateRegistry(Command, RegistryConfig, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Add a registry that needs a login."""
 
-    BY = "people"
-    MAKES = "registries"
+    SUBMITTED_BY = "user"
+    INSERTS_INTO = "registries"
 
     uuid: str
 
@@ -32,8 +32,8 @@ class CreateRegistry(Command, RegistryConfig, frozen=True, kw_only=True, forbid_
 class UpdateRegistry(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Change a registry; None leaves a field as it is.  Removing it also removes its logins."""
 
-    BY = "people"
-    CHANGES = "registries"
+    SUBMITTED_BY = "user"
+    UPDATES_TABLE = "registries"
 
     id: int
     name: str | None = None
@@ -44,7 +44,7 @@ class UpdateRegistry(Command, frozen=True, kw_only=True, forbid_unknown_fields=T
 class CreateRegistryCredential(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Add a login for a registry; the newest active one is used."""
 
-    BY = "people"
+    SUBMITTED_BY = "user"
 
     uuid: str
     registry_id: int
@@ -58,8 +58,8 @@ class CreateRegistryCredential(Command, frozen=True, kw_only=True, forbid_unknow
 class UpdateRegistryCredential(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Change a login; None leaves a field as it is."""
 
-    BY = "people"
-    CHANGES = "registry_credentials"
+    SUBMITTED_BY = "user"
+    UPDATES_TABLE = "registry_credentials"
 
     id: int
     username: str | None = None
@@ -73,8 +73,8 @@ class UpdateRegistryCredential(Command, frozen=True, kw_only=True, forbid_unknow
 class CreateCertificate(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Add a certificate and its sealed key; the sender has checked that they belong together."""
 
-    BY = "people"
-    MAKES = "certificates"
+    SUBMITTED_BY = "user"
+    INSERTS_INTO = "certificates"
 
     uuid: str
     environment_id: int
@@ -88,8 +88,8 @@ class CreateCertificate(Command, frozen=True, kw_only=True, forbid_unknown_field
 class UpdateCertificate(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Change, renew or remove a certificate; None leaves a field as it is, an empty chain removes the chain."""
 
-    BY = "people"
-    CHANGES = "certificates"
+    SUBMITTED_BY = "user"
+    UPDATES_TABLE = "certificates"
 
     id: int
     name: str | None = None
@@ -103,8 +103,8 @@ class UpdateCertificate(Command, frozen=True, kw_only=True, forbid_unknown_field
 class CreateSecret(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Add a secret for containers."""
 
-    BY = "people"
-    MAKES = "secrets"
+    SUBMITTED_BY = "user"
+    INSERTS_INTO = "secrets"
 
     uuid: str
     environment_id: int
@@ -116,8 +116,8 @@ class CreateSecret(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tru
 class UpdateSecret(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Change a secret; None leaves a field as it is.  A new value restarts the containers that have the old one."""
 
-    BY = "people"
-    CHANGES = "secrets"
+    SUBMITTED_BY = "user"
+    UPDATES_TABLE = "secrets"
 
     id: int
     description: str | None = None
@@ -132,7 +132,7 @@ class UpdateSecret(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tru
 class RemoveSecret(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Remove a secret that nothing uses."""
 
-    BY = "people"
+    SUBMITTED_BY = "user"
 
     id: int
 
@@ -140,7 +140,7 @@ class RemoveSecret(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tru
 class AddEnvironmentKey(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Add an environment's first key, or a successor because a host that should not have the current key has it."""
 
-    BY = "host"
+    SUBMITTED_BY = "host"
 
     uuid: str
     environment_id: int
@@ -157,7 +157,7 @@ class AddEnvironmentKey(Command, frozen=True, kw_only=True, forbid_unknown_field
 class ShareEnvironmentKey(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Add sealed copies of an environment key for the hosts that should have it."""
 
-    BY = "host"
+    SUBMITTED_BY = "host"
 
     id: int
     copies: dict[str, bytes]
@@ -176,7 +176,7 @@ class Resealed(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
 class ResealSecrets(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Replace secrets sealed to an old environment key by versions sealed to the current one."""
 
-    BY = "host"
+    SUBMITTED_BY = "host"
 
     environment_id: int
     secrets: tuple[Resealed, ...]

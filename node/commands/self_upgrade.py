@@ -14,7 +14,7 @@ from protocol.ids import NodeId
 class UpgradeCluster(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Start a rolling upgrade of all hosts to the release in `wheel`, whose file is on the host `source`."""
 
-    BY = "people"
+    SUBMITTED_BY = "user"
 
     wheel: Wheel
     source: NodeId
@@ -23,19 +23,19 @@ class UpgradeCluster(Command, frozen=True, kw_only=True, forbid_unknown_fields=T
 class RollBackClusterUpgrade(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Bring all hosts back to the releases that they had."""
 
-    BY = "people"
+    SUBMITTED_BY = "user"
 
 
 class FinishClusterUpgrade(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Confirm the upgrade. It can then no longer be rolled back, and the new release's features may be enabled."""
 
-    BY = "people"
+    SUBMITTED_BY = "user"
 
 
 class ReportHostUpgrade(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Report a host's progress in the upgrade."""
 
-    BY = "host"
+    SUBMITTED_BY = "host"
 
     node: NodeId
     number: int
@@ -53,7 +53,7 @@ class ReportHostUpgrade(Command, frozen=True, kw_only=True, forbid_unknown_field
 class GiveUpgradeTurn(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Select the host that restarts next."""
 
-    BY = "leader"
+    SUBMITTED_BY = "leader"
 
     number: int
     host_id: int
@@ -62,7 +62,7 @@ class GiveUpgradeTurn(Command, frozen=True, kw_only=True, forbid_unknown_fields=
 class EndClusterUpgrade(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """End the rollout, because no host remains or because it cannot continue (`error`)."""
 
-    BY = "leader"
+    SUBMITTED_BY = "leader"
 
     number: int
     error: str = ""

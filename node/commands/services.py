@@ -63,8 +63,8 @@ class CreateStack(Command, StackConfig, frozen=True, kw_only=True, forbid_unknow
     The stack's name must be unique in its environment, ignoring case.
     """
 
-    BY = "people"
-    MAKES = "stacks"
+    SUBMITTED_BY = "user"
+    INSERTS_INTO = "stacks"
 
     uuid: str
     services: tuple[StackService, ...] = ()
@@ -76,8 +76,8 @@ class CreateStack(Command, StackConfig, frozen=True, kw_only=True, forbid_unknow
 class UpdateStack(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Change a stack; None leaves a field as it is."""
 
-    BY = "people"
-    CHANGES = "stacks"
+    SUBMITTED_BY = "user"
+    UPDATES_TABLE = "stacks"
 
     id: int
     name: str | None = None
@@ -89,7 +89,7 @@ class UpdateStack(Command, frozen=True, kw_only=True, forbid_unknown_fields=True
 class RemoveStack(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Remove a stack and, with it, its services and their containers."""
 
-    BY = "people"
+    SUBMITTED_BY = "user"
 
     id: int
 
@@ -97,7 +97,7 @@ class RemoveStack(Command, frozen=True, kw_only=True, forbid_unknown_fields=True
 class FinishStackRemoval(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Complete the removal of a stack, once nothing of it is left."""
 
-    BY = "leader"
+    SUBMITTED_BY = "leader"
 
     id: int
 
@@ -105,7 +105,7 @@ class FinishStackRemoval(Command, frozen=True, kw_only=True, forbid_unknown_fiel
 class CreateService(Command, ServiceConfig, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Create a service; it stays inactive unless `start_on_create`."""
 
-    BY = "people"
+    SUBMITTED_BY = "user"
 
     uuid: str
     stack_id: int
@@ -115,7 +115,7 @@ class CreateService(Command, ServiceConfig, frozen=True, kw_only=True, forbid_un
 class AddBuiltInBalancer(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Create the load balancer that serves an environment's public domains, and its stack if that is missing."""
 
-    BY = "leader"
+    SUBMITTED_BY = "leader"
 
     environment_id: int
     stack_uuid: str
@@ -127,7 +127,7 @@ class AddBuiltInBalancer(Command, frozen=True, kw_only=True, forbid_unknown_fiel
 class UpdateService(Command, ServiceChange, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Change a service without replacing its containers."""
 
-    BY = "people"
+    SUBMITTED_BY = "user"
 
     id: int
     skip_dependencies: tuple[str, ...] | None = None
@@ -137,7 +137,7 @@ class UpdateService(Command, ServiceChange, frozen=True, kw_only=True, forbid_un
 class SetServiceLinks(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Replace all links of a service."""
 
-    BY = "people"
+    SUBMITTED_BY = "user"
 
     id: int
     links: tuple[WantedLink, ...] = ()
@@ -146,7 +146,7 @@ class SetServiceLinks(Command, frozen=True, kw_only=True, forbid_unknown_fields=
 class AddServiceLink(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Add one link to a service."""
 
-    BY = "people"
+    SUBMITTED_BY = "user"
 
     id: int
     link: WantedLink
@@ -155,7 +155,7 @@ class AddServiceLink(Command, frozen=True, kw_only=True, forbid_unknown_fields=T
 class RemoveServiceLink(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Remove a link from the service `id`. If `link` has no name, remove all links to its target service."""
 
-    BY = "people"
+    SUBMITTED_BY = "user"
 
     id: int
     link: WantedLink
@@ -164,7 +164,7 @@ class RemoveServiceLink(Command, frozen=True, kw_only=True, forbid_unknown_field
 class ActivateService(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Start the service's containers (inactive → activating)."""
 
-    BY = "people"
+    SUBMITTED_BY = "user"
 
     id: int
 
@@ -172,7 +172,7 @@ class ActivateService(Command, frozen=True, kw_only=True, forbid_unknown_fields=
 class DeactivateService(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Stop and keep the service's containers (active → deactivating)."""
 
-    BY = "people"
+    SUBMITTED_BY = "user"
 
     id: int
 
@@ -180,7 +180,7 @@ class DeactivateService(Command, frozen=True, kw_only=True, forbid_unknown_field
 class RemoveService(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Remove the service and its containers."""
 
-    BY = "people"
+    SUBMITTED_BY = "user"
 
     id: int
 
@@ -188,7 +188,7 @@ class RemoveService(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tr
 class SetServiceState(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Record a service's state and health, as the leader has determined them."""
 
-    BY = "leader"
+    SUBMITTED_BY = "leader"
 
     id: int
     state: ServiceState

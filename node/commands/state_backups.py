@@ -7,7 +7,7 @@ from protocol.ids import NodeId
 class RecordBackup(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Record a successful or failed backup of the cluster state; the fields are those of StateBackup."""
 
-    BY = "host"
+    SUBMITTED_BY = "host"
 
     node: NodeId
     """The node id of the host that made the backup."""
@@ -21,4 +21,4 @@ class RecordBackup(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tru
 class ResumeCluster(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """End the pause after a restore: hosts make their containers match the restored state."""
 
-    BY = "people"
+    SUBMITTED_BY = "user"

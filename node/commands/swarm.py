@@ -11,7 +11,7 @@ from protocol.ids import NodeId
 class ClaimSwarm(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Claim the right to initialise an environment's swarm; refused once a swarm exists."""
 
-    BY = "host"
+    SUBMITTED_BY = "host"
 
     node: NodeId
     chosen_at: int
@@ -23,7 +23,7 @@ class ClaimSwarm(Command, frozen=True, kw_only=True, forbid_unknown_fields=True,
 class RecordSwarm(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Record that the founding host has created or recovered the swarm."""
 
-    BY = "host"
+    SUBMITTED_BY = "host"
 
     node: NodeId
     chosen_at: int
@@ -34,7 +34,7 @@ class RecordSwarm(Command, frozen=True, kw_only=True, forbid_unknown_fields=True
 class RecoverSwarm(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Recover a swarm on one host, which becomes the only manager; all other managers discard their data."""
 
-    BY = "people"
+    SUBMITTED_BY = "user"
 
     host_id: int
     chosen_at: int

@@ -21,7 +21,7 @@ class UpgradeService(Command, UpgradePace, frozen=True, kw_only=True, forbid_unk
     A stopped service takes the new launch config at once, and nothing is kept.
     """
 
-    BY = "people"
+    SUBMITTED_BY = "user"
 
     id: int
     launch: LaunchConfig
@@ -45,7 +45,7 @@ class UpgradeToService(Command, UpgradePace, frozen=True, kw_only=True, forbid_u
     Batch by batch, the old service is scaled down and its successor is scaled up to `final_scale`.
     """
 
-    BY = "people"
+    SUBMITTED_BY = "user"
 
     id: int
     to_id: int
@@ -57,7 +57,7 @@ class UpgradeToService(Command, UpgradePace, frozen=True, kw_only=True, forbid_u
 class RestartService(Command, UpgradePace, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Restart a service's containers batch by batch (active → restarting → active)."""
 
-    BY = "people"
+    SUBMITTED_BY = "user"
 
     id: int
 
@@ -65,7 +65,7 @@ class RestartService(Command, UpgradePace, frozen=True, kw_only=True, forbid_unk
 class FinishUpgrade(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Remove the old containers (upgraded → finishing-upgrade → active)."""
 
-    BY = "people"
+    SUBMITTED_BY = "user"
 
     id: int
 
@@ -73,7 +73,7 @@ class FinishUpgrade(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tr
 class RollBackUpgrade(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Start the old containers again and remove the new ones (upgraded → rolling-back → active)."""
 
-    BY = "people"
+    SUBMITTED_BY = "user"
 
     id: int
 
@@ -85,7 +85,7 @@ class RollBackFailedUpgrade(Command, frozen=True, kw_only=True, forbid_unknown_f
     earlier upgrade that it superseded is reinstated, provided that the earlier upgrade has containers.
     """
 
-    BY = "leader"
+    SUBMITTED_BY = "leader"
 
     id: int
     why: str
@@ -94,7 +94,7 @@ class RollBackFailedUpgrade(Command, frozen=True, kw_only=True, forbid_unknown_f
 class CancelUpgrade(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Replace no more containers for now (upgrading → canceling-upgrade → canceled-upgrade)."""
 
-    BY = "people"
+    SUBMITTED_BY = "user"
 
     id: int
 
@@ -102,7 +102,7 @@ class CancelUpgrade(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tr
 class ContinueUpgrade(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Go on with a canceled upgrade (canceled-upgrade → upgrading)."""
 
-    BY = "people"
+    SUBMITTED_BY = "user"
 
     id: int
 
@@ -110,7 +110,7 @@ class ContinueUpgrade(Command, frozen=True, kw_only=True, forbid_unknown_fields=
 class UpgradeStack(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Atomically replace a stack's compose files and change its services to match them."""
 
-    BY = "people"
+    SUBMITTED_BY = "user"
 
     id: int
     files: StackFiles
@@ -126,7 +126,7 @@ class UpgradeStack(Command, frozen=True, kw_only=True, forbid_unknown_fields=Tru
 class ChangeStackUpgrade(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Atomically finish, roll back, cancel or continue the upgrades of all services of a stack."""
 
-    BY = "people"
+    SUBMITTED_BY = "user"
 
     id: int
     move: UpgradeMove

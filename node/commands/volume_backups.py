@@ -13,8 +13,8 @@ from protocol.ids import NodeId
 class SetBackupRepository(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Set the restic repository of an environment, replacing any previous one."""
 
-    BY = "people"
-    MAKES = "backup_repositories"
+    SUBMITTED_BY = "user"
+    INSERTS_INTO = "backup_repositories"
 
     uuid: str
     environment_id: int
@@ -26,7 +26,7 @@ class SetBackupRepository(Command, frozen=True, kw_only=True, forbid_unknown_fie
 class RemoveBackupRepository(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Forget a repository and its password; its backups stay."""
 
-    BY = "people"
+    SUBMITTED_BY = "user"
 
     id: int
 
@@ -34,8 +34,8 @@ class RemoveBackupRepository(Command, frozen=True, kw_only=True, forbid_unknown_
 class CreateVolumeTask(Command, VolumeTaskConfig, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Ask a host to back up or restore volumes. Hosts also send this themselves, for scheduled backups."""
 
-    BY = "people"
-    MAKES = "volume_tasks"
+    SUBMITTED_BY = "user"
+    INSERTS_INTO = "volume_tasks"
 
     uuid: str
     lose_data: bool = False
@@ -45,7 +45,7 @@ class CreateVolumeTask(Command, VolumeTaskConfig, frozen=True, kw_only=True, for
 class CancelVolumeTask(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """End a backup or a restore that is not finished."""
 
-    BY = "people"
+    SUBMITTED_BY = "user"
 
     id: int
 
@@ -53,7 +53,7 @@ class CancelVolumeTask(Command, frozen=True, kw_only=True, forbid_unknown_fields
 class ReportVolumeTask(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Report a host's progress with a backup or a restore."""
 
-    BY = "host"
+    SUBMITTED_BY = "host"
 
     node: NodeId
     id: int

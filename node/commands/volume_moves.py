@@ -12,7 +12,7 @@ from protocol.ids import NodeId
 class MoveVolume(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Start to move volumes to another host, together with the containers that use them."""
 
-    BY = "people"
+    SUBMITTED_BY = "user"
 
     uuid: str
     host_id: int
@@ -26,7 +26,7 @@ class MoveVolume(Command, frozen=True, kw_only=True, forbid_unknown_fields=True,
 class CancelVolumeMove(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Call off a move that is not done."""
 
-    BY = "people"
+    SUBMITTED_BY = "user"
 
     uuid: str
     host_id: int
@@ -35,7 +35,7 @@ class CancelVolumeMove(Command, frozen=True, kw_only=True, forbid_unknown_fields
 class ReportVolumeMove(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Report the source host's progress with a move."""
 
-    BY = "host"
+    SUBMITTED_BY = "host"
 
     node: NodeId
     uuid: str
@@ -51,7 +51,7 @@ class ReportVolumeMove(Command, frozen=True, kw_only=True, forbid_unknown_fields
 class ReleaseVolumes(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
     """Report that the target host of a failed move has deleted the data that it received."""
 
-    BY = "host"
+    SUBMITTED_BY = "host"
 
     node: NodeId
     uuid: str

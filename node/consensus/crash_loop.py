@@ -29,7 +29,9 @@ EMPTY_RECORD = bytes(RECORD_BYTES)
 
 
 class CrashLoopError(CannotRunError):
-    """The daemon cannot run, even read-only: it cannot apply an entry or snapshot, and has no earlier state to serve."""
+    """The daemon cannot run, even read-only: it cannot apply an entry or snapshot, and has no earlier state
+    to serve.
+    """
 
 
 class LastEntry(NamedTuple):

@@ -167,6 +167,7 @@ class Consensus(LocalReplica):
 
     @property
     def part(self) -> Part:
+        """The record that registers this component with the daemon, which calls the hooks named in it."""
         return Part(
             "consensus",
             self.run,
@@ -456,7 +457,11 @@ class Consensus(LocalReplica):
         Raises RefusedError if it is refused, and Unavailable if no leader accepts it within `timeout` seconds. After
         OutcomeUnknown it may still take effect.
         """
-        if isinstance(command, Command) and command.BY == "host" and self._check_feature_level(command) is not None:
+        if (
+            isinstance(command, Command)
+            and command.SUBMITTED_BY == "host"
+            and self._check_feature_level(command) is not None
+        ):
             # A host's report cannot wait for the upgrade of the others.
             command = without_new_fields(command, self.state.feature_level)
         # The leader checks this too.  But one of an earlier release cannot read the command, nor name hosts to upgrade.

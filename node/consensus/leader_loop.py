@@ -95,6 +95,7 @@ class LeaderLoop:
 
     @property
     def part(self) -> Part:
+        """The record that registers this component with the daemon, which calls the hooks named in it."""
         return Part("leader loop", self.run, wakes_on=("any row", "cluster", "gossip", "group"), wake=self.wakeup.set)
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:

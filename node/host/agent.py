@@ -146,6 +146,7 @@ class Agent:
 
     @property
     def part(self) -> Part:
+        """The record that registers this component with the daemon, which calls the hooks named in it."""
         return Part("agent", self.run, wakes_on=("own containers",), wake=self.wakeup.set)
 
     @property

@@ -104,6 +104,7 @@ class HealthChecks:
 
     @property
     def part(self) -> Part:
+        """The record that registers this component with the daemon, which calls the hooks named in it."""
         return Part(
             "health checks", self.run, wakes_on=("containers", "services", "stacks", "hosts"), wake=self.wakeup.set
         )

@@ -118,6 +118,7 @@ class Admission:
 
     @property
     def part(self) -> Part:
+        """The record that registers this component with the daemon, which calls the hooks named in it."""
         return Part(
             "admission",
             handlers={

@@ -139,6 +139,7 @@ class ClusterCertificateSource:
 
     @property
     def part(self) -> Part:
+        """The record that registers this component with the daemon, which calls the hooks named in it."""
         return Part("API certificate", self.run, wakes_on=("hosts", "trust"), wake=self.wakeup.set)
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
@@ -235,6 +236,7 @@ class FileCertificateSource:
 
     @property
     def part(self) -> Part:
+        """The record that registers this component with the daemon, which calls the hooks named in it."""
         return Part("API certificate", self.run)
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:

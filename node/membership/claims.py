@@ -122,6 +122,7 @@ class Claims:
 
     @property
     def part(self) -> Part:
+        """The record that registers this component with the daemon, which calls the hooks named in it."""
         return Part(
             "claim",
             self.run,

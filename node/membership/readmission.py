@@ -70,6 +70,7 @@ class Readmission:
 
     @property
     def part(self) -> Part:
+        """The record that registers this component with the daemon, which calls the hooks named in it."""
         return Part("readmission", handlers=READMIT.serve(self.answer), alarms=lambda: self.alarms)
 
     @property
@@ -153,6 +154,7 @@ class Rejoiner:
 
     @property
     def part(self) -> Part:
+        """The record that registers this component with the daemon, which calls the hooks named in it."""
         return Part("rejoining", self.run, wakes_on=("group",), wake=self.wakeup.set, alarms=lambda: self.alarms)
 
     @property

@@ -105,6 +105,7 @@ class Recoverer:
 
     @property
     def part(self) -> Part:
+        """The record that registers this component with the daemon, which calls the hooks named in it."""
         handlers = SURVEY.serve(self._handle_survey) | RECOVER.serve(lambda _, request: self._handle_request(request))
         return Part("recovery", handlers=handlers)
 

@@ -1,8 +1,9 @@
 """Decides whether the leader accepts a command from another node. Pure.
 
-Each command class declares in `BY` who may issue it. Commands of API clients may be forwarded by any host, since every
-node serves the API and checks its own clients; root on one host can therefore administer the cluster. A host's own
-reports may only concern itself and its environment. Commands reserved for the leader are accepted from no other node.
+Each command class declares in `SUBMITTED_BY` who may issue it. Commands of API clients may be forwarded by any host,
+since every node serves the API and checks its own clients; root on one host can therefore administer the cluster. A
+host's own reports may only concern itself and its environment. Commands reserved for the leader are accepted from no
+other node.
 """
 
 from collections.abc import Callable, Mapping
@@ -32,10 +33,10 @@ def authorize_command(command: c.AnyCommand, sender: NodeId, state: State | None
 
 
 def _refusal(command: c.SingleCommand, sender: NodeId, state: State | None) -> str | None:
-    if command.BY == "people":
+    if command.SUBMITTED_BY == "user":
         return None
     name = type(command).__name__
-    if command.BY == "leader":
+    if command.SUBMITTED_BY == "leader":
         return f"{name} can only come from the leader itself"
     host = None if state is None else host_of_node(state, sender)
     if state is None or host is None:

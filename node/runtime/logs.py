@@ -108,7 +108,9 @@ class TextFormatter(logging.Formatter):
 
 
 class JsonFormatter(logging.Formatter):
-    """Formats a record as one line of JSON: time (epoch seconds), level, part (the logger's name), message and error."""
+    """Formats a record as one line of JSON: time (epoch seconds), level, part (the logger's name), message
+    and error.
+    """
 
     def format(self, record: logging.LogRecord) -> str:
         fields: dict[str, object] = {

@@ -177,7 +177,11 @@ def _apply_single(txn: Txn, command: SingleCommand) -> Result:
     try:
         protection = txn.influences.protection if command.is_restricted else None
         done = HANDLERS[type(command)](txn, command)
-        if protection is not None or command.BY == "people" or not all(starmap(_is_routine, txn.changed_since(before))):
+        if (
+            protection is not None
+            or command.SUBMITTED_BY == "user"
+            or not all(starmap(_is_routine, txn.changed_since(before)))
+        ):
             _apply_rules(txn, command, before, protection)
         note_history(txn, command, before)
         return done

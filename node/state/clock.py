@@ -9,5 +9,7 @@ timestamp is taken to be wrong and time jumps back; otherwise all later entries 
 
 
 def next_time(last: int, now: int) -> int:
-    """Return a new entry's timestamp, from the previous entry's (`last`) and the leader's clock (`now`), in epoch ms."""
+    """Return a new entry's timestamp, from the previous entry's (`last`) and the leader's clock (`now`), in
+    epoch ms.
+    """
     return now if now < last - MAX_BACK_MS else max(last, now)

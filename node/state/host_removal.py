@@ -47,7 +47,9 @@ def is_only_control(state: State, host: Host) -> bool:
 
 
 def describe_host_data(state: State, host: Host) -> list[str]:
-    """List the data that removing `host` would lose: the orchestrator's objects if only it has them, then its volumes."""
+    """List the data that removing `host` would lose: the orchestrator's objects if only it has them, then
+    its volumes.
+    """
     found = describe_data(state, data_on_host(state, host.id))
     if not is_only_control(state, host):
         return found

@@ -69,7 +69,7 @@ def recovered_state(
             txn.put(_placeholder(host, rng))
     for node in sorted(lost):
         txn.note_removed_node(node, REMEMBER_REMOVED_MS)
-        if node in txn.sealed:
+        if node in txn.sealed_ca_keys:
             txn.set_sealed(node, None)
             note_former_holder(txn, node)
     if lost:

@@ -346,11 +346,6 @@ class Txn:
     def set_ended_sessions(self, ended: dict[str, EndedSession]) -> None:
         self._replace("_ended", ended)
 
-    @property
-    def sealed(self) -> Mapping[NodeId, bytes]:
-        """The same as `sealed_ca_keys`."""
-        return self._base.sealed_ca_keys if self._sealed is None else self._sealed
-
     def note_removed_node(self, node: NodeId, for_ms: int) -> None:
         """Remember the node of a removed host, and forget nodes that were removed more than `for_ms` ago."""
         known = self._base.removed_nodes if self._removed_nodes is None else self._removed_nodes

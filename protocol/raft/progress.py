@@ -124,7 +124,9 @@ class Progress:
     # round began; until the next round ends, that is the time it may lag behind as a voter.
 
     def note_round(self, last_index: Index, now: float, election_timeout: float) -> None:
-        """If the member has reached the target of its catch-up round, begin a new round with the target `last_index`."""
+        """If the member has reached the target of its catch-up round, begin a new round with the target
+        `last_index`.
+        """
         if self.match >= self._round_target:
             self._is_round_short = now - self._round_at <= election_timeout
             self._round_target, self._round_at = last_index, now

@@ -672,8 +672,8 @@ BUGS: tuple[Bug, ...] = (
     Bug(
         "any host decides what is the leader's to decide",
         "node.plan.authorization",
-        '    if command.BY == "people":\n',
-        '    if command.BY in ("people", "leader"):\n',
+        '    if command.SUBMITTED_BY == "user":\n',
+        '    if command.SUBMITTED_BY in ("user", "leader"):\n',
         STATE,
     ),
     Bug(

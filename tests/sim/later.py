@@ -52,7 +52,7 @@ Node._list_parts = lambda *args: [*_listed(*args), Part("greeter", handlers={Kin
 """,
     "node.commands.services": f"""
 class PaintStack(Command, frozen=True, kw_only=True, forbid_unknown_fields=True, tag=True):
-    BY, CHANGES, SINCE = "people", "stacks", {LEVEL}
+    SUBMITTED_BY, UPDATES_TABLE, SINCE = "user", "stacks", {LEVEL}
     id: int
     colour: str
 """,

@@ -184,6 +184,7 @@ class Feed:
 
     @property
     def part(self) -> Part:
+        """The record that registers this component with the daemon, which calls the hooks named in it."""
         return Part("feed", self.run, wakes_on=("group",), wake=self.note_group)
 
     @property

@@ -46,6 +46,7 @@ class AccountConfirmer:
 
     @property
     def part(self) -> Part:
+        """The record that registers this component with the daemon, which calls the hooks named in it."""
         return Part(
             "confirmations", self.run, wakes_on=("login_providers",), wake=self._wakeup.set, alarms=lambda: self._alarms
         )

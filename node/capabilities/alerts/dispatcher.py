@@ -131,6 +131,7 @@ class AlertDispatcher:
 
     @property
     def part(self) -> Part:
+        """The record that registers this component with the daemon, which calls the hooks named in it."""
         handlers = OUTAGE_ALERT_STATUS.serve(self._outage.answer)
         return Part("alerts", self.run, wakes_on=("alert_receivers",), wake=self._wakeup.set, handlers=handlers)
 

@@ -41,6 +41,7 @@ class BalancerCounters:
 
     @property
     def part(self) -> Part:
+        """The record that registers this component with the daemon, which calls the hooks named in it."""
         return Part(
             "balancer counters", handlers=BALANCER_STATUS.serve(lambda _, service_id: self.own_status(service_id))
         )

@@ -68,6 +68,7 @@ class Balancers:
 
     @property
     def part(self) -> Part:
+        """The record that registers this component with the daemon, which calls the hooks named in it."""
         return Part("load balancers", self.run, wakes_on=("containers", "services"), wake=self.wakeup.set)
 
     def problems(self) -> Mapping[str, str]:

@@ -93,6 +93,7 @@ class Catalogs:
 
     @property
     def part(self) -> Part:
+        """The record that registers this component with the daemon, which calls the hooks named in it."""
         handlers = CATALOG_PART.serve(self.store.answer) | FETCH_CATALOG.serve(self._handle_fetch)
         return Part("catalogs", self.run, wakes_on=("catalog_sources",), wake=self._wakeup.set, handlers=handlers)
 

@@ -71,6 +71,7 @@ class DomainCertifier:
 
     @property
     def part(self) -> Part:
+        """The record that registers this component with the daemon, which calls the hooks named in it."""
         return Part(
             "domain certificates",
             self.run,

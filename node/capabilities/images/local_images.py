@@ -109,6 +109,7 @@ class LocalImages:
 
     @property
     def part(self) -> Part:
+        """The record that registers this component with the daemon, which calls the hooks named in it."""
         return Part(
             "local images", self.run, handlers=LIST_IMAGES.serve(self._handle_list), alarms=lambda: self._alarms
         )

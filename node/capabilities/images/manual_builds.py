@@ -84,6 +84,7 @@ class ManualBuildFinder:
 
     @property
     def part(self) -> Part:
+        """The record that registers this component with the daemon, which calls the hooks named in it."""
         return Part("manual builds", handlers=FIND_BUILDS.serve(self._handle_query))
 
     async def find(self, image: str) -> BuildsByHost:

@@ -48,6 +48,7 @@ class JoinSecrets:
 
     @property
     def part(self) -> Part:
+        """The record that registers this component with the daemon, which calls the hooks named in it."""
         return Part("join secrets", handlers=JOIN_SECRET.serve(self._handle_request))
 
     def latest(self, token: JoinToken) -> str | None:

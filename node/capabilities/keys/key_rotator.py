@@ -68,6 +68,7 @@ class KeyRotator:
 
     @property
     def part(self) -> Part:
+        """The record that registers this component with the daemon, which calls the hooks named in it."""
         return Part(
             "key rotation",
             self.run,

@@ -55,6 +55,7 @@ class SecretComparer:
 
     @property
     def part(self) -> Part:
+        """The record that registers this component with the daemon, which calls the hooks named in it."""
         return Part("secret comparer", handlers=COMPARE_SECRET.serve(self._handle_request))
 
     async def has_value(self, row: Secret, value: bytes) -> bool | None:

@@ -58,6 +58,7 @@ class KeyDistributor:
 
     @property
     def part(self) -> Part:
+        """The record that registers this component with the daemon, which calls the hooks named in it."""
         return Part(
             "secret keys", self.run, wakes_on=("environments", "hosts", "environment_keys"), wake=self.wakeup.set
         )

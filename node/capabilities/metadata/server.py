@@ -114,6 +114,7 @@ class MetadataServer:
 
     @property
     def part(self) -> Part:
+        """The record that registers this component with the daemon, which calls the hooks named in it."""
         tables: tuple[Topic, ...] = ("environments", "hosts", "stacks", "services", "containers")
         return Part("metadata", self.run, wakes_on=tables, wake=self._wake, alarms=lambda: self._alarms)
 

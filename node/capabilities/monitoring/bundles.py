@@ -81,6 +81,7 @@ class DebugBundles:
 
     @property
     def part(self) -> Part:
+        """The record that registers this component with the daemon, which calls the hooks named in it."""
         return Part("debug bundle", handlers=BUNDLE.serve(lambda *_: self._own_files()))
 
     async def make(self) -> bytes:

@@ -69,6 +69,7 @@ class ClusterDoctor:
 
     @property
     def part(self) -> Part:
+        """The record that registers this component with the daemon, which calls the hooks named in it."""
         return Part("cluster doctor", handlers=EXAMINE.serve(lambda _, request: self._examine_here(request.peers)))
 
     async def examine(self, only: Host | None = None) -> list[Row]:

@@ -118,6 +118,7 @@ class Doctor:
 
     @property
     def part(self) -> Part:
+        """The record that registers this component with the daemon, which calls the hooks named in it."""
         return Part("doctor", handlers=PROBE.serve(self._handle_probe) | PROBE_BRIDGE.serve(self._handle_bridge_probe))
 
     def others(self) -> list[Host]:

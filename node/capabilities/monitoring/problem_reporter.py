@@ -112,6 +112,7 @@ class ProblemReporter:
 
     @property
     def part(self) -> Part:
+        """The record that registers this component with the daemon, which calls the hooks named in it."""
         return Part("problem reporter", self.run)
 
     def view(self) -> LocalView:

@@ -49,6 +49,7 @@ class HostUsageCache:
 
     @property
     def part(self) -> Part:
+        """The record that registers this component with the daemon, which calls the hooks named in it."""
         return Part("usage", handlers=USAGE.serve(lambda *_: self.machine.usage()))
 
     def latest(self, host_id: int) -> SeenUsage | None:

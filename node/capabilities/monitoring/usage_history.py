@@ -64,6 +64,7 @@ class UsageHistory:
 
     @property
     def part(self) -> Part:
+        """The record that registers this component with the daemon, which calls the hooks named in it."""
         handlers = USAGE_HISTORY.serve(lambda _, request: self._read(*request))
         return Part("usage history", self.run if self.folder else None, handlers=handlers)
 

@@ -97,6 +97,7 @@ class Orchestrator:
 
     @property
     def part(self) -> Part:
+        """The record that registers this component with the daemon, which calls the hooks named in it."""
         return Part(
             "orchestrator",
             self.run,

@@ -75,6 +75,7 @@ class Upgrader:
 
     @property
     def part(self) -> Part:
+        """The record that registers this component with the daemon, which calls the hooks named in it."""
         run: Callable[..., Awaitable[None]] = self._run_trial if self.is_on_trial else self.run
         handlers = WHEEL_PART.serve(self.wheels.answer)
         return Part("upgrader", run, wakes_on=("cluster",), wake=self.wakeup.set, handlers=handlers)

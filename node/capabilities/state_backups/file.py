@@ -1,9 +1,10 @@
 """The file of a backup: a readable header, the encrypted contents, and a checksum.  No I/O, but slow: use a thread.
 
-    corral-backup 1 LF   header, as JSON   LF   file key in a box   chunks   SHA-256 of all before it
+    corral-backup 1 LF   header, as JSON   LF   encrypted file key   chunks   SHA-256 of all before it
 
-Every backup is encrypted to an X25519 key; a passphrase only stands for one.  The checksum tells damage from a wrong
-key, and needs no key.  The box is bound to the header and each chunk to its place, so a new checksum hides no change.
+A random file key encrypts the chunks, and is itself encrypted to an X25519 public key, the recipient.  With a
+passphrase, the recipient's key pair is derived from it.  The checksum tells damage from a wrong key, and needs no key.
+The file key is bound to the header and each chunk to its position, so a new checksum hides no change.
 protocol.seal has the ciphers.
 """
 

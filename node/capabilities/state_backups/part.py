@@ -91,6 +91,7 @@ class StateBackups:
 
     @property
     def part(self) -> Part:
+        """The record that registers this component with the daemon, which calls the hooks named in it."""
         handlers = BACKUP_KEY.serve(self._handle_key_request)
         return Part("state backups", self.run, wakes_on=("cluster",), wake=self.wakeup.set, handlers=handlers)
 

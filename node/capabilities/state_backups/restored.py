@@ -63,6 +63,7 @@ class RestoredHosts:
 
     @property
     def part(self) -> Part:
+        """The record that registers this component with the daemon, which calls the hooks named in it."""
         handlers = INTRODUCE.serve(self._handle_introduction) | UNKNOWN_CONTAINERS.serve(
             lambda *_: self._list_unknown()
         )

@@ -76,6 +76,7 @@ class VolumeInventory:
 
     @property
     def part(self) -> Part:
+        """The record that registers this component with the daemon, which calls the hooks named in it."""
         handlers = LIST_VOLUMES.serve(lambda *_: self._list_here()) | REMOVE_VOLUME.serve(self._handle_removal)
         return Part("volumes", self.run, handlers=handlers)
 

@@ -76,6 +76,7 @@ class VolumeMover:
 
     @property
     def part(self) -> Part:
+        """The record that registers this component with the daemon, which calls the hooks named in it."""
         return Part("volume mover", self.run, wakes_on=("hosts",), wake=self._wakeup.set)
 
     @property

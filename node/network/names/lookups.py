@@ -68,6 +68,7 @@ class Lookups:
 
     @property
     def part(self) -> Part:
+        """The record that registers this component with the daemon, which calls the hooks named in it."""
         return Part("lookups", handlers=LOOKUP.serve(self._handle_question))
 
     async def ask(self, container: Container, query: bytes) -> Lookup:

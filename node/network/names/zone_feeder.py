@@ -165,6 +165,7 @@ class ZoneFeeder:
 
     @property
     def part(self) -> Part:
+        """The record that registers this component with the daemon, which calls the hooks named in it."""
         return Part(
             "names",
             self.run,

@@ -65,6 +65,7 @@ class AddressGuard:
 
     @property
     def part(self) -> Part:
+        """The record that registers this component with the daemon, which calls the hooks named in it."""
         return Part("address guard", self.run, wakes_on=("own containers",), wake=self.wakeup.set, alarms=self._alarms)
 
     def _alarms(self) -> tuple[str, ...]:

@@ -63,6 +63,7 @@ class OverlayLoop:
 
     @property
     def part(self) -> Part:
+        """The record that registers this component with the daemon, which calls the hooks named in it."""
         return Part("overlay", self.run, wakes_on=("hosts", "own address"), wake=self.wakeup.set)
 
     def facts(self) -> tuple[str, int]:

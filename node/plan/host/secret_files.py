@@ -50,7 +50,9 @@ class HostSecrets:
         return secrets_by_name(self._state, self._host.environment_id)
 
     def version_for(self, row: Container) -> int:
-        """Return a number that rises whenever a secret that the container mounts gets a new value; 0 if it mounts none."""
+        """Return a number that rises whenever a secret that the container mounts gets a new value; 0 if it
+        mounts none.
+        """
         return secrets_version(row.launch, self._by_name)
 
     def files_for(self, row: Container) -> SealedFiles:

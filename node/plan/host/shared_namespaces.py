@@ -46,7 +46,9 @@ class SharedNamespaces(msgspec.Struct, frozen=True):
         return not self.is_complete or there.uses == self.uses
 
     def has_lost_network(self, there: EngineContainer) -> bool:
-        """Whether `owner` was restarted after the dependent container `there`, which leaves `there` without a network."""
+        """Whether `owner` was restarted after the dependent container `there`, which leaves `there` without
+        a network.
+        """
         return (
             self.network is not None
             and self.network.status == there.status == "running"

@@ -111,7 +111,7 @@ def _switch_to_next_ca(txn: Txn, rotation: CaRotation) -> Done:
         raise RefusedError("Conflict", "no host holds the key of the next CA")
     previous = (txn.cluster.ca, *rotation.previous)[:MAX_PREVIOUS]
     txn.set_cluster(replace(txn.cluster, ca=new.certificate, former_ca_holders=()))
-    for node in list(txn.sealed):
+    for node in list(txn.sealed_ca_keys):
         txn.set_sealed(node, None)
     for node, sealed in sorted(new.sealed_keys.items()):
         if node in living:

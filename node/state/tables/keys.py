@@ -58,9 +58,9 @@ def seal_ca_key(txn: Txn, command: SealCaKey) -> Done:
         host.node == command.node and host.removed is None for host in txn.table(Host).values()
     ):
         raise RefusedError("InvalidReference", f"node {command.node} is no member of the cluster", "node")
-    if command.sealed is None and not txn.sealed.keys() - {command.node}:
+    if command.sealed is None and not txn.sealed_ca_keys.keys() - {command.node}:
         raise RefusedError("Conflict", "this is the last copy of the CA key; seal one to another host first", "node")
-    if command.sealed is None and command.node in txn.sealed:
+    if command.sealed is None and command.node in txn.sealed_ca_keys:
         note_former_holder(txn, command.node)
     txn.set_sealed(command.node, command.sealed)
     return Done("cluster", 0)

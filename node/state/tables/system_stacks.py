@@ -87,7 +87,7 @@ def check_system_stack(txn: Txn, command: c.SingleCommand, written: Iterable[tup
 
     Restarting the stack's containers is allowed.
     """
-    if command.BY == "people" and not isinstance(command, _EXEMPT_COMMANDS):
+    if command.SUBMITTED_BY == "user" and not isinstance(command, _EXEMPT_COMMANDS):
         for old, new in written:
             if _is_system_write(txn, old, new) or _is_system_write(txn, new, old):
                 try_ = "use another stack; `node kubernetes upgrade` changes its version"

@@ -36,8 +36,8 @@ ME, OTHER = node_id(1), node_id(2)
 
 
 def test_each_command_says_who_makes_it_and_what_hosts_say_is_looked_at() -> None:
-    assert not [kind for kind in get_args(SingleCommand) if "BY" not in vars(kind)]
-    assert {*HOST_CHECKS} == {kind for kind in get_args(SingleCommand) if kind.BY == "host"}
+    assert not [kind for kind in get_args(SingleCommand) if "SUBMITTED_BY" not in vars(kind)]
+    assert {*HOST_CHECKS} == {kind for kind in get_args(SingleCommand) if kind.SUBMITTED_BY == "host"}
 
 
 def test_who_is_no_host_says_nothing_as_one() -> None:
@@ -53,7 +53,7 @@ def test_what_people_ask_for_is_passed_on_by_any_member() -> None:
 
 @pytest.mark.parametrize("command", [InitCluster(cluster_id="c", ca=b""), admit(1), PurgeRows(rows=())])
 def test_what_the_leader_decides_is_not_taken_from_others(command: SingleCommand) -> None:
-    assert command.BY == "leader"
+    assert command.SUBMITTED_BY == "leader"
     assert authorize_command(command, ME, grown()) is not None
 
 

@@ -67,6 +67,7 @@ class VolumeBackups:
 
     @property
     def part(self) -> Part:
+        """The record that registers this component with the daemon, which calls the hooks named in it."""
         return Part("volume backups", self.run, wakes_on=("volume_tasks", "backup_repositories"), wake=self.wakeup.set)
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:

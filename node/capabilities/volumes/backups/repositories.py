@@ -81,6 +81,7 @@ class Repositories:
 
     @property
     def part(self) -> Part:
+        """The record that registers this component with the daemon, which calls the hooks named in it."""
         return Part("repositories", handlers=QUERY_REPOSITORY.serve(self._handle_request))
 
     async def list_snapshots(

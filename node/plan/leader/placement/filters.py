@@ -237,7 +237,9 @@ class HasAddress(Filter):
 
 @dataclass(frozen=True)
 class FreePorts(Filter):
-    """The requested host ports are free, and enough others are free for ports whose host side is chosen automatically."""
+    """The requested host ports are free, and enough others are free for ports whose host side is chosen
+    automatically.
+    """
 
     remedy = "free the port or add a host"
     texts: tuple[str, ...]

@@ -91,7 +91,9 @@ class Scheduler:
         return self.search(service.environment_id, service.launch, service.id, service.sidekicks)
 
     def free_slots(self, service: Service) -> Iterator[int]:
-        """Yield a service's unused slot numbers without end: first those that left volume data behind, then from 1 up."""
+        """Yield a service's unused slot numbers without end: first those that left volume data behind, then
+        from 1 up.
+        """
         held = self._allocations.numbers(service.id)
         with_data = self.volumes(service.environment_id).slots_with_data(service)
         numbers = chain(with_data, (number for number in count(1) if number not in with_data))

@@ -444,13 +444,13 @@ ESTIMATES: dict[type[Any], Estimate] = {
 }
 """Estimators by command type.
 
-An unlisted command is estimated from its class attributes: as one new row in the table `MAKES`, or as an update of a
-row in the table `CHANGES`.
+An unlisted command is estimated from its class attributes: as one new row in the table `INSERTS_INTO`, or as an update
+of a row in the table `UPDATES_TABLE`.
 """
 
 
 @cache
 def _default_estimate(kind: type[SingleCommand]) -> Estimate:
-    if kind.MAKES is not None:
-        return _new(kind.MAKES)
-    return _nothing if kind.CHANGES is None else _changed(kind.CHANGES)
+    if kind.INSERTS_INTO is not None:
+        return _new(kind.INSERTS_INTO)
+    return _nothing if kind.UPDATES_TABLE is None else _changed(kind.UPDATES_TABLE)

@@ -135,7 +135,7 @@ class LogLimit:
 
 def _can_wait(command: AnyCommand) -> bool:
     singles = command.commands if isinstance(command, Batch) else (command,)
-    return any(each.BY == "people" and type(each) not in EXEMPT_COMMANDS for each in singles)
+    return any(each.SUBMITTED_BY == "user" and type(each) not in EXEMPT_COMMANDS for each in singles)
 
 
 def _mib(size: int) -> int:

@@ -33,7 +33,9 @@ _lists = attrgetter(
 
 
 def weight_of(value: Any) -> int:
-    """Return the extra bytes to charge for the list and map entries in `value`: a row, a command or a field of either."""
+    """Return the extra bytes to charge for the list and map entries in `value`: a row, a command or a field
+    of either.
+    """
     if isinstance(value, LaunchConfig):
         values = sum(map(len, filter(None, _lists(value))))
         values += sum(len(each.options) for each in value.volume_options.values())

@@ -124,7 +124,7 @@ class AlertHost:
         """A change may take effect although its sender hears that it has failed."""
         world = self.world
         await trio.sleep(world.rng.uniform(0, 2))
-        if world.leader is None or (getattr(command, "BY", "") == "leader" and not self.leads_currently):
+        if world.leader is None or (getattr(command, "SUBMITTED_BY", "") == "leader" and not self.leads_currently):
             raise Unavailable("no leader")
         world.log.time_ms()
         done = world.log.apply(command)

@@ -84,7 +84,11 @@ def test_a_real_cluster_is_far_from_its_quotas() -> None:
 
 def test_commands_that_may_hold_much_have_an_estimate() -> None:
     """One without needs no room: that is true of numbers, of a few words to choose from, and of what is not kept."""
-    silent = [each for each in get_args(c.SingleCommand) if each not in ESTIMATES and not (each.MAKES or each.CHANGES)]
+    silent = [
+        each
+        for each in get_args(c.SingleCommand)
+        if each not in ESTIMATES and not (each.INSERTS_INTO or each.UPDATES_TABLE)
+    ]
     hints = {(kind.__name__, name): hint for kind in silent for name, hint in get_type_hints(kind).items()}
     assert len(silent) > 10
     large = {name for name, hint in hints.items() if not name[1].isupper() and not is_small(hint)}

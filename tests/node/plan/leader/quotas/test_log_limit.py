@@ -52,7 +52,7 @@ def commands_made_in(path: Path) -> set[str]:
 
 @pytest.mark.parametrize("kind", KINDS, ids=lambda kind: kind.__name__)
 def test_full_log_takes_only_what_hosts_and_the_leader_need_and_what_removes(kind: type[c.Command]) -> None:
-    assert is_refused(kind) == (kind.BY == "people" and kind not in EXEMPT_COMMANDS)
+    assert is_refused(kind) == (kind.SUBMITTED_BY == "user" and kind not in EXEMPT_COMMANDS)
     assert not is_refused(kind, MAX_LOG_BYTES - 1)
 
 
