@@ -45,8 +45,11 @@ STOP_TIMEOUT = 8.0
 AUDIT_TIMEOUT = 1.0
 """Seconds in which a stopping node may write its last audit entries."""
 ACTIVE_TIMEOUT = 60.0
+"""Seconds after which a warning is logged if the cluster does not count this host as active yet."""
 MAX_WELCOME = 65536
+"""The most bytes read from `--welcome-fd`: the text that is printed once the node is ready."""
 MAX_FILES = 65536
+"""The value to which the soft limit on open files is raised, if the hard limit allows."""
 
 log = logging.getLogger("corral.daemon")
 

@@ -24,7 +24,10 @@ class Part:
     name: str
     """The name used in logs and alarms."""
     run: Callable[..., Awaitable[None]] | None = None
-    """Takes a `task_status`; the next part starts when it has called `started`.  It is called again after an error."""
+    """The part's main task, which takes a `task_status`. The next part starts once this one has called `started`.
+
+    If `is_supervised`, the task is restarted after an error.
+    """
     _: KW_ONLY
     wakes_on: tuple[Topic, ...] = ()
     wake: Callable[[], None] | None = None
@@ -34,7 +37,7 @@ class Part:
     alarms: Callable[[], Sequence[str]] = tuple
     """Returns the current warnings for operators, with advice.  Every host lists each of them as a problem."""
     problem: Callable[[], Problem | None] = lambda: None
-    """Returns what gossip tells the other hosts about this one."""
+    """Returns a problem of this host for gossip to announce to the other hosts, or None."""
     is_base: bool = False
     """Whether it keeps this node in touch with the others: such parts start first and end last."""
     is_supervised: bool = True
@@ -57,7 +60,7 @@ class Parts:
             raise ValueError(f"`wakes_on` and `wake` need each other: {', '.join(half)}")
 
     async def start(self, nursery: trio.Nursery, *, base: bool) -> None:
-        """Start the base parts, or all others, each after the one before it."""
+        """Start, in list order, the parts whose `is_base` equals `base`."""
         for part in self.all:
             if part.run is not None and part.is_base == base:
                 run = partial(self._supervisor.run, part.name, part.run) if part.is_supervised else part.run

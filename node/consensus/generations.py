@@ -1,7 +1,9 @@
-"""Keeps the Raft groups before and after a recovery apart, and lets a member move on to a later one.  Pure.
+"""Keeps the Raft groups before and after a recovery apart, and lets a member move on to a later one. Pure.
 
-After a recovery each Raft message carries the group's generation, and a core gets only messages of its own.  So terms
-and logs of two groups never meet.  A cluster that was never recovered has generation 0 and sends no tag.
+A recovery (`node recover`) gives up lost voters and starts a new Raft group, called a generation. After it, each Raft
+message is tagged with its generation, and a member's core (its Raft algorithm) gets only messages of its own
+generation. So terms and logs of two groups never meet. A cluster that was never recovered has generation 0 and sends no
+tag.
 """
 
 import struct
@@ -37,13 +39,15 @@ class Generation(NamedTuple):
     number: int = 0
     """The index at which its log begins; a later group has a higher one."""
     founder: NodeId = NodeId("")
+    """The node whose recovery started this group; empty for the cluster's first group."""
 
 
 ORIGINAL = Generation()
+"""The generation of a cluster that was never recovered."""
 
 
 def generation_of(state: State | None) -> Generation:
-    """Return the group that has made a state."""
+    """Return the generation that `state` belongs to, or ORIGINAL if there is no state."""
     record = None if state is None else state.cluster.recovery
     return ORIGINAL if record is None else Generation(record.generation, record.founder)
 
@@ -68,6 +72,7 @@ class GenerationFence:
     """
 
     state: Callable[[], State | None]
+    """Returns this member's copy of the cluster state, or None if it has none yet."""
     invited_to: Generation | None = None
     """A later group whose leader has sent a message; the driver backs up the old data and then calls `move`."""
     _moving_to: Generation = ORIGINAL
@@ -80,7 +85,7 @@ class GenerationFence:
 
     @property
     def is_moving(self) -> bool:
-        """Whether it waits for the snapshot of a later group."""
+        """Whether this member follows a later group and still waits for that group's snapshot."""
         return self._moving_to > generation_of(self.state())
 
     def move(self, to: Generation, now: float) -> None:

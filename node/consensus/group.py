@@ -19,8 +19,9 @@ from protocol.raft.core import Raft
 from protocol.raft.vocabulary import ConfigChanged, LeaderChanged, LogLost, Output
 
 VOTE_TIMEOUT = 3.0
-"""Seconds that a host's removal waits for it to lose its vote, which it keeps while other hosts are dead."""
+"""Longest wait, in seconds, for a removed host to lose its vote. It keeps the vote while other hosts are dead."""
 VOTE_POLL = 0.02
+"""Seconds between two checks whether a removed host still votes."""
 
 log = logging.getLogger("corral.group")
 
@@ -81,13 +82,15 @@ class GroupProtocols:
             **TRANSFER.serve(self.leadership.answer),
             **DIGEST.serve(self.state_check.answer),
         }
+        """The handlers that answer other nodes' requests in these three protocols."""
 
     @property
     def alarms(self) -> tuple[str, ...]:
+        """Messages for the operator about members that have lost their log or whose state differs."""
         return (*self._lost_logs.values(), *self.state_check.alarms.values())
 
     def note_output(self, output: Output) -> None:
-        """Pass on reads and events of the core's output."""
+        """Pass the reads in the Raft core's output to `read_index`, and raise or clear alarms about lost logs."""
         self.read_index.note_reads(output.reads)
         for event in output.events:
             match event:

@@ -4,6 +4,7 @@ from protocol.ids import NodeId
 
 MAX_MESSAGES = 8192
 MAX_BYTES = 64 * 1024 * 1024
+"""Limit on the total size of all queued messages."""
 
 
 class Inbox:
@@ -25,7 +26,7 @@ class Inbox:
         return True
 
     def take(self, most: int) -> list[tuple[NodeId, bytes]]:
-        """Remove and return the first messages."""
+        """Remove and return up to `most` of the oldest messages, each as (sender, payload)."""
         taken, self._messages = self._messages[:most], self._messages[most:]
         self._bytes -= sum(len(payload) for _, payload in taken)
         return taken

@@ -19,6 +19,7 @@ class Keepalives:
         self._until_write = trio.lowlevel.ParkingLot()
 
     def begin_write(self) -> None:
+        """Note that a disk write begins. Keepalives are sent until `end_write`, for at most DISK_TIMEOUT."""
         self._saving_since = trio.current_time()
         self._until_write.unpark_all()
 

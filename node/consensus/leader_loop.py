@@ -1,7 +1,9 @@
 """The leader's loop: runs the planners and submits their commands, and keeps the right voters in the Raft group.
 
-Level-triggered: a new state, gossip or a timer wakes it; it reads everything again, submits what the pure planners
-return, and sleeps.  On a follower it only sleeps.
+A planner is a pure function that returns the commands which bring the cluster state to what it should be. The loop is
+level-triggered: a new state, gossip or a timer wakes it for one round, in which it reads everything again and submits
+what the planners return. On a follower it only gives voters their missing copies of the CA key. Section numbers are
+those of Ongaro's Raft dissertation.
 """
 
 import logging
@@ -38,10 +40,13 @@ DEBOUNCE_DELAY = 0.01
 MIN_INTERVAL = 0.05
 """Least seconds between two rounds while changes keep coming."""
 BUSY_INTERVAL = 1.0
+"""Longest pause between two rounds while work is pending, in seconds."""
 IDLE_INTERVAL = 5.0
 """Seconds between two rounds while all hosts are healthy and no timer is pending."""
 RETRY_AFTER = 0.5
+"""Seconds to wait after planning has failed or none of the planned commands took effect."""
 SEAL_TIMEOUT = 2.0
+"""Seconds that a follower waits for a command that gives a voter its encrypted copy of the CA key."""
 VOTE_LABEL = "corral.vote"
 """A host's label: `yes` prefers it as a voter, `no` takes its vote as soon as another can have it."""
 TRANSFER_RETRY_INTERVAL = 10.0
@@ -72,7 +77,12 @@ class LeaderLoop:
         wanted_voters: int | None = None,
         lost: Callable[[], Collection[NodeId]] | None = None,
     ) -> None:
-        """`lost` returns the dead nodes whose hosts do not answer either; without it, these are all dead nodes."""
+        """Create the loop for the node `me`.
+
+        `dead_since` returns the dead nodes, each with the trio time since which it is dead. `lost` returns the dead
+        nodes whose hosts do not answer either; by default, all dead nodes. `plan_seals` returns the commands that give
+        voters their encrypted copies of the CA key. `wanted_voters` overrides the number of voters.
+        """
         self._lost = lost
         self._wanted_voters = wanted_voters
         self._me = me

@@ -21,6 +21,7 @@ from protocol.raft.vocabulary import NotLeader, TransferRefused
 TRANSFER_TIMEOUT = 3.0
 """Seconds; longer than the core tries, so that the caller sees the core give up."""
 POLL = 0.05
+"""Seconds between two checks whether another member has become the leader."""
 REFUSAL_CODE = "Conflict"
 """The error code of a refused transfer."""
 
@@ -37,6 +38,7 @@ class TransferAttempt:
 
 
 TRANSFER = Rpc(Kind.TRANSFER, BYTES, msgpack_codec(TransferReply), timeout=TRANSFER_TIMEOUT + 1.0)
+"""The RPC that asks the leader to hand over. Its payload is the id of the next leader, or empty for any."""
 
 
 @dataclass(slots=True, eq=False)
@@ -46,9 +48,10 @@ class LeadershipTransfer:
     context: ConsensusContext
 
     async def transfer(self, to: NodeId | None) -> NodeId:
-        """Let the voter `to` lead, or the one with the longest log; return the new leader.
+        """Make the voter `to` the leader, or with None the voter with the longest log. Return the new leader.
 
-        This works on any node.  RefusedError if that voter cannot lead, Unavailable if it has not taken over in time.
+        This works on any node. Raises RefusedError if that voter cannot lead, and Unavailable if it has not taken over
+        in time.
         """
         raft = self.context.raft
         leader = None if raft is None else raft.leader

@@ -54,7 +54,10 @@ class LocalReplica:
 
     @property
     def leads_currently(self) -> bool:
-        """Whether this node leads and has applied all that earlier leaders acknowledged (6.4: an entry of its term)."""
+        """Whether this node is the leader and has applied everything that earlier leaders committed.
+
+        That is so once it has applied an entry of its own term (section 6.4 of Ongaro's Raft dissertation).
+        """
         return self.is_leader and self.has_state and self.raft.term_at(self._machine.index) == self.raft.term
 
     @property
@@ -76,10 +79,12 @@ class LocalReplica:
 
     @property
     def consensus(self) -> ConsensusView:
+        """This node's Raft status as the API shows it: role, term, leader, voters and log indexes."""
         since, made_at = self._stale_since, self._snapshots.made_at
         return view_of(self.raft, self._machine.index, stale_since=since, snapshot_at=made_at)
 
     def followers(self) -> Mapping[NodeId, FollowerView]:
+        """Return the replication progress of each other member, as this node knows it while it leads."""
         return followers_of(self.raft, trio.current_time())
 
     @property
@@ -94,10 +99,11 @@ class LocalReplica:
 
     @property
     def members(self) -> Mapping[NodeId, MemberView]:
+        """The nodes that gossip knows, each with its liveness."""
         return self._context.members()
 
     def last_heard(self) -> Mapping[NodeId, float]:
-        """Return when this node last heard the members that it exchanges heartbeats with."""
+        """Return the trio time of the last message from each member that this node exchanges heartbeats with."""
         return {} if self._context.raft is None else self._context.raft.last_heard()
 
     def may_speak(self, node: NodeId) -> bool:
@@ -119,6 +125,7 @@ class LocalReplica:
         self._machine.listen(listener)
 
     async def wait_changed(self, since: State) -> State:
+        """Wait until the state is no longer `since`, and return the new state."""
         return await self._machine.wait_state(since)
 
     async def wait_state(self) -> State:

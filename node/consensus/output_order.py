@@ -25,10 +25,11 @@ def next_apply_batch(entries: Sequence[Entry]) -> Sequence[Entry]:
 
 
 def split_sends(output: Output, *, is_leader: bool) -> tuple[Sequence[Envelope], Sequence[Envelope]]:
-    """Return the messages that may be sent before this output is on the disk, and those that may not.
+    """Return the messages that may be sent before this output is on the disk, and those that must wait.
 
-    10.2.1: a leader may write its entries while its followers write them.  It counts itself in the majority at once,
-    but handles no reply before its own write has ended.  So these early requests must not call a new entry committed.
+    A leader may write its entries while its followers write them (section 10.2.1 of Ongaro's Raft dissertation). The
+    leader counts itself in the majority at once, but handles no reply before its own write has ended. So messages go
+    early only if none announces a new entry as committed.
     """
     if output.hard is not None or output.install is not None or not output.append or not is_leader:
         return (), output.send

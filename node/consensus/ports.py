@@ -1,4 +1,7 @@
-"""The ports of the consensus driver: a disk, a transport, listeners, and threads for long work."""
+"""The interfaces that the Raft driver depends on: a disk, a transport, and listeners for new states.
+
+The driver does the I/O for the core, which is the pure Raft algorithm.
+"""
 
 from collections.abc import Callable, Sequence
 from typing import Protocol

@@ -2,6 +2,9 @@
 
 A proposal keeps its id over all attempts, so the state applies it once even if the log has it several times.
 Which node may submit which command is decided in `node.plan.authorization`.
+
+A proposal is a command with a unique id. The core is the pure Raft algorithm, which the driver runs in steps. To offer
+a proposal is to queue it for the core.
 """
 
 import itertools
@@ -35,6 +38,7 @@ from protocol.raft.messages import MAX_BATCH_ENTRIES, MAX_ENTRY_BYTES
 from protocol.raft.vocabulary import NotLeader, ProposalsFull, TransferInProgress
 
 MAX_WAITING = 4096
+"""Limit on the proposals that callers on this node wait for, and also on those queued for the core."""
 MAX_OFFERED_BYTES = 64 * 1024 * 1024
 """Maximum total size of the commands queued for the core."""
 PROPOSED_BYTES_PER_STEP = 256 * 1024
@@ -42,6 +46,7 @@ PROPOSED_BYTES_PER_STEP = 256 * 1024
 MAX_PROPOSED_BYTES = MAX_ENTRY_BYTES - 1024
 """Maximum size of one command; the rest of a log entry is reserved for its Proposal envelope."""
 BLOCKED_RETRY = 5.0
+"""Seconds after which a client is told to retry while `Proposals.block` is in effect."""
 SUBMIT_TIMEOUT = 2.0
 """Seconds after which a request to the leader is repeated."""
 
@@ -70,7 +75,7 @@ def _decode_refusal(data: bytes) -> Refused:
 Verdicts = Mapping[str, AnyCommand | Refused | None]
 """By proposal id: the command to propose, or why it is refused; None if the leader cannot tell yet."""
 ProposalValidator = Callable[[Mapping[str, AnyCommand], int], Verdicts]
-"""Decides at a given time what a leader may propose of each submitted command."""
+"""Takes commands by proposal id and the time in epoch milliseconds, and returns the leader's verdict on each."""
 
 
 class ChangeRefusedError(ProtocolError):
@@ -101,12 +106,16 @@ class QueuedProposal:
     """A proposal for this node's core.  Set `refusal` if the core does not take it; then call `settle`."""
 
     proposal: str
+    """The proposal's id."""
     command: AnyCommand
     size: int
+    """The size of the encoded command in bytes."""
     settled: Callable[["QueuedProposal"], None]
+    """The callback that `settle` calls once the core has accepted or refused the proposal."""
     since: int | None = None
+    """How many results the submitter's state had counted before this proposal could be in a log; None if unknown."""
     asker: NodeId | None = None
-    """The node on which a caller waits until it is applied there."""
+    """The other node that submitted the proposal and waits for its result; None if this node did."""
     refusal: ProtocolError | None = None
 
     def settle(self) -> None:
@@ -141,7 +150,11 @@ class Proposals:
     _blocked: str | None = None
 
     async def submit(self, command: AnyCommand, *, timeout: float) -> Done:
-        """Have the leader order `command` and wait until it is applied here; as node.ports.Replica.submit."""
+        """Send `command` to the leader, and return its result once it is applied on this node.
+
+        Raises RefusedError if it is refused, Unavailable if this node takes no changes now, and OutcomeUnknown if it is
+        not confirmed within `timeout` seconds.
+        """
         encoded = encode_command(command)
         if len(encoded) > MAX_PROPOSED_BYTES:
             raise RefusedError("MaxLengthExceeded", f"the change is {len(encoded)} bytes, more than a log entry holds")
@@ -214,7 +227,10 @@ class Proposals:
         return offered
 
     def propose(self, raft: Raft, at: int, now: float) -> set[NodeId]:
-        """Propose the next offers to the core, dated `at`; return the other nodes that wait for them."""
+        """Hand the next batch of queued proposals to the core, and return the other nodes that wait for them.
+
+        `at` is the timestamp for the log entries, in epoch milliseconds. `now` is trio time.
+        """
         offered = self.take_offered()
         fitting: list[tuple[QueuedProposal, bytes]] = []
         for each in self._validated(offered, at):

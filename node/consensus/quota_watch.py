@@ -12,7 +12,7 @@ from node.plan.leader.quotas.limits import QuotaAlarm, alarms
 from node.plan.leader.quotas.usage import QuotaUsage
 
 COUNT_AFTER = 5.0
-"""Seconds after which changes are counted without a request; so a row that changes often is counted once."""
+"""Seconds by which background counting is delayed, so that a row that changes often is counted only once."""
 
 
 class QuotaWatch:

@@ -18,6 +18,7 @@ from protocol.raft.core import Raft
 from protocol.raft.vocabulary import NotLeader, ReadAnswer
 
 MAX_WAITING = 4096
+"""The most reads that may wait at once; further reads raise Unavailable."""
 REQUEST_TIMEOUT = 2.0
 """Seconds after which a request to the leader is repeated."""
 
@@ -28,6 +29,7 @@ class PendingRead:
 
     answered: trio.Event = field(default_factory=trio.Event)
     index: Index | None = None
+    """The log index that must be applied before reading; None until answered, or if leadership was not confirmed."""
 
     def answer(self, index: Index | None) -> None:
         self.index = index
@@ -50,7 +52,10 @@ class ReadIndex:
     """Set when an entry was applied or the leader has changed."""
 
     async def wait(self, timeout: float) -> Index:
-        """Return once a read here is linearizable; Unavailable if no majority has confirmed it in time."""
+        """Wait until a read of the local state is linearizable, and return the commit index that the leader confirmed.
+
+        Raises Unavailable if that takes more than `timeout` seconds.
+        """
         if self._waiting >= MAX_WAITING:
             raise Unavailable(f"{MAX_WAITING} reads wait for a majority already; try again shortly")
         self._waiting += 1

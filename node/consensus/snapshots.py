@@ -50,7 +50,7 @@ class UnreadableSnapshot(msgspec.Struct, frozen=True):
     size: int
     crc: int
     stays_at: Index
-    """The last entry applied when it came."""
+    """The index of the last entry that this node had applied when the snapshot arrived."""
     alarm: str
 
 
@@ -66,8 +66,9 @@ class Snapshots:
     """Entries applied since the last snapshot after which a new one is made."""
     guard: CrashLoopGuard
     index: Index = Index(0)  # noqa: RUF009
+    """The last log index that the latest snapshot covers."""
     made_at: int | None = None
-    """When the last one was made here."""
+    """When this node last made a snapshot, in epoch milliseconds."""
     lock: trio.Lock = field(default_factory=trio.Lock)
     """Held while a snapshot is made or installed."""
     _bytes: int = 0
@@ -95,14 +96,16 @@ class Snapshots:
         return self._limit.is_reached(self.log_bytes)
 
     def refusals(self, commands: Mapping[str, AnyCommand]) -> dict[str, Refused]:
-        """Return the commands that are refused while the log is full, with the reason."""
+        """Return a refusal, by proposal id, for each of `commands` that a full log has no room for."""
         size = self.log_bytes
         found = {each: self._limit.why_refused(command, size) for each, command in commands.items()}
         return {each: why for each, why in found.items() if why is not None}
 
     @property
     def problem(self) -> Problem | None:
-        """Why snapshots keep this node from being a full member of the group."""
+        """`release` if this release cannot read the leader's snapshot, `room` if the disk is too full for one, else
+        None.
+        """
         if self._is_stuck:
             return "release"
         return "room" if self._limit.is_short_of_room else None
@@ -147,7 +150,10 @@ class Snapshots:
             ) from None
 
     def refuses(self, message: RaftMessage) -> bool:
-        """Whether a message is a chunk of the unreadable snapshot; without a reply the leader repeats it."""
+        """Whether `message` is a chunk of the snapshot known to be unreadable.
+
+        Left unanswered, the leader repeats it.
+        """
         if not isinstance(message, SnapshotChunk) or self._unreadable is None:
             return False
         known = self._unreadable

@@ -47,7 +47,10 @@ class PendingDigest:
 
 
 def pick_diverged(digests: Mapping[NodeId, str]) -> tuple[frozenset[NodeId], bool]:
-    """Return the nodes that differ from the rest, and whether a majority of the answers agrees."""
+    """Return the nodes that differ from the rest, and whether a majority of the answers agrees.
+
+    Without a majority, all nodes are returned.
+    """
     if len(set(digests.values())) < 2:
         return frozenset(), True
     digest, count = Counter(digests.values()).most_common(1)[0]
@@ -67,6 +70,7 @@ class StateCheck:
     replace: Callable[[NodeId], Awaitable[None]]
     """Replaces a member's state by the leader's; for the leader's own state it transfers leadership."""
     alarms: dict[NodeId, str] = field(default_factory=dict)
+    """A message for the operator about each node whose state differs."""
     compared: Index = Index(0)  # noqa: RUF009
     """The last index at which all answers agreed."""
     _compared_at: float = 0.0
@@ -74,7 +78,7 @@ class StateCheck:
     _wanted: dict[Index, PendingDigest] = field(default_factory=dict)
 
     def cut(self, entries: Sequence[Entry]) -> Sequence[Entry]:
-        """Cut a batch at the next wanted index, so that the state at that index exists for a moment."""
+        """Return `entries` up to the next index whose digest is requested, so that the state there can be captured."""
         if not self._wanted:
             return entries
         stop = min((index for index in self._wanted if index >= entries[0].index), default=entries[-1].index)
@@ -88,7 +92,9 @@ class StateCheck:
             wanted.reached.set()
 
     async def answer(self, caller: PeerCaller, index: Index) -> bytes:
-        """Answer a DIGEST request."""
+        """Return the digest of the local state at `index`, or b"" if this node is past it or does not reach
+        it in time.
+        """
         return (await self._local_digest(index) or "").encode()
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:

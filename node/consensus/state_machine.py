@@ -2,6 +2,8 @@
 
 node.state defines what a command does.  No entry is ever skipped: at one that this release cannot read, or that raises
 the feature level above its own, it stops applying, and the driver makes the node read-only.
+
+The feature level numbers the commands and fields in use. Entry times (`at`) are in epoch milliseconds.
 """
 
 import logging
@@ -45,6 +47,8 @@ class StateMachine:
         """`cut` shortens a batch, so that the state at a given index can be observed.
 
         `on_result` is called with the id and the result of each proposal.
+
+        `on_progress` is called after each batch or snapshot. `guard` bars entries that keep crashing the daemon.
         """
         self._cut, self._on_result, self._on_progress = cut, on_result, on_progress
         self._guard = guard
@@ -79,10 +83,11 @@ class StateMachine:
     def validate(
         self, commands: Mapping[str, AnyCommand], at: int, *, leads: bool
     ) -> Mapping[str, AnyCommand | Refused]:
-        """Return for each command what may be proposed: nothing enters the log that fails here or exceeds a quota.
+        """Dry-run `commands`, and return by proposal id either the command to propose or its refusal.
 
-        Only a leader that has caught up (`leads`) checks quotas and sizes: otherwise an earlier leader may have ordered
-        the same change, and a refusal would be wrong.
+        A command is refused if its handler crashes or it exceeds a quota. Quotas and sizes are checked only with
+        `leads`, which means that this leader has caught up. Before that, an earlier leader may have accepted the same
+        change, and a refusal would be wrong.
         """
         if self.state is None:
             return commands

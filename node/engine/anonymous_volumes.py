@@ -22,6 +22,7 @@ from node.state.rules.privileges import ANONYMOUS_VOLUME
 MAX_ENTRIES = 1000
 """Maximum number of files and folders scanned; a volume with more is assumed to hold data."""
 MAX_LEFT_BY = 200
+"""The longest `CONTAINER:PATH` note on where a retained volume came from, in characters."""
 
 
 class AnonymousMount(NamedTuple):
@@ -48,8 +49,11 @@ class VolumeContents:
     """Detects whether anonymous volumes have been written to since their creation.  All methods block."""
 
     def __init__(self, folder: Path, root: Path = Path("/")) -> None:
-        """`folder` gets a file for each volume that its image has filled, until the volume is written to, and one for
-        each that has outlived a container.  `root` is where this process sees the file system of Docker."""
+        """`folder` stores this class's records: digests of volumes as their images filled them, and notes on retained
+        volumes.
+
+        `root` is where this process sees the file system of Docker's host.
+        """
         self._folder = folder
         self._root = root
 
@@ -69,7 +73,10 @@ class VolumeContents:
         return digest != ""
 
     def remove_unwritten(self, client: docker.APIClient, mounts: Iterable[AnonymousMount], title: str) -> None:
-        """Remove the volumes of the container `title` that hold no data; Docker refuses those that another has."""
+        """Remove the volumes in `mounts` that hold no data, and record the others for `kept`.
+
+        `title` is the display name of their former container. Volumes that another container uses stay.
+        """
         for mount in mounts:
             if self.has_data(mount):
                 with suppress(OSError):

@@ -40,6 +40,11 @@ class DockerArchive:
             await self._connection.send(LAST_CHUNK)
 
     async def receive(self) -> tuple[int, bytes] | None:
+        """Return the next output as (OUT, data), or None at the end.
+
+        Mode `read` gives pieces of the tar archive. Mode `stat` gives Docker's JSON about the path, or nothing if the
+        path is missing. Mode `write` only waits for Docker's answer.
+        """
         if not self._has_head:
             self._has_head = True
             try:
@@ -54,7 +59,7 @@ class DockerArchive:
         return (OUT, data) if data else None
 
     async def resize(self, columns: int, rows: int) -> None:
-        """There is no terminal."""
+        """Do nothing, since a copy has no terminal."""
 
     async def exit_code(self) -> int | None:
         return 0

@@ -27,6 +27,7 @@ class BalancerFolder(msgspec.Struct, frozen=True):
 
     @classmethod
     def of(cls, root: Path, uuid: str) -> "BalancerFolder":
+        """Return the folder below `root` for the container with this uuid, without creating it."""
         return cls(root / hashlib.sha256(uuid.encode()).hexdigest()[:32])
 
     @property
@@ -35,6 +36,7 @@ class BalancerFolder(msgspec.Struct, frozen=True):
 
     @property
     def run(self) -> Path:
+        """The subfolder that the container can write to, which holds HAProxy's socket."""
         return self.path / "run"
 
     @property
@@ -62,9 +64,11 @@ class BalancerFolder(msgspec.Struct, frozen=True):
             draft.replace(self.config / name)
 
     def names(self) -> set[str]:
+        """Return the names of the files in `config`."""
         return {file.name for file in self.config.iterdir()}
 
     def keep_only(self, names: Collection[str]) -> None:
+        """Delete all files in `config` except `names`."""
         for name in self.names().difference(names):
             (self.config / name).unlink()
 
@@ -84,7 +88,7 @@ class BalancerFolder(msgspec.Struct, frozen=True):
 
 
 def drop_balancers(root: Path, besides: Collection[str]) -> None:
-    """Delete the folders of all containers except the uuids in `besides`, and `root` too if that is empty."""
+    """Delete the folders of all containers except the uuids in `besides`. If none is kept, delete `root` too."""
     with suppress(OSError):
         for folder in set(root.iterdir()) - {BalancerFolder.of(root, uuid).path for uuid in besides}:
             shutil.rmtree(folder / "config", ignore_errors=True)

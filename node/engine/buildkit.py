@@ -1,7 +1,7 @@
 """Builds with BuildKit, by running the host's `docker` program: BuildKit needs a gRPC session with its client.
 
-The program runs as root.  So it gets an empty folder and an environment of its own, and each text of the user only as
-the value of an option that names no file of the host.
+The program runs as root, so it gets an empty folder and its own environment variables. User input is passed only in
+arguments that cannot name a file on the host.
 """
 
 import json
@@ -22,6 +22,7 @@ from node.runtime.error_groups import first_error
 from node.runtime.processes import open_program
 
 PROBE_TIMEOUT = 30.0
+"""Seconds allowed for `docker build --help`, which shows whether BuildKit is available."""
 TAIL_BYTES = 16 * 1024
 """How much of the end of the output is retained to explain a failure."""
 _INHERITED = ("PATH", "HTTP_PROXY", "HTTPS_PROXY", "NO_PROXY", "SSL_CERT_FILE", "SSL_CERT_DIR")
@@ -62,7 +63,12 @@ async def find_id_option(url: str) -> str | None:
 async def run_build(
     url: str, arguments: list[str], auths: Mapping[str, object], read: ReadBytes, write: WriteBytes
 ) -> str:
-    """Build, and return the engine's id of the image.  Raises EngineError, and what `read` and `write` raise."""
+    """Run `docker build` against the Docker daemon at `url`, and return the id of the image.
+
+    `arguments` must include the option from `find_id_option`. `auths` has registry logins as in Docker's config.json.
+    `read` supplies the build context, and `write` receives the output. Raises EngineError, and whatever `read` and
+    `write` raise.
+    """
     try:
         async with _docker_build(url, arguments, auths) as (process, folder):
             try:

@@ -28,9 +28,10 @@ class Cgroups:
     """The cgroup path relative to the root of its hierarchy, by container id."""
 
     def measure(self, external_ids: Sequence[str]) -> dict[str, UsageCounters]:
-        """Return the usage counters of the given containers that are running.
+        """Return the usage counters of the running containers among `external_ids`, which are Docker's ids.
 
-        Traffic of a shared network namespace counts for its first container, and that of the host's for none.
+        The traffic of a shared network namespace is attributed to the first container that uses it. Containers on the
+        host's network report no traffic.
         """
         is_unified = (self.root / "cgroup.controllers").exists()
         top = self.root if is_unified else self.root / "memory"

@@ -10,7 +10,11 @@ from node.engine.errors import engine_error
 from node.installation.container import DOCKER_SOCKET, on_host
 
 DEFAULT_URL = f"unix://{on_host(DOCKER_SOCKET)}"
-"""Docker's socket.  In Corral's image this avoids the mounted socket, which dies in a restart with live-restore."""
+"""The URL of Docker's socket.
+
+When Corral runs in a container, the path leads through the host's file system: a bind-mounted socket would stop working
+when Docker restarts with live-restore.
+"""
 CALL_TIMEOUT = 120
 
 

@@ -31,7 +31,11 @@ def create_container(
     contents: VolumeContents,
     balancers: Path,
 ) -> str:
-    """Create a container and the volumes that it needs, and return its id; blocks, and raises the client's errors."""
+    """Create a container and the volumes that it needs, and return its id; blocks, and raises the client's errors.
+
+    `resolv_conf`, if given, is mounted at /etc/resolv.conf. `secrets` provides the secret files to mount. `contents` is
+    told of each new anonymous volume. `balancers` is the parent of the load balancers' configuration folders.
+    """
     launch = spec.launch
     fields = msgspec.to_builtins(launch)
     host_config = _host_config(client, spec, resolv_conf)

@@ -1,9 +1,9 @@
 """Parses Docker's log and attach streams: demultiplexes the frames, and splits logs into lines.
 
-A frame has a header of eight bytes with the source and the length (Docker Engine API, "Attach to a container").  A log
-message begins with its time; Docker splits a long one into several frames, each with a time; a terminal has no frames,
-but these times too.  Input may come in pieces of any size.  At most one header and one bounded line for each source
-are buffered.
+A frame has an eight-byte header with its length and its source, also called `kind`: 1 is stdout, 2 is stderr (Docker
+Engine API, "Attach to a container"). A log message begins with a timestamp, which Docker repeats in each part of a long
+message. The log of a container with a terminal has timestamps but no frames. Input may come in pieces of any size. At
+most one header, and one bounded line per source, are buffered.
 """
 
 import re
@@ -61,7 +61,7 @@ class StreamLineSplitter:
         """The first bytes of the next part of a long line, until its time is complete."""
 
     def feed(self, data: bytes, *, begins: bool = False) -> list[LogLine]:
-        """Return the lines that `data` completes; `begins` if a frame begins with it."""
+        """Return the lines that `data` completes. Set `begins` if `data` is the start of a frame."""
         if begins and self._buffer:
             self._buffer, self._opening = self._buffer + (self._opening or b""), b""
         if self._opening is not None:

@@ -44,7 +44,11 @@ NEWER_HOST_CONFIG = {
     "usernsMode": "UsernsMode",
     "uts": "UTSMode",
 }
-"""HostConfig fields that `POST scripts/transform` omits: clients hash its response, so that must never change."""
+"""More HostConfig fields, used only to create containers.
+
+The API's `POST scripts/transform`, which converts an inspected container, omits them: clients hash its response, so
+that must never change.
+"""
 
 CONFIG = {
     "command": ("Cmd", "command"),

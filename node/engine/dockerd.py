@@ -2,6 +2,8 @@
 
 Only containers with this cluster's label are listed or changed.  A list needs one call.  The details that it lacks
 (exit code, start time) come from an inspection, which is cached until an event says that the container has changed.
+
+An `external_id` is Docker's id of a container, and a `uuid` is Corral's. A build is an image's id and digest.
 """
 
 import hashlib
@@ -75,6 +77,7 @@ LONGEST_STOP_CALL = 10.0
 STOP_POLL_RANGE = (0.1, 2.0)
 """Minimum and maximum seconds between two polls of a container during a long stop."""
 RECONNECT_AFTER = 1.0
+"""Seconds before Docker's event stream is opened again after it has ended."""
 VOLUME_POLL_INTERVAL = 1.0
 """Seconds between two scans of unwritten anonymous volumes; longer if scanning takes over 5 % of the time."""
 OPEN_TIMEOUT = 5.0
@@ -108,7 +111,12 @@ class DockerEngine:
         url: str = DEFAULT_URL,
         host_root: Path = HOST_ROOT,
     ) -> None:
-        """`host_root` is where this process sees the file system of Docker, if not in the same place."""
+        """Create the engine without contacting Docker.
+
+        `resolv_dir` holds the containers' resolv.conf files; other records are stored in and beside it. `secrets_dir`
+        and `balancers_dir` hold secret files and load balancer configurations. `host_root` is where this process sees
+        the file system of Docker's host.
+        """
         self._cluster_id = cluster_id
         self._resolv_dir = resolv_dir
         self._secrets = SecretFolder((secrets_dir or resolv_dir / "secrets").absolute())
@@ -160,6 +168,7 @@ class DockerEngine:
         return await trio.to_thread.run_sync(find_containers, frozenset(external_ids))
 
     async def measure(self, external_ids: Sequence[str]) -> Mapping[str, UsageCounters]:
+        """Return the CPU, memory, network and disk counters of those given containers that are running."""
         return await trio.to_thread.run_sync(self._cgroups.measure, external_ids)
 
     async def list_containers(self) -> tuple[EngineContainer, ...]:
@@ -216,7 +225,7 @@ class DockerEngine:
         )
 
     async def pull(self, image: str, login: Login | None = None, platform: str | None = None) -> None:
-        """Pull an image; `image-missing` with the registry's reason if that fails."""
+        """Pull an image, or raise EngineError with the registry's reason, usually with the code `image-missing`."""
 
         def pull(client: docker.APIClient) -> None:
             with self._pulled.pulling(client, image):
@@ -255,12 +264,12 @@ class DockerEngine:
         await trio.to_thread.run_sync(self._secrets.write, uuid, secrets)
 
     async def drop_secrets(self, besides: Collection[str]) -> None:
-        """Delete the secret files of all containers except `besides`; most hosts have none, and need no thread."""
+        """Delete the secret files of all containers whose uuid is not in `besides`."""
         if self._secrets.path.exists():
             await trio.to_thread.run_sync(self._secrets.drop, besides)
 
     async def create(self, spec: ContainerSpec) -> str:
-        """Create a container."""
+        """Create a container, and return Docker's id for it."""
         if image := spec.image:
             spec = replace(spec, image=await self._call(lambda client: self._identities.engine_name(client, image)))
         return await self._call(
@@ -400,6 +409,7 @@ class DockerEngine:
         return self._streaming.attach(external_id)
 
     def archive(self, external_id: str, path: str, mode: CopyMode) -> AbstractAsyncContextManager[ExecSession]:
+        """Open a session that stats `path` in a container, or reads or writes it as a tar archive."""
         return self._streaming.archive(external_id, path, mode)
 
     def stats(self, external_id: str) -> AbstractAsyncContextManager[AsyncIterator[Mapping[str, Any]]]:
@@ -408,6 +418,7 @@ class DockerEngine:
 
     @property
     def stacks(self) -> StackClient:
+        """A client for Docker Swarm stacks."""
         from node.engine.stacks import DockerStacks  # Only Swarm needs it.
 
         return DockerStacks(self._url, self._call)

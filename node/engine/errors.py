@@ -16,6 +16,7 @@ from node.ports import EngineError, EngineErrorCode
 from node.runtime.logs import describe_error
 
 MAX_TEXT = 2000
+"""The length, in characters, to which `without_ids` truncates a message."""
 _CODES_BY_PHRASE: tuple[tuple[str, EngineErrorCode], ...] = (
     ("port is already allocated", "port-taken"),
     ("bind: address already in use", "port-taken"),
@@ -36,6 +37,7 @@ _STALE_TASK = re.compile(
 """Matches containerd's errors about stale state of a container that exited together with containerd."""
 
 HOW_TO_CLEAN = "Docker kept remains of an earlier run; `systemctl restart containerd docker` removes them"
+"""The advice added to errors with the code `spoiled`, which means that containerd has stale state of the container."""
 
 _WRAPPERS = re.compile(
     r"(?:(?:failed to create (?:task for container|shim task|shim)|OCI runtime create failed|runc create failed"

@@ -24,6 +24,7 @@ from node.ports import DiskSpace
 from node.store.files import sync_directory, write_private
 
 PIECE_BYTES = 256 * 1024
+"""The chunk size in which blobs are read and written."""
 
 
 class _BackupIndex(msgspec.Struct, frozen=True):

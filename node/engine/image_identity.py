@@ -42,7 +42,10 @@ class _IdentityRecords(msgspec.Struct, frozen=True):
 
 
 class ImageIdentities:
-    """Translates between image ids and the ids of one engine, and caches in a file what it has found out."""
+    """Translates between image ids (configuration digests) and engine ids (the `Id` that this Docker reports).
+
+    Results are cached in the file `path`.
+    """
 
     def __init__(self, path: Path) -> None:
         self._path = path
@@ -55,7 +58,11 @@ class ImageIdentities:
             self._records = _IdentityRecords()
 
     def find_build(self, client: docker.APIClient, image: str, platform: str | None = None) -> ImageBuild | None:
-        """Implement `Engine.find_image`.  A build with a digest is identified by that, and keeps the engine's id."""
+        """Return the id and registry digest of `image` on this host, or None if it is missing.
+
+        If there is a registry digest, that identifies the image, and the engine id is returned untranslated. Raises
+        EngineError if the image is not for `platform`.
+        """
         found = self.inspect(client, image)
         if found is None:
             return None
@@ -95,14 +102,17 @@ class ImageIdentities:
         return self._records.image_ids.get(engine_id, engine_id)
 
     def find_unverified_digest(self, client: docker.APIClient, image: str) -> str | None:
-        """Return `REPOSITORY@DIGEST` of an image if only its registry can tell whether the image came from there."""
+        """Return the `REPOSITORY@DIGEST` to look up in the registry to learn whether `image` came from there.
+
+        Returns None if the image is missing, or its origin is already known.
+        """
         found = inspect_image(client, image) if self._has_containerd_store(client) else None
         if found is None or self._registry_digest(client, image, found):
             return None
         return f"{split_image(image)[0]}@{found['Id']}"
 
     def note_in_registry(self, client: docker.APIClient, image: str) -> None:
-        """Record that the registry has served the build that this host has under a name."""
+        """Record that this host's copy of `image` came from its registry."""
         if self._has_containerd_store(client) and (found := inspect_image(client, image)):
             self._record(_IdentityRecords(registry_digests=(f"{split_image(image)[0]}@{found['Id']}",)))
 

@@ -1,7 +1,8 @@
-"""The ImageStore port for Docker.  Archives of other hosts and clients pass through sockets of the event loop.
+"""Builds, transfers and backs up local images (those that no registry has) in Docker; implements ImageStore.
 
-A local image has two tags: its id, and its origin.  Builds use the classic builder only where BuildKit cannot be used.
-An image that Docker has lost counts as present while it has a backup, and is loaded from there when it is needed.
+A local image has two tags: one with its id, and one with the time and host of its build. Builds use the classic builder
+only where BuildKit cannot be used. Archives are streamed on the event loop. An image that Docker has lost counts as
+present while it has a backup, and is loaded from there when it is needed.
 """
 
 import base64
@@ -54,6 +55,8 @@ class DockerImages:
         """The references of the last call of `back_up`."""
 
     async def find(self, name: str = "") -> HostImages:
+        """Return all local images, or with `name` only the image that has this id or this locally built tag."""
+
         def find(client: Any) -> HostImages:
             images = self._look_up(client, name) if name else (*self._backups.find(), *self._list(client))
             return HostImages(client.version()["Arch"], tuple({each.reference: each for each in images}.values()))
@@ -81,6 +84,7 @@ class DockerImages:
             yield LocalImage(name=COPY, id=build.id)
 
     async def build(self, options: BuildOptions, logins: Mapping[str, Login], read: ReadBytes, say: WriteBytes) -> str:
+        """Build an image and return its id. `read` supplies the build context, and `say` receives the output."""
         from node.engine import buildkit
 
         if (words := buildkit.build_arguments(options)) and (id_option := await buildkit.find_id_option(self._url)):
@@ -128,6 +132,7 @@ class DockerImages:
                 await write(data)
 
     async def load(self, read: ReadBytes) -> str:
+        """Load the image archive that `read` supplies, and return the image's id."""
         async with aclosing(self._post("/images/load?quiet=1", read, {})) as messages:
             found = [match[1] async for each in messages if (match := _LOADED.match(each.get("stream", "")))]
         if not found:
@@ -135,10 +140,13 @@ class DockerImages:
         return await self._identify(found[0])
 
     async def keep(self, image: LocalImage) -> None:
+        """Tag a built or loaded image as a local image. Raises EngineError if it is for another architecture."""
         engine_id = await self._find_engine_id(image.id)
         await self._call(lambda client: _tag_local_image(client, image, engine_id))
 
     async def remove(self, image: LocalImage) -> None:
+        """Remove Corral's tags and backup of an image. Docker keeps the image if it has other tags."""
+
         def remove(client: Any) -> None:
             with self._backups_lock:
                 _remove(client, image)
@@ -147,6 +155,7 @@ class DockerImages:
         await self._call(remove)
 
     async def back_up(self, references: Collection[str]) -> Mapping[str, str]:
+        """Back up the images in `references`, and delete unneeded backups. Return error messages by reference."""
         failures: Mapping[str, str] = await self._call(lambda client: self._back_up(client, references))
         return failures
 

@@ -20,7 +20,11 @@ def fetch_registry_digest(client: docker.APIClient, image: str, login: Login | N
 def verify_origin(
     client: docker.APIClient, identities: ImageIdentities, pulled: PulledImages, image: str, login: Login | None
 ) -> None:
-    """Confirm and record that the local build of an image came from its registry, if the image store cannot tell."""
+    """Confirm and record that this host's copy of `image` came from its registry, and was not built locally.
+
+    Does nothing if the origin is known. Otherwise, unless `pulled` has a record of the pull, the registry is asked for
+    the image's digest. The result is recorded in `identities`.
+    """
     if reference := identities.find_unverified_digest(client, image):
         try:
             if not pulled.has_pulled(client, image):  # Release 0.4 has recorded its pulls only there.

@@ -28,7 +28,7 @@ _STATUS = {"created": "created", "running": "running", "paused": "running", "res
 
 
 def parse_created_container(row: Mapping[str, Any]) -> EngineContainer:
-    """Return a container that was never started; its row in the list has all details."""
+    """Parse a row of Docker's container list for a container that was never started, which needs no inspect call."""
     labels = row.get("Labels") or {}
     return EngineContainer(
         external_id=str(row["Id"]),
@@ -53,7 +53,7 @@ def is_in_state(known: EngineContainer, state: str) -> bool:
 def inspect_container(
     client: docker.APIClient, external_id: str, secrets: SecretFolder, contents: VolumeContents
 ) -> tuple[EngineContainer, list[AnonymousMount]] | None:
-    """Return a container and its anonymous volumes without data; None if it is gone."""
+    """Return a container, and those of its anonymous volumes that hold no data; None if the container is gone."""
     try:
         found: dict[str, Any] = client.inspect_container(external_id)
     except docker.errors.NotFound:

@@ -1,7 +1,6 @@
-"""Containers and networks that a former membership of this host left in Docker, whichever cluster they were of.
+"""Finds and removes the Docker containers and networks left from any cluster that this host once belonged to.
 
-Finds and removes them for `node.cli.joining.leftovers`.  A running node never calls this: it sees only its own
-cluster's.
+Used by `node.cli.joining.leftovers`. A running daemon never calls this, and sees only its own cluster's containers.
 """
 
 from collections.abc import Mapping, Sequence

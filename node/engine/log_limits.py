@@ -15,6 +15,7 @@ from node.ports import ContainerSpec
 UNLIMITED_DRIVER = "json-file"
 LIMITS = {"max-size": "20m", "max-file": "3"}
 PROBE = "corral-log-probe"
+"""The name of the temporary container that is created, but never started, to read Docker's default log settings."""
 
 
 class LogLimits:
@@ -22,7 +23,9 @@ class LogLimits:
 
     def __init__(self) -> None:
         self.default: tuple[str, dict[str, str]] | None = None
-        """Driver and options; None until they are probed, and after Docker has restarted."""
+        """Docker's default log driver and its options; None until they are probed, and again after Docker has
+        restarted.
+        """
         self._lock = threading.Lock()
 
     def apply(self, client: docker.APIClient, spec: ContainerSpec) -> ContainerSpec:

@@ -2,6 +2,8 @@
 
 It has the same rules as Docker (names, addresses and published ports are unique on a host), but starts nothing.  Logs
 have what the commands of node.engine.memory_shell print.  Tests can request errors by name.
+
+An `external_id` is the engine's id of a container. A build is an image's id and digest.
 """
 
 import hashlib
@@ -49,7 +51,7 @@ from node.ports import (
 
 NAME_LABEL = "io.rancher.container.name"
 WEB_PORT = 80
-"""The port on which each running container serves its address."""
+"""The port on which each running container answers HTTP requests with its own address."""
 EMPTY_IMAGE = "docker:scratch"
 """An image without programs: its containers run, but every exec in them fails."""
 PRIVATE_REGISTRY = "private.invalid"
@@ -57,7 +59,7 @@ PRIVATE_REGISTRY = "private.invalid"
 
 
 def first_digest(text: str) -> str:
-    """Return the digest that an image has until another build is pushed."""
+    """Return the fake digest of the image named `text`, which applies unless `MemoryEngine.pushed` overrides it."""
     return f"sha256:{hashlib.sha256(text.encode(errors='replace')).hexdigest()}"
 
 
@@ -103,6 +105,7 @@ class MemoryEngine:
     volumes: dict[str, set[str]] = field(default_factory=dict)
     """Anonymous volume, or one that has moved here → the files that were written to it."""
     volume_makers: dict[str, str] = field(default_factory=dict)
+    """The uuid of the move between hosts that created a volume, by volume name."""
     local_images: MemoryImages = field(init=False)
 
     def __post_init__(self) -> None:
@@ -377,6 +380,7 @@ class MemoryEngine:
 
     @asynccontextmanager
     async def connect(self) -> AsyncIterator[MemoryServer]:
+        """Connect to a fake Docker API, which serves only `/_ping`."""
         await self._reach()
         server = MemoryServer(lambda path: (200, b"OK") if path == "/_ping" else (404, b'{"message":"page not found"}'))
         try:
@@ -386,6 +390,7 @@ class MemoryEngine:
 
     @asynccontextmanager
     async def reach(self, address: str, port: int) -> AsyncIterator[MemoryServer]:
+        """Connect to the fake web server of the running container at `address`. Only WEB_PORT is open."""
         await self._reach()
         running = (held for held in self._held.values() if held.seen.status == "running")
         if port != WEB_PORT or not any(held.spec.address == address for held in running):
@@ -397,7 +402,7 @@ class MemoryEngine:
             server.close()
 
     def say(self, external_id: str, line: bytes, *, kind: int = 1) -> None:
-        """Write a line to a container's log; with a terminal, all lines have the same source."""
+        """Write a line to a container's log. `kind` is 1 for stdout or 2 for stderr, and is ignored with a terminal."""
         self._write(external_id, kind, line + b"\n")
 
     def _write(self, external_id: str, kind: int, data: bytes) -> None:

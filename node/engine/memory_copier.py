@@ -10,20 +10,26 @@ from node.ports import CopyPass, EngineError, EngineVolume
 
 @dataclass(slots=True, eq=False)
 class MemoryCopier:
-    """The VolumeCopier port, on the engine's own maps."""
+    """Simulates moving volumes between hosts, by changing a MemoryEngine's dictionaries. Implements VolumeCopier."""
 
     named: dict[str, EngineVolume]
+    """The engine's volumes, by name."""
     files: dict[str, set[str]]
     makers: dict[str, str]
-    """Volume → the move that has made it."""
+    """The uuid of the move that created each volume, by volume name."""
 
     async def make_room(self, uuid: str, volumes: Sequence[str], *, overwrites: bool) -> None:
+        """Create empty target volumes for the move `uuid`.
+
+        Other volumes with these names are an error unless `overwrites`.
+        """
         for name in (each for each in volumes if self.makers.get(each) != uuid):
             if not overwrites and (name in self.named or name in self.files):
                 raise EngineError("failed", f"it has a volume {name} already: --overwrite deletes that")
             self.named[name], self.files[name], self.makers[name] = EngineVolume(name, True, 0), set(), uuid
 
     async def discard(self, uuid: str, volumes: Sequence[str]) -> None:
+        """Delete those of `volumes` that the move `uuid` created."""
         for name in (each for each in volumes if self.makers.get(each) == uuid):
             self.named.pop(name, None)
             self.files.pop(name, None)
@@ -34,6 +40,7 @@ class MemoryCopier:
     async def copy(
         self, job: CopyPass, receive: Callable[[], Awaitable[bytes]], send: Callable[[bytes], Awaitable[None]]
     ) -> bytes:
+        """Send or receive the volumes' file names. Return the file counts, as a digest for both ends to compare."""
         if job.sends:
             await send(msgspec.msgpack.encode({name: sorted(self.files.get(name, ())) for name in job.volumes}))
             await receive()

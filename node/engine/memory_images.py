@@ -18,6 +18,7 @@ class MemoryImages:
     """The local images of an engine in memory."""
 
     is_used: Callable[[str], bool]
+    """Returns whether a container uses the image with the given id."""
     architecture: str = "amd64"
     kept: dict[str, LocalImage] = field(default_factory=dict)
     """The local images, by reference."""
@@ -26,6 +27,7 @@ class MemoryImages:
     _configs: dict[str, bytes] = field(default_factory=dict)
 
     async def find(self, name: str = "") -> HostImages:
+        """Return all images in `kept`, or with `name` only the image that has this tag or id."""
         await trio.lowlevel.checkpoint()
         if name:
             found = self.id_of(name)
@@ -37,6 +39,10 @@ class MemoryImages:
         return name if name in self._configs else self.tags.get(name)
 
     async def build(self, options: BuildOptions, logins: Mapping[str, Login], read: ReadBytes, say: WriteBytes) -> str:
+        """Fake a build and return the image id.
+
+        `read` supplies the context as a tar archive; `say` receives the output.
+        """
         files = await _unpack(read)
         if options.needs_buildkit:
             raise EngineError("failed", NO_BUILDKIT)
@@ -65,6 +71,7 @@ class MemoryImages:
         return self._add(files[json.loads(files["manifest.json"])[0]["Config"]])
 
     async def keep(self, image: LocalImage) -> None:
+        """Register a built or loaded image under its reference, so that `find` lists it."""
         await trio.lowlevel.checkpoint()
         self.kept[image.reference] = image
 

@@ -16,6 +16,7 @@ from node.ports import ERR, OUT
 MAX_WIDTH = 1_000_000
 """Maximum field width in `printf`."""
 MAX_LINES = 1_000_000
+"""The limit at which the output of `seq` is cut off."""
 LINES_PER_CHUNK = 500
 """Lines of `seq` in one piece of output."""
 _FORMAT = re.compile(rb"%(?:([0-9]{0,9})[sd]|%)")
@@ -28,6 +29,7 @@ class Print(msgspec.Struct, frozen=True):
     """A script step that writes output; with `to_log` to the container's log instead of the caller."""
 
     kind: int
+    """The output stream: OUT, ERR, or BOTH for a terminal."""
     data: bytes
     to_log: bool = False
 

@@ -2,6 +2,8 @@
 
 Containers start no process: their log has the lines that a test or node.engine.memory_shell writes.  Commands are
 limited to `echo`, `cat`, `sleep` and what that module knows, enough to test input, output, errors and exit codes.
+
+A `kind` is an output stream: OUT, ERR, or BOTH for a terminal.
 """
 
 from collections import deque
@@ -30,8 +32,11 @@ class MemoryLog:
     lines: deque[tuple[int, LogLine]] = field(default_factory=lambda: deque(maxlen=MAX_LOG_LINES))
     """The log lines, each with its time in nanoseconds."""
     count: int = 0
+    """How many lines were ever added, which is also the number of the newest line."""
     latest: int = 0
+    """The time of the newest line, in epoch nanoseconds."""
     news: trio.Event = field(default_factory=trio.Event)
+    """The event on which readers wait; `wake` sets and replaces it."""
     unfinished: dict[int, bytes] = field(default_factory=dict)
     """By source, what was written after the last line ending."""
 
@@ -67,7 +72,7 @@ class MemoryLog:
         return tuple(line for _, line in latest)[::-1]
 
     def tail(self, lines: int | None, since: float | None) -> tuple[LogLine, ...]:
-        """Return the last `lines` lines since a time."""
+        """Return the last `lines` lines that are not older than `since`, in epoch seconds. None lifts either limit."""
         first = 0 if since is None else int(since * BILLION)
         latest = takewhile(lambda each: each[0] >= first, islice(reversed(self.lines), lines))
         return tuple(line for _, line in latest)[::-1]
@@ -91,6 +96,7 @@ class MemoryExec:
         self._code: int | None = None
         self._has_printed = False
         self.size = (0, 0)
+        """The terminal's (columns, rows)."""
 
     async def send(self, data: bytes) -> None:
         try:
@@ -102,6 +108,7 @@ class MemoryExec:
         await self._to_stdin.aclose()
 
     async def receive(self) -> tuple[int, bytes] | None:
+        """Return the next output as (kind, data), or None once the command has ended."""
         await trio.lowlevel.checkpoint()
         if self._code is not None:
             return None

@@ -15,7 +15,9 @@ _SHELLS = frozenset({"sh", "/bin/sh", "bash", "/bin/bash"})
 
 
 def is_interactive(command: Sequence[str]) -> bool:
-    """Whether a command is a shell that reads typed input; `exec` starts one after preparations."""
+    """Whether `command` starts an interactive shell: a bare `sh` or `bash`, or one whose `-c` script
+    contains `exec`.
+    """
     name, *words = command
     return name in _SHELLS and (not words or (words[0] == "-c" and "exec " in words[1]))
 
@@ -25,6 +27,7 @@ class MemoryTerminal:
 
     def __init__(self) -> None:
         self.size = (0, 0)
+        """The terminal's (columns, rows)."""
         self._line = ""
         self._sleeps = False
 

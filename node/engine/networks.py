@@ -92,7 +92,7 @@ def _create(client: docker.APIClient, spec: NetworkSpec, cluster_id: str, gatewa
 
 
 def remove_network(client: docker.APIClient, name: str) -> None:
-    """Remove our network, but not another one with the same name."""
+    """Remove the Docker network `name`, but only if it has Corral's cluster label."""
     for network in client.networks(names=[name]):
         if network["Name"] == name and CLUSTER_LABEL in (network.get("Labels") or {}):
             client.remove_network(network["Id"])

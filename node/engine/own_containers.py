@@ -28,6 +28,7 @@ ROLE_LABEL = "io.corral.role"
 START_TIMEOUT = 300.0
 """Seconds to wait for a part to listen; callers have their own timeouts."""
 EXEC_EXIT_TIMEOUT = 5.0
+"""Seconds that `finish_leave` waits for `docker exec` sessions in this container to end."""
 _OWN_ID = re.compile(r"/([0-9a-f]{64})/hostname /etc/hostname ")
 
 
@@ -55,7 +56,10 @@ def _never_restart(client: docker.APIClient, external_id: str) -> None:
 
 
 def retire() -> None:
-    """After this host has left: remove the containers of parts, and let Docker restart no node; raises EngineError."""
+    """Remove the parts' containers, and turn off the restart policy of the node's container.
+
+    Called after this host has left the cluster. Raises EngineError.
+    """
     with open_docker() as client:
         for row in client.containers(all=True, filters={"label": [ROLE_LABEL]}):
             if CLUSTER_LABEL in row["Labels"]:
@@ -104,9 +108,10 @@ def part_config(part: str, node: Mapping[str, Any], control: Path, command: Sequ
 
 
 def start_part(part: str, control: Path, command: Sequence[str]) -> int:
-    """Replace the container of a part; return 0 once it listens, else its exit status.  Raises EngineError.
+    """Run `command` in a new container for `part`, in place of the old container. Raises EngineError.
 
-    A command with `--replace` takes over from the one that runs, which then ends by itself.
+    Returns 0 once the part listens on the unix socket `control`, or else a nonzero exit status. If `command` has
+    `--replace`, the old container keeps running until the new one has taken over.
     """
     with open_docker() as client:
         config, name = part_config(part, client.inspect_container(_own_id()), control, command), f"corral-{part}"

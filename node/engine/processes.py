@@ -16,7 +16,7 @@ _ZOMBIE_STATES = frozenset("ZX")
 
 
 def find_containers(external_ids: Collection[str], proc: Path = PROC) -> frozenset[str]:
-    """Return which of these containers have a living process."""
+    """Return those of the Docker container ids `external_ids` that have a living process."""
     found: set[str] = set()
     for process in _processes(proc) if external_ids else ():
         try:

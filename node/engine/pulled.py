@@ -42,7 +42,7 @@ class PulledImages:
                 self._write({**ours, found["Id"]: {*ours.get(found["Id"], ()), f"{repository}:{tag}"}})
 
     def has_pulled(self, client: docker.APIClient, image: str) -> bool:
-        """Return whether a pull of ours has brought the build that the host has under this name."""
+        """Return whether the image that this host now has under the name `image` was pulled by Corral."""
         found, (repository, tag, _) = inspect_image(client, image), split_image(image)
         return found is not None and f"{repository}:{tag}" in self._read().get(found["Id"], ())
 

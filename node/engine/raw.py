@@ -20,9 +20,13 @@ from node.ports import EngineError, EngineErrorCode, ReadBytes
 
 READ_BYTES = 32 * 1024
 ERROR_BYTES = 64 * 1024
+"""The largest body of an error response that is read."""
 HEAD_TIMEOUT = 30.0
+"""Seconds to wait for the status and headers of a response."""
 ERROR_TIMEOUT = 5.0
+"""Seconds to wait for the body of an error response."""
 PORT_TIMEOUT = 5.0
+"""Seconds to wait for a TCP connection to a container."""
 _CODES: dict[int, EngineErrorCode] = {400: "invalid", 404: "not-found"}
 
 
@@ -64,7 +68,7 @@ class RawConnection:
         return head
 
     async def send(self, data: bytes) -> None:
-        """Send on an upgraded connection."""
+        """Send raw bytes. Raises EngineError if the other side no longer reads."""
         try:
             await self._stream.send_all(data)
         except (trio.BrokenResourceError, trio.ClosedResourceError):

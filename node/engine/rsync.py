@@ -1,10 +1,10 @@
 """Copies volumes with the host's rsync, one pass at a time; the caller carries the bytes between the two hosts.
 
-Each end runs in a container without a network that has only the volumes, a work folder and the host's programs.  So no
+Each end runs in a container without a network that has only the volumes, a work folder and the host's programs. So no
 link in a volume leads to the host's files, even if a running container swaps it in while rsync reads.
 
-rsync skips a file whose size and time of modification are the same, and programs can keep both.  So the source lists
-the inodes with their ctime, which none can set, and the target spoils the time of each file whose line has changed.
+rsync skips a file with unchanged size and mtime, although programs can preserve both. So the source finds changed files
+by inode and ctime, which cannot be set, and the target resets their mtime to force a copy.
 """
 
 import fcntl
@@ -80,11 +80,14 @@ class RsyncCopier:
     """The VolumeCopier port for a Docker daemon."""
 
     def __init__(self, call: DockerCall, cluster_id: str, folder: Path) -> None:
-        """`folder` must have the same path for Docker."""
+        """`folder` holds a work folder for each move. Docker must see it at the same path as this process."""
         self._call, self._cluster_id, self._folder = call, cluster_id, folder.absolute()
 
     async def make_room(self, uuid: str, volumes: Sequence[str], *, overwrites: bool) -> None:
-        """Create the volumes of a move on its target, unless it has done so."""
+        """Create the empty target volumes of the move `uuid` on this host. Idempotent.
+
+        Other volumes with these names are deleted if `overwrites` is set, and otherwise raise EngineError.
+        """
 
         def make(client: docker.APIClient) -> None:
             others = [name for name in volumes if _maker_of(client, name) not in (None, uuid)]

@@ -22,6 +22,7 @@ from node.ports import EngineError, SecretFiles
 IN_MEMORY = ("tmpfs", "ramfs")
 VERSION_FILE = "version"
 FOLDER_SUFFIX = ".d"
+"""The name suffix of a secret that is unpacked as a folder."""
 
 
 class SecretFolder(msgspec.Struct, frozen=True):
@@ -56,7 +57,10 @@ class SecretFolder(msgspec.Struct, frozen=True):
             raise EngineError("failed", f"{why}; see `df {self.path.parent}` on its host") from error
 
     def seeds_of(self, uuid: str, secrets: Sequence[SecretMount]) -> Iterator[tuple[str, list[ArchiveEntry]]]:
-        """Yield the seeds that were written for a container, each with its path on the host; raises EngineError."""
+        """Yield (host path, entries) for each of a container's seeds, which `write` must have stored.
+
+        A seed is a secret with the initial contents of a bind-mounted host path. Raises EngineError.
+        """
         for number, mount in enumerate(secrets):
             if mount.kind == "seed":
                 try:
@@ -83,9 +87,10 @@ class SecretFolder(msgspec.Struct, frozen=True):
     def mounts_for(
         self, uuid: str, secrets: Sequence[SecretMount], inherited: Iterable[Mapping[str, Any]]
     ) -> list[dict[str, Any]]:
-        """Return Docker's `Mounts` for a container; with `Binds`, Docker would make a folder for a missing file.
+        """Return Docker's `Mounts` for a container's secrets. `Binds` would create a folder for a missing file.
 
-        With the volumes of other containers it would get their secrets too: those among `inherited` are covered.
+        `inherited` has the mounts that come from other containers through `--volumes-from`. Secrets among them are
+        hidden by empty mounts.
         """
         sources = {each["Destination"]: _mask_source(each["Source"]) for each in inherited if self._is_ours(each)}
         for number, mount in enumerate(secrets):

@@ -32,7 +32,11 @@ _SEED_LOCK = threading.Lock()
 def write_seeds(
     client: docker.APIClient, spec: ContainerSpec, seeds: Iterable[tuple[str, Sequence[ArchiveEntry]]]
 ) -> None:
-    """Unpack each seed whose path is missing; EngineError if a folder is where a file is meant."""
+    """Unpack each seed, given as (host path, entries), unless its path exists.
+
+    `spec` only supplies the image of the helper container. Raises EngineError if a seed is a file, but its path is a
+    folder.
+    """
     for path, entries in seeds:
         # The name follows from the path, so the next try removes what a crash has left.
         name = f"corral-seed-{hashlib.sha256(path.encode()).hexdigest()[:16]}"

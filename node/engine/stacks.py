@@ -34,12 +34,21 @@ class DockerStacks:
         self._call = call
 
     async def find(self) -> Sequence[tuple[str, Mapping[str, str]]]:
+        """Return (kind, labels) for each object of any stack.
+
+        Kinds are `services`, `networks`, `secrets` and `configs`.
+        """
         found: list[tuple[str, Mapping[str, str]]] = await self._call(_list)
         return found
 
     async def run(
         self, words: Sequence[str], files: Mapping[str, str], variables: Mapping[str, str], logins: Mapping[str, Login]
     ) -> tuple[bool, str]:
+        """Run `docker stack` with the arguments `words`; return whether it succeeded, and the end of its output.
+
+        `files` maps names in its working directory to their contents. `variables` is its whole environment, and
+        `logins` has credentials by registry.
+        """
         # A snap sees neither our folder nor our files.
         if (program := shutil.which("docker") or "/snap/").startswith("/snap/"):
             raise EngineError("failed", NO_PROGRAM)

@@ -1,6 +1,8 @@
 """Docker's streaming endpoints for containers: logs, stats, exec, attach and file archives.
 
 Short requests go through the client library, streams through node.engine.raw.  Authorization is the caller's job.
+
+An `external_id` is Docker's id of a container.
 """
 
 import json
@@ -22,11 +24,12 @@ from node.runtime.untrusted_files import read_head
 
 MAX_STATS_BYTES = 1024 * 1024
 RESIZE_TRIES = 6
-"""A terminal cannot be resized before its command has started."""
+"""Attempts to resize a terminal, which fails until its command has started."""
 INSPECT_TRIES = 20
 POLL_INTERVAL = 0.05
 HANG_UP_TIMEOUT = 5.0
 HANG_UP_GRACE = 0.5
+"""Seconds between SIGHUP and SIGKILL."""
 
 
 class ClientCall(Protocol):
@@ -39,6 +42,7 @@ class DockerStreams:
     """Opens streams to the cluster's containers on one Docker daemon."""
 
     def __init__(self, url: str, call: ClientCall, label: tuple[str, str]) -> None:
+        """`label` is the (name, value) that marks this cluster's containers. Others are treated as not found."""
         self._url = url
         self._call = call
         self._label = label
@@ -48,7 +52,10 @@ class DockerStreams:
     async def logs(
         self, external_id: str, *, follow: bool, lines: int | None, since: float | None
     ) -> AsyncIterator[AsyncIterator[tuple[LogLine, ...]]]:
-        """Stream a container's log in batches of lines."""
+        """Stream a container's log in batches of lines.
+
+        `lines` limits it to the last lines, and `since` to those from that time on, in epoch seconds.
+        """
         prefix, found = await self._call(lambda client: (_prefix(client), self._inspect(client, external_id)))
         query = {
             "stdout": "1",
@@ -168,6 +175,7 @@ class DockerExec:
         await self._response.end_input()
 
     async def receive(self) -> tuple[int, bytes] | None:
+        """Return the next output as (stream, data), or None at the end. The stream is 1, 2, or BOTH for a terminal."""
         while not self._pieces:
             data = await self._response.receive()
             if not data:

@@ -27,7 +27,10 @@ class DockerVolumeFiles:
     url: str = DEFAULT_URL
 
     def locate(self, name: str, *, create: bool = False) -> Path:
-        """Return where this process finds a volume or a folder."""
+        """Return the path at which this process sees `name`, which is a volume's name or a host folder's path.
+
+        With `create`, a missing volume is created. Volumes with options or a non-local driver are refused.
+        """
         if is_folder(name):
             return on_host(name) if IS_IMAGE else Path(os.path.realpath(name))
         with open_docker(self.url) as client:

@@ -18,8 +18,11 @@ from node.ports import EngineError, EngineVolume
 OWNER_LABEL = "io.corral.cluster"
 """Label with the id of the cluster that created a plain volume or a container.  Other volumes are not pruned."""
 OPTIONS_LABEL = "io.corral.volume.options"
-"""Marks volumes that were created with options.  They may lead to any folder of the host, so a container gets one only
-if its launch config has these options, too: its privileges were judged by that."""
+"""The label of volumes that were created with options, and so may expose any folder of the host.
+
+A container gets such a volume only if its launch config declares the same options, since permissions were checked
+against the launch config.
+"""
 
 _NAME = re.compile(r"[a-zA-Z0-9][a-zA-Z0-9_.-]{0,254}")
 
@@ -28,6 +31,9 @@ def ensure_volumes(client: docker.APIClient, launch: LaunchConfig, *, is_confine
     """Create the missing named volumes of a launch config.
 
     Raises EngineError if a volume exists with other options, because Docker would use it silently.
+
+    `is_confined` means that a restricted user wrote the launch config. Then any existing volume with an undeclared
+    driver or options is refused too.
     """
     for name in launch.named_volumes:
         wanted = launch.volume_options.get(name, VolumeOptions())
@@ -66,7 +72,10 @@ def _may_expose_host_path(found: Mapping[str, Any]) -> bool:
 
 
 def list_volumes(client: docker.APIClient, cluster_id: str, kept: Mapping[str, str]) -> tuple[EngineVolume, ...]:
-    """Return all volumes, without sizes; `kept` are the anonymous ones that containers of the cluster have left."""
+    """Return all volumes, without sizes.
+
+    `kept` maps the anonymous volumes that outlived the cluster's containers to their former `CONTAINER:PATH`.
+    """
     found = client.volumes()["Volumes"] or ()
     return tuple(
         EngineVolume(

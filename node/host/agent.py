@@ -3,6 +3,8 @@
 Only the agent changes containers.  It is level-triggered: a new state, an engine event or a finished step starts a
 round, which lists, plans and acts.  Steps of different containers run in parallel; node.plan.host.agent decides which
 and in which order.
+
+A hold is a record in the state that keeps containers stopped while their volumes move to another host.
 """
 
 import dataclasses
@@ -63,6 +65,7 @@ MIN_ROUND_INTERVAL = 0.02
 """The shortest time between two rounds."""
 MAX_ROUND_INTERVAL = 30.0
 ENGINE_RETRY = 2.0
+"""Seconds until the next round after an error of the engine."""
 CATCH_UP_TIMEOUT = 15.0
 """Seconds after startup during which a host with a stale state starts no container, since it may have been rescheduled.
 
@@ -76,8 +79,11 @@ MIN_IMAGE_CHECK_INTERVAL = 0.5
 MAX_PARALLEL_STEPS = 6
 """More parallel steps make an engine slower."""
 REMOVE_TIMEOUT = 5.0
+"""The default stop timeout for containers in `remove_all`, in seconds."""
 REMOVE_ROUNDS = 3
+"""How many times `remove_all` tries to remove the remaining containers."""
 LAST_STEPS_TIMEOUT = 60.0
+"""Seconds that `remove_all` waits for steps that are under way."""
 
 log = logging.getLogger("corral.agent")
 
@@ -86,6 +92,8 @@ class Agent:
     """The reconciliation loop for this host's containers.
 
     If `ready` is given, no container starts until it is set, which means that the network is up.
+
+    `fetch` gets an image from another host. `balancers` prepares the files of load balancer containers.
     """
 
     def __init__(
@@ -137,9 +145,9 @@ class Agent:
         self.bridge_addresses: Mapping[str, str] = {}
         """The addresses of containers on Docker's own bridge, by uuid, for the DNS server."""
         self.at_rest: frozenset[str] = frozenset()
-        """The owners of holds whose containers have stopped, and will not start."""
+        """The uuids of the volume moves whose held containers have stopped, and will not start."""
         self.given_up: set[str] = set()
-        """The owners of holds that no longer count, though the state may have them."""
+        """The uuids of the volume moves whose holds are ignored, even if the state still has them."""
         self._problem: str | None = None
         """Why the engine cannot be used; logged once."""
         self._listing_since: float | None = None
@@ -182,7 +190,10 @@ class Agent:
             await self.wakeup.wait(at_most=wait, debounce=DEBOUNCE_DELAY, min_interval=MIN_ROUND_INTERVAL)
 
     def report_again(self) -> None:
-        """Resend every status that differs from the state.  Earlier reports omitted fields above the feature level."""
+        """Resend every container status that differs from the state.
+
+        Needed after a cluster upgrade, since earlier reports omitted fields that not all hosts knew.
+        """
         self._memory = note_report_lost(self._memory)
         self.wakeup.set()
 

@@ -24,7 +24,10 @@ PING_INTERVAL = 3.0
 PING_TIMEOUT = 6.0
 """Seconds without a ping response after which Docker counts as hung.  Even a busy host needs only milliseconds."""
 LISTING_TIMEOUT = 45.0
-"""Seconds for a list of containers: some bugs of Docker block only this."""
+"""Seconds for which listing containers may block before Docker counts as hung.
+
+Some Docker bugs block only that call.
+"""
 RULES_CHECK_INTERVAL = 15.0
 """How often to look for Docker's firewall rules, which takes two processes."""
 RULES_RECHECK_DELAY = 2.0
@@ -56,6 +59,7 @@ class EngineHealth:
     has_lost_rules: Callable[[], Awaitable[bool]] = _never
     """Whether Docker's firewall rules are gone."""
     problem: EngineProblem = ""
+    """The result of the latest check; empty if Docker is healthy."""
     _rules_due: float = field(default=0.0)
 
     @property

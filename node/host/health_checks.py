@@ -32,9 +32,14 @@ MIN_ROUND_INTERVAL = 0.05
 MIN_REPORT_INTERVAL = 0.2
 """Seconds between two reports, so that many changes become one command."""
 RESYNC_INTERVAL = 10.0
-"""Seconds after which verdicts are compared with the state although none has changed, or only those that flap."""
+"""The most seconds between two comparisons of the local results with the cluster state.
+
+It applies when no result has changed, or only flapping ones have.
+"""
 RETRY_AFTER = 1.0
+"""Seconds before a failed report is retried."""
 MAX_LINE = 256
+"""Bytes after which reading an HTTP status line stops."""
 
 log = logging.getLogger("corral.health")
 
@@ -95,7 +100,7 @@ class HealthChecks:
     me: NodeId
     consensus: Consensus
     spread: Callable[[], float]
-    """Returns a random number from 0 to 1."""
+    """Returns a random number from 0 to 1, used to spread the checks over time."""
     ask: Callable[[str, HealthCheck], Awaitable[str | None]] = check_health
     """Runs one check, and returns the reason for failure or None."""
     wakeup: Wakeup = field(default_factory=Wakeup)

@@ -20,7 +20,9 @@ from node.store.identity import Identity
 
 REPORT_INTERVAL = 300.0
 REPORT_RETRY = 1.0
+"""Seconds before a failed report is retried."""
 CURRENT_POLL = 0.1
+"""Seconds between checks, at startup, whether this node has caught up with the cluster state."""
 
 log = logging.getLogger("corral.reporter")
 

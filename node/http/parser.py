@@ -156,7 +156,10 @@ class MessageParser:
 
 
 class RequestParser(MessageParser):
-    """Parses one request, beginning with `received`.  The first `free_chunks` chunks may be of any size."""
+    """Parses one request. `received` is input that was already read.
+
+    Body chunks must average MIN_AVERAGE_CHUNK_BYTES, with an allowance of `free_chunks` smaller ones.
+    """
 
     def __init__(self, max_head_bytes: int, free_chunks: int, received: bytes = b"") -> None:
         super().__init__(h11.SERVER, max_head_bytes)

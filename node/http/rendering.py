@@ -16,9 +16,10 @@ def render_head(status: int, fields: Iterable[tuple[str, str]] = ()) -> bytes:
 
 
 def render_request(method: str, target: str, headers: Mapping[str, str], body: bytes | None = None) -> bytes:
-    """Return a request for a connection of its own.  Raises ValueError for a line break in the target or a field.
+    """Serialize a request that will be the only one on its connection.
 
-    The request is HTTP/1.0 unless it has chunks or an upgrade, so that a long response needs no chunk for each line.
+    It is HTTP/1.0, so that the server does not chunk a long response, unless `headers` has Upgrade or
+    Transfer-Encoding. Raises ValueError for a line break in the target or a field.
     """
     version = "1.1" if "Upgrade" in headers or "Transfer-Encoding" in headers else "1.0"
     length = [] if body is None else [("Content-Length", str(len(body)))]

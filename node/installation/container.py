@@ -20,8 +20,11 @@ IS_IMAGE = installed_by() == "image"
 """Whether this process runs from Corral's container image."""
 HOST_ROOT = Path("/proc/1/root" if IS_IMAGE else "/")
 IMAGE = f"corral.invalid/corral:{VERSION}"
-"""The name that `scripts/build image` gives.  No registry can have it (RFC 6761): on a host that lacks the image,
-Docker must not pull somebody else's, and give it the host and a join token."""
+"""The name of Corral's image, as `scripts/build image` tags it.
+
+No registry can exist under `.invalid` (RFC 6761). So a host that lacks the image cannot pull a stranger's, which would
+get access to the host and a join token.
+"""
 DOCKER_SOCKET = "/var/run/docker.sock"
 CAPABILITIES = ("NET_ADMIN", "SYS_ADMIN", "SYS_PTRACE")
 """Needed, in this order, for the overlay, for DNS queries from a container's network, and to read host files and
@@ -33,6 +36,7 @@ MEMBERSHIP = Path("/var/lib/corral-membership")
 """Marker file inside the container: MEMBER once it has run a node, LEFT once that node has left its cluster."""
 MEMBER, LEFT = "member", "left"
 MAX_LINKS = 40
+"""The most symlinks that `on_host` follows in one path."""
 
 
 def on_host(path: Path | str, root: Path = HOST_ROOT) -> Path:
@@ -63,6 +67,8 @@ def launcher(part: str, socket: Path) -> tuple[str, ...]:
     """Return the command prefix for a process that must outlive the daemon; empty outside the image.
 
     The prefix runs the command in a separate container, and exits once the command listens on `socket`.
+
+    `part` names the process: "dns" or "tunnel".
     """
     return (sys.executable, "-P", "-m", "node.engine.own_containers", part, str(socket)) if IS_IMAGE else ()
 

@@ -17,7 +17,7 @@ from node.installation.releases import InstallError, install_release
 
 SYSTEM_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 PACKAGES = {"docker": "docker.io", "nft": "nftables", "iptables": "iptables"}
-"""Debian's and Ubuntu's package for each program."""
+"""Maps each required program to the Debian or Ubuntu package that provides it."""
 
 
 def main() -> None:
@@ -84,7 +84,10 @@ def _try_apt_install(missing: list[str]) -> bool:
 
 
 def link_commands(install_dir: InstallDir, folder: Path, search_path: str) -> str:
-    """Link `corral` into a folder, and `node` unless another program has that name; return a line that says which."""
+    """Symlink the commands `corral` and `node` into `folder`, and return a status line for the user.
+
+    `node` is left out if another program has that name in `folder` or on `search_path`.
+    """
     folder.mkdir(parents=True, exist_ok=True)
     _link(folder / "corral", install_dir.program)
     nodes = [folder / "node", *(Path(each, "node") for each in search_path.split(":") if each)]

@@ -17,6 +17,7 @@ InstallMethod = Literal["installer", "deb", "image", "other"]
 
 DEFAULT_INSTALL_DIR = Path("/opt/corral")
 BIN = Path("/usr/local/bin")
+"""The folder on the PATH that holds the links to Corral's commands."""
 INSTALLED_BY = "installed-by"
 """Name of the file with a virtual environment's InstallMethod.  It is written last, and marks a release as complete."""
 _METHODS: tuple[InstallMethod, ...] = ("installer", "deb", "image")
@@ -49,7 +50,7 @@ class InstallDir:
 
     @property
     def program(self) -> Path:
-        """The command of whichever release is current."""
+        """The path of the `corral` executable, through the `current` symlink."""
         return self.current / "bin" / "corral"
 
     def has(self, path: Path) -> bool:

@@ -1,4 +1,7 @@
-"""Reads the version and feature level of a wheel offered for an upgrade, without running any of its code."""
+"""Reads the version and feature level of a wheel offered for an upgrade, without running any of its code.
+
+The feature level is a number that tells which commands and fields of the cluster state a release knows.
+"""
 
 import re
 import zipfile
@@ -9,13 +12,17 @@ from node.installation.releases import InstallError, wheel_version
 from node.model import Wheel
 
 MAX_CONFIG_BYTES = 256 * 1024
+"""How much of the wheel's node/config.py is searched for the feature level."""
 MAX_UNPACKED_BYTES = 256 * 1024 * 1024
 MAX_FILES = 20_000
 _LEVEL = re.compile(rb"^FEATURE_LEVEL = ([0-9]{1,6})$", re.MULTILINE)
 
 
 def describe_wheel(path: Path, digest: str) -> Wheel | None:
-    """Return a wheel's metadata for the cluster state, or None if the file is not a valid Corral wheel."""
+    """Return a wheel's metadata for the cluster state, or None if the file is not a valid Corral wheel.
+
+    `digest` is the file's SHA-256 in hex. It is copied into the result unchecked.
+    """
     try:
         version, size = wheel_version(path), path.stat().st_size
         with zipfile.ZipFile(path) as archive:

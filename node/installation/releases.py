@@ -52,10 +52,11 @@ def wheel_version(wheel: Path) -> str:
 def install_release(
     install_dir: InstallDir, wheel: Path, dependencies: Path | None = None, *, room: int = MIN_FREE_BYTES
 ) -> Path:
-    """Install a wheel unless it is installed, and return its release; blocks for seconds to minutes.
+    """Install a wheel unless it is installed, and return the release's folder. Blocks for up to minutes.
 
-    Dependencies come from the wheels in the folder `dependencies`, and from the current release, or without one from
-    the running environment.  Raises InstallError, and then leaves no part of the release.
+    Dependencies come from the wheels in the folder `dependencies` and from the current release. If there is no current
+    release, the running virtual environment takes its place. `room` is the number of bytes that must be free. Raises
+    InstallError, and then leaves no part of the release.
     """
     version = wheel_version(wheel)
     try:

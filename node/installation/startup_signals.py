@@ -9,6 +9,7 @@ import sys
 from types import FrameType
 
 INTERRUPTED = 130
+"""The exit status after SIGINT."""
 STOP_SIGNALS = (signal.SIGTERM, signal.SIGINT)
 
 

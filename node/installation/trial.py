@@ -23,9 +23,13 @@ from node.installation.startup_signals import STOP_SIGNALS, hold_signals
 PASSED = 76
 """The exit status of a daemon with `--trial` that was active and healthy."""
 TRIAL_TIMEOUT = 180.0
-"""Seconds; nothing feeds the watchdog of systemd meanwhile, so this is well below WatchdogSec of the unit."""
+"""Seconds that the new daemon has to pass.
+
+Well below systemd's WatchdogSec, as nothing feeds the watchdog meanwhile.
+"""
 STOP_TIMEOUT = 10.0
 MAX_LOG_BYTES = 65536
+"""How much of the end of the trial daemon's log is read. The log itself is not limited."""
 _POLL = 0.1
 _PR_SET_PDEATHSIG = 1
 

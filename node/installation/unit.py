@@ -18,6 +18,7 @@ PACKAGED = (Path("/usr/lib/systemd/system") / NAME, Path("/lib/systemd/system") 
 SYSTEMD = Path("/run/systemd/system")
 """Exists only if systemd runs (sd_booted(3))."""
 CONDITION = "ConditionPathExists="
+"""The start of the unit's line that names the node's identity file, without which systemd does not start it."""
 _HARDENING = """\
 # The overlay and port 53; secrets' files and Docker's folders; lookups from inside a container's network.
 CapabilityBoundingSet=CAP_NET_ADMIN CAP_NET_RAW CAP_NET_BIND_SERVICE
@@ -95,7 +96,7 @@ WantedBy=multi-user.target
 
 
 def identity_of(unit: str) -> Path | None:
-    """Return the identity file of the node that a unit starts."""
+    """Return the path of the node's identity file from the text of a unit file, or None if it names none."""
     found = [line.removeprefix(CONDITION) for line in unit.splitlines() if line.startswith(CONDITION)]
     return Path(found[0].replace("%%", "%")) if found else None
 

@@ -22,6 +22,7 @@ from node.config import VERSION
 
 NAME = f"corral-{VERSION}-py3-none-any.whl"
 DEPENDENCIES = "dependencies.zip"
+"""The file name of the archive from `make_dependencies`."""
 CACHE_SECONDS = 60.0
 """Seconds for which all downloads share one copy of the dependencies; it has some 10 MB."""
 
@@ -42,7 +43,7 @@ class NoPackageError(Exception):
 
 @lru_cache(maxsize=1)
 def make_wheel() -> bytes:
-    """Return the wheel; reads some hundred files, so run it in a thread."""
+    """Return the wheel of the running Corral, or raise NoPackageError. Reads many files, so run it in a thread."""
     files = {f"{_INFO}/WHEEL": _WHEEL, **_read_metadata()}
     for package in _PACKAGES:
         files |= _read_package(package)

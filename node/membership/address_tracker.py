@@ -15,6 +15,7 @@ from node.ports import MemberView, Unavailable
 from node.store.identity import MAX_SEEDS, Identity
 
 SEEDS_SAVE_INTERVAL = 30.0
+"""Seconds between two updates of the saved addresses of other hosts."""
 ADDRESS_CHECK_INTERVAL = 5.0
 
 log = logging.getLogger("corral.addresses")
@@ -31,6 +32,7 @@ class AddressTracker:
     on_address: Callable[[], None] = lambda: None
     """Called after this host's address has changed."""
     join_gossip: Callable[[], None] = lambda: None
+    """Contacts the saved addresses again. Called while no leader is known."""
 
     async def track_own(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
         """Follow changes of this host's own address until cancelled."""

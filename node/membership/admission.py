@@ -67,11 +67,15 @@ from protocol.seal import open_sealed
 from protocol.swim.messages import Address
 
 PROBE_SECONDS = 30.0
+"""Seconds for which this node answers a joining host's network probes."""
 MAX_JOINS_AT_ONCE = 4
 FORWARD_TIMEOUT = 15.0
 MAX_ENDPOINTS = 64
+"""The most member addresses that a joining host is given."""
 ROLE = "host"
+"""The role written into each node's certificate."""
 CA_CONTEXT = b"corral cluster CA key"
+"""The associated data with which the CA's key is encrypted."""
 
 log = logging.getLogger("corral.admission")
 
@@ -85,8 +89,9 @@ class RenewalRequest(msgspec.Struct, frozen=True, forbid_unknown_fields=True, om
 
 
 RENEW = Rpc(Kind.RENEW, msgpack_codec(RenewalRequest), BYTES)
-"""Has the leader sign a certificate, and returns it as DER."""
+"""The RPC that asks the leader to sign a certificate. The reply is the certificate as DER."""
 SEEN_FROM = Rpc(Kind.SEEN_FROM, BYTES, BYTES, senders=Senders.HOSTS_AND_STRANGERS)
+"""The RPC that tells the caller its own IP address, as this node sees it."""
 # These carry the messages of protocol.join.  A member forwards a JOIN to the leader as an ADMIT, without reading it.
 PREFLIGHT = Rpc(Kind.PREFLIGHT, BYTES, BYTES, senders=Senders.HOSTS_AND_STRANGERS)
 JOIN = Rpc(Kind.JOIN, BYTES, BYTES, senders=Senders.HOSTS_AND_STRANGERS)
@@ -110,6 +115,7 @@ class Admission:
     """The port that a joining host may probe; None without an overlay."""
     now: Callable[[], float]
     limit: trio.Semaphore
+    """Limits how many pre-flight checks run at once."""
     audit: Callable[[AuditEntry], None] = lambda entry: None
     """Called with an audit entry for each host that joined, and for each refused token."""
     probe: Callable[[str, ProbeTarget, bytes], Awaitable[PairReport]] = probe_pair
@@ -188,7 +194,7 @@ class Admission:
             return encode_join(_no_leader(str(error)))
 
     async def answer_admit(self, caller: PeerCaller, payload: bytes) -> bytes:
-        """Admit a host; only the leader can, for requests of its own and forwarded ones."""
+        """Admit the host in a join request, and return the encoded reply or refusal. Runs on the leader."""
         request = decode_join(payload)
         if not isinstance(request, JoinRequest):
             raise DecodeError("expected a join request")
@@ -232,7 +238,10 @@ class Admission:
         return tuple(SealCaKey(node=node, sealed=copy, ca_step=step) for node, copy in sealed.items())
 
     def generate_ca(self, state: State, *, has_key: bool) -> NextCa:
-        """Return a new CA whose key is sealed to the voters; with `has_key` the present CA signs it, too."""
+        """Return a new CA whose key is encrypted for each voter.
+
+        Pass `has_key` if this node holds the current CA's key. The new CA is then cross-signed with that key.
+        """
         key, voters = new_key(), self.consensus.raft.config.voters
         ca = new_ca(state.cluster.id, key, utc(self.now()))
         hosts = [host for host in state.hosts.values() if host.removed is None and host.node in voters]
@@ -295,7 +304,7 @@ class Admission:
 
 
 def orchestration_findings(state: State, environment_id: int) -> tuple[Finding, ...]:
-    """Return a finding that names the environment's orchestrator, or none for Cattle.
+    """Return a finding that names the environment's orchestrator, if that is Kubernetes or Swarm.
 
     The joining host then checks its own prerequisites with node.capabilities.orchestrators.checks.
     """

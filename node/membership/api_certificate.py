@@ -45,8 +45,11 @@ CIPHERS = "ECDHE+AESGCM:ECDHE+CHACHA20"
 """For TLS 1.2: forward secrecy and authenticated encryption, which all clients of the last ten years support."""
 CHECK_INTERVAL = 3600.0
 RETRY = 60.0
+"""Seconds before a failed renewal is retried."""
 FIRST_RETRY = 1.0
+"""The shorter retry delay, in seconds, while there is no certificate from the current CA."""
 SETTLE = 0.5
+"""Seconds to wait after a wake-up, so that a burst of changes causes one renewal."""
 FILE_POLL_INTERVAL = 10.0
 MAX_FILE_BYTES = 256 * 1024
 FORBIDDEN_KEY_MODE_BITS = stat.S_IWGRP | stat.S_IRWXO
@@ -123,13 +126,14 @@ class ClusterCertificateSource:
     """Gets certificates from the cluster's CA: at two thirds of their lifetime, and when the host's names change."""
 
     file: Path
+    """Where the key and certificate chain are saved, as PEM."""
     node: NodeId
     ca_pem: Callable[[], str]
     """Returns the CAs that this host trusts, first the one that signs."""
     names: Callable[[], tuple[str, ...]]
     """Returns the names that the state has for this host; none after its removal."""
     ask: Callable[[RenewalRequest], Awaitable[bytes]]
-    """Has the leader sign a certificate."""
+    """Asks the leader to sign a certificate, and returns it as DER."""
     now: Callable[[], float]
     offload: Offload = trio.to_thread.run_sync
     cross: Callable[[], bytes] = bytes

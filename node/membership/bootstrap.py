@@ -51,7 +51,7 @@ from protocol.seal import new_private_key, public_of
 from protocol.tokens import ParsedToken, new_join_token, render_token, token_secret_hash
 
 FIRST_KEY_ID = 1
-"""The id that a new cluster gives to its first key of an environment."""
+"""The row id of the first key that a new cluster creates to encrypt an environment's secrets."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,10 +67,12 @@ class ClusterSettings:
     overlay_mode: OverlayMode
     overlay_subnet_bits: int
     open_access: bool
+    """Whether API access control is turned off."""
     labels: dict[str, str]
     facts: HostFacts
     api_tls: ApiTls = DEFAULT_API_TLS
     address_is_own: bool = True
+    """Whether `address` is on one of this host's interfaces, unlike a NAT address."""
 
 
 class NewCluster(msgspec.Struct, frozen=True):
@@ -118,7 +120,10 @@ def new_identity(
     now: float,
     rng: Random,
 ) -> Identity:
-    """Return the identity of a host that signs its own certificate, with new keys."""
+    """Return a new host identity with fresh keys, certified by `authority`: the CA's certificate and key.
+
+    `now` is in epoch seconds.
+    """
     (ca, ca_key), node, node_key, where = authority, new_node_id(rng), new_key(), f"1a{environment_id}"
     request, begin = new_csr(node, node_key), utc(now)
     certificate = issue(request, node_id=node, role=ROLE, environment_id=where, ca=ca, ca_key=ca_key, now=begin)

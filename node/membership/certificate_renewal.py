@@ -1,6 +1,8 @@
 """Renews this host's certificate when two thirds of its time are over, and warns before it expires.
 
 Also the only place where this host's certificate, or the CAs that it trusts, change while it runs.
+
+Readmission gives a new certificate to a host without a valid one, after an administrator approves.
 """
 
 import logging
@@ -56,7 +58,7 @@ class CertificateRenewal:
     on_trust: Callable[[], None] = lambda: None
     """Called after the set of trusted CAs has changed."""
     known_step: int = 0
-    """`Cluster.ca_step` when this host was readmitted: its own state may be older for a while."""
+    """The CA rotation counter (`Cluster.ca_step`) that the leader reported at readmission. The local state may lag."""
     _warn_again_at: float = 0.0
     _changing: trio.Lock = field(default_factory=trio.Lock)
 
@@ -85,7 +87,7 @@ class CertificateRenewal:
             await trio.sleep(wait)
 
     async def request_certificate(self, renewal: RenewalRequest) -> bytes:
-        """Have the leader sign a certificate; return it as DER, or raise Unavailable or an error of the link."""
+        """Ask the leader to sign a certificate, and return it as DER. Raises Unavailable or RpcError."""
         me, leader = self.identity.current.node, self.consensus.raft.leader
         if leader is None:
             raise Unavailable("no leader is known")
@@ -108,14 +110,14 @@ class CertificateRenewal:
             await self._install(self.admission.renew(self._request(), me), self.identity.current.ca_pem)
 
     async def trust(self, ca_pem: str) -> None:
-        """Trust exactly these CAs; the first one signs."""
+        """Replace the trusted CAs by those in `ca_pem`. The first must be the CA that currently signs."""
         async with self._changing:
             await self._save(ca_pem)
 
     async def take_readmission(self, reply: ReadmitReply, ca_pem: str) -> None:
-        """Take the certificate of a readmission, and trust only its CA, which must be one of `ca_pem`.
+        """Install the certificate in `reply`, and trust only its issuer, which must be among the CAs in `ca_pem`.
 
-        If this host's certificate is still valid, the CA that has signed it stays trusted.
+        If the reply says that this host's certificate is still valid, only add `ca_pem` to the trusted CAs.
         """
         async with self._changing:
             if reply.verdict == "valid":

@@ -41,9 +41,9 @@ MAX_QUERIED_HOSTS = 16
 RETRY_AFTER = 2.0
 CHECK_INTERVAL = 30.0
 COPY_ALARM_SECONDS = 600.0
-"""Seconds for which this host reports a copy of itself after its last attempt to start."""
+"""Seconds for which the alarm about a clone of this host lasts after the clone's latest attempt to start."""
 HARDWARE_ID, SYSTEM_ID = Path("/sys/class/dmi/id/product_uuid"), Path("/etc/machine-id")
-"""A reinstalled system has a new SYSTEM_ID; virtual machines made from one template may share theirs."""
+"""The files that identify a machine. A reinstall changes SYSTEM_ID, and VMs from one template may share it."""
 
 REFUSED = "refused"
 """Stored as `StartRecord.machine` after this data folder was refused as a copy."""
@@ -57,7 +57,7 @@ class StartRecord(msgspec.Struct, frozen=True):
     machine: str = ""
     """The machine on which the cluster has granted the last start; empty before the first."""
     known: tuple[str, ...] = ()
-    """See `Claim.known`."""
+    """The ids of this data folder's recent starts, any of which the cluster may have recorded."""
 
 
 class LocationFingerprint(msgspec.Struct, frozen=True):
@@ -96,7 +96,11 @@ def read_starts(path: Path) -> StartRecord:
 class ClaimTransport(Protocol):
     """The part of the peer link that claims need."""
 
-    async def ask_unpooled(self, node: NodeId, where: tuple[str, int], kind: Kind, payload: bytes) -> bytes | None: ...
+    async def ask_unpooled(self, node: NodeId, where: tuple[str, int], kind: Kind, payload: bytes) -> bytes | None:
+        """Send one request to `node` at the address `where` over a new connection.
+
+        Return the reply, or None on failure.
+        """
 
 
 @dataclass(slots=True, eq=False)
@@ -177,7 +181,10 @@ class Claims:
         self.takes_part = True
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:
-        """Have the cluster record this start.  Raises CannotRunError if another machine has become this host."""
+        """Get this start recorded in the cluster state, and keep checking that record until cancelled.
+
+        Raises CannotRunError if another machine has taken over this host's identity.
+        """
         task_status.started()
         while True:
             host, wait = self._row(), CHECK_INTERVAL

@@ -32,6 +32,7 @@ class AnonymousConnection:
     _number: int = 0
 
     async def ask(self, kind: Kind, message: JoinMessage) -> JoinMessage:
+        """Send a message of the join protocol, and return the decoded reply."""
         return decode_join(await self.exchange(kind, encode_join(message)))
 
     async def exchange(self, kind: Kind, payload: bytes) -> bytes:

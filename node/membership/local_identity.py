@@ -1,4 +1,7 @@
-"""This host's identity as it is now.  Only this module writes the identity file while the daemon runs."""
+"""This host's identity as it is now.  Only this module writes the identity file while the daemon runs.
+
+The identity holds the node's id, addresses, keys and certificates.
+"""
 
 from dataclasses import dataclass, field
 
@@ -29,12 +32,12 @@ class LocalIdentity:
             self.current = identity
 
     async def note_former_ca(self, digest: bytes) -> None:
-        """Remember a CA that is replaced; Unavailable if the disk fails."""
+        """Record on disk the digest of a cluster CA that is being replaced. Raises Unavailable if the disk fails."""
         try:
             await self.offload(self.folder.note_former_ca, digest)
         except OSError as error:
             raise Unavailable(f"{self.folder.former_cas_file}: {error.strerror or error}") from error
 
     def set_unsaved(self, **changes: object) -> None:
-        """Change fields in memory only, where the disk has failed."""
+        """Change fields of the identity in memory only. For use when `save` has failed."""
         self.current = msgspec.structs.replace(self.current, **changes)

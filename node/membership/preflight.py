@@ -64,8 +64,9 @@ class LocalRequirements:
     overlay_mode: str
     overlay_network: str
     range_in_use: tuple[str, ...] = ()
+    """Descriptions of this host's existing routes that overlap `overlay_network`."""
     tunnel_port: int | None = None
-    """The UDP port of a tunnel that a former membership left here: it becomes free."""
+    """The UDP port held by a tunnel left from an earlier cluster. It counts as free."""
     euid: int = 0
     address: str = "0.0.0.0"
     """The address that the daemon will listen on."""
@@ -140,7 +141,10 @@ async def ask_docker(ask_version: AskVersion) -> tuple[Finding, EngineVersion | 
 
 
 def check_port(what: str, kind: str, address: str, port: int, option: str) -> Finding:
-    """Fail if another program uses a port; binds the port for a moment."""
+    """Fail if another program uses a port; binds the port for a moment.
+
+    `kind` is "TCP" or "UDP". `what` names the port in the finding, and `option` is the flag that changes it.
+    """
     check = f"{what} {kind} {port}"
     family = socket.AF_INET6 if ":" in address else socket.AF_INET
     with socket.socket(family, socket.SOCK_STREAM if kind == "TCP" else socket.SOCK_DGRAM) as sock:
@@ -262,7 +266,10 @@ def target_of(facts: JoinFacts) -> ProbeTarget:
 
 
 async def probe_pair(me: str, target: ProbeTarget, key: bytes, *, timeout: float = 2.0) -> PairReport:
-    """Probe all ports of `target` at the same time; `target` must already expect `key`."""
+    """Probe all ports of `target` concurrently, and measure the path MTU.
+
+    `me` is this host's name in the findings. `key` authenticates the probes, and `target` must already expect it.
+    """
     found: dict[str, Finding] = {}
     mtus: list[int | None] = [None]
 

@@ -3,6 +3,8 @@
 node/membership/preflight turns results into findings, protocol/probe has the packet format.  A host without a daemon
 answers with `ProbeListener`.  A daemon passes probes on its gossip port to `ProbeKeys.answer`, and `answer_overlay`
 watches the port that its tunnel uses.
+
+A `key` is a secret that both sides share to authenticate one round of probes.
 """
 
 import errno
@@ -29,12 +31,15 @@ from protocol.probe import (
 LOG = logging.getLogger(__name__)
 
 TRIES = 3
+"""How many times a UDP probe is sent before giving up."""
 ANSWER_FOR_SECONDS = 15.0
 """How long a running host answers one round of probes: enough for both sides to probe each other."""
 
 MTU_STEPS = (9000, 8951, 8500, 4000, 1600, 1500, 1492, 1480, 1472, 1460, 1450, 1440, 1420, 1400, 1380, 1340, 1280, 576)
+"""The packet sizes that `probe_path_mtu` tries, in bytes."""
 MIN_MTU = 576
 TAP_RETRY = 1.0
+"""Seconds before the raw socket that watches the overlay port is reopened after an error."""
 MAX_TCP_PROBES = 16
 """Connections that a listener serves at the same time; others wait in the kernel's queue."""
 

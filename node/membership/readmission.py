@@ -36,6 +36,7 @@ from protocol.readmission import ReadmitReply, ReadmitRequest, challenge_context
 from protocol.seal import open_sealed
 
 Connect = Callable[[Sequence[Endpoint], str], Awaitable[AnonymousConnection]]
+"""Connects to one of the endpoints without a client certificate, trusting the CAs in the given PEM text."""
 
 NO_LEADER_GRACE = 3.0
 """Seconds without a leader before a host looks for the reason."""
@@ -45,6 +46,7 @@ REQUEST_ALARM_SECONDS = 60.0
 """How long a member shows an alarm after a host's latest readmission request."""
 MAX_QUERIED_HOSTS = 16
 IDLE_INTERVAL = 3600.0
+"""The most seconds between two checks while this host has a leader."""
 
 log = logging.getLogger("corral.certificate")
 
@@ -147,7 +149,10 @@ class Rejoiner:
     connect: Connect
     wakeup: Wakeup = field(default_factory=Wakeup)
     has_met_leader: bool = False
-    """Whether a leader has turned down the latest request."""
+    """Whether the latest request reached a leader but was not granted.
+
+    This shows that the cluster still has a quorum.
+    """
     _named: tuple[str, tuple[Endpoint, ...]] | None = None
     """The CA that root on this host has named, and where members are."""
     _alarm: str = ""

@@ -49,8 +49,11 @@ SURVEY_RETRY_DELAY = 0.1
 FOUND_TIMEOUT = 120.0
 """Seconds allowed for founding the new Raft group; enough for the largest state on a slow disk."""
 FOLLOW_TIMEOUT, FOLLOW_POLL = 10.0, 0.02
+"""Seconds that `recover` waits for this host to join the new group, and seconds between its checks."""
 MAX_REFERRALS = 3
+"""The most hosts that are asked in turn for a plan, when each refers to another with a more complete log."""
 CHANGED = "the hosts or their logs have changed meanwhile, and nothing was done: run `node recover` again"
+"""The refusal message for a plan that is out of date."""
 
 log = logging.getLogger("corral.recovery")
 
@@ -74,17 +77,24 @@ class RecoveryReply(msgspec.Struct, frozen=True):
 SURVEY: Rpc[Voters, LogReport] = Rpc(
     Kind.SURVEY, msgpack_codec(Voters), msgpack_codec(LogReport), timeout=ALIVE_SURVEY_TIMEOUT
 )
+"""The RPC that asks a host for a report on its Raft log, and on which of the given voters it finds alive."""
 RECOVER = Rpc(Kind.RECOVER, msgpack_codec(RecoveryRequest), msgpack_codec(RecoveryReply), timeout=FOUND_TIMEOUT)
-"""Any host may send this, since root on any host administers the cluster."""
+"""The RPC that asks a host to plan or execute a recovery.
+
+Any host may send it: root on any host is an administrator.
+"""
 
 
 class SurvivorLink(PeerClient, Protocol):
     """The part of the peer link that a recovery needs."""
 
     refusals: dict[NodeId, str]
+    """The nodes that refuse connections from this node, each with its reason."""
     with_other_ca: set[NodeId]
+    """The nodes whose certificate is from a CA that this node does not trust."""
 
-    def hint_changed(self, node: NodeId) -> None: ...
+    def hint_changed(self, node: NodeId) -> None:
+        """Allow `node` to be dialed again at once, without backoff."""
 
 
 @dataclass(slots=True, eq=False)
@@ -100,7 +110,7 @@ class Recoverer:
     rng: Random
     offload: Offload
     has_met_leader: Callable[[], bool] = lambda: False
-    """Whether a leader has answered this host's request to be readmitted."""
+    """Returns whether a leader has answered this host's request for a certificate to replace its invalid one."""
     _founding: trio.Lock = field(default_factory=trio.Lock)
 
     @property
@@ -118,7 +128,11 @@ class Recoverer:
         return _plan_in(answer)
 
     async def recover(self, founder: NodeId, give_up: Sequence[NodeId]) -> RecoveryPlan:
-        """Carry out a plan, unless it is out of date; return once this host takes changes again, if that is soon."""
+        """Make `founder` start a new Raft group without the voters `give_up`, and return the executed plan.
+
+        Both arguments come from `plan`; raises RefusedError if they are out of date. Waits up to FOLLOW_TIMEOUT for
+        this host to join the new group.
+        """
         if founder not in {*host_names(self.consensus.state), *self.consensus.members}:
             raise RefusedError("Conflict", CHANGED)
         plan = _plan_in(await self._send_request(founder, RecoveryRequest(tuple(give_up))))

@@ -12,7 +12,10 @@ ADMIN_ACCOUNT_ID = 1
 
 
 class Account(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """An account that can log in; ids are shared with environments, so that `1a7` is only one thing."""
+    """An account that can log in.
+
+    Accounts and environments share one id counter, since the API ids of both look like `1a7`.
+    """
 
     COUNTER: ClassVar[str] = "environments"
     kind: AccountKind = "user"
@@ -22,15 +25,17 @@ class Account(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
     external_id_type: str | None = None
     state: Literal["active", "inactive", "removed", "purged"] = "active"
     sessions: int = 0
-    """Raised by a new password or by deactivation: sessions with a smaller number are invalid."""
+    """A revocation counter, raised by a new password or deactivation. Sessions issued at a lower value are invalid."""
     preferences: dict[str, str] = {}
     """What a UI stores for this account, by name."""
     spared_session: SparedSession | None = None
+    """The session that revoked the account's other sessions, and itself stays valid."""
     approval: LoginApproval | None = None
+    """A pending one-time permission to log in, granted from another session."""
 
 
 class PasswordConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
-    """The fields of a password that its command sets: the row and the command have them."""
+    """The fields that a Password row shares with the command that creates it."""
 
     account_id: int
     login: str
@@ -53,4 +58,4 @@ class EndedSession(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_u
 
     account_id: int
     ends: int
-    """When it would have expired; it is forgotten after that."""
+    """When the session would have expired, in epoch milliseconds. This record is dropped after that."""

@@ -1,4 +1,7 @@
-"""Rows for alerting: receivers, the messages queued for them, and silences."""
+"""Rows for alerting: receivers, the messages queued for them, and silences.
+
+Times are in epoch milliseconds. A `scope` is the id of an environment, or CLUSTER_WIDE for all of them.
+"""
 
 from typing import ClassVar, Literal
 
@@ -15,9 +18,11 @@ class AlertItem(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
     """One problem in an alert message."""
 
     key: str
+    """Identifies the problem across messages and silences."""
     kind: str
     severity: str
     what: str
+    """The description of the problem, for people."""
     since: int
     environment: str = ""
     advice: str = ""
@@ -71,11 +76,14 @@ class AlertReceiver(Row, ReceiverConfig, frozen=True, kw_only=True, forbid_unkno
     revision: int = 0
     """Counts the changes of `told`."""
     told: tuple[ToldProblem, ...] = ()
+    """The problems that this receiver has been notified of."""
     outbox: tuple[AlertMessage, ...] = ()
     outages: int = 0
-    """How often it was told that there is no leader."""
+    """How many times the receiver was notified that the cluster has no leader."""
     delivered: int | None = None
+    """When a delivery last succeeded."""
     tried: int = 0
+    """When a delivery was last attempted."""
     failures: int = 0
     """Failed attempts since the last successful delivery."""
     failing_since: int | None = None
@@ -88,6 +96,7 @@ class AlertReceiver(Row, ReceiverConfig, frozen=True, kw_only=True, forbid_unkno
 
     @property
     def secret_purpose(self) -> str:
+        """The associated data with which `secret` is encrypted."""
         return receiver_purpose(self.uuid)
 
 

@@ -12,7 +12,7 @@ class AuditEntry(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unk
     """One request or attempt, as the host that received it reports it; contains no secrets."""
 
     created: int
-    """The time by the receiving host's clock; unique among that host's entries."""
+    """Epoch milliseconds by the receiving host's clock; unique among that host's entries."""
     event: str
     """For example `api.service.create`; types have the names that clients use."""
     who: str = ""
@@ -21,6 +21,7 @@ class AuditEntry(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unk
     """The account whose rights the caller had; None for an unknown caller."""
     auth_type: AuthType | None = None
     client: str = ""
+    """The caller's network address."""
     environment_id: int | None = None
     """The environment whose members see the entry; None: only administrators and the caller."""
     resource_type: str | None = None
@@ -28,7 +29,7 @@ class AuditEntry(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unk
     code: int = 200
     """The HTTP status of the answer."""
     request: str = ""
-    """JSON."""
+    """The content of the request, as JSON."""
     response: str = ""
     before: str = ""
     """The changed resource as it was before; JSON."""

@@ -7,8 +7,13 @@ import msgspec
 from protocol.ids import NodeId
 
 CaPhase = Literal["asked", "trust", "issue", "drop", "done"]
-"""asked: the leader makes the next CA; trust: hosts add it to those that they trust; issue: it signs, and hosts get
-its certificates; drop: hosts end their trust in the previous one."""
+"""The phases of a rotation, in order.
+
+`asked`: the leader creates the new CA.
+`trust`: hosts add the new CA to those that they trust.
+`issue`: the new CA signs, and hosts get certificates from it.
+`drop`: hosts stop trusting the old CA.
+"""
 
 
 class NextCa(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
@@ -16,18 +21,22 @@ class NextCa(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown
 
     certificate: bytes
     cross: bytes = b""
-    """The same name and key, signed by the CA before it, for API clients that trust that; empty if its key is lost."""
+    """This CA's certificate cross-signed by the old CA, for API clients that trust only the old CA.
+
+    Empty if the old CA's key is lost.
+    """
     sealed_keys: dict[NodeId, bytes]
+    """This CA's private key, encrypted separately for each node that holds it."""
 
 
 class CaRotation(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
     """The latest rotation of the CA; certificates are DER."""
 
     step: int
-    """Grows with each phase of each rotation; commands name it, so that a late one is refused."""
+    """A counter of phase changes over all rotations. Commands carry it, so that an outdated command is refused."""
     phase: CaPhase
     since: int
-    """When the phase began."""
+    """When the phase began, in epoch milliseconds."""
     next: NextCa | None = None
     previous: tuple[bytes, ...] = ()
     """CAs that sign no more and are still trusted; several only if a key was lost during a rotation."""
@@ -36,7 +45,7 @@ class CaRotation(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unk
     ready: dict[str, bytes] = {}
     """The ids of the hosts that have done what the phase asks, each with the digest of its public key."""
     host_keys: tuple[bytes, ...] = ()
-    """In the phase `drop`, those digests of the phase `issue`: connections that were made with these keys stay open."""
+    """During `drop`, the key digests that hosts reported during `issue`. Connections made with these keys stay open."""
     without: tuple[int, ...] = ()
     """Ids of hosts that an administrator has excluded: no phase waits for them until they report again."""
     is_key_lost: bool = False

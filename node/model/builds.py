@@ -10,10 +10,13 @@ _HASH = re.compile(r"sha256:[0-9a-f]{64}")
 
 
 class ImageBuild(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
-    """One build of an image; without any field, one that is not known yet."""
+    """One exact build of an image. With both fields empty, it stands for a tag that is not resolved yet."""
 
     id: str = ""
-    """The image id, which differs between platforms.  Without a digest it is the same for both of Docker's stores."""
+    """The image id, which differs between platforms.
+
+    For a build without a digest, the id is the same in Docker's classic and containerd image stores.
+    """
     digest: str = ""
     """The manifest digest, by which any host can pull the build; empty if it came from no registry."""
 
@@ -29,7 +32,7 @@ class ImageBuild(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unk
 
     @property
     def is_valid(self) -> bool:
-        """Whether it is known, and has the format of Docker."""
+        """Whether `id`, and `digest` if it is set, have the form `sha256:` and 64 hex digits."""
         return all(_HASH.fullmatch(each) for each in (self.id, self.text))
 
     def reference(self, image: str) -> str:

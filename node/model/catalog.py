@@ -1,4 +1,4 @@
-"""The git repositories from which the cluster has its catalogs.  Their templates are not in the state."""
+"""Rows of catalog sources: git repositories with stack templates. The templates are not in the cluster state."""
 
 from typing import ClassVar, Literal
 
@@ -43,11 +43,12 @@ class CatalogSource(Row, GitRemote, frozen=True, kw_only=True, forbid_unknown_fi
     """The prefix of its templates' ids, and therefore immutable."""
     copy: CatalogCopy
     fetched: int
-    """When the copy was made."""
+    """When `copy` was made, in epoch milliseconds."""
     error: str = ""
     """Why the latest refresh has failed."""
     state: Literal["active", "removed"] = "active"
 
     @property
     def secret_purpose(self) -> str:
+        """The associated data with which `secret` is encrypted."""
         return git_purpose(self.url)

@@ -18,6 +18,7 @@ class MachineSpec(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     description: str | None = None
     host_environment_id: int = msgspec.field(name="joins")
     driver: str
+    """The name of the driver for the cloud provider."""
     settings: dict[str, str | bool] = {}
     """The driver's settings, without credentials."""
     secret: SealedSecret | None = None
@@ -27,6 +28,7 @@ class MachineSpec(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     open_ports: tuple[int, ...] = ()
     """TCP ports that the provider's firewall lets in, besides Corral's."""
     join_url: str
+    """The URL of the node through which the machine joins the cluster."""
     dependencies: str = ""
     """The digest of the dependency bundle that the node at `join_url` serves."""
 
@@ -49,13 +51,17 @@ class CloudMachine(Row, MachineSpec, frozen=True, kw_only=True, forbid_unknown_f
     state: MachineState = "creating"
     message: str = ""
     asked: int | None = None
-    """When a leader took the right to call `create`; that is given once."""
+    """When a leader claimed the only permitted call of the provider's `create`, in epoch milliseconds; None before."""
     quiet_after: int = 0
-    """When an empty instance list becomes trustworthy.  Earlier, a call may be in flight or the list may lag."""
+    """From when, in epoch milliseconds, an empty instance list at the provider proves that no instance exists.
+
+    Earlier, a call may be in flight or the list may lag.
+    """
     token: int | None = None
-    """The row of its join token, by which its host is known."""
+    """The id of the machine's join token. The host that joins with this token is the machine's host."""
     instance: MachineInstance | None = None
 
     @property
     def secret_purpose(self) -> str:
+        """The associated data with which `secret` is encrypted."""
         return cloud_purpose(self.driver, self.settings)

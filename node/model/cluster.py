@@ -12,7 +12,9 @@ from protocol.ids import NodeId
 
 OverlayMode = Literal["wireguard", "vxlan"]
 MAX_ONSETS = 500
+"""The most entries in `Cluster.onsets`."""
 MAX_PROBLEM_KEY = 64
+"""The longest key in `Cluster.onsets`, in characters."""
 
 
 class ClusterRecovery(
@@ -50,13 +52,19 @@ class Cluster(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknow
     key_rotation: KeyRotation | None = None
     ca_rotation: CaRotation | None = None
     former_ca_holders: tuple[NodeId, ...] = ()
-    """Hosts whose copy of this CA's key was dropped, and one such node that is no host any more: they may know it."""
+    """Nodes that may still know the current CA's private key, although their copy was dropped.
+
+    Of the nodes that are no longer hosts, only one is listed.
+    """
     onsets: dict[str, int] = {}
-    """Start times of current problems by key, where no row has one; see node.capabilities.monitoring.plan.problems."""
+    """When each current problem began, in epoch milliseconds, by problem key.
+
+    Only for problems whose start no row records; see node.capabilities.monitoring.plan.problems.
+    """
 
     @property
     def ca_step(self) -> int:
-        """The step counter of CA rotations; 0 before the first."""
+        """A counter that grows with each phase of each CA rotation; 0 before the first."""
         return 0 if self.ca_rotation is None else self.ca_rotation.step
 
     @property
@@ -66,5 +74,7 @@ class Cluster(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknow
 
     @property
     def is_level_held(self) -> bool:
-        """Whether the feature level must stay, because hosts may still go back to their previous release."""
+        """Whether the feature level (the features in use) must not rise, because an upgrade may still be
+        rolled back.
+        """
         return self.upgrade is not None and self.upgrade.is_open

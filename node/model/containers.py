@@ -1,4 +1,8 @@
-"""Rows of containers: their desired state, and the status that their hosts report."""
+"""Rows of containers: their desired state, and the status that their hosts report.
+
+A unit is a service's main container (the primary) with its sidecars (sidekicks). A slot is a unit's position in its
+service. A job is a container that runs to completion. Times are in epoch milliseconds.
+"""
 
 from typing import Literal
 
@@ -40,7 +44,7 @@ class ContainerStatus(
     health: EngineHealth = ""
     """What Docker finds with the HEALTHCHECK of the image."""
     taken_address: str | None = None
-    """Its address, if a container that is not the cluster's has it: then `apply` gives this one another."""
+    """The container's overlay address, if a foreign container occupies it. Reporting this assigns a new address."""
     finished: int | None = None
     """When it last ended, in milliseconds since the epoch."""
     out_of_memory: bool = False
@@ -67,11 +71,11 @@ JobStop = Literal["", "by-hand", "after-end"]
 
 
 class ContainerConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
-    """The fields of a stand-alone container that a client sets: the row and the command have them."""
+    """The client-set fields that a Container row shares with the command that creates a stand-alone container."""
 
     environment_id: int
     name: str
-    """Empty: it has none.  Several containers may have the same."""
+    """The container's name, which may be empty and need not be unique."""
     launch: LaunchConfig
     description: str | None = None
 
@@ -104,6 +108,7 @@ class Container(StatefulRow, ContainerConfig, frozen=True, kw_only=True, forbid_
     message: str | None = None
     """Why it could not be placed, or cannot leave a host that is drained."""
     seen: ContainerStatus = ContainerStatus()
+    """The status that the container's host last reported."""
     health: Health | None = None
     """None: no host has told of a health check yet."""
     anonymous_volumes: dict[str, str] = {}
@@ -117,12 +122,14 @@ class Container(StatefulRow, ContainerConfig, frozen=True, kw_only=True, forbid_
     completions: int = 0
     """How often it has ended by itself with 0 soon after its start, as a job does."""
     first_started: int | None = None
-    """When it first ran, in milliseconds since the epoch; None while `seen.started` says that."""
+    """When the container first ran; None as long as `seen.started` still holds that time."""
     version_stamp: int = 0
     """The service's `version_stamp` when this container was created."""
     is_confined: bool = False
-    """Whether a restricted member has written its launch config: then it gets no volume that may lead to
-    the host, unless it declares that."""
+    """Whether a user with the role `restricted` wrote the launch config.
+
+    If so, the container gets no volume that may expose the host's files, unless the launch config declares that.
+    """
     host_volume: str = ""
     """The last `ContainerStatus.host_volume` that its host reported."""
     killed_start: int | None = None

@@ -11,9 +11,15 @@ from node.model.secrets import SealedSecret
 SYSTEM_STACK = "kubernetes"
 """In an environment that has chosen Kubernetes, the stack that runs its control plane."""
 ControlStep = Literal["founding", "learning", "started", "voting", "member", "gone"]
-"""`founding`: it starts the first etcd.  A later host is `learning` once etcd expects it.  Both have `started`
-with data, are `voting` while the other programs start, also in an upgrade, and then a `member`.  `gone`: etcd has
-removed it, and it has yet to drop its data."""
+"""How far a host has come in joining or leaving the control plane.
+
+`founding`: the host starts the first etcd member.
+`learning`: an existing etcd expects the host as a learner.
+`started`: the host's etcd has data.
+`voting`: etcd votes while the other programs start, also in an upgrade.
+`member`: the host has fully joined.
+`gone`: etcd has removed the host, which has yet to delete its data.
+"""
 
 
 class KubernetesRelease(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
@@ -30,10 +36,10 @@ class ControlHost(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
 
     host_id: int
     token: str
-    """Tells this membership from earlier and later ones of the host; its folder has it too."""
+    """Distinguishes this membership from the host's earlier and later ones. It is also stored with the host's data."""
     step: ControlStep
     since: int
-    """When it was chosen, or has begun to vote."""
+    """When the host was chosen or began to vote, in epoch milliseconds."""
     release: KubernetesRelease
 
 
@@ -66,9 +72,13 @@ class ControlPlane(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
 
     @property
     def epoch(self) -> int:
-        """Grows with each recovery; a time and no count, since a restored state forgets recoveries."""
+        """The time of the latest etcd recovery in epoch milliseconds, or 0 if there was none.
+
+        A counter would not always grow, since a state restored from a backup forgets recoveries.
+        """
         return self.recovery.at if self.recovery else 0
 
     @property
     def secret_purpose(self) -> str:
+        """The associated data with which `secret` is encrypted."""
         return control_plane_purpose(self.uuid)

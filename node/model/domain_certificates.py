@@ -1,6 +1,9 @@
 """Rows of automatically issued TLS certificates for domains, and of their issuers (ACME or an environment's own CA).
 
 node.capabilities.domains.plan decides when to issue.  These rows are never marked `removed`: they are dropped at once.
+
+An order is a request to an ACME server. A check tests beforehand that the domain reaches the cluster. Times are in
+epoch milliseconds.
 """
 
 from node.model.row import Row
@@ -20,10 +23,14 @@ class DomainIssuer(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
     thumbprint: str
     """The thumbprint of the ACME account key (RFC 7638), with which each challenge response ends."""
     secret: SealedSecret | None = None
-    """The keys of both in PEM; None: the last host that could read them has left, and the next one makes new ones."""
+    """The encrypted PEM keys of the CA and the ACME account.
+
+    None if the last host that could decrypt them has left. The next host then generates new keys.
+    """
 
     @property
     def secret_purpose(self) -> str:
+        """The associated data with which `secret` is encrypted."""
         return issuer_purpose(self.uuid)
 
 
@@ -35,13 +42,16 @@ class DomainCertificate(Row, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     chain: str
     """PEM: the certificate, then those between it and a root."""
     secret: SealedSecret | None = None
-    """The private key in PEM; None as for a DomainIssuer."""
+    """The encrypted PEM private key; None if the last host that could decrypt it has left."""
     begins: int
     ends: int
     directory: str = ""
     """The URL of the ACME server that issued it; empty: the environment's own authority did."""
     revision: int = 0
-    """Raised by each step.  A host names the one that it has seen, so that only one of two takes the next step."""
+    """A compare-and-swap counter.
+
+    A host's update names the revision it saw, so only one of two racing hosts succeeds.
+    """
     is_requested: bool = False
     """Whether a user has asked for a new one before it is due."""
     is_ordering: bool = False
@@ -65,8 +75,10 @@ class DomainCertificate(Row, frozen=True, kw_only=True, forbid_unknown_fields=Tr
         return self.begins + (self.ends - self.begins) * 2 // 3
 
     def is_being_ordered(self, now: int) -> bool:
+        """Whether an order is open and began less than ORDER_MS ago."""
         return self.is_ordering and bool(self.orders) and now < self.orders[-1] + ORDER_MS
 
     @property
     def secret_purpose(self) -> str:
+        """The associated data with which `secret` is encrypted."""
         return domain_purpose(self.name)

@@ -24,10 +24,16 @@ class Environment(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
     state: Literal["active", "inactive", "removed"] = "active"
     """Inactive: containers keep running, nothing inside can be changed, and members do not see it."""
     creator: int | None = None
-    """The account whose quota it uses while it has no hosts: unlike an owner, it cannot be changed."""
+    """The account that created the environment. While it has no hosts, it counts against this account's quota.
+
+    Unlike an owner, the creator cannot be changed.
+    """
     orchestration: Orchestration = "cattle"
     chosen_at: int = 0
-    """When `orchestration` last changed: a host that was away tells by this that its Swarm or Kubernetes has ended."""
+    """When `orchestration` last changed, in epoch milliseconds.
+
+    A host that was offline learns from this that the Swarm or Kubernetes it belonged to has ended.
+    """
     kubernetes_version: str = ""
     kubernetes_image_prefix: str = ""
     """This and `kubernetes_version` are user overrides.  Empty keeps what is running, or at first Corral's default."""
@@ -35,7 +41,10 @@ class Environment(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
 
 
 class ProjectMember(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """A role in an environment: of an account, a `rancher_id` such as `1a7`, or of a provider's person or group."""
+    """Grants a role in an environment to a local account, or to a user or group of a login provider.
+
+    For a local account, `external_id_type` is `rancher_id` and `external_id` is its API id, such as `1a7`.
+    """
 
     environment_id: int
     external_id: str
@@ -58,6 +67,7 @@ class ApiKey(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
     name: str | None = None
     description: str | None = None
     public: str
+    """The access key: the non-secret half of the credentials."""
     secret_hash: bytes
     """Made by node.auth.keys; the secret itself is never stored."""
     state: Literal["active", "inactive", "removed"] = "active"
@@ -70,7 +80,7 @@ class ApiKey(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
 
 
 class JoinTokenConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
-    """The fields of a join token that its command sets: the row and the command have them."""
+    """The fields that a JoinToken row shares with the command that creates it."""
 
     environment_id: int
     token_id: str
@@ -78,7 +88,7 @@ class JoinTokenConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_
     """What tokens are checked against."""
     expires: int | None = None
     secret: SealedSecret | None = None
-    """For administrators, who may see the token again; None: it was shown once."""
+    """The token's secret, encrypted, so that administrators can see it again; None if it was shown only once."""
     uses_left: int | None = None
     """How many more hosts may join with it; None: any number."""
 
@@ -98,4 +108,5 @@ class JoinToken(Row, JoinTokenConfig, frozen=True, kw_only=True, forbid_unknown_
 
     @property
     def secret_purpose(self) -> str:
+        """The associated data with which `secret` is encrypted."""
         return token_purpose(self.token_id)

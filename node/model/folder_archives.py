@@ -10,7 +10,7 @@ from typing import Annotated
 import msgspec
 
 MAX_ENTRIES = 1000
-"""Each takes at least a page of the host's memory."""
+"""The most files and folders in an archive. Unpacked, each takes at least a page of the host's memory."""
 MAX_DEPTH = 32
 
 _Id = Annotated[int, msgspec.Meta(ge=0, lt=2**31)]

@@ -8,8 +8,9 @@ INTERVAL, RESPONSE_TIMEOUT, REINITIALIZING_TIMEOUT = 2000, 2000, 60_000
 """Defaults for a health check, in milliseconds, as in Rancher."""
 
 HealthStrategy = Literal["none", "recreate", "recreateOnQuorum"]
-"""What follows when a container of a service is unhealthy: nothing, a new one, or a new one while enough others are
-healthy."""
+"""What to do with a service's unhealthy container: nothing, replace it, or replace it only if enough others are
+healthy.
+"""
 
 
 class Quorum(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
@@ -35,7 +36,7 @@ class HealthCheck(
     initializing_timeout: int | None = None
     """How long a new container may take to become healthy; None: as long as it needs."""
     reinitializing_timeout: int | None = None
-    """The same after a restart."""
+    """How long a restarted container may take to become healthy; None means REINITIALIZING_TIMEOUT."""
     strategy: HealthStrategy = "recreate"
     recreate_on_quorum_strategy_config: Quorum | None = None
     name: str | None = None
@@ -57,7 +58,7 @@ class HealthCheck(
 
 
 class Health(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
-    """What the observers of a container have found since it last started."""
+    """The results from the hosts that check a container's health, since the container last started."""
 
     starts: int = 0
     """The container's start count to which these results apply."""

@@ -1,6 +1,8 @@
 """What happened to hosts, stacks, services and containers: a short list of events for each.
 
 `node.state.history` derives the events from changes that are applied anyway, on every host alike.
+
+Times are in epoch milliseconds.
 """
 
 from typing import ClassVar, Literal
@@ -30,16 +32,17 @@ class HistoryEvent(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_u
     why: str = ""
     """The reason, or what it waits for."""
     slots: tuple[int, ...] = ()
-    """The containers of the service that it is about; empty: the service itself."""
+    """The numbers, within their service, of the containers concerned; empty if the event concerns the service itself.
+    """
     part: str = ""
-    """The sidekick that it is about."""
+    """The name of the sidekick (sidecar container) concerned, if any."""
     hosts: tuple[int, ...] = ()
     """The hosts on which these containers are."""
     times: int = 1
     first: int | None = None
     """When it happened first, if it was more than once."""
     waiting: tuple[int, ...] = ()
-    """The ids of the containers for which it is not over; 0 is the object itself."""
+    """The ids of the containers for which the event is still in progress. 0 stands for the history's own object."""
     ended: int | None = None
     """When it was over."""
     outcome: str = ""
@@ -71,5 +74,5 @@ class History(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknow
 
 
 def history_id(kind: HistoryKind, row_id: int) -> int:
-    """Return the id of an object's history: it needs no index."""
+    """Return the id of an object's History. It is computed from kind and row id, so no lookup table is needed."""
     return row_id * len(HISTORY_KINDS) + _PLACES[kind]

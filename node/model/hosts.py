@@ -1,4 +1,8 @@
-"""Rows of hosts, and what they report about themselves."""
+"""Rows of hosts, and what they report about themselves.
+
+A node is the Corral daemon on a host. A slot is a container's position in its service, and a sidekick is a sidecar
+container. Times are in epoch milliseconds.
+"""
 
 from typing import Literal
 
@@ -16,7 +20,7 @@ KVM_LABEL = "io.rancher.host.kvm"
 FACT_LABELS = frozenset({DOCKER_LABEL, KERNEL_LABEL, KVM_LABEL})
 """Labels of a host that no one sets: they follow from its facts."""
 NAME_LABEL = "corral.host"
-"""In rules on the labels of hosts, it stands for the host's name."""
+"""A pseudo-label with which placement rules match a host's name."""
 
 
 class HostFacts(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
@@ -76,7 +80,7 @@ class HostAlarm(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unkn
     text: str = ""
     """The description, with advice.  Not needed for `unreachable` and `targets-refuse`."""
     about: int = 0
-    """The host that it does not reach, or the service whose containers refuse."""
+    """The id of the unreachable host, or for `targets-refuse` of the service whose containers refuse connections."""
     port: int = 0
     """For `targets-refuse`, the port on which connections are refused."""
     since: int = 0
@@ -114,7 +118,7 @@ class Host(StatefulRow, frozen=True, kw_only=True, forbid_unknown_fields=True):
     is_tunnel_down: bool = False
     """Whether it reports that its tunnel reaches no other host: node.plan.tunnel_health."""
     start: str = ""
-    """The last start of its node that the cluster has granted: see node.plan.host.claims."""
+    """The id of the latest daemon start that the cluster granted, used to detect clones: node.plan.host.claims."""
     place: str = ""
     """The fingerprint of the machine and data folder of that start."""
     counted_token: int | None = None
@@ -124,15 +128,18 @@ class Host(StatefulRow, frozen=True, kw_only=True, forbid_unknown_fields=True):
     drain: Drain | None = None
     """Set while the host is drained; its state is inactive then."""
     volumes: tuple[tuple[str, int], ...] = ()
-    """Named volumes and, by their paths, folders that containers have left there, oldest first, each with the last
-    one's service (0: none)."""
+    """The data that containers have left on this host, oldest first.
+
+    Each entry is a volume name or folder path, with the id of the service that last used it (0 for none).
+    """
     anonymous_volumes: tuple[SlotVolume, ...] = ()
     """Oldest first."""
     volume_moves: tuple[VolumeMove, ...] = ()
     """Recent volume moves away from this host; unfinished ones are in execution order."""
     holds: tuple[Hold, ...] = ()
+    """Locks that keep containers on this host stopped while their volumes move."""
     outdated_volumes: tuple[str, ...] = ()
-    """Copies that moves have left here: no container runs with one."""
+    """The names of stale volumes left here after a move to another host. No container runs with them."""
     orchestrator: OrchestratorStatus | None = None
     """None: neither Kubernetes nor Swarm is set up on it."""
     alarms: tuple[HostAlarm, ...] = ()
@@ -160,7 +167,10 @@ class Host(StatefulRow, frozen=True, kw_only=True, forbid_unknown_fields=True):
 
     @property
     def zone(self) -> str:
-        """Its label `zone`: hosts with the same one may fail together.  Without one (empty) it is a zone of its own."""
+        """The value of the label `zone`.
+
+        Hosts in one zone may fail together; if empty, the host is a zone of its own.
+        """
         return self.labels.get("zone", "")
 
     @property

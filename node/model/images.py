@@ -14,6 +14,7 @@ MAX_ADDRESS = 255
 _ADDRESS = re.compile(r"(?:[a-z0-9](?:[a-z0-9._-]*[a-z0-9])?|\[[0-9a-f:.]+\])(?::[0-9]{1,5})?\Z")
 
 MAX_PATH = 255
+"""The longest repository path in an image name, in characters."""
 _HOST = re.compile(
     r"(?:[a-zA-Z0-9](?:[a-zA-Z0-9-]*[a-zA-Z0-9])?(?:\.[a-zA-Z0-9](?:[a-zA-Z0-9-]*[a-zA-Z0-9])?)*|\[[a-fA-F0-9:]+\])"
     r"(?::[0-9]+)?\Z"
@@ -35,7 +36,10 @@ def with_current_example(message: str) -> str:
 
 
 def image_from_user_input(text: str) -> str:
-    """Return the image that a user means: `docker:nginx` has the prefix of the API, `docker:dind` is an image."""
+    """Strip the API's `docker:` prefix from an image name, unless it names the official image `docker`.
+
+    So `docker:nginx` becomes `nginx`, while `docker:dind` is unchanged.
+    """
     return text if _OFFICIAL_DOCKER_IMAGE.match(text) else text.removeprefix("docker:")
 
 

@@ -12,7 +12,10 @@ KeyStep = Literal["install", "use", "done"]
 `use`: it sends with the new.  `done`: the old is dropped.
 """
 KeyCause = Literal["", "removal", "gossip", "sessions"]
-"""The reason for a rotation.  Each value includes the effects of those before it."""
+"""The reason for a rotation: none, a host's removal, or a request to replace the gossip key or to end all sessions.
+
+Each value includes the effects of those before it.
+"""
 
 
 class KeyRotation(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
@@ -23,6 +26,7 @@ class KeyRotation(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_un
     """
 
     number: int = 0
+    """The sequence number of this rotation; 0 before the first."""
     cause: KeyCause = ""
     step: KeyStep = "done"
     copies: dict[NodeId, bytes] = {}
@@ -32,6 +36,6 @@ class KeyRotation(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_un
     confirmed: tuple[NodeId, ...] = ()
     """The hosts that have taken this step."""
     due: KeyCause = ""
-    """Why another rotation has to follow."""
+    """The cause of a further rotation that must follow this one; empty if none is pending."""
     sessions: int = 0
     """How many rotations have ended all sessions."""

@@ -5,7 +5,7 @@ from msgspec.structs import replace
 from node.model import Environment, KubernetesRelease, State, control_plane_of
 
 DEFAULT_RELEASE = KubernetesRelease(version="1.34.3", image_prefix="registry.k8s.io", etcd_tag="3.6.5-0")
-"""Only for environments that have no control host yet."""
+"""The release for an environment in which no host runs the Kubernetes control plane yet."""
 
 
 def release_of(state: State, environment_id: int) -> KubernetesRelease:

@@ -1,4 +1,7 @@
-"""The launch config, which specifies how to run a container.  The API, the state and the engine share this record."""
+"""The launch config, which specifies how to run a container.  The API, the state and the engine share this record.
+
+A unit is a service's main container (the primary) together with its sidecars (sidekicks).
+"""
 
 from typing import Literal
 
@@ -31,7 +34,7 @@ class DeviceRequest(
     driver: str = ""
     """Empty: any that has the capabilities."""
     count: int = 0
-    """0: those of `device_ids`, or else all."""
+    """How many devices to request. With 0, those in `device_ids`, or all if that is empty."""
     device_ids: tuple[str, ...] = ()
     capabilities: tuple[str, ...] = ()
     options: dict[str, str] = {}
@@ -56,11 +59,17 @@ class SecretMount(msgspec.Struct, frozen=True, gc=False, forbid_unknown_fields=T
     uid: int = 0
     gid: int = 0
     mode: int = msgspec.field(default_factory=lambda: 0o444)
-    """Always written: msgspec knows a plain default by its identity, which differs between replicas for this number."""
+    """The file's permission bits.
+
+    The factory makes msgspec always encode this field. It would detect a plain default by object identity, which for
+    this number differs between replicas.
+    """
     kind: Literal["file", "folder", "seed"] = "file"
-    """The value of the last two is an archive (node.model.folder_archives).  A folder is mounted like a file.  A seed
-    is not mounted:
-    `target` is a path on the host, where it is unpacked if nothing is there."""
+    """How the secret is delivered.
+
+    A `file` or `folder` is mounted. A `seed` is instead unpacked at `target` on the host, if nothing is there. For
+    `folder` and `seed`, the secret's value is an archive (node.model.folder_archives).
+    """
 
 
 class LaunchConfig(
@@ -86,8 +95,7 @@ class LaunchConfig(
     read_only: bool = False
     publish_all_ports: bool = False
     data_volumes_from_launch_configs: tuple[str, ...] = ()
-    """Containers of the same unit whose volumes it has: names of sidekicks; any other name is the service's own, and
-    means the primary."""
+    """The sidekicks whose volumes this container mounts, by name. Any other name stands for the primary."""
     network_mode: Literal["managed", "bridge", "host", "none", "container"] = "managed"
     network_launch_config: str | None = None
     """With the mode `container`: the container of the same unit whose network it shares."""
@@ -109,7 +117,7 @@ class LaunchConfig(
     memory_reservation: int | None = None
     """Bytes that its host keeps for it: node.state.resources.reservations."""
     milli_cpu_reservation: int | None = None
-    """The same for processors, in thousandths of one."""
+    """The CPU that the host reserves for the container, in thousandths of a core."""
     cpu_shares: int | None = None
     cpu_set: str | None = None
     log_driver: str | None = None
@@ -164,7 +172,10 @@ class LaunchConfig(
     """Whether it runs a load balancer: then `ports` and `expose` are listeners, `[bind:]port[:target][/tcp]`.  Clients
     neither set nor see it."""
     is_system: bool = False
-    """Whether it is of the system stack: node.state.tables.system_stacks.  Clients neither set nor see it."""
+    """Whether the container belongs to the stack that runs Kubernetes: node.state.tables.system_stacks.
+
+    Hidden from clients.
+    """
     secret_references: tuple[str, ...] = ()
     """The secrets whose values its host puts in the place of `${secret:NAME}`: node.state.rules.secret_references."""
 

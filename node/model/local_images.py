@@ -10,10 +10,12 @@ import msgspec
 
 PREFIX = "corral.internal/"
 UNBUILT = "unbuilt"
-"""Stands for the id while there is none."""
+"""The placeholder for the id in the reference of an image that is not built yet."""
 COPY = "copies/by-id"
-"""The name for images that someone has built or loaded with a host's own Docker, once a service uses them.  A copy on
-another host does not get the tag of its original: it would still have it when the original has been built again."""
+"""The NAME given to an image that was built or loaded directly with a host's Docker, once a service uses it.
+
+Copies on other hosts do not get the original's tag, which would go stale there when the original is rebuilt.
+"""
 NO_BUILDKIT = "the Dockerfile needs BuildKit, for which the host needs the program `docker` with its plugin buildx"
 MAX_NAME = 200
 NAME = re.compile(r"[a-z0-9]+(?:(?:[._/]|__|-+)[a-z0-9]+)*")
@@ -37,7 +39,7 @@ class BuildOptions(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fie
 
 
 class Origin(msgspec.Struct, frozen=True, order=True, array_like=True):
-    """When an image was last built or pushed, and on which host; copies have the same."""
+    """When (in epoch milliseconds) and on which host an image was last built or pushed. Copies keep this origin."""
 
     at: int = 0
     host_id: int = 0

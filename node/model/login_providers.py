@@ -22,7 +22,7 @@ class ExternalIdentity(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown
 
 
 class ProviderConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
-    """The fields of a provider that its command sets."""
+    """The fields that a LoginProvider row shares with the command that creates it."""
 
     kind: ProviderKind
     settings: str
@@ -32,6 +32,7 @@ class ProviderConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_f
     secret: SealedSecret | None = None
     access_mode: AccessMode = "restricted"
     allowed: tuple[ExternalIdentity, ...] = ()
+    """The users and groups that are granted login when `access_mode` is `restricted`."""
 
 
 class LoginProvider(Row, ProviderConfig, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -48,6 +49,7 @@ class LoginProvider(Row, ProviderConfig, frozen=True, kw_only=True, forbid_unkno
 
     @property
     def secret_purpose(self) -> str:
+        """The associated data with which `secret` is encrypted."""
         return provider_purpose(self.kind, self.settings)
 
 
@@ -61,7 +63,7 @@ class ExternalAccount(Row, frozen=True, kw_only=True, forbid_unknown_fields=True
     secret: SealedSecret | None = None
     """The token with which the provider is asked again."""
     confirmed_until: int = 0
-    """After this, its sessions and keys do not work.  0: the provider has refused it."""
+    """Until when the account's sessions and API keys work, in epoch milliseconds; 0 if the provider has refused it."""
 
     @property
     def environment_id(self) -> int:
@@ -69,4 +71,5 @@ class ExternalAccount(Row, frozen=True, kw_only=True, forbid_unknown_fields=True
 
     @property
     def secret_purpose(self) -> str:
+        """The associated data with which `secret` is encrypted."""
         return person_purpose(self.realm, self.identity.id)

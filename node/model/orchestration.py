@@ -7,7 +7,10 @@ import msgspec
 from protocol.ids import NodeId
 
 Orchestration = Literal["cattle", "kubernetes", "swarm"]
-"""`cattle` is Rancher's name for Corral's own scheduler alone; it also runs beside the other two."""
+"""An environment's orchestrator.
+
+`cattle`, Rancher's term, means only Corral's own scheduler, which runs in any case.
+"""
 MAX_STATUS_MESSAGE = 1000
 MAX_LEFT_PODS = 10
 
@@ -27,7 +30,10 @@ class OrchestratorStatus(msgspec.Struct, frozen=True, kw_only=True, forbid_unkno
     phase: Literal["starting", "ready", "problem"]
     """`starting` ends by itself; `problem` needs a person."""
     message: str = ""
-    """What it waits for, or what is wrong and what to try; without times or counts, since each change is a command."""
+    """What the host waits for, or what is wrong and what to try.
+
+    It contains no times or counts, since each change of the text costs a Raft log entry.
+    """
     is_control: bool = False
     """Whether it holds the orchestrator's data: as a manager of Swarm, or as a member of etcd."""
     serves_api: bool = False
@@ -35,9 +41,9 @@ class OrchestratorStatus(msgspec.Struct, frozen=True, kw_only=True, forbid_unkno
     left_pods: tuple[LeftPod, ...] | None = None
     """A sample of the pods on a drained host, first those that must still leave; None if not checked yet."""
     swarm_node: str = ""
-    """Docker's id of it in the environment's swarm."""
+    """The host's node id in Docker Swarm."""
     swarm_epoch: int = 0
-    """The epoch of the SwarmRecord that it follows."""
+    """The `SwarmRecord.epoch` that the host has acted on."""
 
 
 class SwarmRecord(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
@@ -46,7 +52,8 @@ class SwarmRecord(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     epoch: int
     """Counts the times that a founder was named: at first, and in each recovery."""
     founder: NodeId
+    """The node chosen to create the swarm, or to re-create it after its managers lost their quorum."""
     id: str = ""
     """Docker's id of the swarm.  Empty until the founder has created it; until then no host joins or uses it."""
     is_formed: bool = False
-    """Whether the founder of this epoch has done its work."""
+    """Whether the current founder has finished creating or recovering the swarm."""

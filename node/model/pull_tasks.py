@@ -22,7 +22,7 @@ class HostPull(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unkno
 
 
 class PullTaskConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
-    """The fields of a pull that a client sets: the row and the command have them."""
+    """The client-set fields that a PullTask row shares with the command that creates it."""
 
     environment_id: int
     image: str
@@ -39,3 +39,4 @@ class PullTask(Row, PullTaskConfig, frozen=True, kw_only=True, forbid_unknown_fi
 
     hosts: tuple[HostPull, ...] = ()
     finished: int | None = None
+    """When the last host finished, in epoch milliseconds; None until then."""

@@ -1,4 +1,8 @@
-"""Webhooks of a stack, and its redeploys: the tags are resolved again, and services with a new build are upgraded."""
+"""Webhooks of a stack, and its redeploys: the tags are resolved again, and services with a new build are upgraded.
+
+The tags are those of the services' images, and a build is the exact image behind a tag. Times are in epoch
+milliseconds.
+"""
 
 from typing import Literal
 
@@ -9,19 +13,21 @@ class Webhook(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=T
     """A secret URL that redeploys one stack."""
 
     key: str
-    """Identifies it in its stack; no secret."""
+    """The webhook's non-secret identifier within its stack."""
     name: str
     secret_hash: bytes
     created: int = 0
     is_confined: bool = False
-    """Whether a restricted member has made it: then it has the rights of that role."""
+    """Whether a user with the role `restricted` created the webhook, which then has only that role's rights."""
 
 
 class RedeployRequest(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
-    """A request to redeploy a stack.  Of several callers it records the first with the most rights."""
+    """A request to redeploy a stack. If several are merged, the earliest caller with the most rights is recorded."""
 
     who: str = ""
+    """The caller's display name."""
     is_confined: bool = False
+    """Whether the caller has only the rights of the role `restricted`."""
 
 
 RedeployStatus = Literal["upgrading", "upgraded", "unchanged", "stopped", "failed"]
@@ -41,7 +47,8 @@ class Redeploy(RedeployRequest, frozen=True, kw_only=True, forbid_unknown_fields
     """The redeploy of a stack that is under way, or the last one."""
 
     number: int
+    """The sequence number among the stack's redeploys."""
     began: int
     ended: int | None = None
     steps: dict[str, RedeployStep] = {}
-    """By the id of the service; those that wait for a pull have none."""
+    """The progress of each service, by service id. Services that still wait for an image pull have no entry."""

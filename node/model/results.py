@@ -7,13 +7,14 @@ an exception: handlers in `node.state` raise it, and `Replica.submit` raises it 
 import msgspec
 
 MAX_MESSAGE = 400
-"""Characters of a stored refusal: a state keeps thousands of them, and a command may quote a megabyte of anything."""
+"""The longest stored refusal message, in characters. The state keeps thousands, and each may quote huge input."""
 
 
 class Done(msgspec.Struct, frozen=True, gc=False, forbid_unknown_fields=True, omit_defaults=True, tag=True):
     """A command that took effect; `id` is the row it made or changed."""
 
     kind: str = ""
+    """The type of the row that `id` refers to, if any."""
     id: int = 0
 
 
@@ -25,6 +26,7 @@ class Refused(msgspec.Struct, frozen=True, gc=False, forbid_unknown_fields=True,
     message: str
     """What was wrong and what to try, for a person."""
     field: str | None = None
+    """The input field that caused the refusal, if any."""
 
 
 Result = Done | Refused

@@ -1,4 +1,4 @@
-"""Base classes for the rows of the state's tables."""
+"""Base classes for the rows of the replicated cluster state's tables. Times are in epoch milliseconds."""
 
 from typing import Any, ClassVar, get_type_hints
 
@@ -34,8 +34,10 @@ class Row(
     """Base class of table rows: id, uuid, and the times of creation and removal."""
 
     COUNTER: ClassVar[str] = ""
-    """Which counter gives the next id; empty: the table's own.  Types that clients see under one prefix share a
-    counter, so that `1c3` is only one thing."""
+    """The name of the counter that gives the next id; empty for the table's own counter.
+
+    Types whose API ids have the same prefix share a counter, so that an id such as `1c3` is unambiguous.
+    """
 
     id: int
     uuid: str

@@ -15,7 +15,7 @@ _KEY_PURPOSE = b"corral environment key"
 
 
 def seal_secret(key: EnvironmentKey, text: str | bytes, purpose: str, rng: Random) -> SealedSecret:
-    """Encrypt `text` with the environment's public key; `rng` must be the system's."""
+    """Encrypt `text` with the environment's public key. `rng` must be cryptographically secure."""
     return SealedSecret(key.id, seal_text(key.public, text, purpose, rng))
 
 
@@ -44,7 +44,10 @@ def generate_key_pair(rng: Random) -> tuple[bytes, bytes]:
 
 
 def copy_key(private: bytes, host: Host, rng: Random) -> Mapping[str, bytes]:
-    """Return an environment's key sealed to a host; empty if the host has no valid key of its own."""
+    """Encrypt an environment's private key for `host`, and return it as an entry for `EnvironmentKey.copies`.
+
+    The result is empty if the host has no valid public key.
+    """
     try:
         return {host.seal_name: seal_key_to(host.seal_key, private, rng)}
     except ValueError:
@@ -52,12 +55,15 @@ def copy_key(private: bytes, host: Host, rng: Random) -> Mapping[str, bytes]:
 
 
 def seal_key_to(seal_key: bytes, private: bytes, rng: Random) -> bytes:
-    """Seal an environment's private key to a host, or raise ValueError if `seal_key` is none."""
+    """Encrypt an environment's `private` key to a host's public `seal_key`; ValueError if `seal_key` is invalid."""
     return seal_bytes(seal_key, private, _KEY_PURPOSE, rng)
 
 
 def open_copy(seal_private: bytes, copy: bytes) -> bytes:
-    """Return an environment's key from this host's sealed copy, or raise AuthenticityError."""
+    """Decrypt a `copy` of an environment's key with the host's private key `seal_private`.
+
+    Raises AuthenticityError if that fails.
+    """
     return open_sealed(seal_private, copy, context=_KEY_PURPOSE)
 
 
@@ -67,6 +73,9 @@ def open_key(seal_private: bytes, key: EnvironmentKey) -> bytes:
 
 
 def seal_bytes(public: bytes, plaintext: bytes, context: bytes, rng: Random) -> bytes:
-    """As `seal_to`, with a key and a nonce from `rng`, which must be the system's."""
+    """Encrypt `plaintext` to the key `public`. Decrypting needs the same `context`.
+
+    `rng` supplies the ephemeral key and the nonce, and must be cryptographically secure.
+    """
     ephemeral = new_private_key(rng.randbytes(KEY_BYTES))
     return seal_to(public, plaintext, ephemeral_private=ephemeral, nonce=rng.randbytes(NONCE_BYTES), context=context)

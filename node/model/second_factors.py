@@ -23,10 +23,11 @@ class SecondFactor(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
     failures: int = 0
     """Wrong codes since the last right one."""
     failed: int = 0
-    """When the latest wrong code was tried."""
+    """When the latest wrong code was tried, in epoch milliseconds."""
 
     @property
     def secret_purpose(self) -> str:
+        """The associated data with which `secret` is encrypted."""
         return totp_purpose(self.account_id)
 
 
@@ -35,7 +36,7 @@ class SparedSession(msgspec.Struct, frozen=True, gc=False, forbid_unknown_fields
 
     session_id: str
     sessions: int
-    """It is valid while the session counters of account and cluster have this sum."""
+    """The sum of the account's and the cluster's session revocation counters. The session ends when the sum changes."""
 
 
 class LoginApproval(msgspec.Struct, frozen=True, gc=False, forbid_unknown_fields=True, omit_defaults=True):
@@ -44,5 +45,9 @@ class LoginApproval(msgspec.Struct, frozen=True, gc=False, forbid_unknown_fields
     request: str
     """The hash of the secret."""
     sessions: int
-    """As for a SparedSession."""
+    """The sum of the account's and the cluster's session revocation counters.
+
+    The approval ends when the sum changes.
+    """
     ends: int
+    """When the approval expires, in epoch milliseconds."""

@@ -21,6 +21,7 @@ class SealedSecret(msgspec.Struct, frozen=True, gc=False, forbid_unknown_fields=
     key_id: int
     """The EnvironmentKey to which it is sealed."""
     box: bytes
+    """The ciphertext."""
 
 
 class EnvironmentKey(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -34,7 +35,7 @@ class EnvironmentKey(Row, frozen=True, kw_only=True, forbid_unknown_fields=True)
 
 
 class RegistryConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
-    """The fields of a registry that a client sets: the row and the command have them."""
+    """The client-set fields that a Registry row shares with the command that creates it."""
 
     environment_id: int
     address: str
@@ -78,11 +79,12 @@ class Certificate(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
     chain: str | None = None
     """PEM of the certificates between it and a root."""
     secret: SealedSecret | None = None
-    """The private key in PEM; None as for a RegistryCredential."""
+    """The encrypted PEM private key; None if there is none, or the last host that could decrypt it has left."""
     state: Literal["active", "removed"] = "active"
 
     @property
     def secret_purpose(self) -> str:
+        """The associated data with which `secret` is encrypted."""
         return certificate_purpose(self.uuid)
 
 
@@ -98,8 +100,12 @@ class Secret(Row, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """Raised by each new value, but not by a new key."""
     state: Literal["active", "removed"] = "active"
     owner: int | None = None
-    """The stack that has made it, and removes it when nothing needs it: node.state.tables.stack_secrets."""
+    """The id of the stack that created the secret, if any.
+
+    Such a secret is removed once unused: node.state.tables.stack_secrets.
+    """
 
     @property
     def secret_purpose(self) -> str:
+        """The associated data with which `secret` is encrypted."""
         return file_purpose(self.uuid)

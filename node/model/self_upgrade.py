@@ -1,13 +1,23 @@
-"""State of a rolling upgrade of Corral itself: the target release, and the progress of each host."""
+"""State of a rolling upgrade of Corral itself: the target release, and the progress of each host.
+
+A feature level numbers the commands and fields that a release knows. A release cannot run in a cluster that uses a
+higher level.
+"""
 
 from typing import Literal
 
 import msgspec
 
 HostUpgradeStatus = Literal["waiting", "ready", "restarting", "done", "failed", "manual"]
-"""`waiting`: it has said nothing yet.  `ready`: the release is installed beside the running one.  `restarting`: it is
-its turn.  `manual`: Corral was installed there in a way that only a person can upgrade."""
+"""How far one host has come in an upgrade.
+
+`waiting`: the host has not reported yet.
+`ready`: the new release is installed beside the running one.
+`restarting`: it is this host's turn to restart.
+`manual`: Corral was installed there in a way that only a person can upgrade.
+"""
 ClusterUpgradeState = Literal["upgrading", "upgraded", "finished", "rolling-back", "rolled-back", "failed"]
+"""The state of the whole upgrade. `upgraded` can still be rolled back, whereas `finished` is final."""
 
 
 class Wheel(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
@@ -44,7 +54,7 @@ class ClusterUpgrade(
     from_level: int
     """The cluster's feature level before."""
     since: int
-    """When it last made progress."""
+    """When the upgrade last made progress, in epoch milliseconds."""
     state: ClusterUpgradeState = "upgrading"
     is_rollback: bool = False
     hosts: dict[str, HostUpgrade] = {}

@@ -1,4 +1,8 @@
-"""Rows of stacks and their services, and links between services."""
+"""Rows of stacks and their services, and links between services.
+
+A launch config says how to run a container. A slot is a container's position in its service, and a sidekick is a
+sidecar. A redeploy upgrades the services whose image tags have moved. Times are in epoch milliseconds.
+"""
 
 from typing import Any, ClassVar, Literal
 
@@ -26,7 +30,7 @@ class StackFiles(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
 
 
 class StackConfig(StackFiles, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """The fields of a stack that a client sets: the row and the command have them."""
+    """The client-set fields that a Stack row shares with the command that creates it."""
 
     environment_id: int
     name: str
@@ -42,7 +46,7 @@ class Stack(StatefulRow, StackConfig, frozen=True, kw_only=True, forbid_unknown_
     webhooks: tuple[Webhook, ...] = ()
     redeploy: Redeploy | None = None
     redeploy_request: RedeployRequest | None = None
-    """Set while the next one has yet to begin."""
+    """A requested redeploy that has not begun yet."""
 
 
 ServiceState = Literal[
@@ -115,7 +119,7 @@ class ServiceChange(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
 
 
 class ServiceConfig(ServiceChange, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """The fields of a service that a client sets when it creates one: the row and the commands have them."""
+    """The client-set fields that a Service row shares with the commands that create it."""
 
     kind: ServiceKind = "service"
     """Chosen when it is made; node.state.service_kinds says what follows."""
@@ -133,9 +137,9 @@ class ServiceConfig(ServiceChange, frozen=True, kw_only=True, forbid_unknown_fie
     """Whether it is to have a stable address: the API's assignServiceIpAddress."""
     domains: tuple[Domain, ...] = ()
     selector_link: str = ""
-    """It is linked to each service whose launch config has matching labels."""
+    """A label selector. This service is linked to each service whose launch config matches."""
     selector_container: str = ""
-    """Its name also leads to the containers with matching labels."""
+    """A label selector. This service's DNS name also resolves to the containers that match."""
 
 
 class Service(StatefulRow, ServiceConfig, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -150,7 +154,7 @@ class Service(StatefulRow, ServiceConfig, frozen=True, kw_only=True, forbid_unkn
     is_stuck: bool = False
     """Whether it may wait for ever: no host has room, a dependency has failed, or its rollback fails."""
     failing_since: int | None = None
-    """When it last began to fail or got stuck; a failure soon after `mended_at` is still the same."""
+    """When the service began to fail or got stuck. A new failure soon after `mended_at` does not reset this."""
     mended_at: int | None = None
     """When it was ready again after that; None until then."""
     create_index: int = 0
@@ -167,9 +171,12 @@ class Service(StatefulRow, ServiceConfig, frozen=True, kw_only=True, forbid_unkn
     launch_number: int = 1
     """Which version of its launch config the service has now."""
     version_stamp: int = 0
-    """0 at first; another one with each upgrade, even to an equal launch config.  A rollback restores it."""
+    """A marker that changes with each upgrade, even to an equal launch config.
+
+    It starts at 0; a rollback restores it.
+    """
     builds: dict[str, ImageBuild] = {}
-    """What the images of that version stand for, by their names, once a host has resolved them."""
+    """The exact build that each image name of the current version is pinned to, once a host has resolved it."""
     never_ran: bool = False
     """Whether no container of that version has started yet; False if it is from an earlier release."""
     launch_history: tuple[LaunchVersion, ...] = ()
@@ -187,7 +194,9 @@ class Service(StatefulRow, ServiceConfig, frozen=True, kw_only=True, forbid_unkn
     restart: RollingRestart | None = None
     """The restart in progress."""
     is_confined: bool = False
-    """Whether a restricted member has written one of its launch configs: then it gets no volume that may lead to
-    the host, unless it declares that."""
+    """Whether a user with the role `restricted` wrote one of the service's launch configs.
+
+    If so, the service gets no volume that may expose the host's files, unless the launch config declares that.
+    """
     host_volume: str = ""
     """The last `ContainerStatus.host_volume` reported for any of its containers."""

@@ -45,6 +45,7 @@ class State(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_
     """The feature level that all hosts know: node/model/features.py."""
     cluster: Cluster
     next_ids: dict[str, int] = {}
+    """The next row id to assign, by counter name."""
     environments: dict[int, Environment] = {}
     hosts: dict[int, Host] = {}
     stacks: dict[int, Stack] = {}
@@ -89,7 +90,10 @@ class State(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_
     last_at: int = 0
     """The time of the latest entry: time does not run backwards from one entry to the next."""
     recent: tuple[dict[str, Result], ...] = ()
-    """Results of the latest proposals by id, oldest first, in the pieces of node.state.recent."""
+    """The results of recent commands by proposal id, so that a retried command is applied only once.
+
+    They are split into chunks, oldest first; see node.state.recent.
+    """
     forgotten: int = 0
     """How many results were dropped from `recent` since the cluster began."""
 
@@ -160,5 +164,5 @@ def host_of_node(state: State, node: NodeId) -> Host | None:
 
 
 def control_plane_of(state: State, environment_id: int) -> ControlPlane | None:
-    """Return the control plane of an environment, once a host has made its authorities."""
+    """Return an environment's Kubernetes control plane, or None until a host has created its CAs."""
     return next((row for row in state.control_planes.values() if row.environment_id == environment_id), None)

@@ -1,4 +1,7 @@
-"""Records of the backups of the cluster state, and of its latest restore."""
+"""Records of the backups of the cluster state, and of its latest restore.
+
+Times are in epoch milliseconds.
+"""
 
 import msgspec
 
@@ -9,7 +12,7 @@ class StateBackup(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_un
     at: int
     host: str
     place: str = ""
-    """Where the schedule has put it; empty if a person has downloaded it."""
+    """Where a scheduled backup was stored; empty for a backup that a user downloaded."""
     size_bytes: int = 0
     problem: str = ""
     """Why it has failed or is incomplete."""

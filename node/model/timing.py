@@ -20,7 +20,8 @@ def backoff(failures: int, first: Duration, longest: Duration) -> Duration:
 def parse_interval_ms(text: str) -> int:
     """Return the milliseconds of an interval such as 30m, 6h or 1d, and 0 for any other text.
 
-    Replicas validate labels with this function, so accepting other texts needs a feature level.
+    All replicas must validate labels alike with this function. So new syntax may be accepted only once every host's
+    release knows it (node.model.features).
     """
     match = re.fullmatch(r"([1-9][0-9]{0,3})([mhd])", text)
     return int(match[1]) * _UNIT_MS[match[2]] if match else 0

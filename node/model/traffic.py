@@ -25,7 +25,7 @@ class PortRule(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unkno
     """Instead of `service_id`: all services whose launch config has matching labels."""
     target_port: int
     priority: int = 0
-    """Rules with one come first, from 1 upwards; then the others, the most specific first."""
+    """The order of matching, from 1 upwards. Rules with 0 come last, the most specific first."""
     send_proxy: bool = False
     """Whether targets get the client's address by the PROXY protocol."""
 
@@ -53,11 +53,11 @@ class BalancerConfig(
     default_certificate_id: int | None = None
     stickiness: Stickiness | None = None
     custom_global: str = ""
-    """Lines for HAProxy's section `global`; a privilege."""
+    """Extra lines for HAProxy's section `global`. Setting them is a privileged operation."""
     custom_defaults: str = ""
     """The same for `defaults`."""
     is_built_in: bool = False
-    """Whether it is the one that serves the domains of its environment."""
+    """Whether this is the balancer that Corral itself runs to serve the environment's domains."""
 
 
 class Domain(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):

@@ -1,4 +1,9 @@
-"""State of a service's rolling upgrades and restarts, and its launch config versions."""
+"""State of a service's rolling upgrades and restarts, and its launch config versions.
+
+A launch config says how to run a container, and sidekicks are its sidecars. A container's `create_index` is its serial
+number in its service. A stamp is the service's `version_stamp`, which changes with each upgrade. Times are in epoch
+milliseconds.
+"""
 
 from bisect import bisect_left
 
@@ -17,6 +22,7 @@ class LaunchVersion(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
     until: int | None = None
     """When another one replaced it; None: it is the present one."""
     builds: dict[str, ImageBuild] = {}
+    """The exact build that each image name is pinned to."""
     never_ran: bool = False
 
 
@@ -67,15 +73,20 @@ class Upgrade(UpgradePace, frozen=True, kw_only=True, forbid_unknown_fields=True
     monitor_ms: int = 0
     """How long the new containers of each batch must keep running before the next batch, or the end."""
     is_complete: bool = False
-    """Whether it was finished from `upgraded`: then no old container stays, as some do after a cancel."""
+    """Whether the upgrade was confirmed after replacing all containers. After a cancel, some old containers stay."""
     interim: tuple[int, ...] = ()
-    """The sorted create_indexes of containers that an unfinished upgrade had made before this one took its place.  The
-    upgrade replaces them as old ones, and its rollback as new ones: they do not have the launch config `previous`."""
+    """The sorted create_indexes of containers made by an unfinished upgrade that this upgrade superseded.
+
+    They do not have the launch config `previous`, so both this upgrade and its rollback replace them.
+    """
     superseded: Superseded | None = None
-    """The last such upgrade that has made any.  With `interim` it returns if this one fails before it begins."""
+    """The latest superseded upgrade that created containers.
+
+    If `interim` is not empty and this upgrade fails before it begins, the superseded upgrade is reinstated.
+    """
 
     def made(self, create_index: int) -> bool:
-        """Whether a container is one of the new ones."""
+        """Whether this upgrade created the container. During a rollback, containers in `interim` count too."""
         if self.until is None:
             return create_index > self.after
         return self.after < create_index <= self.until or self.is_interim(create_index)

@@ -27,6 +27,7 @@ class BackupRepository(Row, frozen=True, kw_only=True, forbid_unknown_fields=Tru
 
     @property
     def secret_purpose(self) -> str:
+        """The associated data with which `secret` is encrypted."""
         return repository_purpose(self.location)
 
 
@@ -43,15 +44,17 @@ class TaskVolume(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unk
     """Its name in Docker, or its path on the host."""
     service_id: int = 0
     path: str = ""
-    """This and the next two are as in SlotVolume, if it is anonymous."""
+    """For an anonymous volume, its mount path in the container."""
     number: int = 0
+    """For an anonymous volume, its container's slot (position in the service)."""
     sidekick: str = ""
+    """For an anonymous volume of a sidecar container, the sidecar's name."""
     snapshot: str = ""
-    """The one to restore."""
+    """The restic snapshot to restore."""
 
 
 class VolumeTaskConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
-    """The fields of a backup or a restore that its command sets: the row and the command have them."""
+    """The fields that a VolumeTask row shares with the command that creates it."""
 
     environment_id: int
     host_id: int
@@ -64,7 +67,7 @@ class VolumeTaskConfig(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown
     keep: dict[str, int] = {}
     """Of a scheduled backup, how many snapshots stay: `last`, `daily` and so on, as in `restic forget`."""
     dead_host_id: int = 0
-    """The host that has had these volumes.  It is removed once they are restored."""
+    """The lost host that held these volumes, or 0. That host is removed once they are restored."""
 
 
 class VolumeTask(Row, VolumeTaskConfig, frozen=True, kw_only=True, forbid_unknown_fields=True):

@@ -5,7 +5,7 @@ from typing import Literal
 import msgspec
 
 MoveStep = Literal["waiting", "copying", "stopping", "done", "failed"]
-"""`copying`: while the containers run.  `stopping`: they stop, and the rest is copied."""
+"""The progress of a move. In `copying` the containers still run; in `stopping` they stop and the rest is copied."""
 
 
 class Hold(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
@@ -18,10 +18,11 @@ class Hold(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_f
 
 
 class VolumeMove(msgspec.Struct, frozen=True, gc=False, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
-    """A move of volumes that tie the same containers together; it is in the row of the host that they leave."""
+    """A move of volumes that must travel together because containers share them. Stored in the source host's row."""
 
     uuid: str
     target_id: int
+    """The id of the destination host."""
     volumes: tuple[str, ...]
     """The volumes' Docker names, sorted."""
     overwrites: bool = False

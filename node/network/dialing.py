@@ -1,6 +1,7 @@
 """Dialers: they open the daemon's sockets to containers and to the DNS server; node.assembly.adapters chooses one.
 
-With `--engine memory` no interface has those addresses, so packets for them would leave by the default route.
+`dial_loopback` is for simulated containers (`--engine memory`). No interface has their addresses, so packets for them
+would otherwise leave by the default route.
 """
 
 import errno

@@ -49,9 +49,10 @@ class Channel:
         return not self._unsent
 
     async def do_handshake(self, turns: BurstLimiter | None = None) -> None:
-        """Return once TLS is up; a server's last handshake message leaves with its first write.
+        """Perform the TLS handshake. A server's last handshake message is sent only with its first write.
 
-        Each step computes for about a millisecond; with `turns`, each after the first waits for its turn.
+        Each handshake step takes about a millisecond of CPU. If given, the limiter `turns` paces all steps but the
+        first.
         """
         while True:
             try:

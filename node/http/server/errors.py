@@ -27,6 +27,7 @@ HTTP_CODES = {
     500: "Internal Server Error",
     503: "Service Unavailable",
 }
+"""The API's error code for each HTTP status."""
 
 STATUS_OF_CODE = {
     **{code: status for status, code in HTTP_CODES.items()},
@@ -36,7 +37,7 @@ STATUS_OF_CODE = {
     "UnsupportedVersion": 404,
     "ServiceUnavailable": 503,
 }
-"""The status of codes that do not mean 422."""
+"""The HTTP status for each API error code. Codes that are not listed get 422."""
 
 
 class ApiError(Exception):

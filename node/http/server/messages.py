@@ -103,6 +103,7 @@ Tunneller = Callable[[Request], Response | Tunnel | None]
 Relay = Callable[[Request], Awaitable[Response | Tunnel]]
 """A handler that is called before the request body is read; the body becomes the first input of its tunnel."""
 RelayLookup = Callable[[Request], Relay | None]
+"""A hook that returns the Relay for a request, or None if the request is handled normally."""
 Handler = Callable[[Request], Awaitable[Response]]
 Gate = Callable[[Request], Response | None]
 """A hook that checks a request before its body is read, and returns an error response or None."""

@@ -49,7 +49,10 @@ class ConnectionLimiter:
         return iter(tuple(self._connections))
 
     def has_room(self, client: str) -> bool:
-        """Whether a new connection may be accepted, perhaps by closing another one."""
+        """Return whether a new connection from the address `client` may be accepted.
+
+        If a limit is reached, this tries to make room by closing a waiting connection.
+        """
         # An address at its limit has to close one of its own connections.
         if client and self._clients[client] >= self._limits.connections_per_client:
             return self._make_room(lambda one, _: one.client == client, WaitingFor.HEAD, WaitingFor.REQUEST)
@@ -73,7 +76,7 @@ class ConnectionLimiter:
 
     @contextmanager
     def member(self, connection: EvictableConnection) -> Iterator[None]:
-        """Count a connection inside the block."""
+        """Count `connection` against the limits for the duration of the `with` block."""
         network = self._connections[connection] = network_of(connection.client)
         self._clients[connection.client] += 1
         self._networks[network] += 1

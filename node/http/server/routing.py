@@ -49,11 +49,14 @@ class Routes:
         return await self.find(request.path).handle(request)
 
     async def upgrade(self, request: Request) -> Response | SocketServer:
-        """Check the handshake of a websocket."""
+        """Route a websocket handshake.
+
+        Return the function that will serve the socket, or a response that refuses it.
+        """
         return await self.find(request.path).upgrade(request)
 
     def tunnel(self, request: Request) -> Response | Tunnel | None:
-        """Return the tunnel that takes over a request's connection, or None."""
+        """Return the tunnel that takes over the connection, a response to send instead, or None for normal handling."""
         tunnel = self.find(request.path).tunnel
         return None if tunnel is None else tunnel(request)
 

@@ -53,6 +53,7 @@ SMALL_RESPONSE_BYTES = 64 * 1024
 """Responses up to this size are always sent, however many others are unread."""
 SEND_CHUNK_BYTES = 1024 * 1024
 KEEPALIVE = 30
+"""The idle time and probe interval of TCP keepalive on tunnels, in seconds."""
 LINGER = 1.0
 """Seconds to keep reading after an early refusal, so that the client sees the answer instead of a reset."""
 
@@ -89,6 +90,8 @@ async def serve(
     `upgrader` chooses the handler of a websocket; at the stop, each websocket is closed with "going away".  `tunneller`
     sees each request first, and may take over its connection; `relays` does so before the body is read.  With
     `contexts`, TCP connections may use TLS.  The listeners are always closed.  Cancelling ends everything at once.
+
+    `gate` may refuse a request before its body is read. `client_issuer` returns the CA of client certificates.
     """
     bounds = limits or HttpLimits()
     pools = [
@@ -136,7 +139,7 @@ class _Refused(Exception):
 
 
 class ConnectionPool:
-    """The open connections of one listener."""
+    """The open connections of one listener. The hooks are those of `serve`."""
 
     def __init__(
         self,
@@ -160,10 +163,13 @@ class ConnectionPool:
         self.gate = gate
         self.stopping = False
         self.buffered = 0
+        """The total size of the request bodies that are held in memory."""
         self.answering = 0
         """The total size of the responses that clients have not read yet."""
         self.places = ConnectionLimiter(limits)
+        """Enforces the limits on the number of connections."""
         self.turns = BurstLimiter(limits.requests_at_a_time)
+        """Limits how many connections do work in one round of the event loop."""
         self._sockets: dict[_Connection, trio.CancelScope] = {}
         self._socket_counts: Counter[str] = Counter()
         self._handshakes: dict[_Connection, None] = {}

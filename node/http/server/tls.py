@@ -13,6 +13,7 @@ from node.peers.channel import Channel
 from node.runtime.turns import BurstLimiter
 
 HANDSHAKE = 0x16
+"""The first byte of a TLS handshake record."""
 READ_BYTES = 16 * 1024
 """One TLS record; there may be many connections, and each has a buffer of this size."""
 
@@ -66,7 +67,11 @@ class TlsStream(trio.abc.HalfCloseableStream):
         turns: BurstLimiter,
         issuer: str | None = None,
     ) -> "TlsStream":
-        """Do the handshake with a client that has sent `begun`; BrokenResourceError if it fails."""
+        """Perform the TLS handshake and return the stream, or raise BrokenResourceError.
+
+        `begun` is the input already read from `tcp`. `turns` paces the handshake's CPU work. With `issuer`, a CA in
+        PEM, clients are asked for an optional certificate unless they offer HTTP/1.1 by ALPN, as browsers do.
+        """
         begun = begun if issuer is None else await _read_hello(tcp, begun)
         # A browser would ask its user to choose a certificate.  Browsers use ALPN; Docker's client does not.
         with _requesting_client_certificate(context, None if b"http/1.1" in begun else issuer):

@@ -18,11 +18,13 @@ from node.runtime.turns import BurstLimiter
 RECEIVE_BYTES = 8 * KIB
 """The most that is parsed at once: some 1,400 of the smallest frames."""
 EVENTS_AT_A_TIME = 100
+"""Protocol events that are handled before other tasks get to run."""
 NORMAL, GOING_AWAY, TOO_BIG, FAILED, TRY_AGAIN = 1000, 1001, 1009, 1011, 1013
+"""Websocket close codes."""
 FRAGMENT_BYTES = 64
-"""The average size of fragments in a message with very many of them."""
+"""Each time a message grows by this many bytes, it may have one more fragment than `SocketLimits.fragments`."""
 MAX_REASON_BYTES = 120
-"""A control frame has room for 125 bytes, two of them for the code."""
+"""The longest close reason. A control frame has room for 125 bytes, two of them for the code."""
 
 
 class SocketLimits(msgspec.Struct, frozen=True):
@@ -90,7 +92,10 @@ class Socket:
         trailing: bytes = b"",
         turns: BurstLimiter | None = None,
     ) -> None:
-        """Take over a stream; `trailing` is input that followed the handshake, other sockets share `turns`."""
+        """Take over a stream after the handshake. `trailing` is input that was already read past it.
+
+        `turns` is a limiter, shared between sockets, on the work done in one round of the event loop.
+        """
         from wsproto.connection import SERVER, Connection
 
         self._stream = stream

@@ -24,7 +24,7 @@ _SAFE = re.compile(r"[A-Za-z0-9_.:/\[\]-]*\Z")
 
 
 def is_valid_join_token(state: State, text: str, now: int) -> bool:
-    """Whether the token in a path is valid; never logs it, or repeats it in an answer."""
+    """Whether `text` is a join token that is valid at `now`, in epoch milliseconds. The token is never logged."""
     try:
         token = parse_token(text)
     except DecodeError:
@@ -33,7 +33,10 @@ def is_valid_join_token(state: State, text: str, now: int) -> bool:
 
 
 def render_join_command(url: str, token: str, package: str, dependencies: str, *, shell: str = "sudo sh") -> str:
-    """Return the command that adds a host; it runs nothing but the script for the files with these digests."""
+    """Return the shell line that downloads the join script from the node at `url`, verifies it and runs it.
+
+    `package` and `dependencies` are the SHA-256 digests of Corral's wheel and of its dependency bundle.
+    """
     digest = hashlib.sha256(render_pinned(token, package).rstrip("\n").encode()).hexdigest()  # `$(…)` strips them.
     fetch = f"s=$(curl -fsSL {shlex.quote(f'{url}/v1/scripts/{token}/{PINNED}')}) || exit"
     complaint = "corral: the script was altered, or is of another release: get a new line from that node"
@@ -47,7 +50,11 @@ def render_pinned(token: str, package: str) -> str:
 
 
 def render_script(base: str, token: str, client: str, package: str, dependencies: str = "") -> str:
-    """Return the script; `base` is the node's URL as the host sees it, the last two are SHA-256 digests."""
+    """Return the join script, or raise ValueError if an argument has characters that are unsafe in it.
+
+    `base` is the node's URL as the joining host sees it, and `client` is that host's IP address. `package` and
+    `dependencies` are the SHA-256 digests of Corral's wheel and of its dependency bundle.
+    """
     for word in (base, token, client, package, dependencies):
         if not _SAFE.match(word):
             raise ValueError("a word that does not belong into a script")

@@ -12,6 +12,7 @@ from collections.abc import Mapping
 from node.membership.join_script.script import render_join_command
 
 PATH = "/var/lib/corral-join.sh"
+"""Where cloud-init writes the script on the new machine."""
 _CONFIG = f"""#cloud-config
 runcmd:
   - [sh, {PATH}]
@@ -52,7 +53,11 @@ def labels_text(labels: Mapping[str, str]) -> str:
 def render_user_data(
     url: str, token: str, digests: tuple[str, str], ca: bytes, *, name: str = "", labels: Mapping[str, str] = {}
 ) -> str:
-    """Return the text; `digests` are those of the package and of its dependencies.  Labels must be printable ASCII."""
+    """Return the cloud-config with which a machine joins through the node at `url`.
+
+    `digests` has the SHA-256 of Corral's wheel and of its dependency bundle. `ca` is the DER certificate to trust for
+    an HTTPS `url`. `name` and `labels` are for the new host; labels must be printable ASCII.
+    """
     variables = {"CATTLE_AGENT_IP": "auto", "CORRAL_HOST_NAME": name, "CATTLE_HOST_LABELS": labels_text(labels)}
     script = _START + "".join(f"export {key}={shlex.quote(value)}\n" for key, value in variables.items() if value)
     if url.startswith("https:"):

@@ -36,6 +36,7 @@ from protocol.messages import Kind
 MAX_SERVERS = 3
 """How many servers of a resolv.conf C libraries ask."""
 TRY_TIMEOUT = 3.0
+"""Seconds to wait for the answer of one DNS server."""
 LOOKUP_TIMEOUT = MAX_SERVERS * TRY_TIMEOUT + 2.0
 MAX_ANSWER_BYTES = 4096
 CLONE_NEWNET = 0x40000000
@@ -72,7 +73,10 @@ class Lookups:
         return Part("lookups", handlers=LOOKUP.serve(self._handle_question))
 
     async def ask(self, container: Container, query: bytes) -> Lookup:
-        """Send `query` as a container does; raise LookupFailed if its host cannot."""
+        """Send the wire-format DNS `query` from `container`'s network, and return the outcome for each server tried.
+
+        Raises LookupFailed if the container's host cannot run the lookup.
+        """
         host = self.replica.state.hosts.get(container.host_id or 0)
         if host is None or host.removed is not None:
             raise LookupFailed(f"{container.name} is on no host")

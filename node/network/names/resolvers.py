@@ -12,6 +12,7 @@ from node.installation.container import on_host
 RESOLV_CONF = Path("/etc/resolv.conf")
 MAX_SERVERS = 16
 MAX_SEARCH = 32
+"""The most search domains that are kept."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,7 +49,7 @@ class HostResolvers:
         self._parsed = ResolvConf()
 
     def current(self) -> ResolvConf:
-        """Return what the file says, without our own server, or nothing without a file."""
+        """Return the parsed file without Corral's own DNS server. The result is empty if the file cannot be read."""
         try:
             path = on_host(self._path)
             file = path.stat()

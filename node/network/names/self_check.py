@@ -21,9 +21,12 @@ from protocol.join import Finding
 
 ANSWER_TIMEOUT = 2.0
 MAX_ANSWER = 4096
+"""The largest DNS response that is read, in bytes."""
 SEE_HOLDER = "see who has the port with `ss -lntup 'sport = :53'` and stop that, or have it listen on other addresses"
+"""The advice shown when another program may hold the DNS port."""
 
 DnsExchange = Callable[[tuple[str, int], bytes], Awaitable[bytes]]
+"""Sends a DNS query to an (address, port), and returns the response."""
 
 
 async def check_dns_server(

@@ -1,8 +1,9 @@
 """Feeds this host's DNS server: renders the names of its environment from the state and gossip, and sends changes.
 
-The server is a separate process that outlives the daemon; it is started here if it does not run.  Level-triggered:
-after a failure the next attempt comes later each time, and a lasting failure is an alarm.  The kernel gets the
-targets of stable addresses in the same round, and first: no name leads to an address that is not forwarded yet.
+The server is a separate process that outlives the daemon; it is started here if it does not run. The loop is
+level-triggered and retries with backoff; a lasting failure raises an alarm. Each round first programs the kernel's
+forwarding of stable addresses (services' virtual IPs), so that no name resolves to an address that is not forwarded
+yet.
 """
 
 import logging
@@ -75,16 +76,19 @@ class DnsProblems:
     why: str = ""
     """Why the server does not have the newest names."""
     since: float = inf
+    """The trio time at which the current series of failures began; infinity if there is none."""
     failures: int = 0
     """The number of consecutive failures."""
     server: str = ""
     """Where the server cannot listen, as it reports."""
     unserved_links: int = 0
+    """How many links between services get no DNS alias, because the environment has too many."""
     forwarding: str = ""
     """Why stable addresses are not forwarded as they should be."""
     forwarding_since: float = inf
 
     def note_forwarding(self, why: str, now: float) -> None:
+        """Record why forwarding fails, or with an empty `why` that it works."""
         self.forwarding, self.forwarding_since = (
             why[:MAX_REASON_LENGTH],
             min(self.forwarding_since, now) if why else inf,
@@ -128,6 +132,7 @@ class ZoneFeeder:
     me: NodeId
     consensus: Consensus
     dead: Callable[[], frozenset[NodeId]]
+    """Returns the nodes that gossip considers dead."""
     options: ServerOptions
     now_ms: Callable[[], int]
     wakeup: Wakeup = field(default_factory=Wakeup)
@@ -135,7 +140,10 @@ class ZoneFeeder:
     """Networks that may send queries, besides this host's containers."""
     find_server: Callable[[ServerOptions], Awaitable[ZoneServer]] = ensure_server
     unreachable: Callable[[frozenset[NodeId]], Awaitable[frozenset[NodeId]]] | None = None
-    """Returns which dead members have an unreachable host; None: all of them."""
+    """Given nodes with a dead daemon, returns those whose machine is unreachable too.
+
+    If None, all are assumed to be.
+    """
     lost: frozenset[NodeId] = frozenset()
     """The members whose containers answer no more, as far as this host knows."""
     resolvers: HostResolvers = field(default_factory=HostResolvers)
@@ -187,7 +195,10 @@ class ZoneFeeder:
 
     @property
     def problem(self) -> Literal["names"] | None:
-        """What other hosts are told about the names of this host: node.plan.host.problems."""
+        """ "names" if DNS on this host has a serious problem, else None.
+
+        Gossiped to other hosts: node.plan.host.problems.
+        """
         return "names" if self._problem.is_serious(trio.current_time()) else None
 
     async def run(self, *, task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED) -> None:

@@ -23,11 +23,12 @@ MAX_ROUND_INTERVAL = 60.0
 RETRY_AFTER = 2.0
 MIN_ROUND_INTERVAL = 0.05
 COVER_TIMEOUT = 10.0
+"""Seconds that `AddressGuard.cover` waits for the rules."""
 
 log = logging.getLogger("corral.metadata")
 
 ContainerRun = tuple[str, int | None]
-"""The engine's id of a container, and when it has started: each start gives it a new port."""
+"""One run of a container: its Docker id and start time. Each run has a new bridge port."""
 
 
 class MetadataNetwork(Protocol):
@@ -40,7 +41,10 @@ class MetadataNetwork(Protocol):
         """Whether rules are loaded, perhaps by an earlier daemon."""
 
     async def guard(self, addresses: Collection[str], processes: Mapping[int, str]) -> None:
-        """Let only the networks of `processes` use `addresses`, each the one given for it; raises OSError."""
+        """Load rules that reserve each of `addresses` for its own container. Raises OSError.
+
+        `processes` maps the PID of each running container to the address that it may send from.
+        """
 
     async def watch(self, wake: Callable[[], None]) -> None:
         """Call `wake` when rules may have changed."""
@@ -56,6 +60,7 @@ class AddressGuard:
     network: MetadataNetwork
     wakeup: Wakeup = field(default_factory=Wakeup)
     problem: str | None = None
+    """Why the rules could not be loaded, or None."""
     _is_needed: bool = False
     _guarded: frozenset[str] = frozenset()
     _running: Mapping[str, ContainerRun] | None = None
@@ -80,7 +85,7 @@ class AddressGuard:
             self.wakeup.set()
 
     async def cover(self, address: str) -> bool:
-        """Wait until the rules guard the address of a container; return whether they do."""
+        """Request the rules, and wait until they protect `address`. Return False after COVER_TIMEOUT."""
         self._is_needed = True
         with trio.move_on_after(COVER_TIMEOUT):
             while address not in self._guarded:

@@ -22,7 +22,7 @@ from node.plan.host.bridge_frames import UdpPacket, answer_arp, parse_datagram, 
 
 TUN = on_host("/dev/net/tun")
 LINK = "vethcorral"
-"""Named like the link of a container, which network managers and the overlay ignore."""
+"""The TAP device's name. It looks like a container's veth, so network managers and the overlay ignore it."""
 LINK_MAC = "fe:ff:ff:ff:ff:ff"
 """A very high MAC address, because a bridge may adopt the lowest address among its ports."""
 TUNSETIFF = 0x400454CA
@@ -75,7 +75,10 @@ class BridgeProbe:
             self._plugged.scope.deadline = trio.current_time() + LINGER
 
     async def ask(self, server: tuple[str, int], sent: bytes) -> bytes:
-        """Send a datagram again and again, and return the first answer; the caller limits the time."""
+        """Send the UDP payload `sent` to `server` repeatedly, and return the first answer.
+
+        Call `plug` first. There is no timeout.
+        """
         port = SystemRandom().randrange(32768, 61000)
         answers: list[bytes] = []
         with trio.CancelScope() as scope:
@@ -95,7 +98,10 @@ class BridgeProbe:
         return answers[0]
 
     async def echo(self, address: str) -> None:
-        """Return when another host's stand-in has answered, or a container has refused; the caller limits the time."""
+        """Wait until `address` proves reachable. There is no timeout.
+
+        The proof is an echo from another host's BridgeProbe, or a real container's ICMP "port unreachable".
+        """
         await self.ask((address, ECHO_PORT), b"corral doctor")
 
     async def _serve(self, plugged: _TapDevice) -> None:

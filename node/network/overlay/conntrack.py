@@ -10,12 +10,19 @@ from collections.abc import Callable, Iterator
 
 NETLINK_NETFILTER = 12
 GET, DELETE = 0x101, 0x102
+"""The ctnetlink message types IPCTNL_MSG_CT_GET and IPCTNL_MSG_CT_DELETE."""
 REQUEST, DUMP = 0x1, 0x300
+"""The flags NLM_F_REQUEST and NLM_F_DUMP."""
 ERROR, DONE = 2, 3
+"""The message types NLMSG_ERROR and NLMSG_DONE."""
 NESTED = 0x8000
+"""The attribute flag NLA_F_NESTED."""
 ORIGINAL, REPLY, PROTOCOL_INFO = 1, 2, 4
+"""The attributes CTA_TUPLE_ORIG, CTA_TUPLE_REPLY and CTA_PROTOINFO."""
 ADDRESSES = 1
+"""The attribute CTA_TUPLE_IP."""
 SOURCE, DESTINATION = 1, 2
+"""The attributes CTA_IP_V4_SRC and CTA_IP_V4_DST."""
 TCP_INFO, TCP_STATE = 1, 1
 TIME_WAIT, CLOSED = 7, 8
 DELETE_BATCH_SIZE = 256
@@ -28,13 +35,13 @@ _TO_LINK_LOCAL = _ATTRIBUTE.pack(8, DESTINATION) + bytes((169, 254))
 
 
 def delete_flows(is_stale: Callable[[str, str], bool]) -> None:
-    """Delete flows to link-local addresses, except open TCP connections, which end by themselves.
+    """Delete the flows to link-local addresses that `is_stale` selects, except open TCP connections.
 
-    `is_stale` gets the address that was called, and the one that answers.
+    `is_stale` gets a flow's destination before and after DNAT. Open connections end by themselves.
 
-    Closed connections must go too.  When a container stops, Docker lists its flows and deletes them by their original
-    direction.  A client that has used the same port again meanwhile would lose its new connection to another
-    container.  For the same reason, flows are named by their replies here.
+    Closed connections are deleted because of a race: when a container stops, Docker lists its flows and deletes them by
+    their original tuple. A client that has reused the port meanwhile would lose its new connection to another
+    container. For the same reason, this function deletes by the reply tuple.
     """
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_NETFILTER) as link:
         link.settimeout(TIMEOUT)

@@ -16,9 +16,9 @@ PID_FILE = Path("/run/docker.pid")
 CONFIG_FILE = "/etc/docker/daemon.json"
 TIMEOUT = 10.0
 JUMPS = (("nat", "PREROUTING"), ("filter", "FORWARD"))
-"""Where Docker enters its own chains; a flush without deleted chains leaves these empty."""
+"""The iptables (table, chain) pairs in which Docker jumps to its own chains. A flush removes these jumps."""
 NFT_TABLE = ("nft", "--terse", "list", "table", "ip", "docker-bridges")
-"""What Docker makes instead with its option firewall-backend=nftables."""
+"""The command that lists the table which Docker creates with firewall-backend=nftables."""
 
 
 def has_lost_rules(root: Path = HOST_ROOT) -> bool:
@@ -28,7 +28,10 @@ def has_lost_rules(root: Path = HOST_ROOT) -> bool:
 
 
 def has_rules(settings: dict[str, Any], run: Callable[[Sequence[str]], str | None]) -> bool:
-    """Return whether Docker has the rules that its settings ask for; `run` returns a program's output, None without."""
+    """Return whether the firewall has the rules that Docker's `settings` call for.
+
+    `run` executes a command, and returns its output, or None if it fails.
+    """
     if str(settings.get("iptables", True)).lower() == "false":
         return True
     if settings.get("firewall-backend") == "nftables":

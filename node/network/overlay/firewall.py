@@ -27,7 +27,10 @@ class FirewallError(Exception):
 
 
 def read_table() -> str | None:
-    """Return the digest of the table's script, "" if the table was changed, or None without a table."""
+    """Return the digest of the script that created the overlay's nft table.
+
+    Returns "" if another program has changed the table since, and None if the table is missing.
+    """
     listing = _listing()
     if listing is None:
         return None
@@ -95,7 +98,7 @@ def read_iptables() -> dict[str, tuple[str, ...]]:
 
 
 def read_own_rules(chain: str, comment: str) -> tuple[str, ...] | None:
-    """Return the rules with a comment in a chain of iptables, or None without the chain."""
+    """Return the rules in an iptables chain that are tagged with `comment`; None if the chain cannot be read."""
     if (lines := _read_chain(chain)) is None:
         return None
     rules = (line.removeprefix(f"-A {chain} ") for line in lines if line.startswith("-A "))
@@ -113,7 +116,10 @@ def remove_iptables_rule(chain: str, rule: str) -> None:
 
 
 def read_firewalld() -> tuple[str, ...] | None:
-    """Return our tunnels that firewalld has in a zone, or None without its table; `firewall-cmd` is slow to start."""
+    """Return the names of Corral's tunnel interfaces that are in a firewalld zone; None if firewalld is not active.
+
+    This reads firewalld's nft table, because `firewall-cmd` is slow to start.
+    """
     try:
         listing = _run(["nft", "--terse", "list", "table", "inet", "firewalld"])
     except FirewallError:

@@ -1,4 +1,7 @@
-"""What the metadata server needs of the kernel: its socket, and the rules of node.plan.host.bridge_rules."""
+"""The listening socket and the anti-spoofing rules for the server from which containers query their metadata.
+
+The server identifies a container by its source address. node.plan.host.bridge_rules renders the rules.
+"""
 
 import socket
 from collections.abc import Callable, Collection, Iterator, Mapping
@@ -27,7 +30,7 @@ class KernelMetadataNetwork:
         """What was asked for last, and the table's listing right afterwards."""
 
     async def listen(self) -> trio.SocketListener:
-        """Listen, also before the bridge has the address."""
+        """Open the metadata server's port. This works even before the bridge has the server's address."""
         sock = trio.socket.socket()
         try:
             sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
@@ -45,12 +48,17 @@ class KernelMetadataNetwork:
         return False
 
     async def guard(self, addresses: Collection[str], processes: Mapping[int, str]) -> None:
+        """Load rules that reserve each of `addresses` for its own container. Raises OSError.
+
+        `processes` maps the PID of each running container to the address that it may send from.
+        """
         try:
             await self._overlay.while_applied(partial(self._guard, addresses, processes))
         except FAILURES as error:
             raise OSError(str(error)) from error
 
     async def watch(self, wake: Callable[[], None]) -> None:
+        """Call `wake` whenever links, routes or firewall rules may have changed, until cancelled."""
         await self._overlay.watch(wake)
 
     def _guard(self, addresses: Collection[str], processes: Mapping[int, str]) -> None:

@@ -94,7 +94,7 @@ def read_neighbours(netlink: IPRoute, index: int) -> Iterator[Neighbour]:
 
 
 def read_forwarding(netlink: IPRoute, index: int, port: int) -> Iterator[FdbEntry]:
-    """Return the forwarding entries of a VXLAN link; `port` is the link's own."""
+    """Return the forwarding entries of a VXLAN link. `port` is the link's UDP port, the default for its entries."""
     for message in netlink.fdb("dump", ifindex=index):
         mac, endpoint = message.get_attr("NDA_LLADDR"), message.get_attr("NDA_DST")
         if message["ifindex"] == index and mac and mac != NO_MAC and endpoint:
@@ -102,7 +102,7 @@ def read_forwarding(netlink: IPRoute, index: int, port: int) -> Iterator[FdbEntr
 
 
 def index_of(netlink: IPRoute, name: str) -> int:
-    """Return the index of a link, or raise the kernel's error."""
+    """Return the index of a link, or raise LookupError if there is no such link."""
     found = netlink.link_lookup(ifname=name)
     if not found:
         raise LookupError(f"there is no link {name}")
@@ -192,12 +192,12 @@ def remove_neighbour(netlink: IPRoute, link: str, neighbour: Neighbour) -> None:
 
 
 def put_forwarding(netlink: IPRoute, link: str, way: FdbEntry, own_port: int) -> None:
-    """Add or change a forwarding entry of a VXLAN link."""
+    """Add or change the forwarding entry `way` of a VXLAN link, whose default UDP port is `own_port`."""
     netlink.fdb("replace", **_forwarding_fields(netlink, link, way, own_port))
 
 
 def remove_forwarding(netlink: IPRoute, link: str, way: FdbEntry, own_port: int) -> None:
-    """Remove a forwarding entry."""
+    """Remove the forwarding entry `way` from a VXLAN link, whose default UDP port is `own_port`."""
     netlink.fdb("del", **_forwarding_fields(netlink, link, way, own_port))
 
 
@@ -217,7 +217,7 @@ def read_tx_checksum(name: str) -> bool | None:
 
 
 def stop_tx_checksum(name: str) -> None:
-    """Have the kernel compute the transmit checksums of a link."""
+    """Turn off transmit checksum offload on a link, so that the kernel computes the checksums."""
     _ethtool(name, ETHTOOL_STXCSUM, 0)
 
 

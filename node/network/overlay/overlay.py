@@ -71,11 +71,13 @@ WATCHED = {socket.NETLINK_ROUTE: 0x1 | 0x10 | 0x40, NETLINK_NETFILTER: 1 << 6}
 """The netlink groups to watch: links, IPv4 addresses and IPv4 routes; and nft rules."""
 
 QUIET = 1.0
-"""Seconds between two calls of `wake`."""
+"""The default for the minimum seconds between two notifications from `Overlay.watch`."""
 DRAIN_LIMIT = 10_000
+"""The most netlink messages that one call of `drain` reads."""
 LINK_MESSAGES = (16, 17)
 """RTM_NEWLINK and RTM_DELLINK."""
 LINK_ATTRIBUTES_AT = 32
+"""The byte offset of the attributes in an rtnetlink link message."""
 IFLA_IFNAME = 3
 
 FAILURES = (
@@ -87,6 +89,7 @@ FAILURES = (
     firewall.FirewallError,
     wireguard.WireGuardError,
 )
+"""The exceptions that reading or changing the host's network may raise."""
 
 log = logging.getLogger("corral.overlay")
 
@@ -111,7 +114,10 @@ class Overlay:
             return await trio.to_thread.run_sync(self._apply, config)
 
     async def while_applied(self, work: Callable[[], None]) -> None:
-        """Do blocking work that must not outlast the overlay; OSError if there is none."""
+        """Run `work` in a thread, during which the overlay cannot be changed or removed.
+
+        Raises OSError if no overlay is applied.
+        """
         async with self._lock:
             if self._config is None:
                 raise OSError("the overlay is not complete")
@@ -155,7 +161,10 @@ class Overlay:
             return find_overlay_leftovers(facts)
 
     async def probe(self, network: str, port: int, ours: tuple[str, ...] = ()) -> OverlaySupport:
-        """Return what this host supports; links named in `ours`, and those of the overlay, are no conflict."""
+        """Return which overlay features this host supports, and whether the CIDR `network` and UDP `port` are free.
+
+        The overlay's own interfaces, and those named in `ours`, do not count as conflicts.
+        """
         program = self._wireguard_go
         return await trio.to_thread.run_sync(partial(probe_host, network, port, ours, program))
 

@@ -14,8 +14,9 @@ from node.plan.host.overlay_model import Conflict
 BRIDGE = "corral0"
 TABLE = "ip corral_kubernetes"
 COMMENT = "corral-kubernetes"
+"""The comment that marks this module's iptables rule."""
 ROUTE_PROTOCOL = 97
-"""Not the overlay's, which would remove the route as one that it does not want."""
+"""The protocol number that marks this module's route. With the overlay's number, the overlay would delete it."""
 
 
 def find_service_network_conflicts(services: str) -> list[Conflict]:
@@ -27,7 +28,11 @@ def find_service_network_conflicts(services: str) -> list[Conflict]:
 
 
 def set_up_pod_routing(services: str, overlay: str, gateway: str) -> None:
-    """Let the host reach services without a default route, and let ports of the host lead to pods."""
+    """Route Kubernetes' service network to the bridge, and accept traffic forwarded from host ports to pods.
+
+    The route lets a host without a default route reach services. `services` and `overlay` are CIDRs, and `gateway` is
+    this host's address on the bridge.
+    """
     with IPRoute() as route:
         bridge = netlink.index_of(route, BRIDGE)
         route.route("replace", dst=services, oif=bridge, prefsrc=gateway, proto=ROUTE_PROTOCOL, scope="link")

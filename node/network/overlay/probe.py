@@ -32,7 +32,10 @@ PROBE_PORT = 65530
 
 
 def probe_host(network: str, port: int, ours: tuple[str, ...], wireguard_go: str) -> OverlaySupport:
-    """Run all checks, in one thread."""
+    """Return what this host supports for an overlay on the CIDR `network` and the UDP `port`. Blocks.
+
+    Interfaces named in `ours` do not count as conflicts. `wireguard_go` is the program to look for.
+    """
     with IPRoute() as route:
         has_wireguard = _can_make(route, kind="wireguard")
         has_vxlan = _can_make(route, kind="vxlan", vxlan_id=PROBE_VNI, vxlan_port=PROBE_PORT)
@@ -56,7 +59,10 @@ def probe_host(network: str, port: int, ours: tuple[str, ...], wireguard_go: str
 def find_conflicts(
     network: str, addresses: list[InterfaceAddress], routes: list[Route], own: set[str]
 ) -> Iterator[Conflict]:
-    """Return addresses and routes that overlap `network`, except default routes and halves of one."""
+    """Yield the addresses and routes that overlap `network`.
+
+    Ignores the interfaces named in `own`, the overlay's routes, and /0 and /1 routes.
+    """
     for address in addresses:
         held = str(IPv4Network((address.address, address.prefix), strict=False))
         if address.link not in own and overlaps(held, network):
@@ -70,7 +76,10 @@ def find_conflicts(
 def find_underlays(
     network: str, addresses: list[InterfaceAddress], links: dict[str, Interface], own: set[str]
 ) -> Iterator[Underlay]:
-    """Return the addresses that other hosts may reach: on links that are up, neither loopback nor link-local."""
+    """Return the addresses that other hosts may reach: on links that are up, neither loopback nor link-local.
+
+    Addresses inside the overlay's `network`, or on the interfaces named in `own`, are left out.
+    """
     for address in addresses:
         link = links[address.link]
         is_local = any(overlaps(f"{address.address}/32", local) for local in ("127.0.0.0/8", "169.254.0.0/16", network))

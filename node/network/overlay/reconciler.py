@@ -26,6 +26,7 @@ if TYPE_CHECKING:
 MAX_ROUND_INTERVAL = 60.0
 RETRY_AFTER = 2.0
 REMOVE_ROUNDS = 5
+"""How many times `OverlayLoop.remove` tries to remove the Docker network."""
 ATTEMPT_TIMEOUT = 30.0
 """How long removal waits for an attempt that is under way; an engine that hangs would take for ever."""
 NETWORK_NAME = "corral"
@@ -46,12 +47,14 @@ class OverlayLoop:
     address: Callable[[], str]
     """Returns the address that this host has now."""
     private_key: bytes
+    """This host's WireGuard private key."""
     consensus: Consensus
     engine: Engine
     overlay: "Overlay"
     on_news: Callable[[], None] = lambda: None
     """Called when the kind of tunnel or the MTU has changed."""
     address_is_own: bool = True
+    """Whether `address` is on one of this host's interfaces, unlike a NAT address."""
     wakeup: Wakeup = field(default_factory=Wakeup)
     ready: trio.Event = field(default_factory=trio.Event)
     report: OverlayReport | None = None
@@ -104,7 +107,7 @@ class OverlayLoop:
             raise EngineError("failed", f"{what}; `docker network rm {NETWORK_NAME}`")
 
     async def cut(self) -> None:
-        """Remove tunnel, routes and rules for good; the containers keep running on their bridge."""
+        """Stop the loop, and remove the tunnel, routes and rules. Containers keep running on their bridge."""
         await self._end()
         await self.overlay.apply(None)
 

@@ -24,7 +24,10 @@ PROBE_INTERVAL = 10.0
 PROBE_RETRY_INTERVAL = 4.0
 """Seconds between probes after one has failed."""
 FAILURE_THRESHOLD = 3
-"""Failed probes in a row; they take longer than gossip needs to find that the other hosts are dead."""
+"""Consecutive failed probes after which the tunnel is reported down.
+
+They take longer than gossip needs to detect dead hosts, so dead peers are not mistaken for a broken tunnel.
+"""
 
 log = logging.getLogger("corral.overlay")
 

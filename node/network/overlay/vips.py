@@ -24,7 +24,10 @@ from node.state.traffic.vips import VIP_NETWORK
 DRIFT_CHECK_INTERVAL = 5.0
 """Minimum seconds between checks for rules or routes that other programs have removed."""
 ROUTE_PROTOCOL = 98
-"""Not the overlay's, which would remove the route as one that it does not want."""
+"""The protocol number that marks the VIP route.
+
+It differs from the overlay's, or the overlay would delete the route.
+"""
 
 log = logging.getLogger("corral.vips")
 
@@ -37,7 +40,7 @@ class VipForwarder:
 
     def __init__(self, bridge: str) -> None:
         self.problem = ""
-        """Why the last call has failed."""
+        """Why the last `apply` failed; empty if it succeeded."""
         self._bridge = bridge
         self._given: Mapping[str, Forward] | None = None
         self._loaded: Targets | None = None
@@ -46,9 +49,11 @@ class VipForwarder:
         self._seen_links: set[int] = set()
 
     async def apply(self, forwards: Mapping[str, Forward], tunnel: str, *, is_current: bool = True) -> None:
-        """Load `forwards` into the kernel.  A failure is stored in `problem`, and the next call retries.
+        """Load `forwards` into the kernel. A failure is stored in `problem`, and the next call retries.
 
-        Unless `is_current`, a table from an earlier run of the daemon is kept, because it may be newer.
+        Each value of `forwards` is a virtual IP with its targets. `tunnel` names the overlay's interface. `is_current`
+        says whether this node has caught up with the cluster state. If not, a table from an earlier run of the daemon
+        is kept, because it may be newer.
         """
         if not forwards and self._loaded == {}:
             return

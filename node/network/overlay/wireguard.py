@@ -25,11 +25,11 @@ from node.plan.host.overlay_steps import ConfigureWireGuard, PeerChange
 from node.runtime.untrusted_files import read_head
 
 SOCKETS = on_host("/var/run/wireguard")
-"""The path is fixed in wireguard-go."""
+"""The folder of wireguard-go's control sockets, which wireguard-go hard-codes."""
 
 ANSWER_TIMEOUT = 5.0
 START_TIMEOUT = 60.0 if IS_IMAGE else 10.0
-"""Seconds; in the image a Python has to start, and then a container."""
+"""Seconds allowed for starting wireguard-go. Longer when Corral runs from its image, where this starts a container."""
 END_TIMEOUT = 2.0
 DISCARD_PORT = 9
 
@@ -187,7 +187,10 @@ def end_process(link: str) -> None:
 
 
 def list_sockets(links: Collection[str]) -> tuple[str, ...]:
-    """Return the overlay's devices that have or have left a socket; `links` are those of this network namespace."""
+    """Return the names of Corral's devices that have a wireguard-go socket file, live or stale.
+
+    `links` names the interfaces of this network namespace. Devices running in other namespaces are left out.
+    """
     names = sorted(path.name.removesuffix(".sock") for path in SOCKETS.glob("corral*.sock"))
     return tuple(name for name in names if name in links or not _is_in_other_namespace(name))
 
