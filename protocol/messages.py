@@ -45,7 +45,7 @@ class Kind(IntEnum):
     DIGEST = 13
     """The leader asks for the digest of a host's state at a log index. The reply is empty if the host is past it."""
     STREAM = 14
-    """Turn a new connection into a stream: node.peers.stream_ends. It must be the first request."""
+    """As its first request, dedicate a connection to logs, exec or a transfer: node.peers.stream_ends."""
     USAGE = 15
     """Ask a host how busy it is; node.capabilities.monitoring.plan.machine has the reply."""
     LOOKUP = 16
@@ -76,7 +76,7 @@ class Kind(IntEnum):
     RECOVER = 31
     """Ask the host with the most complete log for the plan of a recovery, or to carry it out."""
     SNAPSHOTS = 46
-    """Ask a host that has an environment's key to read the environment's backup repository.
+    """Ask a host that has an environment's key to list the volume backups in its restic repository.
 
     See node.capabilities.volumes.backups.repositories.
     """
@@ -136,7 +136,8 @@ class Submit(msgspec.Struct, frozen=True, forbid_unknown_fields=True, array_like
     since: int | None = None
     """How many proposal results the sender's state had ever recorded at the first attempt; None if it has no state.
 
-    If later results have been evicted since, a duplicate could go unnoticed, so the proposal is refused.
+    The state detects a retry by a bounded cache of recent results. If results beyond this count have been evicted, a
+    duplicate could go unnoticed, so the proposal is refused.
     """
 
 
@@ -147,6 +148,7 @@ class SubmitReply(msgspec.Struct, frozen=True, forbid_unknown_fields=True, array
     leader: NodeId | None
     """The leader, if it is another node."""
     detail: str = ""
+    """Why the command is not accepted at present; the sender may try again."""
     refused: bytes | None = None
     """The encoded result of a command that is refused for good."""
 

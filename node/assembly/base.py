@@ -27,7 +27,7 @@ from node.plan.host.recovery import explain_given_up, given_up_alarms
 from node.plan.host.waking import Topic
 from node.ports import ConsensusView
 from node.store.identity import DataFolder, Identity
-from node.store.old_data import back_up_log
+from node.store.recovery_logs import back_up_log
 from protocol.ids import Incarnation, NodeId
 from protocol.swim.messages import Meta
 

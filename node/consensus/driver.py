@@ -93,6 +93,10 @@ class Consensus(LocalReplica):
     writes the backup for `back_up_old_data`.
     """
 
+    crash_loop: CrashLoopGuard
+    """Blocks log entries that have repeatedly crashed the daemon, or that this release cannot read."""
+    fence: GenerationFence
+    """Tracks this node's generation, and keeps the messages of other generations from the core."""
     _idle_core: Raft | None = None
     """The core while it leads or relays, has committed everything, and the driver waits for input."""
     _founding: tuple[Snapshot, trio.Event] | None = None
@@ -123,7 +127,6 @@ class Consensus(LocalReplica):
         self._timing, self._limits = timing or Timing(), limits
         self._offload, self._keep_old = offload, keep_old
         self.crash_loop = crash_loop or CrashLoopGuard()
-        """Blocks log entries that have repeatedly crashed the daemon, or that this release cannot read."""
         self._wake, self._alarm = trio.Event(), DeadlineTimer(self._wake_up)
         self._inbox, self._steps_without_timer = Inbox(), 0
         self._notifier, self._pauses = CommitNotifier(), PauseDetector(self._timing.heartbeat_interval)
@@ -136,7 +139,6 @@ class Consensus(LocalReplica):
         )
         self._context = ConsensusContext(me, transport, machine, members, self._call, self._timing.heartbeat_interval)
         self.fence = GenerationFence(self._context.state)
-        """Tracks this node's generation, and keeps the messages of other generations from the core."""
         self._proposals: Proposals = Proposals(
             me,
             transport,

@@ -72,7 +72,10 @@ STACK_PLAN = Definition(
 
 
 def asks_for_plan(call: Call) -> bool:
-    """Return whether a request has the query parameter `dryRun` or `ifPlan`."""
+    """Return whether a request has the query parameter `dryRun` or `ifPlan`.
+
+    Raises ApiError if `dryRun` has a value other than `true`.
+    """
     if call.query.get(DRY_RUN, "true") != "true":
         raise ApiError("InvalidOption", f"{DRY_RUN} is `true`, or left out", field=DRY_RUN)
     return DRY_RUN in call.query or IF_PLAN in call.query

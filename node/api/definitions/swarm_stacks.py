@@ -100,7 +100,7 @@ COMPOSE_PROJECT = Definition(
         "templates": define(
             "map[string]", CREATE | UPDATE | REQUIRED, description="docker-compose.yml and what it names; not kept"
         ),
-        "warnings": define("array[string]", description="of the deployment that is answered", is_private=True),
+        "warnings": define("array[string]", description="warnings from this deployment", is_private=True),
     },
     actions=(
         *unavailable_actions(

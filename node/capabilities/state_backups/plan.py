@@ -24,6 +24,7 @@ FORMATS = {
 }
 """The pattern of each setting's valid values, and its description for error messages."""
 RETRY_MS = 600_000
+"""Longest wait before a failed backup is tried again."""
 TURN_MS = 120_000
 """How long each host has to make a due backup before the next host tries."""
 OVERDUE_MS = 1_800_000

@@ -26,7 +26,7 @@ from node.state.codec import decode_state
 from node.state.recovery import first_snapshot, next_generation, recovered_state
 from node.store.identity import DataFolder, Identity
 from node.store.log import LogStore
-from node.store.old_data import write_first_log
+from node.store.recovery_logs import write_first_log
 from protocol.errors import ProtocolError
 from protocol.ids import NodeId
 from protocol.pki import certificate_from_der, certificate_to_der, key_from_pem, key_to_pem, new_ca, new_key, utc

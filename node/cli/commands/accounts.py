@@ -192,7 +192,7 @@ def _is_own(session: ApiSession, row: Json) -> bool:
 
 @command.group("totp", cls=CliGroup, examples=("node account totp enable", "node account totp reset alice"))
 def totp() -> None:
-    """Require the code of an authenticator app besides the password."""
+    """Manage two-factor authentication with an authenticator app."""
 
 
 def _own_factor(session: ApiSession, *, is_on: bool) -> str:

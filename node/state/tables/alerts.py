@@ -128,6 +128,9 @@ def report_outage(txn: Txn, command: c.ReportOutageAlert) -> Done:
     """Record afterwards that a host has alerted a receiver while the cluster had no leader.
 
     The leader then announces the end of the outage, as it does for any other problem.
+
+    Several hosts may report one outage. Only the first report counts: it raises the receiver's counter `outages`, and a
+    report with another value is ignored.
     """
     row = _receiver(txn, command.id)
     if len(msgspec.msgpack.encode(command.item)) > MAX_ITEM_BYTES:

@@ -130,7 +130,8 @@ def check_link_rules(rules: tuple[str, ...]) -> None:
 def check_balancer(services: Mapping[int, Service], row: Service) -> None:
     """Refuse a service whose `kind`, `launch` and `balancer` disagree on whether it is a load balancer.
 
-    Also refuse a balancer that has sidekicks or too many rules.
+    Also refuse a balancer that has sidekicks, or too many rules including those derived from its links. The contents of
+    the configuration are validated separately, by `check_balancer_config`.
     """
     is_balancer = row.kind == "loadBalancerService"
     if row.launch.is_balancer != is_balancer or (row.balancer is not None) != is_balancer:

@@ -232,7 +232,12 @@ MembershipAction = RecordHosts | AddLearner | ChangeEtcd | None
 
 
 def plan_members(picture: ControlPlaneView, members: Sequence[EtcdMember], unchanged_ms: int) -> MembershipAction:
-    """Return the next membership change, on etcd's leader; `unchanged_ms` is the time since the record last changed."""
+    """Return the next membership change, on etcd's leader; `unchanged_ms` is the time since the record last changed.
+
+    The goal is three voters if three hosts are active or members already, and otherwise one. The record and the
+    addresses are corrected first. Then a learner or a silent voter is dealt with, and only then is a member added or
+    removed.
+    """
     pairs = [(each, _entry_of(picture, each)) for each in members]
     if not any(entry and entry.host_id == picture.me for _, entry in pairs):
         return None

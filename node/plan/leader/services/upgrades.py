@@ -67,6 +67,7 @@ class Slot(msgspec.Struct, frozen=True):
 
     @property
     def has_begun(self) -> bool:
+        """Whether the replacement in this slot is under way or done."""
         return self.phase in ("swapping", "done")
 
     @property
