@@ -210,7 +210,7 @@ def test_mended_file_goes_forward_after_a_failed_upgrade_and_back_to_the_last_go
     old = running(served)
     write(SHOP.replace("'db:1'", "db, deploy: {placement: {constraints: [node.labels.disk==ssd]}}"))
     failed = compose("up -d --upgrade --wait-timeout 0.01")
-    assert (failed.code, "fix the file and run `up -d --upgrade`, or go back" in failed.err) == (3, True)
+    assert (failed.code, "fix the file and run `up -d --upgrade`, or roll back" in failed.err) == (3, True)
     assert "end its last upgrade with `up -d --rollback`\n" in compose("stop my_db").err
     write(SHOP.replace("db:1", "db:2"))
     lines(compose("up -d --upgrade"))

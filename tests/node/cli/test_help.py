@@ -59,7 +59,7 @@ def test_typing_error_is_answered_by_what_was_meant(away: Typed, words: tuple[st
 
 def test_help_explains_commands_and_exit_codes(away: Typed) -> None:
     assert "STACK/NAME" in away("help", "service", "create").out
-    assert [line.split()[0] for line in away("help", "exit-codes").out.splitlines()] == ["0", "1", "2", "3", "130"]
+    assert [line.split()[0] for line in away("help", "exit-codes").out.splitlines()] == ["0", "1", "2", "3", "4", "130"]
     assert "CORRAL_URL" in away("help", "environment").out
     assert away("help", "ps").out == away("help", "container", "ls").out
     assert away("help", "nosuch").code == 2
