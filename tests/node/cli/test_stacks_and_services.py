@@ -15,6 +15,7 @@ from node.config import VERSION
 from node.model import HostFacts
 from tests.node.cli.conftest import Typed
 from tests.node.cli.served import Served
+from tests.node.cli.test_confirming import changes
 
 
 def test_service_is_created_with_its_stack_and_waited_for(typed: Typed) -> None:
@@ -200,13 +201,13 @@ def test_lists_are_filtered_by_stack_and_service_and_show_them_when_wide(typed: 
 
 def test_unknown_stack_is_an_error_that_names_the_near_one_and_changes_nothing(typed: Typed, served: Served) -> None:
     typed("stack", "create", "shop")
-    count = len(served.replica.submitted)
+    count = changes(served)
     result = typed("service", "create", "shpo/web", "nginx")
     assert (result.code, result.out) == (1, "")
     assert "no stack 'shpo' in environment Default" in result.err
     assert "did you mean shop?" in result.err
     assert "--create-stack" in result.err
-    assert len(served.replica.submitted) == count
+    assert changes(served) == count
 
 
 def test_unknown_service_is_an_error_that_names_the_near_one(typed: Typed) -> None:
