@@ -4,6 +4,7 @@ Only programs that are missing are installed, from the distribution's packages, 
 without starting any service.  The programs inside the stand-in images are not installed at all (see images.py).
 """
 
+import fcntl
 import os
 import shutil
 import subprocess
@@ -78,15 +79,17 @@ def install(programs: Mapping[str, str], say: Callable[[str], None]) -> None:
     packages = missing_packages(programs)
     if not packages:
         return
-    if shutil.which("apt-get") is None:
+    if (apt_get := shutil.which("apt-get")) is None:
         raise LabError(f"missing: {', '.join(packages)}; there is no apt-get here, install them by hand")
     say(f"installing {' '.join(packages)}")
-    refresh_lists()
-    with _services_held_back():
-        apt(["install", "--yes", "--no-install-recommends", *packages])
-        if "docker.io" in missing_packages(programs):
-            # Debian 13 has the command line in a package of its own.
-            apt(["install", "--yes", "--no-install-recommends", "docker-cli"])
+    with Path(apt_get).open("rb") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)  # Tests run in several processes, and apt-get fails instead of waiting.
+        refresh_lists()
+        with _services_held_back():
+            apt(["install", "--yes", "--no-install-recommends", *packages])
+            if "docker.io" in missing_packages(programs):
+                # Debian 13 has the command line in a package of its own.
+                apt(["install", "--yes", "--no-install-recommends", "docker-cli"])
     still = missing_packages(programs)
     if still:
         raise LabError(f"installed, but their programs are not there: {', '.join(still)}")
