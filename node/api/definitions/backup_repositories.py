@@ -17,6 +17,7 @@ from node.commands import AnyCommand, RemoveBackupRepository, SetBackupRepositor
 from node.http.server.errors import ApiError
 from node.model import BackupRepository, State
 from node.model.secret_purposes import repository_purpose
+from node.runtime.checkpoints import with_checkpoints
 from node.runtime.slices import in_slices
 from node.state.resources.volumes import is_within, shared_folders
 from node.state.tables.backup_repositories import MAX_LOCATION, check_location
@@ -43,7 +44,8 @@ class SnapshotList(msgspec.Struct, frozen=True):
 class VolumeList(msgspec.Struct, frozen=True):
     """The response of the action `volumes`: the environment's volumes that can be backed up."""
 
-    volumes: Sequence[HostVolume]
+    volumes: Sequence[Values]
+    """Each volume as a JSON object."""
 
 
 def _values(call: Call, row: BackupRepository) -> Values:
@@ -85,7 +87,8 @@ async def find_volumes(call: Call, environment_id: int) -> list[HostVolume]:
 
 
 async def _volumes(call: Call, row: BackupRepository, data: Input) -> VolumeList:
-    return VolumeList(await find_volumes(call, row.environment_id))
+    found = await find_volumes(call, row.environment_id)
+    return VolumeList([_volume_values(call.state, each) async for each in with_checkpoints(found)])
 
 
 def _volume_values(state: State, found: HostVolume) -> Values:
@@ -147,7 +150,7 @@ BACKUP_VOLUME_LIST = Definition(
     plural="backupVolumeLists",
     fields={"volumes": define("array[json]", description=_VOLUMES)},
     acl={"admin": "", "project": ""},
-    values=lambda call, row: {"volumes": [_volume_values(call.state, each) for each in row.volumes]},
+    values=lambda call, row: {"volumes": row.volumes},
     is_ephemeral=True,
 )
 BACKUP_REPOSITORIES = (BACKUP_REPOSITORY, BACKUP_VOLUME_LIST, SNAPSHOT_LIST, SNAPSHOT_LIST_INPUT)
