@@ -64,7 +64,8 @@ export function FileField({ label, name, rows, hint, error, found = null, value,
   const description = fault ? words.at(fault.line, fault.message) : plainMessage(wrong?.message ?? hint);
   // At once: a later effect would undo the keys that have come meanwhile.
   useLayoutEffect(() => editor?.setText(value), [editor, value]);
-  useEffect(() => editor?.describe(label, description, !!wrong), [editor, label, description, wrong]);
+  // At once, too: the editor is in the page already, and has no accessible name until then.
+  useLayoutEffect(() => editor?.describe(label, description, !!wrong), [editor, label, description, wrong]);
   useEffect(() => editor?.mark(fault), [editor, wrong]);
   useEffect(() => {
     if (isAbout(name, error)) editor?.focus(fault);
