@@ -232,7 +232,11 @@ CHANGE_SECRET_INPUT = Definition(
     fields={
         "newSecret": define("string", CREATE | REQUIRED),
         "oldSecret": define("string", CREATE | REQUIRED),
-        "secondFactor": define("password", CREATE | NULLABLE),
+        "secondFactor": define(
+            "password",
+            CREATE | NULLABLE,
+            description="the account's TOTP code or a recovery code, if it has a second factor",
+        ),
     },
     acl={"admin": "c", "project": "c", "user": "c"},
 )

@@ -61,11 +61,13 @@ AUDIT_LOG = Definition(
         "created": define("date", NULLABLE, max_length=255),
         "description": define("string", NULLABLE, max_length=1024),
         "eventType": define("string", NULLABLE, max_length=255),
-        "hostId": define("reference[host]", NULLABLE, description="The host that answered the request."),
+        "hostId": define("reference[host]", NULLABLE, description="the host that answered the request"),
         "id": define("int", NULLABLE),
         "kind": define("string", NULLABLE, max_length=255),
         "previousObject": define(
-            "string", is_filter=False, description="Earlier values of the state and of changed fields."
+            "string",
+            is_filter=False,
+            description="the resource's state and the changed fields as they were before the request",
         ),
         "requestObject": define("string", is_filter=False),
         "resourceId": define("int", NULLABLE, max_length=255),

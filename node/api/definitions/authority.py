@@ -69,18 +69,25 @@ AUTHORITY_ACTIONS = (
 _INPUTS = {
     "rotateCaInput": {
         "without": define(
-            "array[reference[host]]", CREATE | NULLABLE, max_items=MAX_HOSTS, description="hosts not to wait for"
+            "array[reference[host]]",
+            CREATE | NULLABLE,
+            max_items=MAX_HOSTS,
+            description="the hosts that the rotation does not wait for",
         )
     },
     "readmitInput": {
-        "hostId": define("reference[host]", CREATE | REQUIRED, description="it may get a certificate for an hour")
+        "hostId": define(
+            "reference[host]",
+            CREATE | REQUIRED,
+            description="the host that may get a new certificate within the next hour",
+        )
     },
     "rejoinInput": {
         "joinInfo": define(
             "string",
             CREATE | NULLABLE,
             max_length=MAX_JOIN_INFO,
-            description="a member's `GET /v1/join`, whose CA is believed",
+            description="a member's response to `GET /v1/join`; this host then trusts the CA in it",
         )
     },
 }
@@ -93,12 +100,21 @@ AUTHORITY = (
         id="clusterAuthority",
         plural="clusterAuthorities",
         fields={
-            "advice": define("array[string]", description="what an administrator has to know of the CA"),
-            "certificate": define("string", description="of the CA that signs, in PEM"),
-            "memberUrl": define("string", description="where a host that returns finds the cluster"),
-            "phase": define("enum", options=get_args(CaPhase), description="of the latest rotation"),
-            "progress": define("string", NULLABLE, description="while a rotation is under way"),
-            "without": define("array[reference[host]]", description="hosts that were left out, and are not back"),
+            "advice": define("array[string]", description="warnings about the CA, and what an administrator has to do"),
+            "certificate": define("string", description="the certificate of the CA that currently signs, in PEM"),
+            "memberUrl": define("string", description="the API URL at which a returning host reaches the cluster"),
+            "phase": define(
+                "enum",
+                options=get_args(CaPhase),
+                description="the phase of the latest CA rotation; `done` if there was none",
+            ),
+            "progress": define(
+                "string", NULLABLE, description="the progress of the CA rotation, as text; null if none is under way"
+            ),
+            "without": define(
+                "array[reference[host]]",
+                description="the hosts that the latest rotation left out, and that have not returned",
+            ),
         },
         acl={"admin": "", "project": ""},
     ),

@@ -108,10 +108,20 @@ BACKUP_REPOSITORY = Definition(
     fields={
         **common_fields(("active", "removed"), writable=FieldFlag.READ_ONLY),
         "location": define(
-            "string", CREATE | REQUIRED, max_length=MAX_LOCATION, description="`s3:…`, `sftp://…` or a folder"
+            "string",
+            CREATE | REQUIRED,
+            max_length=MAX_LOCATION,
+            description="where the restic repository is: `s3:…`, `sftp://…` or a folder",
         ),
         **{name: define("password", CREATE | NULLABLE, max_length=8192, is_filter=False) for name in _KEYS},
-        "password": define("password", CREATE | NULLABLE | REQUIRED, min_length=1, max_length=1024, is_filter=False),
+        "password": define(
+            "password",
+            CREATE | NULLABLE | REQUIRED,
+            min_length=1,
+            max_length=1024,
+            is_filter=False,
+            description="the password with which restic encrypts the repository",
+        ),
     },
     links=(Relationship("account", "project", account_of),),
     actions=(
@@ -131,11 +141,16 @@ SNAPSHOT_LIST_INPUT = Definition(
     id="snapshotListInput",
     plural="snapshotListInputs",
     fields={
-        "volume": define("string", CREATE | NULLABLE, max_length=2048, description="without it, those of all volumes")
+        "volume": define(
+            "string",
+            CREATE | NULLABLE,
+            max_length=2048,
+            description="the volume whose snapshots to list; null for all volumes",
+        )
     },
     acl={"admin": "c", "project": "c"},
 )
-_SNAPSHOTS = f"up to {MAX_SNAPSHOTS}, the newest first: `id`, `time`, `volume`, `host`, `environment`, `mode`"
+_SNAPSHOTS = f"up to {MAX_SNAPSHOTS} snapshots, newest first: `id`, `time`, `volume`, `host`, `environment`, `mode`"
 SNAPSHOT_LIST = Definition(
     id="snapshotList",
     plural="snapshotLists",
@@ -144,7 +159,10 @@ SNAPSHOT_LIST = Definition(
     values=lambda call, row: {"snapshots": msgspec.to_builtins(row.snapshots)},
     is_ephemeral=True,
 )
-_VOLUMES = "`volume` (as snapshots call it), `name` (as Docker does), `hostId`, `host`, `isShared`, `users`"
+_VOLUMES = (
+    "the volumes that can be backed up: `volume` (the name in snapshots), `name` (the name in Docker), `hostId`, "
+    "`host`, `isShared`, `users`"
+)
 BACKUP_VOLUME_LIST = Definition(
     id="backupVolumeList",
     plural="backupVolumeLists",

@@ -27,22 +27,44 @@ PORT_RULE = Definition(
     plural="portRules",
     fields={
         "hostname": define(
-            "string", CREATE | NULLABLE, max_length=MAX_HOST_NAME, description="also *.example.com or example.*"
+            "string",
+            CREATE | NULLABLE,
+            max_length=MAX_HOST_NAME,
+            description="the host name to match; may be `*.example.com` or `example.*`; null for any",
         ),
-        "path": define("string", CREATE | NULLABLE, max_length=MAX_PATH, description="a prefix"),
+        "path": define(
+            "string",
+            CREATE | NULLABLE,
+            max_length=MAX_PATH,
+            description="the prefix of the URL path to match; null for any",
+        ),
         "priority": define(
-            "int", CREATE | NULLABLE, min=0, max=LAST_PORT, description="1 comes first; null: the most specific"
+            "int",
+            CREATE | NULLABLE,
+            min=0,
+            max=LAST_PORT,
+            description="the order of matching, from 1; rules with null come last, the most specific first",
         ),
         "protocol": define("enum", CREATE, default="http", options=get_args(ListenerProtocol)),
         "selector": define(
-            "string", CREATE | NULLABLE, max_length=MAX_SELECTOR, description="labels of services, for serviceId"
+            "string",
+            CREATE | NULLABLE,
+            max_length=MAX_SELECTOR,
+            description="a label selector that chooses the target services, instead of `serviceId`",
         ),
         "sendProxy": define(
-            "boolean", CREATE, default=False, description="whether the target takes the PROXY protocol"
+            "boolean",
+            CREATE,
+            default=False,
+            description="whether the target gets the client's address by the PROXY protocol",
         ),
         "serviceId": define("reference[service]", CREATE | NULLABLE),
         "sourcePort": define(
-            "int", CREATE | REQUIRED, min=1, max=LAST_PORT, description="public if launchConfig.ports has it"
+            "int",
+            CREATE | REQUIRED,
+            min=1,
+            max=LAST_PORT,
+            description="the port on which the balancer listens; public only if it is in `launchConfig.ports`",
         ),
         "targetPort": define("int", CREATE | REQUIRED, min=1, max=LAST_PORT),
     },
@@ -157,14 +179,21 @@ LOAD_BALANCER_SERVICE = replace(
     plural="loadBalancerServices",
     fields={
         **{name: spec for name, spec in SERVICE.fields.items() if name not in _OMITTED_FIELDS},
-        "builtIn": define("boolean", description="whether it serves the environment's domains", is_filter=False),
+        "builtIn": define(
+            "boolean",
+            description="whether this is the built-in balancer, which serves the environment's domains",
+            is_filter=False,
+        ),
         "certificateIds": define(
             "array[reference[certificate]]", CREATE | UPDATE | NULLABLE, max_items=MAX_SERVED_CERTIFICATES
         ),
         "defaultCertificateId": define("reference[certificate]", CREATE | UPDATE | NULLABLE, is_filter=False),
         "loadBalancerConfig": define("loadBalancerConfig", CREATE | UPDATE | NULLABLE),
         "portRules": define(
-            "array[portRule]", CREATE | UPDATE | NULLABLE, max_items=MAX_PORT_RULES, description="beside those of links"
+            "array[portRule]",
+            CREATE | UPDATE | NULLABLE,
+            max_items=MAX_PORT_RULES,
+            description="the routing rules, in addition to those that follow from the balancer's links",
         ),
     },
     files=(*SERVICE.files, BALANCER_STATUS),

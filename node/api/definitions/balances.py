@@ -38,7 +38,9 @@ def _move(row: Move) -> Values:
 BALANCE = Definition(
     id="balance",
     plural="balances",
-    fields={"moves": define("array[json]", description="the moves that even out hosts and zones, in their order")},
+    fields={
+        "moves": define("array[json]", description="the container moves that would even out hosts and zones, in order")
+    },
     acl={"admin": "", "project": ""},
     values=_values,
     is_ephemeral=True,

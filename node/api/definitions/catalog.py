@@ -149,30 +149,40 @@ CATALOG_SOURCE = Definition(
     fields={
         **common_fields(("active", "removed"), writable=FieldFlag.READ_ONLY),
         "name": define(
-            "string", CREATE | REQUIRED | UNIQUE, max_length=63, description="begins the ids of its templates"
+            "string",
+            CREATE | REQUIRED | UNIQUE,
+            max_length=63,
+            description="the source's name, which is the first part of its templates' ids",
         ),
         "url": define(
             "string",
             CREATE | UPDATE | REQUIRED,
             max_length=MAX_TEXT,
-            description="`https://…`, `http://…` or `git://…`",
+            description="the URL of the git repository: `https://…`, `http://…` or `git://…`",
         ),
         "branch": define(
             "string",
             CREATE | UPDATE | NULLABLE,
             max_length=MAX_TEXT,
-            description="without it, the repository's default",
+            description="the git branch; null for the repository's default branch",
         ),
         "username": define(
-            "string", CREATE | UPDATE | NULLABLE, max_length=MAX_TEXT, description="an empty one removes the login"
+            "string",
+            CREATE | UPDATE | NULLABLE,
+            max_length=MAX_TEXT,
+            description="the user name for the repository; an empty string removes the login",
         ),
         "password": define(
-            "password", CREATE | UPDATE | NULLABLE, max_length=4096, is_filter=False, description="or an access token"
+            "password",
+            CREATE | UPDATE | NULLABLE,
+            max_length=4096,
+            is_filter=False,
+            description="the password or access token for the repository",
         ),
-        "commit": define("string", description="that all hosts answer with"),
+        "commit": define("string", description="the git commit whose templates all hosts serve"),
         "templateCount": define("int"),
-        "fetched": define("date", description="when that commit was fetched"),
-        "error": define("string", NULLABLE, is_filter=False, description="why the latest refresh has failed"),
+        "fetched": define("date", description="when `commit` was fetched"),
+        "error": define("string", NULLABLE, is_filter=False, description="why the latest refresh failed"),
     },
     actions=(
         Action("refresh", _ACTIVE, output="catalogSource", command=_refresh, status=200),

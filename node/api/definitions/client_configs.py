@@ -45,10 +45,14 @@ CLIENT_CONFIG = Definition(
     id="clientConfig",
     plural="clientConfigs",
     fields={
-        "files": define("map[string]", is_private=True, description="`config`; for Swarm, Docker's files for TLS"),
-        "keyId": define("string", description="the new API key; deleting it ends the access"),
-        "name": define("string"),
-        "url": define("string"),
+        "files": define(
+            "map[string]",
+            is_private=True,
+            description="file contents by name: `config` for kubectl, or the TLS files for Docker's client",
+        ),
+        "keyId": define("string", description="the id of the new API key; deleting the key ends the access"),
+        "name": define("string", description="the name for the kubectl or Docker context"),
+        "url": define("string", description="the URL of the environment's Kubernetes or Swarm proxy"),
     },
     acl={"admin": "r", "project": "r"},
     values=_values,

@@ -228,7 +228,10 @@ def _hosts(call: Call, row: CloudMachine) -> list[Any]:
 
 
 _KEYS_FROM = define(
-    "reference[machine]", CREATE | NULLABLE, is_filter=False, description="a machine whose keys are used again"
+    "reference[machine]",
+    CREATE | NULLABLE,
+    is_filter=False,
+    description="an existing machine whose cloud credentials to reuse",
 )
 MACHINE = Definition(
     id="machine",
@@ -257,11 +260,16 @@ MACHINE = Definition(
         "driver": define("string", NULLABLE, max_length=128),
         "externalId": define("string", NULLABLE, max_length=128, description="the provider's id of the instance"),
         "hostId": define("reference[host]", NULLABLE),
-        "joinUrl": define("string", description="through which it joins"),
+        "joinUrl": define("string", description="the API URL through which the machine joins the cluster"),
         "keysFrom": _KEYS_FROM,
-        "labels": define("map[string]", CREATE | NULLABLE, description="of its host"),
+        "labels": define("map[string]", CREATE | NULLABLE, description="the labels that the machine's host gets"),
         "openPorts": define(
-            "array[int]", CREATE | NULLABLE, min=1, max=65535, max_items=32, description="TCP, besides Corral's"
+            "array[int]",
+            CREATE | NULLABLE,
+            min=1,
+            max=65535,
+            max_items=32,
+            description="the TCP ports to open, in addition to Corral's own",
         ),
         "privateAddress": define("string", NULLABLE),
         "publicAddress": define("string", NULLABLE),
@@ -321,7 +329,8 @@ MACHINES = (
         id="cloudOffers",
         plural="cloudOffers",
         fields=dict.fromkeys(
-            ("regions", "sizes", "images"), define("array[json]", description="each with `id` and `description`")
+            ("regions", "sizes", "images"),
+            define("array[json]", description="the provider's offers, each with `id` and `description`"),
         ),
         acl={"admin": ""},
         keeps_admin_rights=True,

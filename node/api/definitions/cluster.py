@@ -150,40 +150,52 @@ async def _leave(operations: NodeOperations, data: Input) -> Values:
 _ACTIVE = frozenset({"active"})
 _NODES = "array[string]"
 _CLUSTER_FIELDS: dict[str, Any] = {
-    "accessControl": define("enum", options=("open", "closed"), description="open: all callers are administrators"),
-    "alarms": define("array[string]", description="some of `problems`, as texts"),
-    "appliedIndex": define("int", description="the last log entry that the answering node has applied"),
+    "accessControl": define(
+        "enum",
+        options=("open", "closed"),
+        description="the state of access control; with `open`, all callers are administrators",
+    ),
+    "alarms": define("array[string]", description="a subset of the current `problems`, as texts"),
+    "appliedIndex": define("int", description="the index of the last log entry that the answering node has applied"),
     "authority": define("clusterAuthority", NULLABLE, description="the CA and its rotation; for administrators"),
     "backups": define(
         "array[stateBackup]", NULLABLE, description="the latest backups of the state; for administrators"
     ),
     "caDigest": define("string", description="digest of the cluster's CA, to verify the https of all nodes"),
-    "commitIndex": define("int"),
+    "commitIndex": define(
+        "int", description="the index of the last log entry that the answering node knows to be committed"
+    ),
     "created": define("date", NULLABLE),
     "featureLevel": define("int", description="the feature level that all hosts support"),
     "id": define("string"),
     "isolatedSince": define(
         "date", NULLABLE, description="since when the answering node reaches too few voters for a leader"
     ),
-    "keyRotation": define("keyRotation", NULLABLE, description="of gossip and sessions; for administrators"),
+    "keyRotation": define(
+        "keyRotation", NULLABLE, description="the latest rotation of the gossip and session keys; for administrators"
+    ),
     "kind": define("string", NULLABLE),
     "leader": define("string", NULLABLE, description="the leader's node id, as the answering node knows it"),
-    "learners": define(_NODES),
+    "learners": define(_NODES, description="the ids of the nodes that have the state but do not vote"),
     "members": define("array[clusterMember]"),
-    "nodeId": define("string", description="the answering node"),
-    "overlay": define("map[string]"),
-    "paused": define("boolean", description="whether it was restored from a backup and not resumed yet"),
+    "nodeId": define("string", description="the id of the answering node"),
+    "overlay": define("map[string]", description="the overlay network's `mode` and its address range, `network`"),
+    "paused": define("boolean", description="whether the cluster was restored from a backup and is not resumed yet"),
     "plainHttp": define(
         "enum", options=("anywhere", "loopback"), description="from where the answering node accepts plain HTTP"
     ),
     "refused": define("map[int]", description="how often the answering node refused invalid input, by kind"),
-    "role": define("string", description="leader, candidate, follower or learner"),
+    "role": define("string", description="the answering node's Raft role: leader, candidate, follower or learner"),
     "spareVoters": define("int", description="how many more voters may fail; negative if the majority is lost"),
     "staleSince": define("date", NULLABLE, description="since when the answering node knows no leader"),
-    "snapshotIndex": define("int", description="the last log entry in the answering node's latest snapshot"),
-    "snapshotted": define("date", NULLABLE, description="when that snapshot was made, if since the start of the node"),
+    "snapshotIndex": define(
+        "int", description="the index of the last log entry in the answering node's latest snapshot"
+    ),
+    "snapshotted": define(
+        "date", NULLABLE, description="when the answering node made its latest snapshot; null if none since it started"
+    ),
     "state": define("enum", options=("active",)),
-    "term": define("int"),
+    "term": define("int", description="the Raft term, as the answering node knows it"),
     "transitioning": define("enum", options=("yes", "no", "error"), is_filter=False),
     "transitioningMessage": define("string", NULLABLE, is_filter=False),
     "transitioningProgress": define("int", NULLABLE, is_filter=False),
@@ -191,7 +203,7 @@ _CLUSTER_FIELDS: dict[str, Any] = {
         "clusterUpgrade", NULLABLE, description="the latest upgrade of Corral itself; for administrators"
     ),
     "uuid": define("string", NULLABLE),
-    "voters": define(_NODES),
+    "voters": define(_NODES, description="the ids of the nodes that count for the majority"),
 }
 
 CLUSTER = Definition(
@@ -222,15 +234,36 @@ CLUSTER_MEMBER = Definition(
     plural="clusterMembers",
     fields={
         "address": define("string", NULLABLE),
-        "featureLevel": define("int", NULLABLE, description="the feature level of its release"),
+        "featureLevel": define("int", NULLABLE, description="the feature level that the member's release supports"),
         "hostId": define("reference[host]", NULLABLE),
-        "heardAgo": define("int", NULLABLE, description="milliseconds since its last message; only on the leader"),
+        "heardAgo": define(
+            "int",
+            NULLABLE,
+            description="milliseconds since the leader last heard from the member; only the leader knows this",
+        ),
         "hostName": define("string", NULLABLE),
-        "lag": define("int", NULLABLE, description="log entries that it may still lack; only on the leader"),
+        "lag": define(
+            "int",
+            NULLABLE,
+            description=(
+                "the number of log entries that the member may still lack; for other members, only the leader knows "
+                "this"
+            ),
+        ),
         "nodeId": define("string"),
-        "replication": define("enum", NULLABLE, options=("probe", "replicate", "snapshot")),
+        "replication": define(
+            "enum",
+            NULLABLE,
+            options=("probe", "replicate", "snapshot"),
+            description="how the leader sends its log to the member; only the leader knows this",
+        ),
         "role": define("enum", NULLABLE, options=("voter", "learner")),
-        "status": define("enum", NULLABLE, options=("alive", "suspect", "dead", "left")),
+        "status": define(
+            "enum",
+            NULLABLE,
+            options=("alive", "suspect", "dead", "left"),
+            description="the member's status according to gossip",
+        ),
         "version": define("string", NULLABLE),
     },
     acl={"admin": "", "project": ""},
@@ -241,7 +274,9 @@ CONTACT_INPUT = Definition(
     plural="contactInputs",
     fields={
         "addresses": define(
-            "array[string]", CREATE | REQUIRED, description="of other hosts, each with its peer port or none"
+            "array[string]",
+            CREATE | REQUIRED,
+            description="the addresses of other hosts, each with or without its peer port",
         )
     },
     acl={"admin": "c"},
@@ -252,8 +287,18 @@ LEAVE_INPUT = Definition(
     id="leaveInput",
     plural="leaveInputs",
     fields={
-        "force": define("boolean", CREATE, default=False),
-        "loseData": define("boolean", CREATE, default=False, description="needed if the host holds data"),
+        "force": define(
+            "boolean",
+            CREATE,
+            default=False,
+            description="whether to leave even as the last host, or if the others are or would be without a majority",
+        ),
+        "loseData": define(
+            "boolean",
+            CREATE,
+            default=False,
+            description="whether to leave even if data that only this host has is lost",
+        ),
     },
     acl={"admin": "c"},
     keeps_admin_rights=True,
@@ -270,6 +315,7 @@ TRANSFER_LEADER_INPUT = Definition(
     acl={"admin": "c"},
     keeps_admin_rights=True,
 )
+"""The request body of `transferleader`, with which the leader hands over to another voter."""
 DOCTOR_INPUT = Definition(
     id="doctorInput",
     plural="doctorInputs",

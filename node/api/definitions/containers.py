@@ -1,6 +1,7 @@
 """The API resource `container`, and its base type `instance`.
 
 A container's state follows from its desired state and what its host has reported.
+In the API, a stack is an `environment`, and an environment is a `project` or `account`.
 """
 
 from collections.abc import Iterator
@@ -178,7 +179,7 @@ _HEALTH = "the hosts that check a container set its health"
 
 _COMMON = {
     **common_fields(CONTAINER_STATES),
-    "environmentId": define("reference[environment]", NULLABLE, description="the stack"),
+    "environmentId": define("reference[environment]", NULLABLE, description="the container's stack"),
     "externalId": define("string", NULLABLE, max_length=128),
     "hostId": define("reference[host]", NULLABLE),
     "serviceId": define("reference[service]", NULLABLE),
@@ -236,14 +237,28 @@ CONTAINER = Definition(
     fields={
         **_COMMON,
         **CONFIG_FIELDS,
-        "completions": define("int", is_filter=False, description="how often it has ended with 0 within ten minutes"),
+        "completions": define(
+            "int",
+            is_filter=False,
+            description="how often the container has exited with code 0 after running for less than ten minutes",
+        ),
         "condition": CONDITION,
         "createIndex": define("int", NULLABLE, max_length=255),
         "deploymentUnitUuid": define("string", NULLABLE, max_length=128),
-        "exitCause": define("enum", NULLABLE, options=EXIT_CAUSES, description="null if it runs or was stopped"),
-        "exitCode": define("int", NULLABLE, description="of its last process, unless it runs again"),
-        "exitReason": define("string", NULLABLE, description="why it does not run, such as `exit code 3`"),
-        "finishedAt": define("date", NULLABLE, description="when it last ended"),
+        "exitCause": define(
+            "enum",
+            NULLABLE,
+            options=EXIT_CAUSES,
+            description=(
+                "why the container's process ended or did not start; null if it runs, was stopped, or failed for "
+                "another reason"
+            ),
+        ),
+        "exitCode": define(
+            "int", NULLABLE, description="the exit code of the container's last process; null once it runs again"
+        ),
+        "exitReason": define("string", NULLABLE, description="why the container does not run, such as `exit code 3`"),
+        "finishedAt": define("date", NULLABLE, description="when the container last exited"),
         "firstRunning": define("date", NULLABLE, max_length=255),
         "healthState": define(
             "enum",
@@ -252,14 +267,22 @@ CONTAINER = Definition(
             options=("healthy", "unhealthy", "updating-healthy", "updating-unhealthy", "initializing"),
         ),
         "hostPrivileges": define(
-            "array[string]", description="what gives it privileges on its host, such as `pidMode host`"
+            "array[string]",
+            description="the settings that give the container privileges on its host, such as `pidMode host`",
         ),
-        "imageDigest": define("string", NULLABLE, description="or image id; only in services", is_filter=False),
-        "movesToHostId": define("reference[host]", NULLABLE),
+        "imageDigest": define(
+            "string",
+            NULLABLE,
+            description="the digest of the container's image, or else the image id; only in services",
+            is_filter=False,
+        ),
+        "movesToHostId": define(
+            "reference[host]", NULLABLE, description="the host to which `migrate` was asked to move the container"
+        ),
         "nativeContainer": define("boolean", max_length=255),
         "primaryIpAddress": define("string"),
         "startCount": define("int", NULLABLE, max_length=255),
-        "startedAt": define("date", NULLABLE, description="when it last started"),
+        "startedAt": define("date", NULLABLE, description="when the container last started"),
         "systemContainer": define("enum", NULLABLE, max_length=128, options=("NetworkAgent", "LoadBalancerAgent")),
     },
     links=_LINKS,

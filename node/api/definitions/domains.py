@@ -1,6 +1,7 @@
 """The read-only API resource `domain`, derived from the field `domains` of services and from Traefik's labels.
 
 A domain is a host name, perhaps with a path, under which a service is published with HTTPS.
+In the API, a stack is an `environment`, and an environment is a `project` or `account`.
 """
 
 from typing import get_args
@@ -68,21 +69,36 @@ DOMAIN = Definition(
     fields={
         "accountId": define("reference[account]"),
         "certificateExpiresAt": define("date", NULLABLE),
-        "certificateFailure": define("string", NULLABLE, description="why the last check or order of one failed"),
-        "certificateIssuer": define("string", NULLABLE, description="the URL of the ACME server that issued it"),
-        "certificateRetryAt": define("date", NULLABLE, description="no further check or order before this time"),
+        "certificateFailure": define(
+            "string", NULLABLE, description="why the last check of the domain, or order of its certificate, failed"
+        ),
+        "certificateIssuer": define(
+            "string", NULLABLE, description="the URL of the ACME server that issued the certificate"
+        ),
+        "certificateRetryAt": define(
+            "date",
+            NULLABLE,
+            description="the earliest time of the next check of the domain, or order of its certificate",
+        ),
         "certificateState": define(
             "enum",
             options=("pending", "private", "issued"),
-            description="private: signed by the environment's own authority, which browsers do not know",
+            description=(
+                "the origin of the certificate: `pending`, none yet; `private`, the environment's own authority, which "
+                "browsers do not trust; `issued`, an ACME server"
+            ),
         ),
-        "environmentId": define("reference[environment]"),
+        "environmentId": define("reference[environment]", description="the stack of the domain's service"),
         "id": define("string"),
         "name": define("string"),
         "path": define("string", NULLABLE),
-        "port": define("int", description="of the service's containers"),
+        "port": define("int", description="the port of the service's containers to which requests go"),
         "serviceId": define("reference[service]"),
-        "source": define("enum", options=get_args(DomainSource), description="the service's domains, or its labels"),
+        "source": define(
+            "enum",
+            options=get_args(DomainSource),
+            description="where the service asks for the domain: in its field `domains`, or in a Traefik label",
+        ),
         "state": define("enum", options=get_args(DomainState)),
         **TRANSITION_FIELDS,
         "url": define("string"),

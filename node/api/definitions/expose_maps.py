@@ -159,7 +159,9 @@ SERVICE_EXPOSE_MAP = Definition(
     plural="serviceExposeMaps",
     fields={
         **common_fields(MAP_STATES),
-        "hostname": define("string", NULLABLE, max_length=255, description="of an external service"),
+        "hostname": define(
+            "string", NULLABLE, max_length=255, description="the host name that an external service points to"
+        ),
         "instanceId": define("reference[instance]", NULLABLE, max_length=255),
         "ipAddress": define("string", NULLABLE, max_length=255),
         "managed": define("boolean", max_length=255),

@@ -44,23 +44,27 @@ HISTORY_EVENT = Definition(
     plural="historyEvents",
     fields={
         "accountId": define("reference[account]", NULLABLE),
-        "containers": define("array[string]", description="The containers that it is about; up to 16 have names."),
-        "created": define(
-            "date", NULLABLE, description="When it happened; the last time, if it did so more than once."
+        "containers": define(
+            "array[string]", description="the names of up to 12 of the containers that a service's event concerns"
         ),
+        "created": define("date", NULLABLE, description="when the event happened; the last time, if it was repeated"),
         "description": define("string", NULLABLE),
-        "endTime": define("date", NULLABLE, description="When it was over; null if it is not, or took no time."),
-        "eventType": define("string", NULLABLE, description="Such as service.upgrade or container.exit."),
-        "firstTime": define("date", NULLABLE),
-        "id": define("int", NULLABLE, description="An event that happens again gets a new one."),
-        "outcome": define("string", NULLABLE, description="The state that it led to."),
-        "reason": define("string", NULLABLE, description="Why, or what it waits for."),
+        "endTime": define("date", NULLABLE, description="when the event ended; null if it has not, or took no time"),
+        "eventType": define(
+            "string", NULLABLE, description="the kind of event, such as `service.upgrade` or `container.exit`"
+        ),
+        "firstTime": define("date", NULLABLE, description="when the event first happened"),
+        "id": define("int", NULLABLE, description="the event's id; an event that happens again gets a new id"),
+        "outcome": define("string", NULLABLE, description="the state that the event led to"),
+        "reason": define("string", NULLABLE, description="why the event happened, or what it waits for"),
         "resourceId": define("int", NULLABLE),
-        "resourceName": define("string", NULLABLE, description="Its name then: it may be gone."),
+        "resourceName": define(
+            "string", NULLABLE, description="the resource's name as the history recorded it; the resource may be gone"
+        ),
         "resourceType": define("string", NULLABLE),
-        "times": define("int", NULLABLE),
+        "times": define("int", NULLABLE, description="how often the event happened"),
         "transitioning": define("enum", options=("yes", "no")),
-        "who": define("string", NULLABLE, description="Who asked for it; null: the cluster itself."),
+        "who": define("string", NULLABLE, description="who asked for the change; null if the cluster itself made it"),
     },
     acl={"admin": "r", "project": "r"},
     rows=lambda call: events_of(call.state, call.query.get("of")),

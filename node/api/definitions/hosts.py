@@ -152,9 +152,17 @@ HOST_DATA = Definition(
     id="hostData",
     plural="hostData",
     fields={
-        "count": define("int", description="volumes and folders that only this host has"),
-        "isOnlyControl": define("boolean", description="then the objects of Kubernetes or Swarm are the first entry"),
-        "volumes": define("array[string]", description=f"the first {MAX_LISTED}, each with its services in brackets"),
+        "count": define("int", description="the number of volumes and folders that only this host has"),
+        "isOnlyControl": define(
+            "boolean",
+            description=(
+                "whether only this host has the objects of Kubernetes or Swarm; these are then the first entry of "
+                "`volumes`"
+            ),
+        ),
+        "volumes": define(
+            "array[string]", description=f"the first {MAX_LISTED} volumes and folders, each with its users in brackets"
+        ),
     },
     acl={"admin": "", "project": ""},
     values=_data_values,
@@ -174,23 +182,39 @@ HOST = Definition(
         "agentIpAddress": define("string", NULLABLE),
         "agentState": define("string", NULLABLE, max_length=128),
         "computeTotal": define("int", NULLABLE, max_length=255),
-        "drain": define("json", NULLABLE),
+        "drain": define(
+            "json",
+            NULLABLE,
+            description="the progress of `evacuate`: `state`, `deadline`, `containers`; null without a drain",
+        ),
         "hostname": define("string"),
         "info": define("json"),
         "labels": define("map[string]", UPDATE),
-        "memory": define("int", NULLABLE, description="bytes that containers can reserve"),
-        "memoryReserved": define("int", description="by the memoryReservation of its containers"),
-        "milliCpu": define("int", NULLABLE, description="thousandths of a processor that containers can reserve"),
-        "milliCpuReserved": define("int", description="by the milliCpuReservation of its containers"),
-        "nodeId": define("string"),
-        "orchestration": define(
-            "json", NULLABLE, description="Kubernetes or Swarm: `phase`, `message`, `control`, `api`"
+        "memory": define("int", NULLABLE, description="the host's total memory in bytes, which containers can reserve"),
+        "memoryReserved": define(
+            "int", description="the sum of `memoryReservation` of the host's containers, in bytes"
         ),
-        "overlaySubnet": define("string", NULLABLE),
+        "milliCpu": define(
+            "int",
+            NULLABLE,
+            description="the host's total CPU in thousandths of a processor, which containers can reserve",
+        ),
+        "milliCpuReserved": define("int", description="the sum of `milliCpuReservation` of the host's containers"),
+        "nodeId": define("string", description="the id of the Corral daemon on the host"),
+        "orchestration": define(
+            "json",
+            NULLABLE,
+            description="the status of Kubernetes or Swarm on the host: `phase`, `message`, `control`, `api`",
+        ),
+        "overlaySubnet": define("string", NULLABLE, description="the host's subnet of the overlay network"),
         "physicalHostId": define("reference[physicalHost]", NULLABLE, max_length=255),
         "publicEndpoints": define("array[publicEndpoint]", NULLABLE),
         "volumeMoves": define(
-            "array[json]", description="the latest from it: `uuid`, `volumes`, `toHostId`, `step`, `sentBytes`, `error`"
+            "array[json]",
+            description=(
+                "the latest moves of volumes away from the host: `uuid`, `volumes`, `toHostId`, `step`, `sentBytes`, "
+                "`error`"
+            ),
         ),
     },
     links=(

@@ -39,12 +39,33 @@ KEY_ROTATION = Definition(
     id="keyRotation",
     plural="keyRotations",
     fields={
-        "cause": define("enum", NULLABLE, options=_CAUSES),
-        "down": define("array[string]", description="names of the hosts that get the keys when they are back"),
-        "due": define("enum", NULLABLE, options=_CAUSES, description="why another rotation follows"),
+        "cause": define(
+            "enum",
+            NULLABLE,
+            options=_CAUSES,
+            description=(
+                "the reason for the latest rotation: a host's `removal`, or the action `rotategossip` or "
+                "`rotatesessions`"
+            ),
+        ),
+        "down": define(
+            "array[string]", description="the names of the hosts that are down; they get the keys when they are back"
+        ),
+        "due": define(
+            "enum",
+            NULLABLE,
+            options=_CAUSES,
+            description="the reason for a further rotation that follows this one; null if none does",
+        ),
         "number": define("int", description="how many rotations have begun"),
-        "step": define("enum", options=get_args(KeyStep)),
-        "waitingFor": define("array[string]", description="names of the hosts that have yet to take this step"),
+        "step": define(
+            "enum",
+            options=get_args(KeyStep),
+            description="the rotation's step: in `install` hosts accept the new gossip key, in `use` they send with it",
+        ),
+        "waitingFor": define(
+            "array[string]", description="the names of the hosts that have yet to take the current `step`"
+        ),
     },
     acl={"admin": "", "project": ""},
 )

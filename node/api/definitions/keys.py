@@ -221,7 +221,7 @@ API_KEY = Definition(
     fields={
         **common_fields(CREDENTIAL_STATES),
         "accountId": _ACCOUNT,
-        "metricsOnly": define("boolean", CREATE, default=False, description="it can read /metrics, and nothing else"),
+        "metricsOnly": define("boolean", CREATE, default=False, description="whether the key can only read /metrics"),
         "publicValue": define("string", NULLABLE, max_length=4096),
         "secretValue": define("password", NULLABLE, max_length=4096, is_once=True),
     },
@@ -260,15 +260,24 @@ REGISTRATION_TOKEN = Definition(
     fields={
         **common_fields(CREDENTIAL_STATES, writable=FieldFlag.READ_ONLY),
         "accountId": _ACCOUNT,
-        "expires": define("date", CREATE | NULLABLE, description="when it expires; null: never"),
+        "expires": define("date", CREATE | NULLABLE, description="when the token expires; null for never"),
         "usesLeft": define(
-            "int", CREATE | NULLABLE, min=1, max=MAX_USES, description="how many more hosts may join; null: any"
+            "int",
+            CREATE | NULLABLE,
+            min=1,
+            max=MAX_USES,
+            description="how many more hosts may join with the token; null for no limit",
         ),
         "command": define("string", is_private=True, is_filter=False),
         "image": define("string", is_filter=False, description="always null: there is no agent image"),
         "registrationUrl": define("string", is_private=True, is_filter=False),
         "token": define("string", is_private=True, is_filter=False),
-        "userData": define("string", is_private=True, is_filter=False, description="the command, for cloud-init"),
+        "userData": define(
+            "string",
+            is_private=True,
+            is_filter=False,
+            description="the cloud-init user data with which a new machine installs Corral and joins",
+        ),
     },
     links=(Relationship("account", "project", account_of),),
     actions=(

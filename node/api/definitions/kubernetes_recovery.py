@@ -92,13 +92,25 @@ ETCD_RECOVERY = Definition(
             "string", CREATE | NULLABLE, max_length=32, description="the host that becomes the only control host"
         ),
         "hostName": define("string", NULLABLE),
-        "refusal": define("string", NULLABLE, description="why there can be no such recovery"),
-        "silent": define("array[string]", description="control hosts that do not answer"),
+        "refusal": define("string", NULLABLE, description="why the recovery is refused; null if it is possible"),
+        "silent": define("array[string]", description="the names of the control hosts that do not answer"),
         "snapshot": define(
-            "string", CREATE | NULLABLE, max_length=64, description="null: the host goes on from its own data"
+            "string",
+            CREATE | NULLABLE,
+            max_length=64,
+            description=(
+                "the id of the snapshot to restore; null to use the host's own etcd data, or, when planning, to let "
+                "the plan choose"
+            ),
         ),
-        "snapshots": define("array[json]", description="all that the hosts have: `id`, `createdTS`, `hostName`"),
-        "written": define("date", NULLABLE, description="of the snapshot or the data: later changes are lost"),
+        "snapshots": define(
+            "array[json]", description="all snapshots that the hosts have, newest first: `id`, `createdTS`, `hostName`"
+        ),
+        "written": define(
+            "date",
+            NULLABLE,
+            description="when the snapshot, or the host's own etcd data, was last written; later changes are lost",
+        ),
     },
     acl={"admin": "c", "project": "c", "user": "c"},
     values=_values,

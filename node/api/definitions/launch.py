@@ -59,10 +59,14 @@ _RANCHER_FIELDS: dict[str, Field] = {
     "logConfig": define("logConfig", CREATE | NULLABLE),
     "lxcConf": define("map[string]", CREATE | NULLABLE, later="Docker has no LXC driver any more"),
     "memory": define("int", CREATE | NULLABLE),
-    "memoryReservation": define("int", CREATE | NULLABLE, description="bytes that its host keeps for it"),
+    "memoryReservation": define(
+        "int", CREATE | NULLABLE, description="the memory that the host reserves for the container, in bytes"
+    ),
     "memorySwap": define("int", CREATE | NULLABLE),
     "milliCpuReservation": define(
-        "int", CREATE | NULLABLE, description="thousandths of a processor that its host keeps for it"
+        "int",
+        CREATE | NULLABLE,
+        description="the CPU that the host reserves for the container, in thousandths of a processor",
     ),
     "networkContainerId": define("reference[container]", CREATE | NULLABLE, max_length=255, later=_SIDEKICKS),
     "networkIds": define("array[reference[network]]", CREATE | NULLABLE, later="choose a network by networkMode"),
@@ -83,7 +87,9 @@ _RANCHER_FIELDS: dict[str, Field] = {
     "restartPolicy": define("restartPolicy", CREATE | NULLABLE),
     "secrets": define("array[secretMount]", CREATE | NULLABLE, max_items=MAX_MOUNTS),
     "secretReferences": define(
-        _TEXTS, CREATE | NULLABLE, description="the secrets for which `${secret:NAME}` stands in its texts"
+        _TEXTS,
+        CREATE | NULLABLE,
+        description="the names of the secrets whose values replace `${secret:NAME}` in the other fields",
     ),
     "securityOpt": define(_TEXTS, CREATE | NULLABLE),
     "startOnCreate": define("boolean", CREATE, default=True),
@@ -101,37 +107,43 @@ def _option(type_: str, description: str, **more: Any) -> Field:
 
 
 NEWER_FIELDS: dict[str, Field] = {
-    "cgroupParent": _option("string", "the control group above the container's", max_length=255),
-    "cpuPeriod": _option("int", "microseconds in which cpuQuota is counted; 100000 without it"),
-    "cpuQuota": _option("int", "microseconds of processor time in each cpuPeriod"),
-    "deviceCgroupRules": _option(_TEXTS, "devices that it may open, such as c 188:* rw"),
+    "cgroupParent": _option("string", "the parent of the container's control group", max_length=255),
+    "cpuPeriod": _option("int", "the period in which cpuQuota is counted, in microseconds; by default 100000"),
+    "cpuQuota": _option("int", "the processor time allowed in each cpuPeriod, in microseconds"),
+    "deviceCgroupRules": _option(_TEXTS, "rules for the devices that the container may open, such as `c 188:* rw`"),
     "deviceRequests": _option("array[deviceRequest]", "graphics cards, as with docker run --gpus", max_items=8),
-    "dnsOpt": _option(_TEXTS, "options in its resolv.conf, such as timeout:2"),
-    "groupAdd": _option(_TEXTS, "more groups of its user"),
-    "healthCmd": _option(_TEXTS, "Docker's check: CMD and arguments, CMD-SHELL and a line, or NONE", is_private=True),
-    "healthIntervalMillis": _option("int", "between two runs of Docker's check"),
-    "healthRetries": _option("int", "failures in a row that make it unhealthy"),
-    "healthStartPeriodMillis": _option("int", "after a start, in which failures do not count"),
-    "healthTimeoutMillis": _option("int", "that one run of Docker's check may take"),
-    "ipcMode": _option("enum", "its IPC namespace", options=("host", "private", "shareable", "none")),
-    "memorySwappiness": _option("int", "0 to 100"),
-    "netAlias": _option(_TEXTS, "more DNS names of a service's containers in their stack"),
-    "oomKillDisable": _option("boolean", "it waits when it is out of memory, and is not killed"),
-    "oomScoreAdj": _option("int", "-1000 to 1000; a host without memory kills the highest first"),
-    "pidsLimit": _option("int", "the most processes; -1 is no limit"),
-    "platform": _option("string", "of the image, such as linux/arm64", max_length=255),
-    "runInit": _option("boolean", "Docker's init is its first process"),
-    "runtime": _option("string", "a runtime that its host's Docker has", max_length=255),
-    "shmSize": _option("int", "bytes of /dev/shm"),
-    "stopSignal": _option("string", "such as SIGQUIT", max_length=255),
+    "dnsOpt": _option(_TEXTS, "options in the container's resolv.conf, such as timeout:2"),
+    "groupAdd": _option(_TEXTS, "additional groups of the container's user"),
+    "healthCmd": _option(
+        _TEXTS, "Docker's health check: CMD and arguments, CMD-SHELL and a command line, or NONE", is_private=True
+    ),
+    "healthIntervalMillis": _option("int", "the time between two runs of Docker's health check"),
+    "healthRetries": _option("int", "how many failed health checks in a row make the container unhealthy"),
+    "healthStartPeriodMillis": _option("int", "the time after a start in which failed health checks do not count"),
+    "healthTimeoutMillis": _option("int", "the time that one run of Docker's health check may take"),
+    "ipcMode": _option("enum", "the container's IPC namespace", options=("host", "private", "shareable", "none")),
+    "memorySwappiness": _option("int", "how readily the kernel swaps out the container's memory, from 0 to 100"),
+    "netAlias": _option(_TEXTS, "additional DNS names of a service's containers in their stack"),
+    "oomKillDisable": _option(
+        "boolean", "whether the container waits instead of being killed when it is out of memory"
+    ),
+    "oomScoreAdj": _option("int", "the OOM score adjustment, -1000 to 1000; higher values are killed first"),
+    "pidsLimit": _option("int", "the maximum number of processes; -1 for no limit"),
+    "platform": _option("string", "the platform of the image, such as linux/arm64", max_length=255),
+    "runInit": _option("boolean", "whether Docker's init runs as the container's first process"),
+    "runtime": _option("string", "the container runtime, which the host's Docker must have", max_length=255),
+    "shmSize": _option("int", "the size of /dev/shm, in bytes"),
+    "stopSignal": _option("string", "the signal that stops the container, such as SIGQUIT", max_length=255),
     "stopTimeout": _option("int", "seconds between the stop signal and SIGKILL"),
     "storageOpt": _option("map[string]", "options of the storage driver, such as size"),
-    "sysctls": _option("map[string]", "kernel parameters of its own namespaces"),
-    "tmpfs": _option("map[string]", "folders in memory, with their mount options"),
-    "ulimits": _option("array[ulimit]", "resource limits of its processes", max_items=32),
-    "usernsMode": _option("enum", "its user namespace", options=("host",)),
-    "uts": _option("enum", "its UTS namespace", options=("host",)),
-    "volumeOptions": _option("map[volumeOptions]", "how hosts create named volumes of dataVolumes", is_private=True),
+    "sysctls": _option("map[string]", "kernel parameters of the container's own namespaces"),
+    "tmpfs": _option("map[string]", "the paths of in-memory file systems, each with its mount options"),
+    "ulimits": _option("array[ulimit]", "resource limits of the container's processes", max_items=32),
+    "usernsMode": _option("enum", "the container's user namespace", options=("host",)),
+    "uts": _option("enum", "the container's UTS namespace", options=("host",)),
+    "volumeOptions": _option(
+        "map[volumeOptions]", "the driver and options of the named volumes in dataVolumes", is_private=True
+    ),
 }
 """Options of Docker that Rancher 1.0 lacks."""
 
@@ -184,14 +196,22 @@ DEVICE_REQUEST = Definition(
     id="deviceRequest",
     plural="deviceRequests",
     fields={
-        "capabilities": define(_TEXTS, CREATE, description="all that the driver must have, such as gpu"),
-        "count": define("int", CREATE, description="without it and deviceIds: all"),
+        "capabilities": define(_TEXTS, CREATE, description="the capabilities that the driver must have, such as gpu"),
+        "count": define(
+            "int", CREATE, description="the number of devices; without it, those in `deviceIds`, or else all"
+        ),
         "deviceIds": define(_TEXTS, CREATE),
-        "driver": define("string", CREATE, max_length=255, description="such as nvidia; without it: any"),
+        "driver": define(
+            "string",
+            CREATE,
+            max_length=255,
+            description="the device driver, such as nvidia; without it, any that has the capabilities",
+        ),
         "options": define("map[string]", CREATE),
     },
     acl={"admin": "c", "project": "c"},
 )
+"""One entry of `deviceRequests`: devices that a driver gives to a container, as with `docker run --gpus`."""
 VOLUME_OPTIONS = Definition(
     id="volumeOptions",
     plural="volumeOptionses",
@@ -201,6 +221,7 @@ VOLUME_OPTIONS = Definition(
     },
     acl={"admin": "c", "project": "c"},
 )
+"""One value of `volumeOptions`: the driver and options with which a host creates a named volume."""
 
 _MODEL_NAMES = tuple(field.encode_name for field in msgspec.structs.fields(LaunchConfig))
 """Fields with the same name and format in the model and in the API; the others are converted one by one."""

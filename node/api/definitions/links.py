@@ -143,7 +143,7 @@ SERVICE_CONSUME_MAP = Definition(
         "consumedServiceId": define("reference[service]", NULLABLE, max_length=255),
         "name": define("string", NULLABLE, max_length=255),
         "ports": define("array[string]", NULLABLE | REQUIRED),
-        "selected": define("boolean", description="the selectorLink of its service has made it"),
+        "selected": define("boolean", description="whether the service's `selectorLink` made this link"),
         "serviceId": define("reference[service]", NULLABLE, max_length=255),
     },
     links=(

@@ -53,15 +53,19 @@ LOCAL_IMAGES = (
         "buildImageInput",
         {
             "args": define("map[string]", CREATE, is_private=True),
-            "dockerfile": define("string", CREATE, description="its path in the context"),
+            "dockerfile": define("string", CREATE, description="the path of the Dockerfile in the build context"),
             "extraHosts": define("array[string]", CREATE),
             "labels": define("map[string]", CREATE),
             "name": _NAME,
-            "needsBuildkit": define("boolean", CREATE, description="fail rather than use the classic builder"),
+            "needsBuildkit": define(
+                "boolean", CREATE, description="whether to fail instead of using Docker's classic builder"
+            ),
             "network": define("enum", CREATE, options=("default", "host", "none")),
             "noCache": define("boolean", CREATE),
             "pull": define("boolean", CREATE),
-            "remote": define("string", CREATE, is_private=True, description="the URL of the context, such as of git"),
+            "remote": define(
+                "string", CREATE, is_private=True, description="the URL of the build context, such as a git repository"
+            ),
             "target": define("string", CREATE),
         },
     ),
@@ -71,10 +75,14 @@ LOCAL_IMAGES = (
         id="imageList",
         plural="imageLists",
         fields={
-            "architectures": define("map[string]", description="by the id of each host that has answered"),
+            "architectures": define(
+                "map[string]", description="the CPU architecture of each host that answered, by host id"
+            ),
             "images": define(
                 "array[json]",
-                description="`image`, `name`, `id`, `sizeBytes`, `builtTS`, `builtOn`, `hostIds`, `usedBy`",
+                description=(
+                    "the local images: `image`, `name`, `id`, `sizeBytes`, `builtTS`, `builtOn`, `hostIds`, `usedBy`"
+                ),
             ),
         },
         acl={"admin": "", "project": ""},

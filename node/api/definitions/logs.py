@@ -51,16 +51,33 @@ CONTAINER_LOGS = Definition(
         "after": define(
             "map[string]",
             CREATE | NULLABLE,
-            description="to go on where a connection broke: the `time` of the last line of each container, by its id",
+            description="where to resume a broken stream: the `time` of each container's last line, by container id",
         ),
         "follow": define("boolean", CREATE, default=True),
-        "instanceIds": define("array[string]", CREATE | NULLABLE, description="for a project: the containers to read"),
-        "lines": define(
-            "int", CREATE | NULLABLE, default=100, min=0, max=MAX_LINES, description="of each container; null: all"
+        "instanceIds": define(
+            "array[string]",
+            CREATE | NULLABLE,
+            description="the containers whose logs to read; only for the action of a project",
         ),
-        "serviceIds": define("array[string]", CREATE | NULLABLE, description="for a project: the services to read"),
-        "since": define("string", CREATE | NULLABLE, max_length=40, description=f"Only lines since then: {_MOMENT}."),
-        "timestamps": define("boolean", CREATE, default=True, description="whether frames in JSON have the time"),
+        "lines": define(
+            "int",
+            CREATE | NULLABLE,
+            default=100,
+            min=0,
+            max=MAX_LINES,
+            description="the number of past lines of each container; null for all",
+        ),
+        "serviceIds": define(
+            "array[string]",
+            CREATE | NULLABLE,
+            description="the services whose logs to read; only for the action of a project",
+        ),
+        "since": define(
+            "string", CREATE | NULLABLE, max_length=40, description=f"the time at which the log starts: {_MOMENT}"
+        ),
+        "timestamps": define(
+            "boolean", CREATE, default=True, description="whether JSON frames include the time of each line"
+        ),
     },
     acl={"admin": "c", "project": "c"},
 )

@@ -10,7 +10,7 @@ from node.http.server.errors import ApiError
 from node.model import Container
 from node.plan.host.lookup import MAX_QUERY_BYTES, Lookup, LookupFailed
 
-_TRIES = "every server that was asked, in this order: address, milliseconds, and its answer in base64 or an error"
+_TRIES = "the servers that were asked, in order: `server`, `milliseconds`, and `answer` in base64 or `error`"
 
 
 def _values(call: Call, row: Lookup) -> Values:
@@ -55,7 +55,10 @@ DNS_LOOKUP = Definition(
     id="dnsLookup",
     plural="dnsLookups",
     fields={
-        "forwardsTo": define("array[string]", description="the resolvers that its host asks for other names"),
+        "forwardsTo": define(
+            "array[string]",
+            description="the resolvers to which the container's host forwards names outside the cluster",
+        ),
         "resolvConf": define("string", description="the container's /etc/resolv.conf"),
         "tries": define("array[json]", description=_TRIES),
     },
@@ -66,6 +69,8 @@ DNS_LOOKUP = Definition(
 DNS_LOOKUP_INPUT = Definition(
     id="dnsLookupInput",
     plural="dnsLookupInputs",
-    fields={"query": define("string", CREATE | REQUIRED, max_length=1024, description="a DNS message in base64")},
+    fields={
+        "query": define("string", CREATE | REQUIRED, max_length=1024, description="the DNS query message, in base64")
+    },
     acl={"admin": "c", "project": "c"},
 )

@@ -89,13 +89,17 @@ SET_PROJECT_MEMBERS_INPUT = Definition(
     fields={"members": define("array[projectMember]", CREATE | REQUIRED, min_length=1)},
     acl={"admin": "c", "project": "c", "user": "c"},
 )
+"""The request body of `setmembers`, which replaces all members of an environment."""
 CHANGE_MEMBER_INPUT = Definition(
     id="changeMemberInput",
     plural="changeMemberInputs",
     fields={
         "externalId": define("string", CREATE | REQUIRED, max_length=255),
         "externalIdType": define("enum", CREATE | NULLABLE, options=_TYPES, default=ACCOUNT_TYPE),
-        "role": define("enum", CREATE | NULLABLE, options=_ROLES, description="Null: no longer a member."),
+        "role": define(
+            "enum", CREATE | NULLABLE, options=_ROLES, description="the member's new role; null removes the member"
+        ),
     },
     acl={"admin": "c", "project": "c", "user": "c"},
 )
+"""The request body of `changemember`, which adds, changes or removes one member."""

@@ -19,13 +19,20 @@ ORCHESTRATION_FIELDS = {
     "kubernetes": define("boolean", CREATE | UPDATE, default=False),
     "swarm": define("boolean", CREATE | UPDATE, default=False),
     "orchestration": define(
-        "enum", CREATE | UPDATE, options=("cattle", *_FLAGS), description="changes only while it is empty"
+        "enum",
+        CREATE | UPDATE,
+        options=("cattle", *_FLAGS),
+        description="the environment's orchestrator; it can be changed only while the environment is empty",
     ),
     "kubernetesVersion": define(
-        "string", UPDATE | NULLABLE, description="such as 1.34.3; a change upgrades the control plane"
+        "string",
+        UPDATE | NULLABLE,
+        description="the desired Kubernetes version, such as 1.34.3; a change upgrades the control plane",
     ),
     "kubernetesImagePrefix": define(
-        "string", UPDATE | NULLABLE, description="where its images are; at first registry.k8s.io"
+        "string",
+        UPDATE | NULLABLE,
+        description="the registry prefix of the Kubernetes images; by default registry.k8s.io",
     ),
 }
 

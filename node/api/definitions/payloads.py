@@ -28,10 +28,12 @@ def _batches() -> dict[str, Field]:
 
 
 _ABANDON_DATA = define(
-    "boolean", CREATE | NULLABLE, description="needed if new containers lack data that the old ones write to"
+    "boolean",
+    CREATE | NULLABLE,
+    description="whether to upgrade even if the new containers lack data that the old ones write to",
 )
-_MONITOR = "how long each batch, also the last one, must keep running; with rollbackAfterMillis a crash rolls back"
-_ROLLBACK_AFTER = "new containers that do not run, or are not healthy, for so long roll the upgrade back; null: never"
+_MONITOR = "how long each batch, also the last, must keep running; with rollbackAfterMillis, a crash rolls back"
+_ROLLBACK_AFTER = "how long new containers may take to run and be healthy before a rollback; null for no limit"
 
 SECONDARY_LAUNCH_CONFIG = Definition(
     id="secondaryLaunchConfig",
@@ -73,19 +75,29 @@ _SERVICES = (
         **_batches(),
         abandonData=_ABANDON_DATA,
         digestsOfVersion=define(
-            "int", CREATE | NULLABLE, description="a launchVersion whose digests to use, not the newest"
+            "int",
+            CREATE | NULLABLE,
+            description="the number of a `launchVersion` whose image digests to use instead of the newest",
         ),
         launchConfig=define("launchConfig", CREATE | NULLABLE),
         monitorMillis=define("int", CREATE | NULLABLE, min=0, description=_MONITOR),
-        newAfterIndex=define("int", NULLABLE, description="its new containers have a higher createIndex"),
-        newUntilIndex=define("int", NULLABLE, description="and, once it is rolled back, none above this one"),
-        previousImageDigests=define("map[string]", description="those that a rollback restores"),
+        newAfterIndex=define(
+            "int",
+            NULLABLE,
+            description="the service's createIndex when the upgrade began; new containers have a higher one",
+        ),
+        newUntilIndex=define(
+            "int", NULLABLE, description="the service's createIndex when the rollback began; null without a rollback"
+        ),
+        previousImageDigests=define("map[string]", description="the image digests that a rollback restores"),
         previousLaunchConfig=define("launchConfig", NULLABLE),
         previousSecondaryLaunchConfigs=define("array[secondaryLaunchConfig]"),
         rollbackAfterMillis=define("int", CREATE | NULLABLE, min=1000, description=_ROLLBACK_AFTER),
         secondaryLaunchConfigs=define("array[secondaryLaunchConfig]", CREATE, max_items=MAX_SIDEKICKS),
         skipDependencies=define(
-            "array[string]", CREATE | NULLABLE, description="names in dependsOn that it does not wait for"
+            "array[string]",
+            CREATE | NULLABLE,
+            description="the services in `dependsOn` that this upgrade does not wait for",
         ),
         startFirst=define("boolean", CREATE, default=False),
     ),
@@ -126,7 +138,9 @@ _STACKS = (
         "environmentUpgrade",
         abandonData=_ABANDON_DATA,
         dockerCompose=define("string", CREATE, is_private=True),
-        environment=define("map[string]", CREATE, description="variables to add or change; the others stay"),
+        environment=define(
+            "map[string]", CREATE, description="the variables to add or change; the others keep their values"
+        ),
         externalId=define("string", CREATE),
         rancherCompose=define("string", CREATE, is_private=True),
     ),
@@ -138,8 +152,23 @@ _STACKS = (
 )
 
 _CONTAINERS = (
-    _input_type("containerMigration", hostId=define("reference[host]", CREATE | NULLABLE)),
-    _input_type("hostEvacuation", deadlineMillis=define("int", CREATE | NULLABLE, min=0)),
+    _input_type(
+        "containerMigration",
+        hostId=define(
+            "reference[host]",
+            CREATE | NULLABLE,
+            description="the host to move the container to; null cancels an earlier request",
+        ),
+    ),
+    _input_type(
+        "hostEvacuation",
+        deadlineMillis=define(
+            "int",
+            CREATE | NULLABLE,
+            min=0,
+            description="the time from now until remaining containers are stopped; null keeps the current deadline",
+        ),
+    ),
     _input_type(
         "dockerBuild",
         context=define("string", CREATE | NULLABLE),

@@ -52,19 +52,23 @@ def _host(row: Candidate) -> Values:
 
 
 _HOSTS = (
-    "all hosts, the best for one more container first.  The numbers are scores: the first in which two hosts differ "
-    "decides, and less is better.  `against` says why a host cannot have the container"
+    "all hosts, the best for one more container first.  The numbers are scores: the first score in which two hosts "
+    "differ decides, and lower is better.  `against` says why a host cannot take the container"
 )
 
 SERVICE_PLACEMENT = Definition(
     id="servicePlacement",
     plural="servicePlacements",
     fields={
-        "containers": define("array[json]", description=f"the first {MAX_EXPLAINED} with their hosts, and why there"),
-        "count": define("int", description="how many containers have a host"),
+        "containers": define(
+            "array[json]", description=f"the first {MAX_EXPLAINED} containers, each with its host and why it is there"
+        ),
+        "count": define("int", description="how many of the service's containers have a host"),
         "hosts": define("array[json]", description=_HOSTS),
-        "nextHostId": define("reference[host]", NULLABLE, description="where one more container would go"),
-        "why": define("string", description="why it would go there, or why nowhere"),
+        "nextHostId": define(
+            "reference[host]", NULLABLE, description="the host that would get one more container; null if none fits"
+        ),
+        "why": define("string", description="why `nextHostId` would be chosen, or why no host fits"),
     },
     acl={"admin": "", "project": ""},
     values=_values,

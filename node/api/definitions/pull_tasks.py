@@ -73,8 +73,10 @@ PULL_TASK = Definition(
     fields={
         **common_fields(DEFAULT_STATES),
         "image": define("string", CREATE | REQUIRED, is_filter=False),
-        "imageDigests": define("map[string]", description="what each host has in the end: a digest, or else an id"),
-        "imageIds": define("map[string]", description="the image id on each host"),
+        "imageDigests": define(
+            "map[string]", description="the digest of the pulled image, or else its id, by host name"
+        ),
+        "imageIds": define("map[string]", description="the id of the pulled image, by host name"),
         "labels": define("map[string]", CREATE),
         "mode": define("enum", CREATE | REQUIRED, default="all", options=("all", "cached"), is_filter=False),
         "status": define("map[string]"),

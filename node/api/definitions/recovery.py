@@ -18,9 +18,11 @@ RECOVER_INPUT = Definition(
     plural="recoverInputs",
     fields={
         "founder": define(
-            "string", CREATE | NULLABLE, description="as in the plan, to carry that out; without it nothing changes"
+            "string",
+            CREATE | NULLABLE,
+            description="the plan's `founder`, to carry out the plan; null only returns a plan",
         ),
-        "giveUp": define("array[string]", CREATE | NULLABLE, description="the node ids that the plan gives up"),
+        "giveUp": define("array[string]", CREATE | NULLABLE, description="the ids of the nodes in the plan's `giveUp`"),
     },
     acl={"admin": "c"},
     keeps_admin_rights=True,
@@ -29,16 +31,31 @@ RECOVERY_PLAN = Definition(
     id="recoveryPlan",
     plural="recoveryPlans",
     fields={
-        "absent": define("array[string]", description="hosts without a vote that did not answer; they stay members"),
-        "founder": define("string", description="the node with the most complete log, which forms the new group"),
+        "absent": define(
+            "array[string]", description="the names of the non-voting hosts that did not answer; they stay members"
+        ),
+        "founder": define(
+            "string", description="the id of the node with the most complete log, which forms the new Raft group"
+        ),
         "founderName": define("string"),
-        "giveUp": define("map[string]", description="the names of the voters that did not answer, by node id"),
-        "isCaKeyLost": define("boolean"),
-        "isDone": define("boolean"),
-        "lostSecrets": define("array[string]", description="what only hosts that are given up could read"),
-        "strandedData": define("map[string]", description="volumes and folders on those hosts, by host name"),
-        "survivors": define("map[int]", description="the last log entry of each host that answered, by its name"),
-        "uncommitted": define("int", description="entries that are kept though they are not known to be committed"),
+        "giveUp": define(
+            "map[string]", description="the names of the voters that did not answer and are given up, by node id"
+        ),
+        "isCaKeyLost": define("boolean", description="whether no remaining host has the CA's private key"),
+        "isDone": define("boolean", description="whether the recovery has been carried out; false in a mere plan"),
+        "lostSecrets": define(
+            "array[string]",
+            description="the secrets, certificates and registry logins that no remaining host can decrypt",
+        ),
+        "strandedData": define(
+            "map[string]", description="the volumes and folders on the hosts that are given up, by host name"
+        ),
+        "survivors": define(
+            "map[int]", description="the index of the last log entry of each host that answered, by host name"
+        ),
+        "uncommitted": define(
+            "int", description="the number of log entries that are kept though not known to be committed"
+        ),
     },
     acl={"admin": ""},
     keeps_admin_rights=True,

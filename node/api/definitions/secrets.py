@@ -113,9 +113,9 @@ SECRET = Definition(
             CREATE | UPDATE | NULLABLE | REQUIRED,
             max_length=_MAX_BASE64,
             is_filter=False,
-            description="base64; never shown",
+            description="the secret's value, in base64; never returned",
         ),
-        "version": define("int", description="raised by each new value"),
+        "version": define("int", description="the version of the value, which rises with each new value"),
     },
     links=(Relationship("account", "project", account_of),),
     actions=(
@@ -137,7 +137,14 @@ SECRET = Definition(
 SECRET_COMPARISON_INPUT = Definition(
     id="secretComparisonInput",
     plural="secretComparisonInputs",
-    fields={"value": define("password", CREATE | REQUIRED, max_length=_MAX_BASE64, description="base64")},
+    fields={
+        "value": define(
+            "password",
+            CREATE | REQUIRED,
+            max_length=_MAX_BASE64,
+            description="the value to compare with the secret's, in base64",
+        )
+    },
     acl={"admin": "c", "project": "c"},
 )
 SECRET_COMPARISON = Definition(
@@ -153,15 +160,42 @@ SECRET_MOUNT = Definition(
     plural="secretMounts",
     fields={
         "gid": define("int", CREATE, default=0, min=0, max=MAX_UID),
-        "kind": define("enum", CREATE, options=("file", "folder", "seed"), description="see docs/projects.md"),
-        "mode": define("int", CREATE, default=0o444, min=0, max=MAX_MODE, description="a number: 256 is octal 400"),
-        "name": define("string", CREATE | REQUIRED, min_length=1, max_length=MAX_NAME, valid_chars=NAME_CHARS),
+        "kind": define(
+            "enum",
+            CREATE,
+            options=("file", "folder", "seed"),
+            description=(
+                "how the secret is delivered: a `file` or `folder` is mounted read-only; a `seed` is unpacked at "
+                "`target` on the host if nothing is there.  For `folder` and `seed`, the secret is an archive "
+                "(docs/projects.md)"
+            ),
+        ),
+        "mode": define(
+            "int",
+            CREATE,
+            default=0o444,
+            min=0,
+            max=MAX_MODE,
+            description="the file's permission bits, as a decimal number: 256 is octal 400",
+        ),
+        "name": define(
+            "string",
+            CREATE | REQUIRED,
+            min_length=1,
+            max_length=MAX_NAME,
+            valid_chars=NAME_CHARS,
+            description="the name of the secret",
+        ),
         "target": define(
-            "string", CREATE | REQUIRED, max_length=MAX_TARGET, description="the file's path in the container"
+            "string",
+            CREATE | REQUIRED,
+            max_length=MAX_TARGET,
+            description="the absolute path in the container; for a `seed`, on the host",
         ),
         "uid": define("int", CREATE, default=0, min=0, max=MAX_UID),
     },
     acl={"admin": "c", "project": "c"},
 )
+"""One entry of a launch config's `secrets`: a secret, and where and how a container gets it."""
 SECRETS = (SECRET, SECRET_COMPARISON, SECRET_COMPARISON_INPUT, SECRET_MOUNT)
 """All API types of this module."""

@@ -140,11 +140,19 @@ CLUSTER_UPGRADES = (
         plural="wheelParts",
         fields={
             "data": define(
-                "string", CREATE | REQUIRED, max_length=MAX_PART_CHARS, is_private=True, description="in base64"
+                "string",
+                CREATE | REQUIRED,
+                max_length=MAX_PART_CHARS,
+                is_private=True,
+                description="this part of the wheel, in base64",
             ),
             "digest": _DIGEST,
             "offset": define(
-                "int", CREATE, default=0, min=0, description="in bytes; all parts go to one host, in order"
+                "int",
+                CREATE,
+                default=0,
+                min=0,
+                description="the part's position in the wheel, in bytes; send all parts to one host, in order",
             ),
         },
         acl={"admin": "c"},
@@ -163,9 +171,13 @@ CLUSTER_UPGRADES = (
         fields={
             "digest": define("string", description="the SHA-256 of the wheel"),
             "hosts": define("array[hostUpgrade]"),
-            "message": define("string", NULLABLE, description="why it has failed"),
-            "number": define("int", description="grows with each upgrade and each rollback"),
-            "state": define("enum", options=get_args(ClusterUpgradeState)),
+            "message": define("string", NULLABLE, description="why the upgrade failed"),
+            "number": define("int", description="a counter that rises with each upgrade and each rollback"),
+            "state": define(
+                "enum",
+                options=get_args(ClusterUpgradeState),
+                description="the state of the upgrade; `upgraded` can still be rolled back, `finished` cannot",
+            ),
             "version": define("string", description="the release in the wheel"),
         },
         acl={"admin": "", "project": ""},
@@ -177,8 +189,14 @@ CLUSTER_UPGRADES = (
             "hostId": define("reference[host]"),
             "hostName": define("string"),
             "message": define("string", NULLABLE, description="what has gone wrong, or what a person has to do"),
-            "status": define("enum", options=(*get_args(HostUpgradeStatus), "skipped")),
-            "version": define("string", NULLABLE, description="the release that it runs"),
+            "status": define(
+                "enum",
+                options=(*get_args(HostUpgradeStatus), "skipped"),
+                description=(
+                    "the host's progress; `ready`: installed, not restarted yet; `manual`: a person must upgrade it"
+                ),
+            ),
+            "version": define("string", NULLABLE, description="the release that the host runs"),
         },
         acl={"admin": "", "project": ""},
     ),

@@ -1,4 +1,7 @@
-"""The API resources `service` and `dnsService` (an alias: a DNS name for other services)."""
+"""The API resources `service` and `dnsService` (an alias: a DNS name for other services).
+
+In the API, a stack is an `environment`, and an environment is a `project` or `account`.
+"""
 
 from collections.abc import Callable, Sequence
 from dataclasses import replace
@@ -210,40 +213,53 @@ SERVICE = Definition(
     plural="services",
     fields={
         **common_fields(SERVICE_STATES),
-        "anonymousVolumes": define("array[string]", NULLABLE, description="paths of anonymous volumes with data"),
+        "anonymousVolumes": define(
+            "array[string]", NULLABLE, description="the paths at which the containers have anonymous volumes with data"
+        ),
         "assignServiceIpAddress": define(
             "boolean",
             CREATE | UPDATE,
             default=False,
-            description="whether it is to have a stable address",
+            description="whether the service gets a stable address (`vip`)",
             is_filter=False,
         ),
         "condition": CONDITION,
         "createIndex": define("int", NULLABLE, max_length=255),
-        "currentScale": define("int", NULLABLE, description="containers that run, without sidekicks"),
+        "currentScale": define("int", NULLABLE, description="the number of running containers, without sidekicks"),
         "dependsOn": define(
             "map[enum]",
             CREATE | UPDATE | NULLABLE,
             options=get_args(DependencyCondition),
-            description="services of its stack that it waits for when it is activated",
+            description="the services of the same stack to wait for on activation, each with its condition",
         ),
-        "domainWarnings": define("array[string]", NULLABLE, description="what Traefik's labels ask for and do not get"),
+        "domainWarnings": define(
+            "array[string]", NULLABLE, description="warnings about the service's Traefik labels that are not honoured"
+        ),
         "domains": define(
             "array[string]",
             CREATE | UPDATE | NULLABLE,
             max_items=MAX_DOMAINS,
-            description="NAME[:PORT][/PATH], published with HTTPS",
+            description="the domains under which the service is published with HTTPS, as NAME[:PORT][/PATH]",
         ),
         "environmentId": define("reference[environment]", CREATE | REQUIRED, max_length=255),
         "externalId": define("string", NULLABLE, max_length=255),
         "fqdn": define("string", NULLABLE, is_filter=False),
         "healthState": define("string", NULLABLE, max_length=128),
         "hostPrivileges": define(
-            "array[string]", description="as of a container; also of sidekicks, and of what a rollback restores"
+            "array[string]",
+            description=(
+                "the settings that give privileges on a host, including those of sidekicks and those that a rollback "
+                "restores"
+            ),
         ),
         "imageDigests": IMAGE_DIGESTS,
         "launchConfig": define("launchConfig", CREATE | NULLABLE),
-        "launchVersion": define("int", NULLABLE, description="the number of its present version", is_filter=False),
+        "launchVersion": define(
+            "int",
+            NULLABLE,
+            description="the number of the service's current version in `launchVersions`",
+            is_filter=False,
+        ),
         "metadata": define("map[json]", CREATE | UPDATE | NULLABLE),
         "name": define(
             "string", CREATE | UPDATE | NULLABLE | REQUIRED, min_length=1, max_length=63, valid_chars=LABEL_CHARS
@@ -258,14 +274,18 @@ SERVICE = Definition(
             "array[string]",
             UPDATE | NULLABLE,
             max_items=MAX_DEPENDENCIES,
-            description="names in dependsOn that the start or upgrade in progress does not wait for",
+            description="the services in `dependsOn` that the start or upgrade in progress does not wait for",
         ),
         "startOnCreate": define("boolean", CREATE | NULLABLE, default=False, is_filter=False),
         "upgrade": define("serviceUpgrade", NULLABLE),
         "upgradeFailure": define(
-            "string", NULLABLE, description="why its last upgrade was rolled back", is_filter=False
+            "string", NULLABLE, description="why the service's last upgrade was rolled back", is_filter=False
         ),
-        "upgradePace": define("upgradePace", CREATE | NULLABLE, description="for redeploys; each upgrade sets it"),
+        "upgradePace": define(
+            "upgradePace",
+            CREATE | NULLABLE,
+            description="the batch size and timing that redeploys use; each upgrade overwrites them",
+        ),
         "vip": define(
             "string",
             CREATE | NULLABLE,

@@ -60,10 +60,17 @@ STACK_PLAN = Definition(
     id="stackPlan",
     plural="stackPlans",
     fields={
-        "digest": define("string", description="for `ifPlan`"),
+        "digest": define(
+            "string",
+            description="a hash of the plan; with `ifPlan=DIGEST`, the change is made only if the plan is the same",
+        ),
         "services": define("array[json]", description=_SERVICES, is_private=True),
-        "unplaced": define("array[json]", description="new services for which no host fits now: `name`, `why`"),
-        "warnings": define("array[string]", description="what the files say that has no effect", is_private=True),
+        "unplaced": define("array[json]", description="the new services that currently fit on no host: `name`, `why`"),
+        "warnings": define(
+            "array[string]",
+            description="warnings about settings in the compose files that have no effect, or a different one",
+            is_private=True,
+        ),
     },
     acl={"admin": "", "project": ""},
     values=_values,

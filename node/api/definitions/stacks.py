@@ -163,10 +163,12 @@ _FIELDS = {
     "previousEnvironment": define("map[string]", NULLABLE),
     "previousExternalId": define("string", NULLABLE, is_filter=False),
     "rancherCompose": define("string", CREATE, is_filter=False, is_private=True),
-    "redeploy": define("redeploy", NULLABLE, description="the latest that was asked for"),
+    "redeploy": define("redeploy", NULLABLE, description="the progress of the latest redeploy; null if there was none"),
     "startOnCreate": define("boolean", CREATE | NULLABLE, is_filter=False),
     "warnings": define(
-        "array[string]", description="what its files say that has no effect, or another one", is_private=True
+        "array[string]",
+        description="warnings about settings in the compose files that have no effect, or a different one",
+        is_private=True,
     ),
 }
 _LIVE_STATES = start_states("environment", "update")

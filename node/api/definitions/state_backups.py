@@ -92,12 +92,23 @@ STATE_BACKUPS = (
         id="stateBackupInput",
         plural="stateBackupInputs",
         fields={
-            "allowIncomplete": define("boolean", CREATE, default=False, description="also if a key cannot be had"),
+            "allowIncomplete": define(
+                "boolean",
+                CREATE,
+                default=False,
+                description="whether to make the backup even if no host that holds one of the keys answers",
+            ),
             "passphrase": define(
-                "password", CREATE | NULLABLE, max_length=1024, description="only over https or on the host"
+                "password",
+                CREATE | NULLABLE,
+                max_length=1024,
+                description="the passphrase that encrypts the backup; accepted only over https or from the host itself",
             ),
             "recipient": define(
-                "string", CREATE | NULLABLE, max_length=200, description="a public key of `node backup keygen`"
+                "string",
+                CREATE | NULLABLE,
+                max_length=200,
+                description="a public key from `node backup keygen` to encrypt with, instead of `passphrase`",
             ),
         },
         acl={"admin": "c"},
@@ -109,9 +120,9 @@ STATE_BACKUPS = (
         fields={
             "bytes": define("int"),
             "created": define("date"),
-            "hostName": define("string", description="the host that has made it"),
-            "place": define("string", NULLABLE, description="where the schedule has put it; null for a download"),
-            "problem": define("string", NULLABLE, description="why it has failed or is incomplete"),
+            "hostName": define("string", description="the host that made the backup"),
+            "place": define("string", NULLABLE, description="where a scheduled backup was stored; null for a download"),
+            "problem": define("string", NULLABLE, description="why the backup failed or is incomplete"),
         },
         acl={"admin": "", "project": ""},
     ),

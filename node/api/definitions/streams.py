@@ -40,6 +40,7 @@ CONTAINER_EXEC = Definition(
     },
     acl={"admin": "c", "project": "c"},
 )
+"""The request body of `execute`, which runs a command in a container."""
 CONTAINER_PROXY = Definition(
     id="containerProxy",
     plural="containerProxys",
@@ -65,12 +66,14 @@ CONTAINER_COPY = Definition(
     },
     acl={"admin": "c", "project": "c"},
 )
+"""The request body of `copy`, which reads or writes a container's files as a tar archive."""
 CONTAINER_FORWARD = Definition(
     id="containerForward",
     plural="containerForwards",
     fields={"port": define("int", CREATE | REQUIRED, min=1, max=65535)},
     acl={"admin": "c", "project": "c"},
 )
+"""The request body of `forward`, which connects a websocket to a container's port."""
 
 
 class SocketAccess(msgspec.Struct, frozen=True):

@@ -66,12 +66,20 @@ SWARM_RECOVERY = Definition(
     id="swarmRecovery",
     plural="swarmRecoveries",
     fields={
-        "empty": define("boolean", CREATE, default=False, description="no manager survives: all services are lost"),
+        "empty": define(
+            "boolean",
+            CREATE,
+            default=False,
+            description="whether no manager survives, so that all services, secrets and configs are lost",
+        ),
         "hostId": define(
             "string", CREATE | REQUIRED, max_length=32, description="the host that becomes the only manager"
         ),
         "hostName": define("string"),
-        "silent": define("array[string]", description="managers that do not answer; what only they know is lost"),
+        "silent": define(
+            "array[string]",
+            description="the names of the managers that do not answer; changes that only they have are lost",
+        ),
     },
     acl={"admin": "c", "project": "c", "user": "c"},
     values=_values,

@@ -90,7 +90,7 @@ COMPOSE_PROJECT = Definition(
     plural="composeProjects",
     fields={
         **common_fields(STACK_STATES, writable=FieldFlag.READ_ONLY),
-        "environment": define("map[string]", CREATE | UPDATE, description="the variables; they are not kept"),
+        "environment": define("map[string]", CREATE | UPDATE, description="the variables for the files; not stored"),
         "externalId": define("string", CREATE | UPDATE | NULLABLE, max_length=128),
         "healthState": define("string", NULLABLE, max_length=128),
         "name": define("string", CREATE | NULLABLE | REQUIRED, min_length=1, max_length=63, valid_chars=LABEL_CHARS),
@@ -98,7 +98,9 @@ COMPOSE_PROJECT = Definition(
         "previousExternalId": define("string", NULLABLE, is_filter=False),
         "serviceCount": define("int", is_filter=False),
         "templates": define(
-            "map[string]", CREATE | UPDATE | REQUIRED, description="docker-compose.yml and what it names; not kept"
+            "map[string]",
+            CREATE | UPDATE | REQUIRED,
+            description="docker-compose.yml and the files that it refers to, by name; not stored",
         ),
         "warnings": define("array[string]", description="warnings from this deployment", is_private=True),
     },

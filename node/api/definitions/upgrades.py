@@ -172,10 +172,12 @@ LAUNCH_VERSION = Definition(
     fields={
         "imageDigests": IMAGE_DIGESTS,
         "launchConfig": define("launchConfig"),
-        "neverRan": define("boolean", description="no container of it has ever started"),
+        "neverRan": define("boolean", description="whether no container of this version has ever started"),
         "number": define("int"),
         "secondaryLaunchConfigs": define("array[secondaryLaunchConfig]"),
-        "until": define("date", NULLABLE, description="when another one replaced it; null: the service has it now"),
+        "until": define(
+            "date", NULLABLE, description="when another version replaced this one; null for the current version"
+        ),
     },
     acl={"admin": "", "project": ""},
     identify=lambda row: None,

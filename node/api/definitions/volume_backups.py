@@ -108,20 +108,36 @@ VOLUME_TASK = Definition(
     plural="volumeTasks",
     fields={
         **common_fields(("activating", "active", "error", "requested"), writable=FieldFlag.READ_ONLY),
-        "command": define("string", CREATE | NULLABLE, max_length=MAX_COMMAND, is_private=True, is_filter=False),
+        "command": define(
+            "string",
+            CREATE | NULLABLE,
+            max_length=MAX_COMMAND,
+            is_private=True,
+            is_filter=False,
+            description="a shell command that runs before a backup, in a container that writes to the volumes",
+        ),
         "deadHostId": define(
-            "reference[host]", CREATE | NULLABLE, description="has had the volumes, and is removed in the end"
+            "reference[host]",
+            CREATE | NULLABLE,
+            description="the lost host that had the volumes; it is removed once they are restored",
         ),
         "finished": define("date", NULLABLE),
         "hostId": define("reference[host]", CREATE | REQUIRED),
         "isScheduled": define("boolean"),
         "loseData": define(
-            "boolean", CREATE | NULLABLE, description="give up the data of the dead host that is not restored"
+            "boolean", CREATE | NULLABLE, description="whether to give up the dead host's data that is not restored"
         ),
-        "mode": define("enum", CREATE | NULLABLE, options=get_args(BackupMode)),
+        "mode": define(
+            "enum",
+            CREATE | NULLABLE,
+            options=get_args(BackupMode),
+            description="the state in which the containers that write to the volumes are kept during a backup",
+        ),
         "operation": define("enum", CREATE | REQUIRED, options=("backup", "restore")),
         "snapshots": define(
-            "map[string]", CREATE | NULLABLE, description="for a restore, the id of a snapshot for each volume"
+            "map[string]",
+            CREATE | NULLABLE,
+            description="the id of each volume's snapshot, by volume; for a restore, the snapshots to restore",
         ),
         "volumes": define("array[string]", CREATE | REQUIRED, max_items=MAX_TASK_VOLUMES),
     },

@@ -108,18 +108,28 @@ MOVE_ACTIONS = (
     Action("movevolumes", _LIVE, input="volumeMoveInput", output="host", command=_move, when=_has_others),
     Action("cancelvolumemove", _LIVE, input="volumeMoveCancel", output="host", command=_cancel, when=_has_moves),
 )
-_MOVES = "volumes that move together: `volumes`, the `containers` that stop, and `toHostId` or `why` they cannot move"
+_MOVES = (
+    "groups of volumes that move together: `volumes`, the `containers` that stop, and `toHostId` or `why` they cannot "
+    "move"
+)
 VOLUME_MOVES = (
     Definition(
         id="volumeMoveInput",
         plural="volumeMoveInputs",
         fields={
             "hostId": define(
-                "reference[host]", CREATE | NULLABLE, description="the target; a plan without one chooses"
+                "reference[host]",
+                CREATE | NULLABLE,
+                description="the target host; without it, `planvolumemoves` chooses one",
             ),
-            "overwrite": define("boolean", CREATE, description="delete volumes of the same names on the target"),
+            "overwrite": define(
+                "boolean", CREATE, description="whether to delete volumes of the same names on the target host"
+            ),
             "volumes": define(
-                "array[string]", CREATE, max_items=MAX_GROUP_VOLUMES, description="a plan without any has all"
+                "array[string]",
+                CREATE,
+                max_items=MAX_GROUP_VOLUMES,
+                description="the volumes to move; without any, `planvolumemoves` plans for all",
             ),
         },
         acl={"admin": "", "project": ""},
@@ -127,7 +137,14 @@ VOLUME_MOVES = (
     Definition(
         id="volumeMoveCancel",
         plural="volumeMoveCancels",
-        fields={"uuid": define("string", CREATE | REQUIRED, max_length=64)},
+        fields={
+            "uuid": define(
+                "string",
+                CREATE | REQUIRED,
+                max_length=64,
+                description="the `uuid` of a move in the host's `volumeMoves`",
+            )
+        },
         acl={"admin": "", "project": ""},
     ),
     Definition(

@@ -167,7 +167,7 @@ def _remove(call: Call, row: Volume, data: Input | None = None) -> Deferred:
     return remove
 
 
-_USERS = f"up to {MAX_USERS} services and containers that need it: `kind`, `id`, `name`, `forRollback`"
+_USERS = f"up to {MAX_USERS} services and containers that need the volume: `kind`, `id`, `name`, `forRollback`"
 VOLUME = Definition(
     id="volume",
     prefix="1v",
@@ -175,7 +175,12 @@ VOLUME = Definition(
     fields={
         **common_fields(DEFAULT_STATES),
         "copy": define(
-            "string", NULLABLE, description="`incomplete` on the target of a move, `outdated` on its source"
+            "string",
+            NULLABLE,
+            description=(
+                "the kind of copy that a move has made of the volume: `incomplete` on its target, `outdated` on its "
+                "source; null for an ordinary volume"
+            ),
         ),
         "driver": define("string", CREATE | REQUIRED, is_filter=False),
         "driverOpts": define("map[string]", CREATE | NULLABLE),
@@ -184,10 +189,12 @@ VOLUME = Definition(
         "imageId": define("reference[image]", NULLABLE, max_length=255),
         "instanceId": define("reference[instance]", NULLABLE, max_length=255),
         "isHostPath": define("boolean", default=False, is_filter=False),
-        "isPrunable": define("boolean", description="Corral has made it, and nothing uses it"),
+        "isPrunable": define("boolean", description="whether Corral created the volume and nothing uses it"),
         "name": define("string", CREATE | NULLABLE | REQUIRED | UNIQUE, max_length=255),
-        "path": define("string", NULLABLE, description="where containers have a volume without a name"),
-        "sizeBytes": define("int", NULLABLE, description="as its host has last measured it; folders are not measured"),
+        "path": define("string", NULLABLE, description="the path of an anonymous volume in its container"),
+        "sizeBytes": define(
+            "int", NULLABLE, description="the volume's size as its host last measured it; null for folders"
+        ),
         "uri": define("string", NULLABLE, max_length=512),
         "usedBy": define("array[json]", description=_USERS),
     },

@@ -3,6 +3,7 @@
 Webhooks are stored in their stack's row; node.api.webhooks serves the URLs.
 
 A redeploy resolves the stack's image tags again, and upgrades the services whose image has changed.
+In the API, a stack is an `environment`, and an environment is a `project` or `account`.
 """
 
 from collections.abc import Iterable, Iterator
@@ -75,12 +76,16 @@ WEBHOOK = Definition(
     fields={
         "accountId": define("reference[account]"),
         "created": define("date"),
-        "environmentId": define("reference[environment]", CREATE | REQUIRED),
+        "environmentId": define("reference[environment]", CREATE | REQUIRED, description="the stack to redeploy"),
         "id": define("string"),
         "name": define("string", CREATE | NULLABLE, max_length=63, valid_chars=LABEL_CHARS),
         "state": define("enum", options=("active", "removed")),
         "url": define(
-            "string", NULLABLE, is_once=True, is_filter=False, description="a POST to it redeploys the stack"
+            "string",
+            NULLABLE,
+            is_once=True,
+            is_filter=False,
+            description="the secret URL; a POST to it redeploys the stack",
         ),
     },
     links=(Relationship("environment", "environment", lambda call, row: row.stack),),

@@ -22,7 +22,10 @@ from node.plan.engine_health import is_engine_responsive
 from node.state.service_states import STATE_TRAITS
 
 CONDITION = define(
-    "enum", options=CONDITIONS, is_filter=False, description="how it really is; those before `changing` need attention"
+    "enum",
+    options=CONDITIONS,
+    is_filter=False,
+    description="a one-word summary of the actual health; the options before `changing` need attention",
 )
 """The schema of the API field `condition`."""
 MAX_NAMED = 3
