@@ -1,4 +1,6 @@
-"""Raft log commands for the TLS certificates of domains. A host sends them for its own environment.
+"""Raft log commands for the TLS certificates of domains.
+
+A user sends `RenewDomainCertificate`. A host sends all the others, for its own environment.
 
 A domain (`name`) first gets a certificate from the environment's own CA. A host then checks that the name leads to the
 environment's hosts, and orders one through ACME. `secret` holds encrypted private keys. `revision` is that of the

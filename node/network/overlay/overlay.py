@@ -71,7 +71,7 @@ WATCHED = {socket.NETLINK_ROUTE: 0x1 | 0x10 | 0x40, NETLINK_NETFILTER: 1 << 6}
 """The netlink groups to watch: links, IPv4 addresses and IPv4 routes; and nft rules."""
 
 QUIET = 1.0
-"""The default for the minimum seconds between two notifications from `Overlay.watch`."""
+"""The default for the minimum seconds between two notifications of `Overlay.watch` from the same netlink socket."""
 DRAIN_LIMIT = 10_000
 """The most netlink messages that one call of `drain` reads."""
 LINK_MESSAGES = (16, 17)
@@ -142,9 +142,10 @@ class Overlay:
         quiet: float = QUIET,
         task_status: trio.TaskStatus[None] = trio.TASK_STATUS_IGNORED,
     ) -> None:
-        """Call `wake` after changes of links, addresses, routes or nft rules, at most once in `quiet` seconds for each.
+        """Call `wake` after changes of links, addresses, routes or nft rules.
 
-        Ignores the links of containers, on which the overlay does not depend.
+        Each of the two netlink sockets, routing and netfilter, causes at most one call in `quiet` seconds.  Changes of
+        the links of containers are ignored, since the overlay does not depend on them.
 
         Removed rules of iptables are noticed only if iptables writes nft rules and the kernel reports them;
         otherwise the next regular `apply` finds out.
@@ -247,7 +248,10 @@ async def _watch_family(
 
 
 def drain(watched: socket.socket) -> bool:
-    """Read all waiting messages; return whether any of them is a reason to check the host."""
+    """Read up to DRAIN_LIMIT waiting netlink messages; return whether there is a reason to check the host.
+
+    Every message is a reason, except one about a container's veth link.  So is a read error: messages may be lost.
+    """
     is_reason = False
     for _ in range(DRAIN_LIMIT):
         try:

@@ -25,6 +25,7 @@ STEADY_MS = 60_000
 RECENT_MS = 3_600_000
 """How long after joining or returning a host remains a target of automatic moves."""
 MAX_MOVES = 100
+"""Maximum moves that `find_moves` returns by default, and so the most that the API proposes at once."""
 MAX_SOURCES = 8
 """Maximum source hosts examined per service, the fullest first: if those gain nothing, neither would the rest."""
 MOVES_PER_PLAN = 10
